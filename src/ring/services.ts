@@ -188,7 +188,7 @@ export class RingServices {
     this.waits = new TakeoverDelay({
       runtime,
       mapStore,
-      contacts: this.#heartbeats,
+      heartbeats: this.#heartbeats,
       membership: this.membership,
       mayHaveGranted: options.disk !== undefined,
       isDead: (incarnation) => this.evidence.isDead({ incarnation }),
@@ -201,7 +201,7 @@ export class RingServices {
         const record = this.membership.view.get(id)?.record;
         return record?.role === undefined || record.dead === true ? undefined : memberOfRecord(record);
       },
-      contacts: this.#heartbeats,
+      heartbeats: this.#heartbeats,
       reports: () => this.membership.reports(),
     });
     this.isolation = new Isolation({
@@ -209,13 +209,13 @@ export class RingServices {
       log,
       heartbeatMs,
       leaseMs,
-      contacts: this.#heartbeats,
+      heartbeats: this.#heartbeats,
       membership: this.membership,
       maps: options.mapStore,
       isolated: () => void this.membership.isolate(),
     });
     this.#restorer = isClient
-      ? new ClientRecovery({ ...options, contacts: this.#heartbeats })
+      ? new ClientRecovery({ ...options, heartbeats: this.#heartbeats })
       : new MapRestorer({
           ...options,
           clusterName: config.platform,
@@ -256,7 +256,7 @@ export class RingServices {
     });
     const { membership, isolation } = this;
     this.refusals = new JoinRefusals({ log, membership, mapStore });
-    this.fencing = new Fencing({ ...options, membership, isolation, contacts: this.#heartbeats });
+    this.fencing = new Fencing({ ...options, membership, isolation, heartbeats: this.#heartbeats });
   }
 
   get clocks(): Clocks {

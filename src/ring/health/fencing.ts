@@ -30,7 +30,7 @@ export interface FencingOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly membership: Membership;
-  readonly contacts: Pick<PeerHeartbeats, "holdsPeerLease" | "revoke">;
+  readonly heartbeats: Pick<PeerHeartbeats, "holdsPeerLease" | "revoke">;
   readonly isolation: Pick<Isolation, "mayRejoin">;
   /** The members whose peer leases together let this node serve the partition without its store lease; empty if none do. */
   grantors(partition: number): readonly PeerIdentity[];
@@ -56,13 +56,15 @@ export class Fencing {
   mayServe(partition: number): boolean {
     if (this.#options.membership.leaseHolds || mutants.resumeWithoutLease) return true;
     const grantors = this.#options.grantors(partition);
-    return grantors.length > 0 && grantors.every((grantor) => this.#options.contacts.holdsPeerLease(grantor));
+    return (
+      grantors.length > 0 && grantors.every((grantor) => this.#options.heartbeats.holdsPeerLease(grantor))
+    );
   }
 
   /** This incarnation was declared dead: its peer leases are void. */
   fence(): void {
     this.#silence();
-    this.#options.contacts.revoke();
+    this.#options.heartbeats.revoke();
     this.#options.fenced();
   }
 

@@ -123,7 +123,7 @@ class Node {
         },
         reports: () => cluster.reports(),
       },
-      contacts: {
+      heartbeats: {
         unreachable: () => this.unreachable,
         unknown: () => this.unknown,
         isUnreachableFor: ({ id }, ms) =>

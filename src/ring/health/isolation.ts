@@ -36,7 +36,7 @@ export interface IsolationOptions {
   readonly leaseMs: number;
   readonly maps: { readonly map: PartitionMap };
   readonly membership: Pick<Membership, "self" | "leaseHolds" | "reports">;
-  readonly contacts: Pick<PeerHeartbeats, "unreachable" | "unknown" | "isUnreachableFor">;
+  readonly heartbeats: Pick<PeerHeartbeats, "unreachable" | "unknown" | "isUnreachableFor">;
   /** This node is cut off from the main component and must fence itself. Called once per incarnation. */
   isolated(): void;
 }
@@ -79,9 +79,11 @@ export class Isolation {
   look(ranMs = this.#intervalMs): boolean {
     this.#tick += Math.max(Math.round(ranMs / this.#intervalMs), 1);
     this.#evaluate();
-    const { contacts, membership } = this.#options;
+    const { heartbeats, membership } = this.#options;
     const isCut = ({ unreachable }: Pick<Reach, "unreachable">): boolean => unreachable.length > 0;
-    return membership.leaseHolds && contacts.unreachable().length === 0 && !membership.reports().some(isCut);
+    return (
+      membership.leaseHolds && heartbeats.unreachable().length === 0 && !membership.reports().some(isCut)
+    );
   }
 
   /**
@@ -101,15 +103,15 @@ export class Isolation {
    * slow.
    */
   shouldDrop(peer: PeerIdentity): boolean {
-    const { contacts, heartbeatMs, leaseMs, membership } = this.#options;
+    const { heartbeats, heartbeatMs, leaseMs, membership } = this.#options;
     const settleMs = outsideHeartbeats * heartbeatMs;
     if (!membership.leaseHolds || this.#sinceMs(this.#insideSinceTick) < settleMs) return false;
     const staysMember = this.#main.has(peer.id);
     const separatedSinceTick = this.#separatedSinceTick.get(peer.id) ?? Number.POSITIVE_INFINITY;
     // Require two consecutive evaluations: a node that is cut off from all peers may notice them one at a
     // time.
-    if (staysMember && this.#tick > separatedSinceTick) return contacts.isUnreachableFor(peer, 0);
-    return contacts.isUnreachableFor(peer, settleMs + (staysMember ? this.#intervalMs : leaseMs));
+    if (staysMember && this.#tick > separatedSinceTick) return heartbeats.isUnreachableFor(peer, 0);
+    return heartbeats.isUnreachableFor(peer, settleMs + (staysMember ? this.#intervalMs : leaseMs));
   }
 
   #sinceMs(tick: number): number {
@@ -187,12 +189,12 @@ export class Isolation {
     const onlyFresh = sure === "outside";
     const cut = ({ unreachable, unknown }: Reach): readonly string[] =>
       sure === "outside" ? unreachable : [...unreachable, ...unknown];
-    const { contacts, heartbeatMs, membership, runtime, maps } = this.#options;
+    const { heartbeats, heartbeatMs, membership, runtime, maps } = this.#options;
     const { id } = membership.self;
     const freshSinceMs = runtime.monotonicMs() - freshHeartbeats * heartbeatMs;
     const reports = new Map(membership.reports().map((report) => [report.incarnation, report]));
     const graph: Reachability[] = [];
-    const own = { unreachable: contacts.unreachable(), unknown: contacts.unknown() };
+    const own = { unreachable: heartbeats.unreachable(), unknown: heartbeats.unknown() };
     const self: Reachability = { id, unreachable: cut(own), leaving: membership.self.leaving, isNewcomer };
     for (const member of maps.map.members) {
       const report = reports.get(member.incarnation);

@@ -94,7 +94,7 @@ class Wire {
 
 let runtime: ManualRuntime;
 let wire: Wire;
-let contacts: PeerHeartbeats;
+let heartbeats: PeerHeartbeats;
 let changes: string[][];
 let mayGrant: (from: PeerIdentity) => boolean;
 const self = member("a");
@@ -109,25 +109,25 @@ beforeEach(() => {
   wire = new Wire(runtime);
   changes = [];
   mayGrant = () => true;
-  contacts = new PeerHeartbeats({
+  heartbeats = new PeerHeartbeats({
     runtime,
     log: silentLog,
     peers: wire,
     leaseMs,
     heartbeatMs,
     mayGrant: (from) => mayGrant(from),
-    changed: () => void changes.push([...contacts.unreachable()]),
+    changed: () => void changes.push([...heartbeats.unreachable()]),
   });
 });
 
 afterEach(() => {
-  contacts.stop();
+  heartbeats.stop();
   mutants.leaseFromAnswer = false;
 });
 
 describe("pings", () => {
   test("go to every living member but this one, at once and every heartbeat", async () => {
-    contacts.setMembers(self, [self, member("b"), member("c"), member("d", "d1", { dead: "silent" })]);
+    heartbeats.setMembers(self, [self, member("b"), member("c"), member("d", "d1", { dead: "silent" })]);
     expect(wire.sent.map(({ to, kind, payload }) => [to.id, kind, payload.readUInt32BE()])).toEqual([
       ["b", 4, leaseMs],
       ["c", 4, leaseMs],
@@ -138,7 +138,7 @@ describe("pings", () => {
   });
 
   test("are sent with the reply to the peer's ping, so that both nodes wake up only once", async () => {
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.settle();
     const asked = async (afterMs: number): Promise<number> => {
       await runtime.advance(afterMs);
@@ -155,11 +155,11 @@ describe("pings", () => {
 
   test("are sent only once per lease to members whose peer lease isn't needed", async () => {
     const members = [member("b"), member("c")];
-    contacts.setMembers(self, members, new Set(["b"]));
+    heartbeats.setMembers(self, members, new Set(["b"]));
     await runtime.advance(3 * leaseMs);
     expect([wire.pings("b"), wire.pings("c")]).toEqual([1 + 9, 1 + 3]);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
-    contacts.setMembers(self, members, new Set(["b", "c"]));
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
+    heartbeats.setMembers(self, members, new Set(["b", "c"]));
     expect(wire.pings("c")).toBe(2 + 3);
     await runtime.advance(3 * leaseMs);
     expect(wire.pings("c")).toBe(2 + 3 + 9);
@@ -167,32 +167,32 @@ describe("pings", () => {
 
   test("are repeated every interval until a peer lease is granted, but only to partners", async () => {
     for (const id of ["b", "c"]) wire.answers.set(id, 0);
-    contacts.setMembers(self, [member("b"), member("c")], new Set(["b"]));
+    heartbeats.setMembers(self, [member("b"), member("c")], new Set(["b"]));
     await runtime.advance(2 * intervalMs);
     expect([wire.pings("b"), wire.pings("c")]).toEqual([3, 1]);
     wire.answers.set("b", 1);
     await runtime.advance(intervalMs);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
     // A new incarnation needs a new peer lease.
-    contacts.revoke();
+    heartbeats.revoke();
     await runtime.advance(intervalMs);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
   });
 
   test("are sent every interval to a non-partner with pending calls, so its failure is detected quickly", async () => {
-    contacts.setMembers(self, [member("b"), member("c")], new Set());
+    heartbeats.setMembers(self, [member("b"), member("c")], new Set());
     await runtime.advance(leaseMs / 2);
     for (const id of ["b", "c"]) wire.answers.set(id, "held");
     wire.waiting.set("b", 1);
     await runtime.advance(noticedMs);
-    expect(contacts.unreachable()).toEqual(["b"]);
+    expect(heartbeats.unreachable()).toEqual(["b"]);
     await runtime.advance(leaseMs);
-    expect(contacts.unreachable()).toEqual(["b", "c"]);
+    expect(heartbeats.unreachable()).toEqual(["b", "c"]);
   });
 
   test("continue to a member that stays in the map, and stop for one that is removed", async () => {
-    contacts.setMembers(self, [member("b"), member("c")]);
-    contacts.setMembers(self, [member("b", "b1", { leaving: true })]);
+    heartbeats.setMembers(self, [member("b"), member("c")]);
+    heartbeats.setMembers(self, [member("b", "b1", { leaving: true })]);
     expect(wire.sent).toHaveLength(2);
     await runtime.advance(heartbeatMs);
     expect(wire.sent.slice(2).map(({ to }) => to.id)).toEqual(["b"]);
@@ -200,17 +200,17 @@ describe("pings", () => {
 
   test("without an answer don't pile up", async () => {
     wire.answers.set("b", "held");
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.advance(100 * leaseMs);
     expect(wire.pings("b")).toBeLessThanOrEqual(8 * 101);
     expect(runtime.timers).toBeLessThanOrEqual(10);
   });
 
   test("end with stop", async () => {
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.advance(intervalMs);
-    contacts.stop();
-    contacts.setMembers(self, [member("b"), member("c")]);
+    heartbeats.stop();
+    heartbeats.setMembers(self, [member("b"), member("c")]);
     await runtime.advance(leaseMs);
     expect(wire.sent).toHaveLength(1);
     expect(wire.ask(member("b"), asking(leaseMs))).toEqual([0]);
@@ -222,76 +222,76 @@ describe("pings", () => {
 describe("a peer lease held by this node", () => {
   test("counts from before the ping was sent, not from the reply", async () => {
     wire.answers.set("b", "held");
-    contacts.setMembers(self, [member("b")]);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    heartbeats.setMembers(self, [member("b")]);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
     runtime.stall(1_000);
     wire.release();
-    contacts.setMembers(self, [member("b")]);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    heartbeats.setMembers(self, [member("b")]);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
     runtime.stall(leaseMs - 1_000 - 1);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
     runtime.stall(1);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
   });
 
   test("counts from the reply with the leaseFromAnswer mutant", async () => {
     mutants.leaseFromAnswer = true;
     wire.answers.set("b", "held");
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     runtime.stall(1_000);
     wire.release();
     runtime.stall(leaseMs - 1);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
   });
 
   test("is renewed before it runs out, and runs out when answers end", async () => {
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.advance(10 * leaseMs);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
     wire.answers.set("b", "held");
     await runtime.advance(leaseMs);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
   });
 
   test("is neither extended nor revoked by a refusal, which still shows that the peer is reachable", async () => {
-    contacts.setMembers(self, [member("b"), member("c")]);
+    heartbeats.setMembers(self, [member("b"), member("c")]);
     await runtime.settle();
     wire.answers.set("b", 0);
     await runtime.advance(leaseMs - 1);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
     await runtime.advance(1);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
     await runtime.advance(10 * leaseMs);
-    expect(contacts.unreachable()).toEqual([]);
+    expect(heartbeats.unreachable()).toEqual([]);
   });
 
   test("is tied to the grantor's incarnation", async () => {
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.settle();
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
-    expect(contacts.holdsPeerLease(member("b", "b2"))).toBe(false);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b", "b2"))).toBe(false);
     wire.answers.set("b", "held");
-    contacts.setMembers(self, [member("b", "b2")]);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
-    expect(contacts.holdsPeerLease(member("b", "b2"))).toBe(false);
+    heartbeats.setMembers(self, [member("b", "b2")]);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
+    expect(heartbeats.holdsPeerLease(member("b", "b2"))).toBe(false);
     wire.release();
-    expect(contacts.holdsPeerLease(member("b", "b2"))).toBe(true);
+    expect(heartbeats.holdsPeerLease(member("b", "b2"))).toBe(true);
   });
 
   test("is tied to this node's incarnation, even if the reply is still in flight", async () => {
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.settle();
     wire.answers.set("b", "held");
     await runtime.advance(intervalMs);
-    contacts.revoke();
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    heartbeats.revoke();
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
     wire.release();
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
     wire.answers.set("b", 1);
     await runtime.advance(intervalMs);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
-    contacts.setMembers(member("a", "a2"), [member("b")]);
-    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
+    heartbeats.setMembers(member("a", "a2"), [member("b")]);
+    expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
   });
 });
 
@@ -299,24 +299,24 @@ describe("a peer lease granted by this node", () => {
   const b = member("b");
 
   test("lasts the requested time plus clock drift, from when the request arrived", () => {
-    expect(contacts.grantedUntilMs("b1")).toBe(Number.NEGATIVE_INFINITY);
+    expect(heartbeats.grantedUntilMs("b1")).toBe(Number.NEGATIVE_INFINITY);
     expect(wire.ask(b, asking(leaseMs))).toEqual([1]);
-    expect(contacts.grantedUntilMs("b1")).toBe(runtime.nowMs + promiseMs);
+    expect(heartbeats.grantedUntilMs("b1")).toBe(runtime.nowMs + promiseMs);
     runtime.stall(100);
     expect(wire.ask(b, asking(1))).toEqual([1]);
-    expect(contacts.grantedUntilMs("b1")).toBe(runtime.nowMs - 100 + promiseMs);
+    expect(heartbeats.grantedUntilMs("b1")).toBe(runtime.nowMs - 100 + promiseMs);
   });
 
   test("outlasts the holder's view of it, whatever the network delay", async () => {
     const answer = wire.ask(b, asking(leaseMs));
     expect(answer).toEqual([1]);
-    expect(contacts.grantedUntilMs("b1")).toBeGreaterThan(runtime.nowMs + leaseMs);
+    expect(heartbeats.grantedUntilMs("b1")).toBeGreaterThan(runtime.nowMs + leaseMs);
   });
 
   test("is refused to an incarnation that isn't eligible", () => {
     mayGrant = ({ incarnation }) => incarnation === "b1";
     expect(wire.ask(member("b", "b0"), asking(leaseMs))).toEqual([0]);
-    expect(contacts.grantedUntilMs("b0")).toBe(Number.NEGATIVE_INFINITY);
+    expect(heartbeats.grantedUntilMs("b0")).toBe(Number.NEGATIVE_INFINITY);
     expect(wire.ask(b, asking(leaseMs))).toEqual([1]);
   });
 
@@ -329,18 +329,18 @@ describe("a peer lease granted by this node", () => {
 
   test("stays valid when this node becomes a new incarnation", () => {
     wire.ask(b, asking(leaseMs));
-    contacts.revoke();
-    contacts.setMembers(member("a", "a2"), []);
-    expect(contacts.grantedUntilMs("b1")).toBe(runtime.nowMs + promiseMs);
+    heartbeats.revoke();
+    heartbeats.setMembers(member("a", "a2"), []);
+    expect(heartbeats.grantedUntilMs("b1")).toBe(runtime.nowMs + promiseMs);
   });
 
   test("is forgotten only after it has expired", async () => {
     wire.ask(b, asking(leaseMs));
     const untilMs = runtime.nowMs + promiseMs;
     await runtime.advance(promiseMs - 1);
-    expect(contacts.grantedUntilMs("b1")).toBe(untilMs);
+    expect(heartbeats.grantedUntilMs("b1")).toBe(untilMs);
     await runtime.advance(1 + heartbeatMs);
-    expect(contacts.grantedUntilMs("b1")).toBe(Number.NEGATIVE_INFINITY);
+    expect(heartbeats.grantedUntilMs("b1")).toBe(Number.NEGATIVE_INFINITY);
   });
 
   test("is refused to new holders while too many are outstanding", () => {
@@ -351,12 +351,12 @@ describe("a peer lease granted by this node", () => {
   });
 
   test("counts towards the latest expiry unless its holder is excepted", () => {
-    expect(contacts.latestPeerLeaseMs(() => false)).toBe(Number.NEGATIVE_INFINITY);
+    expect(heartbeats.latestPeerLeaseMs(() => false)).toBe(Number.NEGATIVE_INFINITY);
     wire.ask(member("b"), asking(1_000));
     wire.ask(member("c"), asking(3_000));
-    expect(contacts.latestPeerLeaseMs(() => false)).toBe(runtime.nowMs + 3_060);
-    expect(contacts.latestPeerLeaseMs((incarnation) => incarnation === "c1")).toBe(runtime.nowMs + 1_020);
-    expect(contacts.latestPeerLeaseMs(() => true)).toBe(Number.NEGATIVE_INFINITY);
+    expect(heartbeats.latestPeerLeaseMs(() => false)).toBe(runtime.nowMs + 3_060);
+    expect(heartbeats.latestPeerLeaseMs((incarnation) => incarnation === "c1")).toBe(runtime.nowMs + 1_020);
+    expect(heartbeats.latestPeerLeaseMs(() => true)).toBe(Number.NEGATIVE_INFINITY);
   });
 });
 
@@ -364,56 +364,56 @@ describe("a member", () => {
   test.each(["held", "PEER_REFUSED", "PEER_UNREACHABLE"] as const)(
     "becomes unreachable after half a lease of failed pings, and not before: %s",
     async (answer) => {
-      contacts.setMembers(self, [member("b"), member("c")]);
+      heartbeats.setMembers(self, [member("b"), member("c")]);
       await runtime.advance(leaseMs);
       wire.fail("b", answer);
       await runtime.advance(leaseMs / 2);
-      expect(contacts.unreachable()).toEqual([]);
+      expect(heartbeats.unreachable()).toEqual([]);
       await runtime.advance(noticedMs - leaseMs / 2);
-      expect(contacts.unreachable()).toEqual(["b"]);
+      expect(heartbeats.unreachable()).toEqual(["b"]);
       expect(changes).toEqual([["b"]]);
     },
   );
 
   test("becomes unreachable one heartbeat later if no calls to it are pending", async () => {
-    contacts.setMembers(self, [member("b"), member("c")]);
+    heartbeats.setMembers(self, [member("b"), member("c")]);
     await runtime.advance(leaseMs);
     expect(runtime.timers).toBe(1);
     wire.answers.set("b", "held");
     await runtime.advance(heartbeatMs + leaseMs / 2 - 1);
-    expect(contacts.unreachable()).toEqual([]);
+    expect(heartbeats.unreachable()).toEqual([]);
     await runtime.advance(noticedMs - leaseMs / 2);
-    expect(contacts.unreachable()).toEqual(["b"]);
+    expect(heartbeats.unreachable()).toEqual(["b"]);
   });
 
   test("has unknown reachability until it first answers", async () => {
     wire.answers.set("b", "held");
-    contacts.setMembers(self, [member("b"), member("c")]);
+    heartbeats.setMembers(self, [member("b"), member("c")]);
     await runtime.settle();
-    expect(contacts.unreachable()).toEqual([]);
-    expect(contacts.unknown()).toEqual(["b"]);
+    expect(heartbeats.unreachable()).toEqual([]);
+    expect(heartbeats.unknown()).toEqual(["b"]);
     wire.release();
-    expect(contacts.unknown()).toEqual([]);
+    expect(heartbeats.unknown()).toEqual([]);
     wire.fail("b", "held");
     await runtime.advance(noticedMs);
-    expect([contacts.unreachable(), contacts.unknown()]).toEqual([["b"], []]);
+    expect([heartbeats.unreachable(), heartbeats.unknown()]).toEqual([["b"], []]);
     expect(changes).toEqual([["b"]]);
   });
 
   test("becomes reachable again when any ping is answered, however late", async () => {
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.settle();
     wire.fail("b", "held");
     await runtime.advance(noticedMs);
-    expect(contacts.unreachable()).toEqual(["b"]);
+    expect(heartbeats.unreachable()).toEqual(["b"]);
     wire.release();
-    expect(contacts.unreachable()).toEqual([]);
+    expect(heartbeats.unreachable()).toEqual([]);
     expect(changes).toEqual([["b"], []]);
   });
 
   test("stays reachable if its replies are late but keep arriving", async () => {
     wire.answers.set("b", "held");
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     for (let i = 0; i < 20; i++) {
       await runtime.advance(3 * intervalMs);
       wire.release();
@@ -423,13 +423,13 @@ describe("a member", () => {
 
   test("stays reachable if pings fail because this node is overloaded", async () => {
     wire.answers.set("b", "OVERLOADED");
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     await runtime.advance(10 * leaseMs);
     expect(changes).toEqual([]);
   });
 
   test("stays reachable while this node stalls repeatedly", async () => {
-    contacts.setMembers(self, [member("b"), member("c")]);
+    heartbeats.setMembers(self, [member("b"), member("c")]);
     wire.answers.set("b", "held");
     for (let i = 0; i < 10; i++) {
       await runtime.advance(intervalMs);
@@ -440,42 +440,42 @@ describe("a member", () => {
     expect(changes).toEqual([]);
     // A member that stays silent after the stalls is still detected.
     await runtime.advance(noticedMs + intervalMs);
-    expect(contacts.unreachable()).toEqual(["b"]);
+    expect(heartbeats.unreachable()).toEqual(["b"]);
   });
 
   test("becomes unreachable only through silence since this node's last stall", async () => {
-    contacts.setMembers(self, [member("b")]);
+    heartbeats.setMembers(self, [member("b")]);
     wire.answers.set("b", "held");
     await runtime.advance(leaseMs / 2);
     runtime.stall(2 * leaseMs);
     await runtime.advance(leaseMs / 2 - intervalMs);
-    expect(contacts.unreachable()).toEqual([]);
+    expect(heartbeats.unreachable()).toEqual([]);
     await runtime.advance(noticedMs - leaseMs / 2 + 2 * intervalMs);
-    expect(contacts.unreachable()).toEqual(["b"]);
+    expect(heartbeats.unreachable()).toEqual(["b"]);
   });
 
   test("accumulates unreachable time only while this node is running", async () => {
-    contacts.setMembers(self, [member("b"), member("c")]);
+    heartbeats.setMembers(self, [member("b"), member("c")]);
     wire.fail("b", "held");
     await runtime.advance(noticedMs);
-    expect(contacts.isUnreachableFor(member("b"), 0)).toBe(true);
-    expect(contacts.isUnreachableFor(member("b"), leaseMs)).toBe(false);
-    expect(contacts.isUnreachableFor(member("c"), 0)).toBe(false);
+    expect(heartbeats.isUnreachableFor(member("b"), 0)).toBe(true);
+    expect(heartbeats.isUnreachableFor(member("b"), leaseMs)).toBe(false);
+    expect(heartbeats.isUnreachableFor(member("c"), 0)).toBe(false);
     runtime.stall(10 * leaseMs);
     await runtime.advance(intervalMs);
-    expect(contacts.isUnreachableFor(member("b"), leaseMs)).toBe(false);
+    expect(heartbeats.isUnreachableFor(member("b"), leaseMs)).toBe(false);
     await runtime.advance(leaseMs);
-    expect(contacts.isUnreachableFor(member("b"), leaseMs)).toBe(true);
-    expect(contacts.isUnreachableFor(member("b", "b2"), 0)).toBe(false);
+    expect(heartbeats.isUnreachableFor(member("b"), leaseMs)).toBe(true);
+    expect(heartbeats.isUnreachableFor(member("b", "b2"), 0)).toBe(false);
   });
 
   test("is no longer listed as unreachable once it leaves or changes incarnation", async () => {
-    contacts.setMembers(self, [member("b"), member("c"), member("d")]);
+    heartbeats.setMembers(self, [member("b"), member("c"), member("d")]);
     for (const id of ["b", "c", "d"]) wire.fail(id, "PEER_UNREACHABLE");
     await runtime.advance(noticedMs);
-    expect(contacts.unreachable()).toEqual(["b", "c", "d"]);
-    contacts.setMembers(self, [member("d", "d2"), member("b")]);
-    expect(contacts.unreachable()).toEqual(["b"]);
+    expect(heartbeats.unreachable()).toEqual(["b", "c", "d"]);
+    heartbeats.setMembers(self, [member("d", "d2"), member("b")]);
+    expect(heartbeats.unreachable()).toEqual(["b"]);
     expect(changes.at(-1)).toEqual(["b"]);
   });
 
@@ -499,11 +499,11 @@ describe("a member", () => {
 });
 
 describe("over real links", () => {
-  const nodes: { peers: Peers; contacts: PeerHeartbeats; member: Member }[] = [];
+  const nodes: { peers: Peers; heartbeats: PeerHeartbeats; member: Member }[] = [];
 
   afterEach(async () => {
     for (const node of nodes.splice(0)) {
-      node.contacts.stop();
+      node.heartbeats.stop();
       await close(node.peers);
     }
   });
@@ -527,7 +527,7 @@ describe("over real links", () => {
     const made = {
       peers,
       member: member(id, incarnation, { port }),
-      contacts: new PeerHeartbeats({
+      heartbeats: new PeerHeartbeats({
         runtime,
         log: silentLog,
         peers,
@@ -545,33 +545,33 @@ describe("over real links", () => {
     const transport = new MemoryTransport(runtime);
     const a = await node(transport, "a");
     const b = await node(transport, "b");
-    a.contacts.setMembers(a.member, [a.member, b.member]);
-    b.contacts.setMembers(b.member, [a.member, b.member]);
+    a.heartbeats.setMembers(a.member, [a.member, b.member]);
+    b.heartbeats.setMembers(b.member, [a.member, b.member]);
     await runtime.advance(10 * leaseMs);
-    expect(a.contacts.holdsPeerLease(b.member)).toBe(true);
-    expect(b.contacts.holdsPeerLease(a.member)).toBe(true);
-    expect(b.contacts.grantedUntilMs("a1")).toBeGreaterThan(runtime.nowMs);
-    expect(a.contacts.unreachable()).toEqual([]);
-    b.contacts.stop();
+    expect(a.heartbeats.holdsPeerLease(b.member)).toBe(true);
+    expect(b.heartbeats.holdsPeerLease(a.member)).toBe(true);
+    expect(b.heartbeats.grantedUntilMs("a1")).toBeGreaterThan(runtime.nowMs);
+    expect(a.heartbeats.unreachable()).toEqual([]);
+    b.heartbeats.stop();
     await close(b.peers);
     await runtime.advance(leaseMs);
-    expect(a.contacts.holdsPeerLease(b.member)).toBe(false);
-    expect(a.contacts.unreachable()).toEqual(["b"]);
+    expect(a.heartbeats.holdsPeerLease(b.member)).toBe(false);
+    expect(a.heartbeats.unreachable()).toEqual(["b"]);
   });
 
   test("a new incarnation starts without peer leases, and then obtains its own", async () => {
     const transport = new MemoryTransport(runtime);
     const a = await node(transport, "a");
     const b = await node(transport, "b");
-    a.contacts.setMembers(a.member, [b.member]);
+    a.heartbeats.setMembers(a.member, [b.member]);
     await runtime.advance(leaseMs);
-    const promisedMs = b.contacts.grantedUntilMs("a1");
-    a.contacts.revoke();
+    const promisedMs = b.heartbeats.grantedUntilMs("a1");
+    a.heartbeats.revoke();
     a.peers.setSelf({ id: "a", incarnation: "a2" });
-    expect(a.contacts.holdsPeerLease(b.member)).toBe(false);
+    expect(a.heartbeats.holdsPeerLease(b.member)).toBe(false);
     await runtime.advance(2 * intervalMs);
-    expect(a.contacts.holdsPeerLease(b.member)).toBe(true);
-    expect(b.contacts.grantedUntilMs("a1")).toBe(promisedMs);
-    expect(b.contacts.grantedUntilMs("a2")).toBeGreaterThan(promisedMs);
+    expect(a.heartbeats.holdsPeerLease(b.member)).toBe(true);
+    expect(b.heartbeats.grantedUntilMs("a1")).toBe(promisedMs);
+    expect(b.heartbeats.grantedUntilMs("a2")).toBeGreaterThan(promisedMs);
   });
 });

@@ -66,7 +66,7 @@ interface Ping {
 }
 
 /** The ping state of one other member. */
-interface Contact {
+interface PeerState {
   member: Member;
   /** The member shares a partition with this node, which may therefore need its peer lease. */
   isPartner: boolean;
@@ -91,7 +91,7 @@ export class PeerHeartbeats {
   readonly #intervalMs: number;
   readonly #request = Buffer.alloc(4);
   readonly #askedMs: number;
-  readonly #contacts = new Map<string, Contact>();
+  readonly #states = new Map<string, PeerState>();
   /** Expiry of the peer leases that this node has granted, by incarnation, on its monotonic clock. */
   readonly #grantedLeases = new Map<string, number>();
   /** This node's running time, which excludes stalls. */
@@ -121,8 +121,8 @@ export class PeerHeartbeats {
       answer.writeDoubleBE(runtime.wallMs(), 1);
       request.reply(answer);
       // Both are awake now, and this goes out with the answer.
-      const contact = this.#contacts.get(request.from.id);
-      if (contact !== undefined && this.#isDue(contact)) this.#ping(contact);
+      const state = this.#states.get(request.from.id);
+      if (state !== undefined && this.#isDue(state)) this.#ping(state);
     });
     peers.silence.beforeCalls = () => this.#wake();
     this.#ranUntilMs = runtime.monotonicMs();
@@ -140,20 +140,20 @@ export class PeerHeartbeats {
     this.#self = self.incarnation;
     const wanted = others.filter(({ id, dead }) => id !== self.id && dead === "");
     const incarnations = new Set(wanted.map(({ incarnation }) => incarnation));
-    for (const [id, { member }] of this.#contacts) {
-      if (!incarnations.has(member.incarnation)) this.#contacts.delete(id);
+    for (const [id, { member }] of this.#states) {
+      if (!incarnations.has(member.incarnation)) this.#states.delete(id);
     }
     for (const member of wanted) {
-      const known = this.#contacts.get(member.id);
-      const contact = known ?? newContact(member);
+      const known = this.#states.get(member.id);
+      const state = known ?? newPeerState(member);
       const isPartner = partners?.has(member.id) ?? true;
-      const isNewPartner = isPartner && !contact.isPartner;
-      contact.member = member;
-      contact.isPartner = isPartner;
-      if (known === undefined) this.#contacts.set(member.id, contact);
-      if (known === undefined || isNewPartner) this.#ping(contact);
+      const isNewPartner = isPartner && !state.isPartner;
+      state.member = member;
+      state.isPartner = isPartner;
+      if (known === undefined) this.#states.set(member.id, state);
+      if (known === undefined || isNewPartner) this.#ping(state);
     }
-    this.clocks.retain(new Set(this.#contacts.keys()));
+    this.clocks.retain(new Set(this.#states.keys()));
     this.#tell();
   }
 
@@ -161,11 +161,11 @@ export class PeerHeartbeats {
    * Whether this incarnation holds a valid peer lease from `peer`. Check it in the tick that relies on it.
    */
   holdsPeerLease(peer: PeerIdentity): boolean {
-    const contact = this.#contacts.get(peer.id);
+    const state = this.#states.get(peer.id);
     return (
-      contact !== undefined &&
-      contact.member.incarnation === peer.incarnation &&
-      this.#options.runtime.monotonicMs() < contact.grantedUntilMs
+      state !== undefined &&
+      state.member.incarnation === peer.incarnation &&
+      this.#options.runtime.monotonicMs() < state.grantedUntilMs
     );
   }
 
@@ -195,11 +195,11 @@ export class PeerHeartbeats {
    */
   revoke(): void {
     this.#wake();
-    for (const contact of this.#contacts.values()) {
-      contact.grantedUntilMs = Number.NEGATIVE_INFINITY;
+    for (const state of this.#states.values()) {
+      state.grantedUntilMs = Number.NEGATIVE_INFINITY;
       // A reply to the previous incarnation's ping must not give the new one a peer lease.
-      for (const ping of contact.pings) ping.judged = true;
-      contact.pings.clear();
+      for (const ping of state.pings) ping.judged = true;
+      state.pings.clear();
     }
   }
 
@@ -210,7 +210,7 @@ export class PeerHeartbeats {
 
   /** Ids of the members that have never answered but aren't {@link unreachable} yet, sorted. */
   unknown(): readonly string[] {
-    return [...this.#contacts]
+    return [...this.#states]
       .filter(([, { reached, unreachableSinceRunMs }]) => !reached && unreachableSinceRunMs === never)
       .map(([id]) => id)
       .sort();
@@ -222,16 +222,16 @@ export class PeerHeartbeats {
 
   /** Whether this incarnation has been {@link unreachable} for `ms` of this node's running time. */
   isUnreachableFor(peer: PeerIdentity, ms: number): boolean {
-    const contact = this.#contacts.get(peer.id);
-    if (contact === undefined || contact.member.incarnation !== peer.incarnation) return false;
-    return this.#hasRun(contact.unreachableSinceRunMs, ms);
+    const state = this.#states.get(peer.id);
+    if (state === undefined || state.member.incarnation !== peer.incarnation) return false;
+    return this.#hasRun(state.unreachableSinceRunMs, ms);
   }
 
   stop(): void {
     this.#stopped = true;
     this.#isResting = false;
     this.#timer?.cancel();
-    this.#contacts.clear();
+    this.#states.clear();
   }
 
   /** Schedules the next round for the next multiple of `everyMs`. */
@@ -256,12 +256,12 @@ export class PeerHeartbeats {
     for (const [incarnation, untilMs] of this.#grantedLeases) {
       if (untilMs <= nowMs) this.#grantedLeases.delete(incarnation);
     }
-    for (const contact of this.#contacts.values()) {
-      for (const ping of contact.pings) {
-        if (this.#hasRun(ping.sentAtRunMs, leaseMs / 4)) this.#strike(contact, ping);
+    for (const state of this.#states.values()) {
+      for (const ping of state.pings) {
+        if (this.#hasRun(ping.sentAtRunMs, leaseMs / 4)) this.#strike(state, ping);
       }
-      this.#judge(contact);
-      if ((isHeartbeat && this.#isDue(contact)) || !this.#isAtEase(contact)) this.#ping(contact);
+      this.#judge(state);
+      if ((isHeartbeat && this.#isDue(state)) || !this.#isAtEase(state)) this.#ping(state);
     }
     this.#tell();
     peers.silence.look();
@@ -273,14 +273,14 @@ export class PeerHeartbeats {
   /**
    * A ping may be sent up to half a heartbeat early, because the next opportunity is a whole heartbeat later.
    */
-  #isDue({ isPartner, pingedAtMs }: Contact): boolean {
+  #isDue({ isPartner, pingedAtMs }: PeerState): boolean {
     const { heartbeatMs, leaseMs, runtime } = this.#options;
     const restMs = isPartner ? heartbeatMs : leaseMs;
     return runtime.monotonicMs() - pingedAtMs >= restMs - heartbeatMs / 2;
   }
 
   /** Whether the member is healthy and idle, so that it needs no ping before one is due. */
-  #isAtEase({ grantedUntilMs, isPartner, member, pings, reached, strikes }: Contact): boolean {
+  #isAtEase({ grantedUntilMs, isPartner, member, pings, reached, strikes }: PeerState): boolean {
     if (!reached || strikes > 0 || pings.size > 0) return false;
     const { peers, runtime } = this.#options;
     return (!isPartner || grantedUntilMs > runtime.monotonicMs()) && peers.waitingFor(member) === 0;
@@ -289,7 +289,7 @@ export class PeerHeartbeats {
   /** Sleeps until the next heartbeat if everything is healthy and idle. */
   #rest(): void {
     if (this.#isResting || !this.#isCalm || this.#stopped) return;
-    for (const contact of this.#contacts.values()) if (!this.#isAtEase(contact)) return;
+    for (const state of this.#states.values()) if (!this.#isAtEase(state)) return;
     this.#schedule(this.#options.heartbeatMs);
     this.#isResting = true;
   }
@@ -317,63 +317,63 @@ export class PeerHeartbeats {
 
   /** This node itself has stalled: silence up to now says nothing about the others. */
   #excuse(): void {
-    for (const contact of this.#contacts.values()) {
-      for (const ping of contact.pings) ping.judged = true;
-      contact.strikes = 0;
+    for (const state of this.#states.values()) {
+      for (const ping of state.pings) ping.judged = true;
+      state.strikes = 0;
     }
   }
 
-  #ping(contact: Contact): void {
-    if (contact.pings.size >= pingsMax) return;
+  #ping(state: PeerState): void {
+    if (state.pings.size >= pingsMax) return;
     const { peers, runtime, leaseMs } = this.#options;
     this.#wake();
     const ping: Ping = { sentAtMs: runtime.monotonicMs(), sentAtRunMs: this.#runMs, judged: false };
-    contact.pings.add(ping);
-    contact.pingedAtMs = ping.sentAtMs;
-    peers.call(contact.member, PeerKind.peerLease, this.#request, leaseMs, {
+    state.pings.add(ping);
+    state.pingedAtMs = ping.sentAtMs;
+    peers.call(state.member, PeerKind.peerLease, this.#request, leaseMs, {
       reply: (payload) => {
-        if (payload.length === answerBytes && contact.pings.has(ping))
-          this.clocks.told(contact.member.id, payload.readDoubleBE(1), ping.sentAtMs);
-        this.#answered(contact, ping, payload[0] === granted);
+        if (payload.length === answerBytes && state.pings.has(ping))
+          this.clocks.told(state.member.id, payload.readDoubleBE(1), ping.sentAtMs);
+        this.#answered(state, ping, payload[0] === granted);
       },
       failed: ({ code }) => {
-        if (!contact.pings.delete(ping)) return;
+        if (!state.pings.delete(ping)) return;
         // These errors are local, and say nothing about the peer.
         if (code === "OVERLOADED" || code === "CLOSED") return;
-        this.#strike(contact, ping);
-        this.#judge(contact);
+        this.#strike(state, ping);
+        this.#judge(state);
         this.#tell();
       },
     });
   }
 
-  #answered(contact: Contact, ping: Ping, isGranted: boolean): void {
+  #answered(state: PeerState, ping: Ping, isGranted: boolean): void {
     // Ignore the reply to a ping that a previous incarnation sent.
-    if (!contact.pings.delete(ping)) return;
+    if (!state.pings.delete(ping)) return;
     if (isGranted) {
       const fromMs = mutants.leaseFromAnswer ? this.#options.runtime.monotonicMs() : ping.sentAtMs;
-      contact.grantedUntilMs = Math.max(contact.grantedUntilMs, fromMs + this.#askedMs);
+      state.grantedUntilMs = Math.max(state.grantedUntilMs, fromMs + this.#askedMs);
     }
-    contact.strikes = 0;
-    contact.reached = true;
-    if (contact.unreachableSinceRunMs === never) {
+    state.strikes = 0;
+    state.reached = true;
+    if (state.unreachableSinceRunMs === never) {
       this.#rest();
       return;
     }
-    contact.unreachableSinceRunMs = never;
+    state.unreachableSinceRunMs = never;
     this.#tell();
   }
 
-  #strike(contact: Contact, ping: Ping): void {
+  #strike(state: PeerState, ping: Ping): void {
     if (ping.judged) return;
     ping.judged = true;
-    if (contact.strikes++ === 0) contact.firstStrikeRunMs = ping.sentAtRunMs;
+    if (state.strikes++ === 0) state.firstStrikeRunMs = ping.sentAtRunMs;
   }
 
-  #judge(contact: Contact): void {
-    if (contact.strikes < strikesMin || contact.unreachableSinceRunMs !== never) return;
-    if (this.#hasRun(contact.firstStrikeRunMs, this.#options.leaseMs / 2))
-      contact.unreachableSinceRunMs = this.#runMs;
+  #judge(state: PeerState): void {
+    if (state.strikes < strikesMin || state.unreachableSinceRunMs !== never) return;
+    if (this.#hasRun(state.firstStrikeRunMs, this.#options.leaseMs / 2))
+      state.unreachableSinceRunMs = this.#runMs;
   }
 
   /** Recomputes the list of unreachable members, and reports it if it has changed. */
@@ -381,7 +381,7 @@ export class PeerHeartbeats {
     if (this.#stopped) return;
     const { changed, log } = this.#options;
     const before = this.#unreachable;
-    const now = [...this.#contacts]
+    const now = [...this.#states]
       .filter(([, { unreachableSinceRunMs }]) => unreachableSinceRunMs !== never)
       .map(([id]) => id)
       .sort();
@@ -403,7 +403,7 @@ export class PeerHeartbeats {
   }
 }
 
-function newContact(member: Member): Contact {
+function newPeerState(member: Member): PeerState {
   return {
     member,
     isPartner: false,

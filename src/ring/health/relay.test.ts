@@ -36,7 +36,7 @@ class Node {
       self: () => self,
       map: () => ({ featureLevel: 2, members: open.map(({ member }) => member) }) as unknown as PartitionMap,
       client: () => undefined,
-      contacts: { unreachable: () => this.unreachable, unknown: () => [] },
+      heartbeats: { unreachable: () => this.unreachable, unknown: () => [] },
       reports: () => open.map(({ member, reported }) => ({ ...member, unreachable: reported, unknown: [] })),
     });
     this.relay.handle(kind, (request) => {

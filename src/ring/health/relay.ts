@@ -18,7 +18,7 @@ export interface RelayOptions {
   readonly map: () => PartitionMap;
   /** The living client with that ID, if any. */
   readonly client: (id: string) => Member | undefined;
-  readonly contacts: Pick<PeerHeartbeats, "unreachable" | "unknown">;
+  readonly heartbeats: Pick<PeerHeartbeats, "unreachable" | "unknown">;
   /** The other members' reachability reports. */
   readonly reports: () => readonly (PeerIdentity & Reach)[];
 }
@@ -56,7 +56,7 @@ export class Relay {
 
   /** Whether `to` is directly reachable. */
   reaches(to: PeerIdentity): boolean {
-    return !this.#options.contacts.unreachable().includes(to.id);
+    return !this.#options.heartbeats.unreachable().includes(to.id);
   }
 
   /** Like `Peers.call`, but relayed if necessary. `to` must have registered the kind with {@link handle}. */
@@ -102,11 +102,17 @@ export class Relay {
    * Picks, round-robin, a member that is connected to both this node and `to`; undefined if there is none.
    */
   #between(to: Member): Member | undefined {
-    const { contacts, reports, self, map } = this.#options;
+    const { heartbeats, reports, self, map } = this.#options;
     if (featureLevelOf(map()) < relayLevel) return undefined;
     const known = new Map(reports().map((report) => [report.incarnation, report]));
     const cutFromTo = known.get(to.incarnation)?.unreachable ?? [];
-    const cut = new Set([self().id, to.id, ...contacts.unreachable(), ...contacts.unknown(), ...cutFromTo]);
+    const cut = new Set([
+      self().id,
+      to.id,
+      ...heartbeats.unreachable(),
+      ...heartbeats.unknown(),
+      ...cutFromTo,
+    ]);
     const members = map().members.filter(({ id, incarnation, dead }) => {
       const report = known.get(incarnation);
       const reachesIt = report !== undefined && !report.unreachable.includes(to.id);

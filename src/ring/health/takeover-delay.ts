@@ -12,7 +12,7 @@ const rememberedMax = 64;
 export interface TakeoverDelayOptions {
   readonly runtime: Runtime;
   readonly mapStore: MapStore;
-  readonly contacts: PeerHeartbeats;
+  readonly heartbeats: PeerHeartbeats;
   readonly membership: Membership;
   /**
    * Whether peer leases granted before a restart may still matter, because this node resumes partitions from
@@ -37,7 +37,7 @@ export class TakeoverDelay {
   /** The remaining wait for the assignment's owner, or 0. Call it again after that time. */
   leftMs(assignment: Assignment): number {
     if (!assignment.wait) return 0;
-    const { contacts, isDead, mayHaveGranted, runtime, mapStore } = this.#options;
+    const { heartbeats, isDead, mayHaveGranted, runtime, mapStore } = this.#options;
     const nowMs = runtime.monotonicMs();
     if (assignment.came !== "promotion") {
       const sinceMs = this.#sinceMs.get(assignment.since) ?? nowMs;
@@ -46,7 +46,7 @@ export class TakeoverDelay {
       return Math.max(0, sinceMs + this.#silenceMs - nowMs);
     }
     const living = new Set(mapStore.map.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));
-    const grantedMs = contacts.latestPeerLeaseMs(
+    const grantedMs = heartbeats.latestPeerLeaseMs(
       (incarnation) => living.has(incarnation) || isDead(incarnation),
     );
     const grantedBeforeMs = mayHaveGranted ? this.#startedAtMs + this.#silenceMs : 0;

@@ -22,7 +22,7 @@ export interface ClientRecoveryOptions {
   readonly log: Log;
   readonly peers: Pick<Peers, "setSecret">;
   readonly mapStore: MapStore;
-  readonly contacts: Pick<PeerHeartbeats, "unreachable">;
+  readonly heartbeats: Pick<PeerHeartbeats, "unreachable">;
 }
 
 export class ClientRecovery {
@@ -69,8 +69,8 @@ export class ClientRecovery {
   }
 
   #isLeftAlone(): boolean {
-    const { contacts, mapStore } = this.#options;
-    const unreachable = new Set(contacts.unreachable());
+    const { heartbeats, mapStore } = this.#options;
+    const unreachable = new Set(heartbeats.unreachable());
     return livingMembers(mapStore.map).every(({ id }) => unreachable.has(id));
   }
 
