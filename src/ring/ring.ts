@@ -160,7 +160,7 @@ export class Ring extends RingEmitter {
       admission,
       ...config,
       stored: store.writer("coordinator"),
-      mayBePaused: (member) => host !== undefined && !this.#services.evidence.isMissing(member),
+      mayBePaused: (member) => host !== undefined && !this.#services.crashDetector.isMissing(member),
     });
     this.#failedDisk = new FailedDisk({ mapStore, membership, coordinator: this.#coordinator, regained });
     const host = options.host?.(this);
@@ -172,7 +172,7 @@ export class Ring extends RingEmitter {
         host,
         onOwn: () => this.#own,
         onRelease: () => this.#release,
-        isDead: (member) => this.#services.evidence.isDead(member),
+        isDead: (member) => this.#services.crashDetector.isDead(member),
         isUnreachable: (member) => this.#services.isolation.shouldDrop(member),
         isBroken: (partition, member) => host?.isBroken(partition, member) === true,
         hasLeft: () => this.#departure.state === "left",
@@ -203,7 +203,7 @@ export class Ring extends RingEmitter {
   async #start(options: RingOptions<Ring>, startup: Startup): Promise<void> {
     const { startTimeoutMs } = this.config;
     this.#mapStore.subscribe((map, previous) => this.#onMap(map, previous));
-    this.peers.onLink((peer, event) => this.#services.evidence.linkEvent(peer, event));
+    this.peers.onLink((peer, event) => this.#services.crashDetector.linkEvent(peer, event));
     startup.cause = () => this.#services.restoreWaitsFor;
     // Load the member records and the map in parallel. A failure surfaces later, where the records are
     // awaited.

@@ -100,7 +100,7 @@ export class RingServices {
   readonly isolation: Isolation;
   readonly #restorer: MapRestorer | ClientRecovery;
   readonly #exchange: MapExchange;
-  readonly evidence: CrashDetector;
+  readonly crashDetector: CrashDetector;
   readonly waits: TakeoverDelay;
   /**
    * This node's latest incarnation that appeared in a map. Once admitted, an incarnation stops offering its
@@ -146,7 +146,7 @@ export class RingServices {
         const answers = [peers.probe(peer, askTimeoutMs), options.coordination.seek(name, askTimeoutMs)];
         return (await Promise.all(answers)).some((answer) => answer === "alive" || answer === "present");
       },
-      hasExited: (peer) => this.evidence.hasExited(peer),
+      hasExited: (peer) => this.crashDetector.hasExited(peer),
       isPredecessor: (record) => isPredecessor(memberOfRecord(record), options.disk),
       ...(!isClient && { settings: sharedSettings(config) }),
       changed: () => {
@@ -191,7 +191,7 @@ export class RingServices {
       heartbeats: this.#heartbeats,
       membership: this.membership,
       mayHaveGranted: options.disk !== undefined,
-      isDead: (incarnation) => this.evidence.isDead({ incarnation }),
+      isDead: (incarnation) => this.crashDetector.isDead({ incarnation }),
     });
     this.relay = new Relay({
       peers,
@@ -222,7 +222,7 @@ export class RingServices {
           leaseMs,
           membership: this.membership,
           isCutOff: () => options.coordination.status === "disconnected",
-          isDead: (peer) => this.evidence.isDead(peer),
+          isDead: (peer) => this.crashDetector.isDead(peer),
         });
     this.#exchange = new MapExchange({
       log,
@@ -242,7 +242,7 @@ export class RingServices {
         options.membersChanged();
       },
     });
-    this.evidence = new CrashDetector({
+    this.crashDetector = new CrashDetector({
       runtime,
       log,
       peers,
@@ -282,7 +282,7 @@ export class RingServices {
     for (const member of newlyDead(map, previous)) this.#options.peers.giveUp(member);
     this.#heartbeats.setMembers(this.membership.self, map.members, partners(map, id));
     this.#seekDeaths();
-    this.evidence.pruneProofs(map.members);
+    this.crashDetector.pruneProofs(map.members);
   }
 
   /**
@@ -302,17 +302,17 @@ export class RingServices {
     if (config.role === "client") return;
     const members = mapStore.map.members.filter(({ dead }) => dead !== "gone");
     const others = [...members, ...this.membership.clients()];
-    this.evidence.setMembers(others.filter(({ id }) => id !== this.membership.self.id));
+    this.crashDetector.setMembers(others.filter(({ id }) => id !== this.membership.self.id));
   }
 
   /** One sentence for each member or joining node whose address is unreachable from here. */
   addressProblems(): string[] {
-    return [...this.evidence.suspicions(), ...this.admission.refusals().map(({ why }) => why)];
+    return [...this.crashDetector.suspicions(), ...this.admission.refusals().map(({ why }) => why)];
   }
 
   stop(): void {
     this.#restorer.stop();
-    this.evidence.stop();
+    this.crashDetector.stop();
     this.fencing.stop();
     this.#heartbeats.stop();
     this.#renewals.stop();

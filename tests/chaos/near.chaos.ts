@@ -91,7 +91,7 @@ function machineOf(id: string): string {
 }
 
 /** Writes the nodes' logs and the history, whose times are on the same clock. */
-function keepEvidence(all: readonly Application[], history: readonly Operation[]): void {
+function saveLogs(all: readonly Application[], history: readonly Operation[]): void {
   const folder = fileURLToPath(new URL(`../../.artefacts/chaos/near-${process.pid}`, import.meta.url));
   mkdirSync(folder, { recursive: true });
   writeFileSync(
@@ -162,7 +162,7 @@ test(title, async () => {
     console.log(
       `chaos: ${title}: ${history.length} operations, ${near} of them answered by near copies, ${errors.length} errors, ${describeVerdict(verdict)}`,
     );
-    if (!verdict.ok) keepEvidence(all, history);
+    if (!verdict.ok) saveLogs(all, history);
     expect(describeVerdict(verdict)).toBe("linearizable");
     // Operations may fail in a process that hangs past their deadline.
     expect(errors.filter((error) => !/DEADLINE_EXCEEDED|LINK_LOST/.test(error))).toEqual([]);

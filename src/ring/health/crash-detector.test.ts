@@ -19,7 +19,7 @@ let probed: ProbeResult;
 let mayLackPresence: boolean;
 let dead: string[];
 let lines: string[];
-let evidence: CrashDetector;
+let crashDetector: CrashDetector;
 /** The handler for other members' presence queries. */
 let asked: RequestHandler;
 
@@ -48,7 +48,7 @@ beforeEach(() => {
   const note = ({ event }: { event: string }, message: string): void =>
     void lines.push(`${event}: ${message}`);
   const log: Log = { debug: note, info: note, warn: note, error: note };
-  evidence = new CrashDetector({
+  crashDetector = new CrashDetector({
     ...{ runtime, log, clusterName: "p" },
     coordination: {
       name: "NATS",
@@ -73,12 +73,12 @@ beforeEach(() => {
 });
 
 async function known(): Promise<void> {
-  evidence.setMembers([b, c]);
+  crashDetector.setMembers([b, c]);
   await runtime.advance(10);
 }
 
 function tell(...events: LinkEvent[]): void {
-  for (const event of events) evidence.linkEvent(b, event);
+  for (const event of events) crashDetector.linkEvent(b, event);
 }
 
 test.each(["refused", "replaced"] as const)(
@@ -177,7 +177,7 @@ describe("a member that this node has never had a link to", () => {
     vantage = { ...vantage, isLocal: true };
     presence = "absent";
     probed = "replaced";
-    expect(await evidence.hasExited({ ...b, port: 9 })).toBe(true);
+    expect(await crashDetector.hasExited({ ...b, port: 9 })).toBe(true);
     expect(dead).toEqual(["b"]);
   });
 });
@@ -192,7 +192,7 @@ describe("a silent member whose links this node didn't see close", () => {
 
   beforeEach(async () => {
     presence = "absent";
-    evidence.setMembers([{ ...b, dead: "silent" }, c]);
+    crashDetector.setMembers([{ ...b, dead: "silent" }, c]);
     await runtime.advance(10);
   });
 
@@ -219,7 +219,7 @@ describe("a silent member whose links this node didn't see close", () => {
   test("is dead after two minutes of refused connections if the store has no presence detection", async () => {
     [presence, mayLackPresence] = ["unknown", true];
     await look("refused", 110);
-    expect([dead, evidence.isMissing(b)]).toEqual([[], true]);
+    expect([dead, crashDetector.isMissing(b)]).toEqual([[], true]);
     await look("refused", 15);
     expect(dead).toContain("b");
   });
@@ -232,7 +232,7 @@ describe("a silent member whose links this node didn't see close", () => {
   });
 
   test("isn't dead while its lease may hold", async () => {
-    evidence.setMembers([b, c]);
+    crashDetector.setMembers([b, c]);
     await look("refused", 300);
     expect(dead).toEqual([]);
   });
@@ -280,10 +280,10 @@ test("a member that answers through the store is alive despite refused connectio
   expect(dead).toEqual([]);
   const sentence =
     "b is alive, but nothing is listening at its advertised address 10.0.0.7:7: check its --advertise and any firewalls between the nodes";
-  expect(evidence.suspicions()).toEqual([sentence]);
+  expect(crashDetector.suspicions()).toEqual([sentence]);
   expect(lines).toEqual([`address-suspected: ${sentence}`]);
   tell("up");
-  expect(evidence.suspicions()).toEqual([]);
+  expect(crashDetector.suspicions()).toEqual([]);
 });
 
 test("a member that reconnects to the store within 50 ms isn't declared dead", async () => {
