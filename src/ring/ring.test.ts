@@ -86,7 +86,7 @@ test("a node that is repeatedly declared dead backs off before rejoining, and lo
   const one = await joinRing({ nats, node: "one", partitions: 8 });
   const two = await joinRing({ nats, node: "two", partitions: 8, log });
   const members = await new MemoryCoordination(nats.store).openBucket("cache-platform-members");
-  const bury = async (): Promise<void> => {
+  const markDead = async (): Promise<void> => {
     const { incarnation } = two;
     for (let written = false; !written; ) {
       const { value, revision } = (await members.get("two"))!;
@@ -96,9 +96,9 @@ test("a node that is repeatedly declared dead backs off before rejoining, and lo
     await until(() => two.incarnation !== incarnation, "it finds out");
     await until(() => two.isMember, "it is back");
   };
-  await bury();
+  await markDead();
   expect(lines.filter((line) => line.startsWith("fenced-again"))).toEqual([]);
-  await bury();
+  await markDead();
   expect(lines).toContainEqual(
     expect.stringMatching(
       /^fenced-again: this node was declared dead again: no member reports it unreachable at 127\.0\.0\.1:\d+; rejoining in 1000 ms/,

@@ -34,7 +34,7 @@ const planEveryMs = 100;
 /**
  * Delay before retrying to mark a crashed member dead, when its final renewal made the compare-and-set fail.
  */
-const buryAgainMs = 20;
+const markDeadRetryMs = 20;
 
 export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaused" | "platform"> {
   readonly bucket: Bucket;
@@ -80,7 +80,7 @@ export class Coordinator {
     this.#election = new LeaderElection({
       ...options,
       isProven: (holder) => this.#roster.isProven(holder),
-      buryIfDead: (member) => this.#buryIfDead(member),
+      markIfDead: (member) => this.#markIfDead(member),
       isLeftToOthers: () => this.#isLeftToOthers(),
       vacant: () => this.planNow(),
       taken: () => {
@@ -135,7 +135,7 @@ export class Coordinator {
     // Any member marks a client dead: that needs no planning, and the others may not have seen the client
     // exit.
     if (client !== undefined) {
-      void this.#buryIfDead(client);
+      void this.#markIfDead(client);
       return;
     }
     // This is called again for every refused connection attempt.
@@ -255,7 +255,7 @@ export class Coordinator {
     try {
       do {
         this.#planAgain = false;
-        await this.#buryTheDead();
+        await this.#markDeadMembers();
         if (!this.isCoordinator) return;
         if (!this.#dirty || this.#isMapLost()) continue;
         this.#dirty = false;
@@ -281,9 +281,9 @@ export class Coordinator {
     const disks = new Map(reports.flatMap(({ incarnation, disk }) => (disk ? [[incarnation, disk]] : [])));
     // A holder that is about to be declared dead must not be promoted: the assignment would drop the disks
     // that have returned.
-    if (disks.size > 0 && map.members.some((member) => this.#awaitsBurial(member))) {
+    if (disks.size > 0 && map.members.some((member) => this.#isAboutToBeMarkedDead(member))) {
       this.#dirty = true;
-      this.#schedulePlan(buryAgainMs);
+      this.#schedulePlan(markDeadRetryMs);
       return undefined;
     }
     const expected = this.#expected(map);
@@ -298,7 +298,7 @@ export class Coordinator {
     });
   }
 
-  #awaitsBurial(member: Member): boolean {
+  #isAboutToBeMarkedDead(member: Member): boolean {
     const { membership } = this.#options;
     const isSelf = member.incarnation === membership.self.incarnation;
     if (isSelf || member.dead !== "" || membership.isGone(member)) return false;
@@ -314,7 +314,7 @@ export class Coordinator {
     return mapStore.map.epoch === 0 && membership.reports().some(({ lastMap }) => lastMap !== undefined);
   }
 
-  async #buryTheDead(): Promise<void> {
+  async #markDeadMembers(): Promise<void> {
     const { membership, mapStore } = this.#options;
     const living = membership.living();
     const candidates = new Map<string, Member>();
@@ -325,17 +325,17 @@ export class Coordinator {
       );
       if (member.dead === "" || isTaken) candidates.set(member.incarnation, member);
     }
-    await Promise.all([...candidates.values()].map((member) => this.#buryIfDead(member)));
+    await Promise.all([...candidates.values()].map((member) => this.#markIfDead(member)));
   }
 
-  async #buryIfDead(member: Member): Promise<void> {
+  async #markIfDead(member: Member): Promise<void> {
     const { log, membership } = this.#options;
     if (member.incarnation === membership.self.incarnation || membership.isGone(member)) return;
     const isProven = this.#roster.isProven(member);
     const seemsGone = membership.seemsGone(member);
     if (!isProven && !seemsGone && !membership.leaseRanOut(member)) return;
     if (!(await membership.declareDead(member))) {
-      if (isProven && this.isCoordinator) this.#schedulePlan(buryAgainMs);
+      if (isProven && this.isCoordinator) this.#schedulePlan(markDeadRetryMs);
     } else if (!seemsGone) {
       log.warn(
         { event: "node-died", member: member.id, proof: isProven ? "process" : "lease" },

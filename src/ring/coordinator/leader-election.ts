@@ -31,7 +31,7 @@ export interface LeaderElectionOptions {
   /** The process is known to be dead. */
   isProven(holder: PeerIdentity): boolean;
   /** Declares the member dead if its lease ran out. */
-  buryIfDead(member: Member): Promise<void>;
+  markIfDead(member: Member): Promise<void>;
   /** Whether this node should leave the key to a better candidate. */
   isLeftToOthers(): boolean;
   /** The key appears to be free, or the store has lost it. */
@@ -95,7 +95,7 @@ export class LeaderElection {
     if (this.#claiming) return;
     this.#claiming = true;
     try {
-      await this.#buryHolder();
+      await this.#markHolderDead();
       await this.#take();
     } finally {
       this.#claiming = false;
@@ -141,11 +141,11 @@ export class LeaderElection {
    * Tries to mark a silent holder dead. If that fails, the holder is alive and this node has merely seen its
    * renewals late.
    */
-  async #buryHolder(): Promise<void> {
-    const { buryIfDead, membership } = this.#options;
+  async #markHolderDead(): Promise<void> {
+    const { markIfDead, membership } = this.#options;
     const holder = this.#holder?.incarnation;
     const member = membership.living().find(({ incarnation }) => incarnation === holder);
-    if (member !== undefined && !this.#isMine) await buryIfDead(member);
+    if (member !== undefined && !this.#isMine) await markIfDead(member);
   }
 
   get #isFree(): boolean {

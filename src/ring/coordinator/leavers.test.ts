@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { bury } from "../membership/mark-dead.ts";
+import { markDead } from "../membership/mark-dead.ts";
 import { encodeRecord } from "../membership/member-record.ts";
 import { MembershipView } from "../membership/membership-view.ts";
 import { emptyMap, type Member } from "../partition-map/partition-map.ts";
@@ -60,6 +60,9 @@ test("a client can be marked dead even if this node missed its departure and pur
   const revision = created.written ? created.revision : 0;
   const removed = await bucket.remove("ghost", revision);
   await bucket.forget("ghost", removed.written ? removed.revision : 0);
-  expect(await bury(bucket, client, { record, revision })).toMatchObject({ key: "ghost", value: undefined });
+  expect(await markDead(bucket, client, { record, revision })).toMatchObject({
+    key: "ghost",
+    value: undefined,
+  });
   expect(await bucket.get("ghost")).toBeUndefined();
 });

@@ -11,7 +11,7 @@ import type { SeenRecord } from "./membership-view.ts";
  * many clients and how they ended doesn't matter. Resolves with the resulting change, or with undefined if
  * the record has changed since it was seen. Bucket errors are rethrown.
  */
-export async function bury(
+export async function markDead(
   bucket: Bucket,
   member: Member,
   { record, revision }: Pick<SeenRecord, "record" | "revision"> = { record: undefined, revision: 0 },

@@ -17,7 +17,7 @@ import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { DiskReport } from "../partition-map/disks.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { clockDriftMax } from "./clocks.ts";
-import { bury } from "./mark-dead.ts";
+import { markDead } from "./mark-dead.ts";
 import type { LastMap } from "./member-record.ts";
 import { encodeRecord, type MemberRecord } from "./member-record.ts";
 import type { MembershipViewOptions } from "./membership-view.ts";
@@ -286,7 +286,7 @@ export class Membership {
     const { bucket, log } = this.#options;
     if (this.isGone(member)) return true;
     try {
-      const change = await bury(bucket, member, this.view.get(member.id));
+      const change = await markDead(bucket, member, this.view.get(member.id));
       // On a conflict, read the record directly, because the watch may be delivering renewals late.
       const latest = change ?? (await bucket.get(member.id));
       if (latest !== undefined) this.view.sight(latest);

@@ -67,10 +67,10 @@ export function memberStatesOf(
   const taken = new Set(living.map((member) => member.id));
   const all: Member[] = [];
   for (const member of members) {
-    const buried = dead.get(member.id);
+    const deadMember = dead.get(member.id);
     if (taken.has(member.id)) {
       if (living.includes(member)) all.push(member);
-    } else if (buried?.incarnation === member.incarnation) all.push(buried);
+    } else if (deadMember?.incarnation === member.incarnation) all.push(deadMember);
   }
   for (const id of taken) dead.delete(id);
   for (const member of map.members) {
