@@ -162,7 +162,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           host.mapChanged();
           persistence?.saveMap(map);
         });
-        joining.on("clients", () => partitions.reviewFlights(joining.departed()));
+        joining.on("clients", () => partitions.reviewLoads(joining.departed()));
         joining.on("fenced", () => {
           host.fenced();
           readers.reset();

@@ -17,7 +17,7 @@ import { BackgroundJoin, type BackgroundJoinOptions } from "./lifecycle/backgrou
 import { ShutdownSignals } from "./lifecycle/shutdown-signals.ts";
 import { NearCache } from "./near-cache.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "./options/calls.ts";
-import { FlightRoom } from "./shared-loads.ts";
+import { SharedLoads } from "./shared-loads.ts";
 import { Unstored } from "./unstored.ts";
 
 export interface HostParts {
@@ -45,7 +45,7 @@ export class Host {
   readonly requestDeadlineMs: number;
   readonly namespaces: Namespaces;
   readonly breaker: CircuitBreaker;
-  readonly flights: FlightRoom;
+  readonly loads: SharedLoads;
   readonly unstored: Unstored;
   readonly closed: Promise<void>;
   /** Undefined once the node has joined. The next three fields are undefined until then. */
@@ -70,7 +70,7 @@ export class Host {
       this.#onClosed = resolve;
     });
     this.breaker = new CircuitBreaker(this);
-    this.flights = new FlightRoom(this);
+    this.loads = new SharedLoads(this);
     this.unstored = new Unstored(runtime, log);
     if ("node" in parts) this.#attach(parts);
     else {

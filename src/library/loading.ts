@@ -18,7 +18,7 @@ import type { EntryOptions } from "./options/entry-options.ts";
 import { type ErrorContext, reportHidden } from "./options/hidden-errors.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
 import type { Scope } from "./scope.ts";
-import type { FlightRoom, Outcome } from "./shared-loads.ts";
+import type { Outcome, SharedLoads } from "./shared-loads.ts";
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
 
@@ -35,7 +35,7 @@ export interface Subject<V> {
   readonly namespace: string;
   readonly key: Buffer;
   readonly runtime: Runtime;
-  readonly room: FlightRoom;
+  readonly loads: SharedLoads;
   readonly counts: NamespaceCounts;
   /** Values are exempt from eviction. Cached misses never are. */
   readonly isExempt: boolean;
@@ -101,21 +101,21 @@ export class Loading<V> {
    * after the refresh has returned.
    */
   async #removeOlder(): Promise<void> {
-    const { key, room } = this.#subject;
+    const { key, loads } = this.#subject;
     try {
-      await this.#inTime(room.remove(key), () => this.#timedOut("the previous value was not removed"));
+      await this.#inTime(loads.remove(key), () => this.#timedOut("the previous value was not removed"));
     } catch (error) {
       if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
     }
   }
 
   async #load(): Promise<V | undefined> {
-    const { name, key, reader, room, runtime } = this.#subject;
+    const { name, key, reader, loads, runtime } = this.#subject;
     const { hardTimeoutMs, eager, forceFresh } = this.#rules;
     const nowMs = runtime.monotonicMs();
     let waitMs = hardTimeoutMs;
     for (const outer of madeHere()) {
-      if (outer.clusterId === room.clusterId && outer.key.equals(key)) {
+      if (outer.clusterId === loads.clusterId && outer.key.equals(key)) {
         throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
       }
       // Two factories may request each other's key. A nested call must stop waiting while it still has time
@@ -126,13 +126,13 @@ export class Loading<V> {
     if (madeHere().length > 0) this.#nestedUntilMs = untilMs;
     while (runtime.monotonicMs() < untilMs) {
       const answer = forceFresh
-        ? room.force(key, hardTimeoutMs)
-        : room.ask(key, hardTimeoutMs, eager, reader);
+        ? loads.force(key, hardTimeoutMs)
+        : loads.ask(key, hardTimeoutMs, eager, reader);
       let loaded: Loaded;
       try {
         loaded = await this.#inTime(answer, () => this.#timedOut("the cache did not answer"));
       } catch (error) {
-        room.decline(key, answer);
+        loads.decline(key, answer);
         return await this.#fallBack(error);
       }
       const done = await this.#inTime(this.#follow(loaded, untilMs), () => this.#result ?? this.#timedOut());
@@ -204,18 +204,18 @@ export class Loading<V> {
       return { value: await this.#kept(found) };
     } catch (error) {
       this.#report(error, "decode");
-      const { key, room } = this.#subject;
-      await room.forget(key, found);
+      const { key, loads } = this.#subject;
+      await loads.forget(key, found);
       return undefined;
     }
   }
 
   #wait(loaded: Loaded, untilMs: number): Promise<Made<V>> {
-    const { counts, key, room, runtime, waits } = this.#subject;
+    const { counts, key, loads, runtime, waits } = this.#subject;
     counts.waits++;
     waits?.();
     const again = (): Made<V> => ({ kind: "again" });
-    const others: Promise<Made<V>> = room.others(key, loaded).catch(again);
+    const others: Promise<Made<V>> = loads.others(key, loaded).catch(again);
     return unlessLate(runtime, others, Math.max(untilMs - runtime.monotonicMs(), 1), again);
   }
 
@@ -231,19 +231,19 @@ export class Loading<V> {
 
   /** Runs the factory on behalf of all callers. Never rejects. */
   #make(token: Token, found: Found | undefined): Promise<Made<V>> {
-    const { key, room } = this.#subject;
+    const { key, loads } = this.#subject;
     const made = this.#bring(token, found);
     const shared = made.then((done): Outcome | Promise<Outcome> => {
       if (done.kind !== "value") return done;
       // Local waiters get the encoded value and decode it themselves, so that callers never share an object.
       return done.found === undefined ? { kind: "full" } : { kind: "found", found: done.found };
     });
-    room.make(key, token, shared);
+    loads.make(key, token, shared);
     return made;
   }
 
   async #bring(token: Token, found: Found | undefined): Promise<Made<V>> {
-    const { key, room } = this.#subject;
+    const { key, loads } = this.#subject;
     const { forceFresh, retryAfterMs } = this.#rules;
     const call = await this.#newCall(found);
     let value: V | undefined;
@@ -252,7 +252,7 @@ export class Loading<V> {
     } catch (thrown) {
       const error = thrown as RingcacheError;
       if (found !== undefined && !forceFresh) this.#report(error, "factory");
-      await room.fail(key, token, error, retryAfterMs).catch(ignored);
+      await loads.fail(key, token, error, retryAfterMs).catch(ignored);
       return { kind: "failed", error };
     }
     this.#result = { value };
@@ -261,11 +261,11 @@ export class Loading<V> {
       // The caller still gets its value.
       this.#subject.unstored(error);
       this.#report(error, "store");
-      await room.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
+      await loads.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
       return undefined;
     });
     if (value !== undefined) return { kind: "value", value, found: stored };
-    if (found !== undefined && !this.#isSettled) await room.forget(key, found).catch(ignored);
+    if (found !== undefined && !this.#isSettled) await loads.forget(key, found).catch(ignored);
     return { kind: "nothing" };
   }
 
@@ -276,12 +276,12 @@ export class Loading<V> {
     value: V | undefined,
     previous: Found | undefined,
   ): Promise<Found | undefined> {
-    const { key, room, runtime, encode } = this.#subject;
+    const { key, loads, runtime, encode } = this.#subject;
     const { forceFresh, negativeTtlMs } = this.#rules;
     const changesNothing =
       value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
     if (call.isSkipped || changesNothing) {
-      await room.abandon(key, token, { outcome: value === undefined ? "nothing" : "refused" });
+      await loads.abandon(key, token, { outcome: value === undefined ? "nothing" : "refused" });
       return undefined;
     }
     const put = call.putWith(this.#entry, negativeTtlMs, value, runtime);
@@ -289,7 +289,7 @@ export class Loading<V> {
     const flags = encoded.flags | (put.flags ?? 0);
     const { bytes, plainBytes } = encoded;
     const isExempt = this.#subject.isExempt && value !== undefined;
-    this.#isSettled = await room.bring(
+    this.#isSettled = await loads.bring(
       key,
       putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true, isExempt }),
     );
@@ -300,11 +300,11 @@ export class Loading<V> {
   async #fallBack(error: unknown): Promise<V | undefined> {
     if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
     this.#report(error, "unavailable");
-    const { key, room, runtime, waits } = this.#subject;
+    const { key, loads, runtime, waits } = this.#subject;
     // A load that began before this call may return outdated data, and one load per caller would stampede the source.
     // So callers wait for it to end, and share the next one.
-    const running = room.madeAlone(key, Number.NEGATIVE_INFINITY);
-    if (running !== undefined && room.madeAlone(key, this.#askedAtMs) === undefined) {
+    const running = loads.madeAlone(key, Number.NEGATIVE_INFINITY);
+    if (running !== undefined && loads.madeAlone(key, this.#askedAtMs) === undefined) {
       waits?.();
       await this.#inTime<unknown>(this.#unlessDeadlocked(running), ignored);
     }
@@ -317,8 +317,8 @@ export class Loading<V> {
    * before the load did.
    */
   async #alone(why: unknown): Promise<V | undefined> {
-    const { counts, encode, key, name, room, runtime, unstored, waits } = this.#subject;
-    const other = room.madeAlone(key, this.#askedAtMs);
+    const { counts, encode, key, name, loads, runtime, unstored, waits } = this.#subject;
+    const other = loads.madeAlone(key, this.#askedAtMs);
     if (other !== undefined) {
       counts.waits++;
       waits?.();
@@ -339,7 +339,7 @@ export class Loading<V> {
     };
     const failed = (error: RingcacheError): Outcome => ({ kind: "failed", error });
     const outcome = made.then((value) => shared(value).catch((): Outcome => ({ kind: "full" })), failed);
-    room.makeAlone(key, fromMs, outcome);
+    loads.makeAlone(key, fromMs, outcome);
     return await made;
   }
 
@@ -371,10 +371,10 @@ export class Loading<V> {
   }
 
   #carryOut(call: FactoryCall<V>): Promise<V | undefined> {
-    const { counts, key, room, runtime } = this.#subject;
+    const { counts, key, loads, runtime } = this.#subject;
     const { hardTimeoutMs } = this.#rules;
     const own = {
-      clusterId: room.clusterId,
+      clusterId: loads.clusterId,
       key,
       untilMs: runtime.monotonicMs() + hardTimeoutMs,
       isOver: false,
@@ -446,7 +446,7 @@ export function subjectOf<V>(scope: Scope<V>, key: string): Subject<V> {
     key: bytes,
     reader: question?.source.session,
     runtime: host.runtime,
-    room: host.flights,
+    loads: host.loads,
     counts: scope.counts,
     isExempt: scope.policy.evict === false,
     unstored: (why) => host.unstored.add(scope.counts, why),

@@ -53,7 +53,7 @@ export interface LoadHost extends Executor, Pick<GuardedNode, "node"> {
   joined(): Promise<unknown>;
 }
 
-export class FlightRoom {
+export class SharedLoads {
   readonly #host: LoadHost;
   readonly #waits = new Map<string, Promise<Outcome>>();
   /** The loads that this process is running without the cluster, by key, with their start times. */

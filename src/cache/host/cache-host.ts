@@ -230,7 +230,7 @@ export class CacheHost implements PartitionHost {
     const { partitions, ring } = this.#options;
     const { map, featureLevel } = ring;
     for (const owned of partitions.all()) owned.mayPatch = featureLevel >= patchLevel;
-    partitions.reviewFlights(ring.departed());
+    partitions.reviewLoads(ring.departed());
     this.#retention.mapChanged();
     for (const [incarnation, link] of this.#links) {
       if (map.members.some((member) => member.incarnation === incarnation)) continue;

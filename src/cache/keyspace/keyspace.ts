@@ -33,12 +33,12 @@ import { nameOf } from "./key-name.ts";
 import type { Operation } from "./operation.ts";
 import type { Result } from "./result.ts";
 import { ScriptClock } from "./script-clock.ts";
-import { type Flight, SingleFlight, type Waiter } from "./single-flight.ts";
+import { type Load, SingleFlight, type Waiter } from "./single-flight.ts";
 import { withKeyExpiry } from "./timed-hash.ts";
 import type { UndoLog } from "./undo-log.ts";
 
 /** The waiters of a load that a request has completed, and the result to send them. */
-export interface Landed {
+export interface CompletedLoad {
   readonly waiters: readonly Waiter[];
   readonly result: Result;
 }
@@ -50,7 +50,7 @@ export interface ScriptRunner {
 
 /** Shared: the first effect replaces it. */
 const noEffects: Effect[] = [];
-const noLanded: readonly Landed[] = [];
+const noCompletedLoads: readonly CompletedLoad[] = [];
 const nothing = new Span();
 const noKey = new Key();
 
@@ -69,7 +69,7 @@ export class Keyspace {
   readonly ownershipEpoch: number;
   /** Tracks the readers that hold near-cache entries: see `PartitionReaders`. */
   readonly readers: { register(session: number, key: Key): number } | undefined;
-  readonly flights = new SingleFlight();
+  readonly loads = new SingleFlight();
   readonly absent = new AbsentKeys();
   readonly scriptClock = new ScriptClock();
   /** The owning node. */
@@ -83,9 +83,9 @@ export class Keyspace {
    * What the current request must wait for, and the timeout: a load in progress, or the removal of the named
    * key.
    */
-  awaited: { readonly what: Flight | string; readonly waitMs: number } | undefined;
+  awaited: { readonly what: Load | string; readonly waitMs: number } | undefined;
   /** The loads that the current request has completed, whose waiters must be notified. */
-  landed: readonly Landed[] = noLanded;
+  completedLoads: readonly CompletedLoad[] = noCompletedLoads;
   /** Cumulative lookup counters. */
   hits = 0;
   misses = 0;
@@ -129,7 +129,7 @@ export class Keyspace {
     this.effects = noEffects;
     if (this.used.length > 0) this.used = [];
     this.awaited = undefined;
-    this.landed = noLanded;
+    this.completedLoads = noCompletedLoads;
     this.version = version;
     this.by = undefined;
     this.undo = undefined;
@@ -332,7 +332,7 @@ export class Keyspace {
     if (!this.#mayPatch || patchHeaderBytes + bytes.length >= length) this.#stored(key);
     else {
       this.changes++;
-      if (!this.flights.isEmpty) this.flights.overtaken(nameOf(key));
+      if (!this.loads.isEmpty) this.loads.overtaken(nameOf(key));
       this.addedBytes += key.length;
       if (this.#isFollowed) {
         const value = patchSpan(extensionBytes + place, removed, bytes);
@@ -376,7 +376,7 @@ export class Keyspace {
    * another key.
    */
   delete(key: Key, isMoved = false): boolean {
-    if (!this.flights.isEmpty) this.flights.removed(nameOf(key));
+    if (!this.loads.isEmpty) this.loads.removed(nameOf(key));
     return this.remove(key, isMoved);
   }
 
@@ -407,7 +407,7 @@ export class Keyspace {
       // The fixed expiry replaces the sliding one.
       const value = entry.flagged(entry.stored, { idleMs: 0 });
       const write = (): void => this.setFlagged(key, value, expiresAtMs && expiresAtMs + entry.staleMs);
-      this.flights.voidingUpTo(nameOf(key), 0, write);
+      this.loads.voidingUpTo(nameOf(key), 0, write);
       return true;
     }
     this.retime(key, expiresAtMs && expiresAtMs + entry.staleMs);
@@ -423,11 +423,11 @@ export class Keyspace {
     const encoded = encodeInvalidation(kind, name, lsn);
     this.store.invalidations.apply(encoded);
     const text = Buffer.from(name).toString("latin1");
-    if (kind === Invalidation.clear) this.flights.cleared(text);
+    if (kind === Invalidation.clear) this.loads.cleared(text);
     else if (kind === Invalidation.clearDatabase) {
       // Only the library loads values.
-      if (name[0] === 0) this.flights.cleared("");
-    } else if (kind !== Invalidation.forget) this.flights.invalidated(text, lsn);
+      if (name[0] === 0) this.loads.cleared("");
+    } else if (kind !== Invalidation.forget) this.loads.invalidated(text, lsn);
     this.changed(EffectKind.invalidate, noKey, spanOf(encoded), 0);
   }
 
@@ -487,7 +487,7 @@ export class Keyspace {
   /** Records a change that was made to the store. */
   changed(kind: number, key: Key, value: Span, expiresAtMs: number): void {
     this.changes++;
-    if (!this.flights.isEmpty && isSet(kind)) this.flights.overtaken(nameOf(key));
+    if (!this.loads.isEmpty && isSet(kind)) this.loads.overtaken(nameOf(key));
     this.addedBytes += key.length + value.length;
     if (this.#isFollowed) this.#note({ kind, key, value, expiresAtMs, by: this.by });
   }
@@ -504,7 +504,7 @@ export class Keyspace {
    */
   #stored(key: Key): void {
     this.changes++;
-    if (!this.flights.isEmpty) this.flights.overtaken(nameOf(key));
+    if (!this.loads.isEmpty) this.loads.overtaken(nameOf(key));
     this.addedBytes += key.length;
     if (!this.#isFollowed) return;
     const entry = this.peek(key)!;

@@ -8,7 +8,7 @@ import { mutants } from "../../base/mutants.ts";
 import type { Result } from "./result.ts";
 
 /** Limits per partition. */
-export const flightsMax = 16_384;
+export const loadsMax = 16_384;
 export const waitersMax = 16_384;
 /**
  * Beyond this many invalidated tags, they are no longer tracked individually, and all earlier loads with tags
@@ -17,7 +17,7 @@ export const waitersMax = 16_384;
 export const invalidatedMax = 4_096;
 
 export interface Waiter {
-  /** Whether it started waiting after {@link Flight.isLate} was set. */
+  /** Whether it started waiting after {@link Load.isLate} was set. */
   readonly isLate: boolean;
   /** On the monotonic clock. */
   readonly untilMs: number;
@@ -25,7 +25,7 @@ export interface Waiter {
   told(result: Result): void;
 }
 
-export interface Flight {
+export interface Load {
   readonly id: number;
   readonly name: string;
   /** The incarnation that loads the value, and its ID for this call. */
@@ -52,9 +52,9 @@ export class SingleFlight {
   nowMs = 0;
   #ids = 0;
   #waiting = 0;
-  readonly #byId = new Map<number, Flight>();
+  readonly #byId = new Map<number, Load>();
   /** The loads that aren't void, oldest first, by their keys as Latin-1. Only forced loads give a key more than one. */
-  readonly #current = new Map<string, Flight[]>();
+  readonly #current = new Map<string, Load[]>();
   /**
    * Backoff after a failed load: these keys aren't loaded again before the given time, as long as they have a
    * stale value.
@@ -81,13 +81,13 @@ export class SingleFlight {
   }
 
   /** The key's newest load. */
-  of(name: string): Flight | undefined {
+  of(name: string): Load | undefined {
     return this.#current.get(name)?.at(-1);
   }
 
   /** The load that was granted to this call, if it is still valid. */
-  grantedTo(name: string, holder: string, call: number): Flight | undefined {
-    return this.#current.get(name)?.find((flight) => flight.holder === holder && flight.call === call);
+  grantedTo(name: string, holder: string, call: number): Load | undefined {
+    return this.#current.get(name)?.find((load) => load.holder === holder && load.call === call);
   }
 
   isResting(name: string): boolean {
@@ -95,11 +95,11 @@ export class SingleFlight {
   }
 
   /** Starts a load, or returns undefined if there are too many. `lsn` is the LSN of the last write. */
-  begin(name: string, holder: string, call: number, lifeMs: number, lsn: number): Flight | undefined {
-    if (this.#byId.size >= flightsMax) return undefined;
+  begin(name: string, holder: string, call: number, lifeMs: number, lsn: number): Load | undefined {
+    if (this.#byId.size >= loadsMax) return undefined;
     if (this.#byId.size === 0) this.#invalidated.clear();
     const untilMs = this.nowMs + lifeMs;
-    const flight: Flight = {
+    const load: Load = {
       id: ++this.#ids,
       name,
       holder,
@@ -110,9 +110,9 @@ export class SingleFlight {
       isLate: false,
       waiters: [],
     };
-    this.#byId.set(flight.id, flight);
-    this.#setCurrent(name, [...(this.#current.get(name) ?? []), flight]);
-    return flight;
+    this.#byId.set(load.id, load);
+    this.#setCurrent(name, [...(this.#current.get(name) ?? []), load]);
+    return load;
   }
 
   /** Whether the limit on waiters has been reached. */
@@ -120,9 +120,9 @@ export class SingleFlight {
     return this.#waiting >= waitersMax;
   }
 
-  wait(flight: Flight, waiter: Waiter): void {
+  wait(load: Load, waiter: Waiter): void {
     this.#waiting++;
-    flight.waiters.push(waiter);
+    load.waiters.push(waiter);
   }
 
   /** Waits until the key's entry is removed. */
@@ -132,22 +132,22 @@ export class SingleFlight {
   }
 
   /** Ends a load and returns it, or undefined if it is unknown or has already ended. */
-  end(id: number): Flight | undefined {
-    const flight = this.#byId.get(id);
-    if (flight === undefined) return undefined;
+  end(id: number): Load | undefined {
+    const load = this.#byId.get(id);
+    if (load === undefined) return undefined;
     this.#byId.delete(id);
-    this.#setCurrent(flight.name, this.#current.get(flight.name)?.filter((other) => other !== flight) ?? []);
-    this.#waiting -= flight.waiters.length;
-    return flight;
+    this.#setCurrent(load.name, this.#current.get(load.name)?.filter((other) => other !== load) ?? []);
+    this.#waiting -= load.waiters.length;
+    return load;
   }
 
   /** Whether the loaded value may be stored. */
-  counts(flight: Flight, tags: readonly Buffer[]): boolean {
-    return (!flight.isVoid || mutants.ignoreOvertaken) && !this.isOutdated(flight, tags);
+  counts(load: Load, tags: readonly Buffer[]): boolean {
+    return (!load.isVoid || mutants.ignoreOvertaken) && !this.isOutdated(load, tags);
   }
 
   /** Whether one of these tags was invalidated after the load began. */
-  isOutdated({ from }: Flight, tags: readonly Buffer[]): boolean {
+  isOutdated({ from }: Load, tags: readonly Buffer[]): boolean {
     if (tags.length === 0 || mutants.ignoreInvalidated) return false;
     if (from < this.#floor && !mutants.ignoreFloor) return true;
     return tags.some((tag) => from < (this.#invalidated.get(tag.toString("latin1")) ?? 0));
@@ -155,7 +155,7 @@ export class SingleFlight {
 
   /** Call when the key is written. Voids its loads and clears its backoff. */
   overtaken(name: string): void {
-    for (const flight of this.#current.get(name) ?? []) flight.isVoid = true;
+    for (const load of this.#current.get(name) ?? []) load.isVoid = true;
     this.#current.delete(name);
     this.#resting.delete(name);
   }
@@ -166,7 +166,7 @@ export class SingleFlight {
    */
   voidingUpTo<T>(name: string, lastId: number, write: () => T): T {
     const all = this.#current.get(name) ?? [];
-    const later = all.filter((flight) => flight.id > lastId);
+    const later = all.filter((load) => load.id > lastId);
     this.#setCurrent(name, all.slice(0, all.length - later.length));
     try {
       this.overtaken(name);
@@ -200,7 +200,7 @@ export class SingleFlight {
   /** Records that the write at `lsn` invalidated the tag. */
   invalidated(tag: string, lsn: number): void {
     if (this.#byId.size === 0) return;
-    for (const flight of this.#byId.values()) flight.isLate = true;
+    for (const load of this.#byId.values()) load.isLate = true;
     if (this.#invalidated.size >= invalidatedMax) {
       this.#invalidated.clear();
       this.#floor = lsn;
@@ -209,7 +209,7 @@ export class SingleFlight {
   }
 
   failed(name: string, restMs: number): void {
-    if (restMs > 0 && this.#resting.size < flightsMax) this.#resting.set(name, this.nowMs + restMs);
+    if (restMs > 0 && this.#resting.size < loadsMax) this.#resting.set(name, this.nowMs + restMs);
   }
 
   /**
@@ -222,9 +222,7 @@ export class SingleFlight {
     for (const [name, untilMs] of this.#resting) if (untilMs <= nowMs) this.#resting.delete(name);
     const late = [...this.#watched].flatMap(([name, waiters]) => this.#lateWatchers(name, waiters, nowMs));
     return [...this.#byId.values()]
-      .flatMap((flight) =>
-        flight.untilMs <= nowMs ? this.end(flight.id)!.waiters : this.#late(flight, nowMs),
-      )
+      .flatMap((load) => (load.untilMs <= nowMs ? this.end(load.id)!.waiters : this.#late(load, nowMs)))
       .concat(late);
   }
 
@@ -243,9 +241,9 @@ export class SingleFlight {
     return gone.flatMap(({ id }) => this.end(id)!.waiters);
   }
 
-  #setCurrent(name: string, flights: Flight[]): void {
-    if (flights.length === 0) this.#current.delete(name);
-    else this.#current.set(name, flights);
+  #setCurrent(name: string, loads: Load[]): void {
+    if (loads.length === 0) this.#current.delete(name);
+    else this.#current.set(name, loads);
   }
 
   #lateWatchers(name: string, waiters: readonly Waiter[], nowMs: number): Waiter[] {
@@ -260,10 +258,10 @@ export class SingleFlight {
     return late;
   }
 
-  #late(flight: Flight, nowMs: number): Waiter[] {
-    const late = flight.waiters.filter(({ untilMs }) => untilMs <= nowMs);
+  #late(load: Load, nowMs: number): Waiter[] {
+    const late = load.waiters.filter(({ untilMs }) => untilMs <= nowMs);
     if (late.length === 0) return none;
-    flight.waiters = flight.waiters.filter(({ untilMs }) => untilMs > nowMs);
+    load.waiters = load.waiters.filter(({ untilMs }) => untilMs > nowMs);
     this.#waiting -= late.length;
     return late;
   }

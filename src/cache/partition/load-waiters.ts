@@ -1,6 +1,6 @@
 /** A partition's requests that wait for another caller's load: see `cache/keyspace/single-flight.ts`. */
 
-import type { Keyspace, Landed } from "../keyspace/keyspace.ts";
+import type { CompletedLoad, Keyspace } from "../keyspace/keyspace.ts";
 import { type Request, runCode } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import type { Waiter } from "../keyspace/single-flight.ts";
@@ -20,36 +20,36 @@ export class LoadWaiters {
   /** Parks the current request until the load or key that it waits for changes. */
   wait(request: Request, answer: Answer): void {
     const { what, waitMs } = this.#space.awaited!;
-    const { flights } = this.#space;
+    const { loads } = this.#space;
     const waiter = {
       isLate: typeof what === "object" && what.isLate,
-      untilMs: Math.min(answer.waits([]), flights.nowMs + waitMs),
+      untilMs: Math.min(answer.waits([]), loads.nowMs + waitMs),
       told: (result: Result) => this.#answer(answer, request.code === runCode ? [result] : result),
     };
-    if (typeof what === "string") flights.watch(what, waiter);
-    else flights.wait(what, waiter);
+    if (typeof what === "string") loads.watch(what, waiter);
+    else loads.wait(what, waiter);
   }
 
   /** Wakes the waiters and makes them retry. */
   free(waiters: readonly Waiter[]): void {
-    this.land({ waiters, result: askAgain });
+    this.complete({ waiters, result: askAgain });
   }
 
   close(): void {
-    this.free(this.#space.flights.close());
+    this.free(this.#space.loads.close());
   }
 
-  land({ waiters, result }: Landed): void {
+  complete({ waiters, result }: CompletedLoad): void {
     for (const waiter of waiters) waiter.told(result);
   }
 
   /** `nowMs`: on the monotonic clock. */
   expire(nowMs: number): void {
-    this.free(this.#space.flights.expire(nowMs));
+    this.free(this.#space.loads.expire(nowMs));
   }
 
   /** Cancels the loads of callers that have left the cluster. */
   review(isMember: (incarnation: string) => boolean): void {
-    this.free(this.#space.flights.review(isMember));
+    this.free(this.#space.loads.review(isMember));
   }
 }

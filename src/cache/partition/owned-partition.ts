@@ -346,9 +346,9 @@ export class OwnedPartition implements StreamOwner {
       return this.#failed(answer, thrown);
     }
     if (result === undefined) {
-      const { landed } = space;
+      const { completedLoads } = space;
       this.#refuse(answer, "EXEMPT_FULL");
-      this.#end(landed);
+      this.#end(completedLoads);
       return true;
     }
     if (space.awaited !== undefined) {
@@ -369,14 +369,14 @@ export class OwnedPartition implements StreamOwner {
     const waits = this.#committedLsn < data.lsn && (hasChanged || this.#isDirty(request));
     // Read these before replying, because the reply's callback may submit another request synchronously.
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
-    const { used, landed } = space;
+    const { used, completedLoads } = space;
     const isAnswered = commitsLater
       ? answerNow(answer, result)
       : this.#answer(answer, result, waits && !(hasChanged && mutants.ackBeforeReplicas), request);
     // Evict only after replying: eviction moves entries, and the result may point into one.
     if (addedBytes > 0) this.#host.written(addedBytes);
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
-    this.#end(landed);
+    this.#end(completedLoads);
     return isAnswered;
   }
 
@@ -392,11 +392,11 @@ export class OwnedPartition implements StreamOwner {
   }
 
   /** Ends a request. If it completed a load, the waiting callers get the value, even if it wasn't stored. */
-  #end(landed: Keyspace["landed"]): void {
+  #end(completions: Keyspace["completedLoads"]): void {
     const space = this.#space;
-    if (landed.length > 0) for (const one of landed) this.#arrivals.land(one);
+    if (completions.length > 0) for (const one of completions) this.#arrivals.complete(one);
     space.end();
-    const { freed } = space.flights;
+    const { freed } = space.loads;
     if (freed.length > 0) this.#arrivals.free(freed);
   }
 
@@ -444,7 +444,7 @@ export class OwnedPartition implements StreamOwner {
    * unknown.
    */
   get dueAtMs(): number {
-    if (this.waiting > 0 || !this.#space.flights.isEmpty || !this.locks.isEmpty) return 0;
+    if (this.waiting > 0 || !this.#space.loads.isEmpty || !this.locks.isEmpty) return 0;
     return Math.min(this.data.store.dueAtMs, this.#lazyFree.dueAtMs) - this.data.clockOffsetMs;
   }
 
@@ -462,7 +462,7 @@ export class OwnedPartition implements StreamOwner {
   }
 
   /** Cancels the loads of nodes that have left the cluster, and lets their locks expire early. */
-  reviewFlights(isMember: (incarnation: string) => boolean): void {
+  reviewLoads(isMember: (incarnation: string) => boolean): void {
     this.#arrivals.review(isMember);
     this.locks.review(isMember);
   }

@@ -121,8 +121,8 @@ export class Partitions {
   }
 
   /** Cancels the loads of nodes that have died or left. */
-  reviewFlights(departed: ReadonlySet<string>): void {
-    for (const owned of this.#partitions) owned?.reviewFlights((holder) => !departed.has(holder));
+  reviewLoads(departed: ReadonlySet<string>): void {
+    for (const owned of this.#partitions) owned?.reviewLoads((holder) => !departed.has(holder));
   }
 
   /** Counts a read that one of this node's replicas has answered. */

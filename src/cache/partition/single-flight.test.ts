@@ -141,7 +141,7 @@ test("a load token that is from another owner or already used stores nothing", (
 
 test("a waiter retries when the loader leaves or times out, or the partition closes", () => {
   for (const end of [
-    () => owned.reviewFlights((holder) => holder !== "dead"),
+    () => owned.reviewLoads((holder) => holder !== "dead"),
     () => owned.expire(clockMs + 5_001),
     () => owned.close(Object.assign(new Error("over"), { code: "CLOSED" }) as never),
   ]) {

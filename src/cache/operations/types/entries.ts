@@ -32,7 +32,7 @@ import type { Result } from "../../keyspace/result.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
 import { storeCollection } from "./collections.ts";
 import { Large } from "./large.ts";
-import { land, type Token } from "./load-completion.ts";
+import { completeLoad, type Token } from "./load-completion.ts";
 import type { Execute } from "./strings.ts";
 
 /** Increases with every change of a key, even across data loss and failovers. */
@@ -157,7 +157,13 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
     const isNothing = (given & Flag.nothing) !== 0;
     const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
     const token = { ownershipEpoch: since, id: lsn };
-    return land(space, key, { token, tags, found, isNothing, store: () => put(space, unconditional) });
+    return completeLoad(space, key, {
+      token,
+      tags,
+      found,
+      isNothing,
+      store: () => put(space, unconditional),
+    });
   }
   const condition = flags & conditions;
   if (condition !== 0) {
@@ -364,7 +370,7 @@ export function copyOfFound(found: Found): Found {
  */
 export const outdate: Execute = (space, { keys }) => {
   const entry = space.peek(keys[0]!);
-  space.flights.removed(nameOf(keys[0]!));
+  space.loads.removed(nameOf(keys[0]!));
   if (entry !== undefined) {
     space.outdate(keys[0]!);
     return 1;

@@ -304,7 +304,7 @@ export const invalidate: Execute = (space, { values, flags }) => {
   if (space.changes > 0)
     return { failure: "ERR an invalidation can't follow a write in the same atomic batch" };
   const entries = isClear ? space.store.size : space.store.sizeWithFlags;
-  if (entries === 0 && space.flights.isEmpty) return 0;
+  if (entries === 0 && space.loads.isEmpty) return 0;
   const { invalidations, hasOtherDatabases } = space.store;
   const isNamespace = flags === Invalidation.clear && name.length > 0;
   // An overflow would clear every database.

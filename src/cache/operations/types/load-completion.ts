@@ -7,7 +7,7 @@ import type { Key, Span } from "../../../storage/span.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { kept, type Result } from "../../keyspace/result.ts";
-import type { Flight, Waiter } from "../../keyspace/single-flight.ts";
+import type { Load, Waiter } from "../../keyspace/single-flight.ts";
 
 /**
  * The right to load a key's value for the whole cluster. Valid only in the ownership epoch that issued it.
@@ -34,7 +34,7 @@ export const Status = {
   full: 6,
   /** The caller must retry. */
   again: 7,
-  /** Like `others`, but a tag was invalidated after that load began: see {@link Flight.isLate}. */
+  /** Like `others`, but a tag was invalidated after that load began: see {@link Load.isLate}. */
   late: 8,
 } as const;
 export type Status = (typeof Status)[keyof typeof Status];
@@ -59,35 +59,35 @@ export interface Completion {
  * meanwhile. The result is that of a `put`. If the value isn't stored, it has a version only if the key has been
  * overwritten or deleted since the load began.
  */
-export function land(
+export function completeLoad(
   space: Keyspace,
   key: Key,
   { token, tags, found, isNothing, store }: Completion,
 ): Result {
   if (token.ownershipEpoch !== space.ownershipEpoch) return mutants.acceptOldToken ? store() : notStored;
-  const { flights } = space;
-  const flight = flights.end(token.id);
-  if (flight === undefined || flight.name !== nameOf(key)) return notStored;
+  const { loads } = space;
+  const load = loads.end(token.id);
+  if (load === undefined || load.name !== nameOf(key)) return notStored;
   const names = tags.map(({ buffer }) => buffer);
   // A factory that finds nothing may not know the tags of what it was looking for.
-  const isOutdated = (isNothing && flight.isLate) || flights.isOutdated(flight, names);
-  tellAll(space, flight, [Status.made, 0, 0, found], isOutdated);
-  if (flights.counts(flight, names)) return flights.voidingUpTo(flight.name, flight.id, store);
+  const isOutdated = (isNothing && load.isLate) || loads.isOutdated(load, names);
+  tellAll(space, load, [Status.made, 0, 0, found], isOutdated);
+  if (loads.counts(load, names)) return loads.voidingUpTo(load.name, load.id, store);
   const entry = space.peekAny(key);
   // `expire` voids a load too, but keeps the old value.
-  return flight.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
+  return load.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
 }
 
 /**
  * Queues the load's result for its waiters. With `isOutdated`, those that arrived after the invalidation must
  * retry instead.
  */
-export function tellAll(space: Keyspace, { waiters }: Flight, result: Result, isOutdated: boolean): void {
+export function tellAll(space: Keyspace, { waiters }: Load, result: Result, isOutdated: boolean): void {
   if (waiters.length === 0) return;
   const isTold = ({ isLate }: Waiter): boolean => !isOutdated || !isLate || mutants.shareOutdated;
   const told = waiters.filter(isTold);
   const others = waiters.filter((waiter) => !isTold(waiter));
-  space.landed = [
+  space.completedLoads = [
     { waiters: told, result: kept(result) },
     { waiters: others, result: askAgain },
   ];

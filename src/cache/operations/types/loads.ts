@@ -122,23 +122,23 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
     return [Status.hit, 0, 0, resultOf(space, entry, place)];
   }
   const found = entry === undefined ? null : resultOf(space, entry);
-  const { flights } = space;
+  const { loads } = space;
   const name = nameOf(key);
   // A retry of a call whose reply was lost gets the same token.
-  const granted = flights.grantedTo(name, holder, call);
+  const granted = loads.grantedTo(name, holder, call);
   if (granted !== undefined) return [Status.granted, space.ownershipEpoch, granted.id, found];
-  const flight = flags === forced ? undefined : flights.of(name);
-  if (flight !== undefined) {
+  const running = flags === forced ? undefined : loads.of(name);
+  if (running !== undefined) {
     const isPatient = waitMs > 0 && (entry === undefined || (flags === 1 && entry.isStale));
     if (!isPatient)
-      return [flight.isLate ? Status.late : Status.others, space.ownershipEpoch, flight.id, found];
-    if (flights.isFull) return [Status.full, 0, 0, found];
-    space.awaited = { what: flight, waitMs };
+      return [running.isLate ? Status.late : Status.others, space.ownershipEpoch, running.id, found];
+    if (loads.isFull) return [Status.full, 0, 0, found];
+    space.awaited = { what: running, waitMs };
     return null;
   }
-  if (flags !== forced && entry !== undefined && flights.isResting(name)) return [Status.others, 0, 0, found];
+  if (flags !== forced && entry !== undefined && loads.isResting(name)) return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
-  const begun = flights.begin(name, holder, call, lifeMs, space.version - 1);
+  const begun = loads.begin(name, holder, call, lifeMs, space.version - 1);
   return begun === undefined
     ? [Status.full, 0, 0, found]
     : [Status.granted, space.ownershipEpoch, begun.id, found];
@@ -146,7 +146,7 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
 
 function awaitChange(space: Keyspace, key: Key, waitMs: number): Result {
   const entry = space.peek(key);
-  if (entry === undefined || space.flights.isFull) return askAgain;
+  if (entry === undefined || space.loads.isFull) return askAgain;
   const leftMs = entry.expiresAtMs === 0 ? waitMs : Math.max(entry.expiresAtMs - space.nowMs, 1);
   space.awaited = { what: nameOf(key), waitMs: Math.min(waitMs, leftMs) };
   return null;
@@ -187,14 +187,14 @@ export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonmen
 /** See {@link abandonOf}. Returns 1 if the token was valid, else 0. */
 export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   const [ownershipEpoch, id, restMs] = numbers as readonly [number, number, number];
-  const flight = ownershipEpoch === space.ownershipEpoch ? space.flights.end(id) : undefined;
-  if (flight === undefined) return 0;
-  if (!flight.isVoid) space.flights.failed(nameOf(keys[0]!), restMs);
+  const running = ownershipEpoch === space.ownershipEpoch ? space.loads.end(id) : undefined;
+  if (running === undefined) return 0;
+  if (!running.isVoid) space.loads.failed(nameOf(keys[0]!), restMs);
   const entry = space.peekAny(keys[0]!);
   const found = flags === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
   const reason = values.map(({ buffer }) => new Span().of(buffer));
   // A load without a value reports no tags, so any invalidation may have affected it.
-  const isOutdated = flags === Outcome.nothing && flight.isLate;
-  tellAll(space, flight, [statusOf[flags as 0] ?? Status.again, 0, 0, found, ...reason], isOutdated);
+  const isOutdated = flags === Outcome.nothing && running.isLate;
+  tellAll(space, running, [statusOf[flags as 0] ?? Status.again, 0, 0, found, ...reason], isOutdated);
   return 1;
 };
