@@ -13,7 +13,7 @@ import { Host } from "../library/host.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { fromNow } from "./keyspace/expiry.ts";
-import { Code, ofKey, operation, runOf, setOf } from "./keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation, setOf } from "./keyspace/operation.ts";
 import { CacheNode } from "./node.ts";
 
 const store = new MemoryStore(systemRuntime);
@@ -68,7 +68,7 @@ test("a TTL starts when the owner receives it and survives handovers and failove
       });
     else {
       const expire = operation(Code.expire, [bytes], { numbers: [fromNow(600_000)] });
-      await ask(node, runOf([setOf(bytes, bytes), expire]));
+      await ask(node, atomicBatchOf([setOf(bytes, bytes), expire]));
     }
   }
   await expectMinutes(nodes);

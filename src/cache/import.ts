@@ -17,7 +17,15 @@ import type { CacheService } from "./cache-service.ts";
 import { type BackupEntry, isExpired } from "./exports/split-collection.ts";
 import { fromNow } from "./keyspace/expiry.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "./keyspace/limits.ts";
-import { Code, type Operation, ofKey, operation, type Request, runOf, setOf } from "./keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  type Request,
+  setOf,
+} from "./keyspace/operation.ts";
 import { Members, scoreBytes } from "./keyspace/packed.ts";
 import { isFailure, type Result } from "./keyspace/result.ts";
 import { putOf } from "./operations/types/entries.ts";
@@ -109,7 +117,7 @@ export async function importBatch(
   const [targetTtl, renewed] = await executeAll(service, [ofKey(Code.expiry, entry.key), renew]);
   if (!options.replace && targetTtl !== -2) return finish({ kept: 1 });
   // In the same write, so that the staging key never exists without a TTL.
-  if (renewed === 0) await execute(service, runOf([add, renew]));
+  if (renewed === 0) await execute(service, atomicBatchOf([add, renew]));
   else await executeAll(service, [add, renew]);
   return options.count === undefined ? none : finish(await commit(service, staging, entry, options));
 }
@@ -122,7 +130,7 @@ async function commit(
 ): Promise<Partial<Imported>> {
   const writes = await commitOf(service, staging, entry, options);
   if (writes === undefined) return {};
-  const [unchanged, , renamed] = (await execute(service, runOf(writes))) as readonly Result[];
+  const [unchanged, , renamed] = (await execute(service, atomicBatchOf(writes))) as readonly Result[];
   if (unchanged !== 1) return {};
   return renamed === 0 ? { kept: 1 } : { stored: 1 };
 }
@@ -135,7 +143,7 @@ export async function commitOf(
   options: BatchOptions,
 ): Promise<Operation[] | undefined> {
   const counting = operation(Code.countMembers, [staging], { flags: typeOf(entry.flags) });
-  const reads = runOf([ofKey(Code.version, staging), counting]);
+  const reads = atomicBatchOf([ofKey(Code.version, staging), counting]);
   const [version, count] = (await execute(service, reads)) as readonly [readonly number[], number];
   if (count !== options.count) return undefined;
   return [
@@ -240,7 +248,7 @@ async function executeAll(
 ): Promise<readonly Result[]> {
   if (operations.length === 1) return [await execute(service, operations[0]!)];
   try {
-    return (await execute(service, runOf(operations))) as readonly Result[];
+    return (await execute(service, atomicBatchOf(operations))) as readonly Result[];
   } catch (error) {
     if (!(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE") throw error;
     const half = operations.length >> 1;

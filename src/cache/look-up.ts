@@ -5,7 +5,7 @@
 import { slotOf } from "../ring/partition-map/slots.ts";
 import type { Ring } from "../ring/ring.ts";
 import type { CacheService, LookedUp } from "./cache-service.ts";
-import { Code, ofKey, runOf } from "./keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey } from "./keyspace/operation.ts";
 
 export interface LookUpOptions {
   readonly ring: Ring;
@@ -14,7 +14,7 @@ export interface LookUpOptions {
 
 /** Calls `done` once. Fails with the same errors as a read. */
 export function lookUp({ ring, execute }: LookUpOptions, key: Buffer, done: LookedUp): void {
-  execute(runOf([ofKey(Code.expiry, key), ofKey(Code.inspect, key)]), (error, results) => {
+  execute(atomicBatchOf([ofKey(Code.expiry, key), ofKey(Code.inspect, key)]), (error, results) => {
     if (error !== undefined) {
       done(error, undefined);
       return;

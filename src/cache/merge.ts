@@ -3,7 +3,7 @@ import type { CacheService } from "./cache-service.ts";
 import type { MergeReply, MergeRequest } from "./exports/merge-wire.ts";
 import { type BackupEntry, isExpired } from "./exports/split-collection.ts";
 import { checkedEntriesOf, commitOf, execute, isPart, stagingKeyOf, writeOf } from "./import.ts";
-import { Code, type Operation, ofKey, operation, runOf } from "./keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, operation } from "./keyspace/operation.ts";
 import type { Result } from "./keyspace/result.ts";
 import { logRestoreOf } from "./operations/types/restore-log.ts";
 
@@ -24,7 +24,8 @@ export async function mergeImage(service: CacheService, request: MergeRequest): 
     if (writes === undefined) return notApplied;
     const guards = [...guardOf(pending, born), ...writes.guards];
     const parts = [...guards, ...logging, ...writes.changes];
-    const results = parts.length === 0 ? [] : ((await execute(service, runOf(parts, partition))) as Result[]);
+    const results =
+      parts.length === 0 ? [] : ((await execute(service, atomicBatchOf(parts, partition))) as Result[]);
     if (results.length === parts.length && results[guards.length + logging.length - 1] !== 0) {
       const written = new Set(pending);
       const changed = entries.flatMap((entry, i) => (written.has(entry) ? [] : [i]));
@@ -49,7 +50,7 @@ async function unchangedOf(
   born: number,
 ): Promise<BackupEntry[] | undefined> {
   if (entries.length === 0) return [];
-  const [versions] = (await execute(service, runOf([operation(Code.version, keysOf(entries))]))) as [
+  const [versions] = (await execute(service, atomicBatchOf([operation(Code.version, keysOf(entries))]))) as [
     number[],
   ];
   return versions.at(-1) === born ? entries.filter(({ version }, i) => versions[i] === version) : undefined;

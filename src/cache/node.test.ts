@@ -9,7 +9,7 @@ import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
 import type { PartitionsHook } from "../ring/ownership/ownership.ts";
 import { silentLog } from "../telemetry/log.ts";
-import { Code, ofKey, operation, runOf, setOf } from "./keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation, setOf } from "./keyspace/operation.ts";
 import { CacheNode } from "./node.ts";
 
 let store: MemoryStore;
@@ -124,7 +124,7 @@ test("a new operation is refused until the upgrade is finished, whichever node o
   await node.ring.waitForPartitions();
   const createIn = (key: string) => {
     const given = { values: [Buffer.from("v")], numbers: [0] };
-    return ask(node, runOf([operation(Code.compareAndSet, [Buffer.from(key)], given)]));
+    return ask(node, atomicBatchOf([operation(Code.compareAndSet, [Buffer.from(key)], given)]));
   };
   const [mine, theirs] = [node, old].map(
     ({ nodeId }) => keys.find((key) => node.ring.nodeFor(key) === nodeId)!,

@@ -2,7 +2,7 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
-import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
 import type { CacheNode } from "../cache/node.ts";
 import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
@@ -269,7 +269,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     const { expiry = 0 } = putWith({ ttl }, undefined, "touch", this.#scope.host.runtime);
     const bytes = this.#scope.key(key);
     const expire = operation(Code.expire, [bytes], { numbers: [expiry] });
-    const both = runOf([expire, ofKey(Code.exists, bytes)]);
+    const both = atomicBatchOf([expire, ofKey(Code.exists, bytes)]);
     return await this.#scope.run(both, (results) => (results as readonly Result[])[1] === 1, call);
   }
 

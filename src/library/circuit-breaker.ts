@@ -8,7 +8,7 @@
 
 import { type Outcome, RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
-import { Code, operation, runOf } from "../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, operation } from "../cache/keyspace/operation.ts";
 import type { CacheNode } from "../cache/node.ts";
 import { livingMembers } from "../ring/partition-map/partition-map.ts";
 
@@ -153,7 +153,7 @@ export class CircuitBreaker {
     if (this.#probes.has(partition)) return;
     this.#probes.set(partition, this.#runtime.monotonicMs());
     const send = (): void =>
-      this.#host.node.execute(runOf([operation(Code.size, [])], partition), (error) => {
+      this.#host.node.execute(atomicBatchOf([operation(Code.size, [])], partition), (error) => {
         if (isUnavailable(error)) {
           this.#runtime.after(probeRetryMs, send);
           return;

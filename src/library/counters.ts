@@ -1,6 +1,6 @@
 /** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
-import { Code, type Operation, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
 import { hasMore, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
 import { ExpireFlag } from "../cache/operations/types/keys.ts";
@@ -54,7 +54,7 @@ export async function increment(
     sumOf(key, isAlone ? results : (results as readonly Result[])[at]!);
   for (let round = 1; round <= updatesMax; round++) {
     try {
-      return await scope.run(isAlone ? parts[0]! : runOf(parts), sum, options);
+      return await scope.run(isAlone ? parts[0]! : atomicBatchOf(parts), sum, options);
     } catch (error) {
       if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
     }
@@ -87,7 +87,7 @@ export async function rateLimit(
     const resetAt = Math.round(scope.host.runtime.wallMs() + (results.at(-1) as number));
     return { allowed: count <= limit, remaining: Math.max(limit - count, 0), resetAt };
   };
-  return await scope.run(runOf([...parts, ofKey(Code.expiry, key)]), outcome, options);
+  return await scope.run(atomicBatchOf([...parts, ofKey(Code.expiry, key)]), outcome, options);
 }
 
 /** The operations that add to a counter, and create it with `put` if need be. The sum is the result at index `at`. */

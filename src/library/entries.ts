@@ -6,7 +6,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
 import { fromNow } from "../cache/keyspace/expiry.ts";
 import { valueSizeBytesMax } from "../cache/keyspace/limits.ts";
-import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
 import { isFailure, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
 import { copyOfFound, type Found, foundOf, type Put, storedOf } from "../cache/operations/types/entries.ts";
 import { described, requireFunction } from "../config/options.ts";
@@ -124,7 +124,7 @@ export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions)
   const key = scope.key(name);
   // The delete removes a stale value and voids a running load. The guard keeps it from removing a collection.
   const ifAbsent = operation(Code.guard, [key], { numbers: [0] });
-  const request = runOf([ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
+  const request = atomicBatchOf([ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
   const decoded = (results: Result): V | undefined => {
     const [value] = results as readonly [Result];
     if (isFailure(value)) throw wrongTypeError();

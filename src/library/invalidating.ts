@@ -1,7 +1,7 @@
 /** `invalidateTag` and `clear`. They cost one write per partition, regardless of the number of entries. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { Code, type Operation, operation, type Run } from "../cache/keyspace/operation.ts";
+import { type AtomicBatch, Code, type Operation, operation } from "../cache/keyspace/operation.ts";
 import { clearOf } from "../cache/operations/databases.ts";
 import { everywhere } from "../cache/routing/everywhere.ts";
 import { requireOptions } from "../config/options.ts";
@@ -50,6 +50,6 @@ export async function clear(scope: Scope<unknown>, call: CallOptions = {}): Prom
 }
 
 function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
-  const run = (request: Run): Promise<void> => scope.run(request, () => undefined, call);
+  const run = (request: AtomicBatch): Promise<void> => scope.run(request, () => undefined, call);
   return everywhere(scope.host.node.partitionCount, part, run);
 }

@@ -4,7 +4,7 @@
  */
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
-import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
 import { scanOf } from "../cache/operations/databases.ts";
 import { described, requireOptions } from "../config/options.ts";
@@ -80,7 +80,7 @@ async function* pagesOf(
           .filter((key) => key.length > 0 && isUtf8(key));
         return { partition, keys, next };
       };
-      const { keys, next } = await scope.run(runOf([scan], partition), page, options);
+      const { keys, next } = await scope.run(atomicBatchOf([scan], partition), page, options);
       cursor = next;
       if (keys.length > 0) yield { partition, keys: await withoutLocks(scope, keys, options) };
     }
@@ -102,7 +102,7 @@ async function valuesOf<V>(
   const limit = operation(Code.limit, [], { numbers: [pageBytes] });
   const reads = keys.map((key) => ofKey(Code.get, key));
   const values = await scope.run(
-    runOf([limit, ...reads], partition),
+    atomicBatchOf([limit, ...reads], partition),
     (results) => (results as readonly Result[]).slice(1).map(decoded),
     call,
   );

@@ -1,7 +1,7 @@
 /** Calls of the library, as an application in the node's process makes them. */
 import { fromNow } from "../../src/cache/keyspace/expiry.ts";
 import { noBytes } from "../../src/cache/keyspace/limits.ts";
-import { Code, operation, type Request, runOf } from "../../src/cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, operation, type Request } from "../../src/cache/keyspace/operation.ts";
 import { putOf } from "../../src/cache/operations/types/entries.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import type { Serializer } from "../../src/library/encoding/serializers.ts";
@@ -32,7 +32,7 @@ export async function carryOut(
     const flags = isClear ? Invalidation.clear : Invalidation.deleteTag;
     const invalidate = operation(Code.invalidate, [], { flags, values: [isClear ? noBytes : tag] });
     const partition = cache.node.ring.partitionFor(Buffer.from(first.on));
-    await execute(cache, runOf([invalidate], partition));
+    await execute(cache, atomicBatchOf([invalidate], partition));
     return steps;
   }
   if (first.kind !== "set" || first.isTagged !== true) return [await carryOutOne(cache, first, values)];

@@ -161,12 +161,12 @@ describe("an entry with a TTL", () => {
   });
 });
 
-const run = (span: Span, ...steps: Step[]): Operation => ({ ...call(span), kind: "run", steps });
+const batch = (span: Span, ...steps: Step[]): Operation => ({ ...call(span), kind: "run", steps });
 
 describe("several keys that are one object", () => {
-  const both = run([1, 2], { on: "x", kind: "set", value: "1" }, { on: "y", kind: "set", value: "1" });
+  const both = batch([1, 2], { on: "x", kind: "set", value: "1" }, { on: "y", kind: "set", value: "1" });
   const seen = (span: Span, x: Value, y: Value): Operation =>
-    run(span, { on: "x", kind: "get", result: x }, { on: "y", kind: "get", result: y });
+    batch(span, { on: "x", kind: "get", result: x }, { on: "y", kind: "get", result: y });
 
   test("are written and read atomically", () => {
     expect(checkLinearizability([both, seen([1, 2], undefined, undefined)]).ok).toBe(true);

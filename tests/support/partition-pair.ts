@@ -5,7 +5,13 @@
 import { expect } from "vitest";
 import { decodeEffects, encodeEffects } from "../../src/cache/keyspace/effects.ts";
 import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
-import { Code, type Given, type Operation, operation, runOf } from "../../src/cache/keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Given,
+  type Operation,
+  operation,
+} from "../../src/cache/keyspace/operation.ts";
 import { decodeResult, putResult, type Result, resultSizeBytes } from "../../src/cache/keyspace/result.ts";
 import { decodeOperations, operationsSizeBytes, putOperations } from "../../src/cache/operations/codec.ts";
 import { execute } from "../../src/cache/operations/execute.ts";
@@ -53,7 +59,7 @@ export class PartitionPair {
     const sent = decodeOperations(encodedOperations(parts));
     const results = execute(
       space,
-      runOf(sent.map((part) => ({ ...part, values: part.values.map(amidOthers) }))),
+      atomicBatchOf(sent.map((part) => ({ ...part, values: part.values.map(amidOthers) }))),
     );
     const { answer, effects } = decodeEffects(encodeEffects(encodedResult(results), space.effects));
     expect(effects).toHaveLength(space.changes);

@@ -5,7 +5,7 @@ import { contentsOf, testStores } from "../../../tests/support/stores.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
-import { Code, ofKey, operation, type Request, runOf, setOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation, type Request, setOf } from "../keyspace/operation.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { OwnedPartition } from "../partition/owned-partition.ts";
 import { ExportedPartition } from "./exported-partition.ts";
@@ -44,7 +44,7 @@ test("an export taken during writes matches the partition's state after the last
         setOf(key(), value, random.integer(0, 3) * 1_000),
         ofKey(Code.delete, key()),
         operation(Code.append, [key()], { values: [value] }),
-        runOf([setOf(key(), value), ofKey(Code.delete, key()), setOf(key(), value)]),
+        atomicBatchOf([setOf(key(), value), ofKey(Code.delete, key()), setOf(key(), value)]),
       ];
       run(owned, changes[random.integer(0, changes.length - 1)]!);
     };

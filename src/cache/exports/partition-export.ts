@@ -11,7 +11,7 @@ import type { Key } from "../../storage/span.ts";
 import { decodeEffects } from "../keyspace/effects.ts";
 import { nameOf } from "../keyspace/key-name.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
-import { type OneWrite, runKind } from "../protocol/write-wire.ts";
+import { atomicBatchKind, type OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
 import { RecordBatch } from "../sync/transfer-wire.ts";
 import type { Chunk } from "./chunk.ts";
@@ -67,7 +67,7 @@ export class PartitionExport implements Follower {
 
   write(_partition: number, _lsn: number, _committedLsn: number, { kind, key, value }: OneWrite): void {
     if (this.failure !== "") return;
-    if (kind !== runKind) this.#note(key);
+    if (kind !== atomicBatchKind) this.#note(key);
     else for (const effect of decodeEffects(value.buffer).effects) this.#note(effect.key);
   }
 

@@ -15,7 +15,7 @@ export const EffectKind = {
    * the entry.
    */
   touch: 3,
-  // 4: see `runKind`.
+  // 4: see `atomicBatchKind`.
   /**
    * Changes part of the value and keeps the expiry: see {@link patchOf}. Requires feature level
    * {@link patchLevel}.

@@ -139,8 +139,8 @@ export const Code = {
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 
-/** The `code` of a {@link Run}. */
-export const runCode = 0;
+/** The `code` of a {@link AtomicBatch}. */
+export const atomicBatchCode = 0;
 
 export interface Operation {
   readonly code: Code;
@@ -157,10 +157,10 @@ export interface Operation {
  * Operations that execute in order within one tick, with nothing in between. They form one write and are
  * applied at most once.
  */
-export interface Run {
+export interface AtomicBatch {
   /** The kind that the receiving node counts it as in metrics, if not as a batch. Not sent to peers. */
   readonly kind?: Kind;
-  readonly code: typeof runCode;
+  readonly code: typeof atomicBatchCode;
   readonly parts: readonly Operation[];
   readonly keys: readonly Key[];
   /** The target partition of a batch without keys. Defaults to the first key's partition. */
@@ -168,7 +168,7 @@ export interface Run {
 }
 
 /** The unit of work that a partition executes. */
-export type Request = Operation | Run;
+export type Request = Operation | AtomicBatch;
 
 export interface Given {
   readonly values?: readonly Uint8Array[];
@@ -199,7 +199,9 @@ export function setOf(key: Uint8Array, value: Uint8Array, expiry = 0, flags = 0)
 }
 
 /** `partition` is the target if the operations have no keys. */
-export function runOf(parts: readonly Operation[], partition?: number): Run {
+export function atomicBatchOf(parts: readonly Operation[], partition?: number): AtomicBatch {
   const keys = parts.find((part) => part.keys.length > 0)?.keys ?? [];
-  return partition === undefined ? { code: runCode, parts, keys } : { code: runCode, parts, keys, partition };
+  return partition === undefined
+    ? { code: atomicBatchCode, parts, keys }
+    : { code: atomicBatchCode, parts, keys, partition };
 }

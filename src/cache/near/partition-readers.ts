@@ -7,7 +7,7 @@ import { mutants } from "../../base/mutants.ts";
 import type { Key } from "../../storage/span.ts";
 import type { Effect } from "../keyspace/effects.ts";
 import { isReserved } from "../keyspace/fragments.ts";
-import { type Request, runCode } from "../keyspace/operation.ts";
+import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { Gate, GatedAnswer } from "./gate.ts";
@@ -121,7 +121,7 @@ export class PartitionReaders {
    */
   gated(answer: Answer, request: Request | undefined): Answer {
     if (!this.#wasRead || this.#gates.size === 0 || mutants.ackBeforeReaders) return answer;
-    if (request?.code !== runCode && request?.keys.length === 1 && this.isClean(request.keys[0]!))
+    if (request?.code !== atomicBatchCode && request?.keys.length === 1 && this.isClean(request.keys[0]!))
       return answer;
     const keys = request === undefined ? [] : partsOf(request).flatMap((part) => part.keys);
     const places =

@@ -9,10 +9,18 @@ import { encodeEffects } from "../keyspace/effects.ts";
 import { fragmentation } from "../keyspace/fragments.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../keyspace/limits.ts";
-import { Code, type Given, type Operation, ofKey, operation, runOf, setOf } from "../keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Given,
+  type Operation,
+  ofKey,
+  operation,
+  setOf,
+} from "../keyspace/operation.ts";
 import { putResult, type Result, resultSizeBytes } from "../keyspace/result.ts";
 import { encodeAccess } from "./bitmaps/bit-fields.ts";
-import { costOf, execute, fits, runSizeBytesMax } from "./execute.ts";
+import { atomicBatchSizeBytesMax, costOf, execute, fits } from "./execute.ts";
 import { updatesOf } from "./hyperloglog/registers.ts";
 import { putOf } from "./types/entries.ts";
 import { deltaOf, SetFlag } from "./types/strings.ts";
@@ -199,7 +207,7 @@ function carryOut(
 ): { space: Keyspace; results: Result } {
   const space = new Keyspace(store);
   space.begin(nowMs, lsn, true, lsn % 2 === 0);
-  return { space, results: execute(space, runOf(parts)) };
+  return { space, results: execute(space, atomicBatchOf(parts)) };
 }
 
 test.each([
@@ -217,11 +225,11 @@ test.each([
       fc.property(
         fc.array(anyOperation),
         fc.array(anyOperation, { minLength: 1, maxLength: 30 }),
-        (before, run) => {
+        (before, batch) => {
           const store = testStores().create();
           carryOut(store, 1, before);
-          const cost = costOf(run, store, nowMs);
-          const { space, results } = carryOut(store, 2, run);
+          const cost = costOf(batch, store, nowMs);
+          const { space, results } = carryOut(store, 2, batch);
           const answer = Buffer.alloc(resultSizeBytes(results));
           expect(putResult(answer, 0, results)).toBe(answer.length);
           expect(encodeEffects(answer, space.effects).length).toBeLessThanOrEqual(cost);
@@ -239,11 +247,14 @@ test("the largest value with the longest key fits in a request, but a batch larg
   const largest = Buffer.alloc(valueSizeBytesMax, "v");
   const set = setOf(longest, largest);
   const get = ofKey(Code.get, longest);
-  expect([fits(set, store, nowMs), costOf([set], store, nowMs) <= runSizeBytesMax]).toEqual([true, true]);
+  expect([fits(set, store, nowMs), costOf([set], store, nowMs) <= atomicBatchSizeBytesMax]).toEqual([
+    true,
+    true,
+  ]);
   carryOut(store, 1, [set]);
   expect(fits(get, store, nowMs)).toBe(true);
-  const times = Math.ceil(runSizeBytesMax / valueSizeBytesMax) + 1;
-  expect(fits(runOf(new Array<Operation>(times).fill(get)), store, nowMs)).toBe(false);
+  const times = Math.ceil(atomicBatchSizeBytesMax / valueSizeBytesMax) + 1;
+  expect(fits(atomicBatchOf(new Array<Operation>(times).fill(get)), store, nowMs)).toBe(false);
   const append = operation(Code.append, [bytes("n")], { values: [largest.subarray(0, 1_000_000)] });
-  expect(fits(runOf(new Array<Operation>(16).fill(append)), store, nowMs)).toBe(false);
+  expect(fits(atomicBatchOf(new Array<Operation>(16).fill(append)), store, nowMs)).toBe(false);
 });

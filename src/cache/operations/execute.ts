@@ -10,7 +10,13 @@ import { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import { fragmentsOf, headUnder, isReserved } from "../keyspace/fragments.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
-import { Code, type Operation, type Request, type Run, runCode } from "../keyspace/operation.ts";
+import {
+  type AtomicBatch,
+  atomicBatchCode,
+  Code,
+  type Operation,
+  type Request,
+} from "../keyspace/operation.ts";
 import { type Failure, isOverLimit, kept, type Result } from "../keyspace/result.ts";
 import { Savepoint } from "../keyspace/rollback.ts";
 import { headerBytes, Lengths } from "./cost.ts";
@@ -23,13 +29,13 @@ const mib = 1024 * 1024;
 const otherBytesMax = 192 * 1024;
 
 /** The most that one atomic batch may write and return: 64 MiB, capped by the size of a peer message. */
-export const runSizeBytesMax: number = Math.min(64 * mib, payloadSizeBytesMax - otherBytesMax);
+export const atomicBatchSizeBytesMax: number = Math.min(64 * mib, payloadSizeBytesMax - otherBytesMax);
 
 /**
  * An atomic batch blocks the event loop for a few microseconds per operation: about 16 ms at this limit, and
  * more before JIT warm-up.
  */
-export const runOperationsMax = 4_096;
+export const atomicBatchOperationsMax = 4_096;
 /** Removing this many fragments takes as long as one operation. */
 const fragmentsPerOperation = 8;
 const reserved: Failure = { failure: "ERR this key prefix is reserved for internal use" };
@@ -37,29 +43,31 @@ const reserved: Failure = { failure: "ERR this key prefix is reserved for intern
 const operationsPerSum = 16;
 
 export function partsOf(request: Request): readonly Operation[] {
-  return request.code === runCode ? request.parts : [request];
+  return request.code === atomicBatchCode ? request.parts : [request];
 }
 
 /** The kind that the request is counted as in metrics. */
 export function kindOf(request: Request): Kind {
-  return request.code === runCode ? (request.kind ?? Kind.run) : (table[request.code]?.kind ?? Kind.run);
+  return request.code === atomicBatchCode
+    ? (request.kind ?? Kind.run)
+    : (table[request.code]?.kind ?? Kind.run);
 }
 
 /** Whether the request may change something. */
 export function mayChange(request: Request): boolean {
-  if (request.code === runCode) return request.parts.some(mayChange);
+  if (request.code === atomicBatchCode) return request.parts.some(mayChange);
   return table[request.code]?.may !== "read";
 }
 
 /** Whether the request may need memory. */
 export function mayAdd(request: Request): boolean {
-  if (request.code === runCode) return request.parts.some(mayAdd);
+  if (request.code === atomicBatchCode) return request.parts.some(mayAdd);
   return table[request.code]?.may === "add";
 }
 
 /** The result is valid until the next request. The result of an atomic batch is a list. */
 export function execute(space: Keyspace, request: Request): Result {
-  return request.code === runCode ? executeRun(space, request) : executeOne(space, request);
+  return request.code === atomicBatchCode ? executeAtomicBatch(space, request) : executeOne(space, request);
 }
 
 function executeOne(space: Keyspace, operation: Operation): Result {
@@ -73,12 +81,12 @@ function executeOne(space: Keyspace, operation: Operation): Result {
  * Returns each operation's result. As in Redis, a failed operation changes nothing and later ones still
  * execute. A failed `guard` or an exhausted `limit` ends the batch.
  */
-function executeRun(space: Keyspace, run: Run): Result[] {
+function executeAtomicBatch(space: Keyspace, batch: AtomicBatch): Result[] {
   const results: Result[] = [];
-  const isStill = !mayChange(run);
-  const savepoint = run.parts[0]?.code === Code.atomic ? new Savepoint(space) : undefined;
+  const isStill = !mayChange(batch);
+  const savepoint = batch.parts[0]?.code === Code.atomic ? new Savepoint(space) : undefined;
   let leftBytes = Number.POSITIVE_INFINITY;
-  for (const part of run.parts) {
+  for (const part of batch.parts) {
     if (part.code === Code.limit) leftBytes = part.numbers[0]!;
     else if (leftBytes !== Number.POSITIVE_INFINITY) {
       leftBytes -= costOf([part], space.store, space.nowMs);
@@ -102,13 +110,13 @@ function executeRun(space: Keyspace, run: Run): Result[] {
 }
 
 /**
- * Whether the request has at most {@link runOperationsMax} operations, and writes and returns at most
- * {@link runSizeBytesMax}. This is checked in advance because a request can't stop halfway, its changes are
+ * Whether the request has at most {@link atomicBatchOperationsMax} operations, and writes and returns at most
+ * {@link atomicBatchSizeBytesMax}. This is checked in advance because a request can't stop halfway, its changes are
  * replicated as one write, and its results return in one reply.
  */
 export function fits(request: Request, store: PartitionStore, nowMs: number): boolean {
   // The common case: one value is read or written.
-  if (request.code !== runCode && request.keys.length <= 1) return true;
+  if (request.code !== atomicBatchCode && request.keys.length <= 1) return true;
   const parts = partsOf(request);
   // One operation has the same limits whether it is local, routed or under a lock.
   const markers = Number(parts[0]?.code === Code.token) + Number(parts.at(-1)?.code === Code.label);
@@ -124,19 +132,19 @@ export function fits(request: Request, store: PartitionStore, nowMs: number): bo
         if (head !== undefined) count += fragmentsOf(head) / fragmentsPerOperation;
       }
     }
-    if (count > runOperationsMax) return false;
+    if (count > atomicBatchOperationsMax) return false;
   }
-  return costOf(parts, store, nowMs) <= runSizeBytesMax;
+  return costOf(parts, store, nowMs) <= atomicBatchSizeBytesMax;
 }
 
-/** An upper bound in bytes. Counting stops above {@link runSizeBytesMax} or at a `limit` operation. */
+/** An upper bound in bytes. Counting stops above {@link atomicBatchSizeBytesMax} or at a `limit` operation. */
 export function costOf(parts: readonly Operation[], store: PartitionStore, nowMs: number): number {
   const lengths = new Lengths(store, nowMs);
   let sizeBytes = 0;
   for (const part of parts) {
     if (part.code === Code.limit) return sizeBytes + part.numbers[0]!;
     sizeBytes += headerBytes + (table[part.code]?.cost(lengths, part) ?? 0);
-    if (sizeBytes > runSizeBytesMax) break;
+    if (sizeBytes > atomicBatchSizeBytesMax) break;
     if (part.code !== Code.setBitFields && mayChange(part)) lengths.hasOnlySetBits = false;
   }
   return sizeBytes;

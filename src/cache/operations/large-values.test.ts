@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { testStores } from "../../../tests/support/stores.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
-import { Code, type Given, operation, runOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, type Given, operation } from "../keyspace/operation.ts";
 import { execute } from "./execute.ts";
 import { deltaOf, SetFlag } from "./types/strings.ts";
 
@@ -29,7 +29,7 @@ test("an operation reassembles only the part of a large value that it returns", 
     [Code.add, deltaOf(10n ** 17n)],
     [Code.addFloat, value("1.5")],
   ];
-  for (const [code, given] of ofLarge) execute(space, runOf([operation(code, [large], given)]));
+  for (const [code, given] of ofLarge) execute(space, atomicBatchOf([operation(code, [large], given)]));
   execute(space, operation(Code.scan, [], { numbers: [0, 100], values: [Buffer.from("*")] }));
   execute(space, operation(Code.randomKey, [], { numbers: [0] }));
   const gathered = parts.mock.calls.reduce((sum, [, first, end]) => sum + end - first, 0);

@@ -9,7 +9,7 @@ import {
 } from "../../../tests/support/partition-pair.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { Span } from "../../storage/span.ts";
-import { Code, type Operation, ofKey, operation, runOf, setOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
 import { decodeResult, type Result } from "../keyspace/result.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { decodeOperations } from "./codec.ts";
@@ -251,11 +251,11 @@ test("operations and results survive encoding, and truncated operations throw", 
   fc.assert(
     fc.property(fc.array(given), result, (some, one) => {
       const operations = some.map((each) => operation(each.code, each.keys, each.given));
-      const run = encoded(operations);
-      expect(decodeOperations(run).map(readable)).toEqual(operations.map(readable));
+      const batch = encoded(operations);
+      expect(decodeOperations(batch).map(readable)).toEqual(operations.map(readable));
       expect(plain(decodeResult(encodedResult(one)))).toEqual(plain(one));
-      for (let end = 0; end < run.length; end++)
-        throws(() => decodeOperations(run.subarray(0, end)), RangeError);
+      for (let end = 0; end < batch.length; end++)
+        throws(() => decodeOperations(batch.subarray(0, end)), RangeError);
     }),
   );
 });
@@ -263,7 +263,10 @@ test("operations and results survive encoding, and truncated operations throw", 
 test("whether an operation may write or add data is known before it executes", () => {
   const may = (code: Code): boolean[] => {
     const one = operation(code, [bytes("k")]);
-    expect([mayChange(runOf([one])), mayAdd(runOf([one]))]).toEqual([mayChange(one), mayAdd(one)]);
+    expect([mayChange(atomicBatchOf([one])), mayAdd(atomicBatchOf([one]))]).toEqual([
+      mayChange(one),
+      mayAdd(one),
+    ]);
     return [mayChange(one), mayAdd(one)];
   };
   expect([may(Code.get), may(Code.delete), may(Code.append)]).toEqual([
@@ -290,7 +293,7 @@ test("deduplication records keep a batch's result and survive transfer to anothe
 });
 
 test("an atomic batch with an operation from a later release is rejected entirely", () => {
-  const run = encoded([setOf(bytes("k"), bytes("v")), ofKey(Code.delete, bytes("k"))]);
-  run[run.lastIndexOf(Code.delete)] = 200;
-  expect(() => decodeOperations(run)).toThrow(expect.objectContaining({ code: "METHOD_UNKNOWN" }));
+  const batch = encoded([setOf(bytes("k"), bytes("v")), ofKey(Code.delete, bytes("k"))]);
+  batch[batch.lastIndexOf(Code.delete)] = 200;
+  expect(() => decodeOperations(batch)).toThrow(expect.objectContaining({ code: "METHOD_UNKNOWN" }));
 });

@@ -7,7 +7,7 @@ import { type About, thisRelease } from "../../config/release.ts";
 import { decodePiece } from "../exports/chunk.ts";
 import { importImage } from "../import.ts";
 import { fromNow } from "../keyspace/expiry.ts";
-import { Code, ofKey, operation, type Request, runOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation, type Request } from "../keyspace/operation.ts";
 import { kept, type Result } from "../keyspace/result.ts";
 import type { CacheNode } from "../node.ts";
 import { foundOf, type Put, putOf } from "../operations/types/entries.ts";
@@ -283,7 +283,7 @@ describe("Put.isExempt", () => {
     for (const key of sessions) await putExempt(node, key, value);
     const counter = Buffer.from("counter");
     const zero = putOf(counter, Buffer.from("0"), { isExempt: true, if: "absent" });
-    await execute(node, runOf([zero, operation(Code.add, [counter], { numbers: [5] })]));
+    await execute(node, atomicBatchOf([zero, operation(Code.add, [counter], { numbers: [5] })]));
     await putExempt(node, "idle", "v", { idleMs: 3_600_000 });
     await putExempt(node, "stale", "v", { expiry: fromNow(3_600_000), staleMs: 3_600_000 });
     await putExempt(node, "lock:x", "1");
@@ -326,7 +326,7 @@ describe("Put.isExempt", () => {
       await putExempt(cluster.nodes[0]!, key, "v");
       await execute(
         cluster.nodes[0]!,
-        runOf([putOf(Buffer.from(key), Buffer.from("w"), { isExempt: true })]),
+        atomicBatchOf([putOf(Buffer.from(key), Buffer.from("w"), { isExempt: true })]),
       );
       expect(await isExempt(cluster.nodes[1]!, key)).toBe(false);
     }

@@ -9,7 +9,7 @@ import { Type } from "../../storage/extension.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { spanOf } from "../../storage/span.ts";
 import { decodeHead } from "../keyspace/fragments.ts";
-import { Code, type Operation, type Request, runCode } from "../keyspace/operation.ts";
+import { atomicBatchCode, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { mayAdd, partsOf } from "../operations/execute.ts";
 import { isExemptPut } from "../operations/types/entries.ts";
 import { globOf } from "../operations/types/glob.ts";
@@ -46,7 +46,7 @@ export function mayExceedShare(request: Request, store: PartitionStore, roomByte
 
 function givenBytes(request: Request): number {
   let sizeBytes = 0;
-  if (request.code === runCode) {
+  if (request.code === atomicBatchCode) {
     for (const part of request.parts) sizeBytes += givenBytes(part);
     return sizeBytes;
   }

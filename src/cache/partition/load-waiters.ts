@@ -1,7 +1,7 @@
 /** A partition's requests that wait for another caller's load: see `cache/keyspace/single-flight.ts`. */
 
 import type { CompletedLoad, Keyspace } from "../keyspace/keyspace.ts";
-import { type Request, runCode } from "../keyspace/operation.ts";
+import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import type { Waiter } from "../keyspace/single-flight.ts";
 import { askAgain } from "../operations/types/load-completion.ts";
@@ -24,7 +24,7 @@ export class LoadWaiters {
     const waiter = {
       isLate: typeof what === "object" && what.isLate,
       untilMs: Math.min(answer.waits([]), loads.nowMs + waitMs),
-      told: (result: Result) => this.#answer(answer, request.code === runCode ? [result] : result),
+      told: (result: Result) => this.#answer(answer, request.code === atomicBatchCode ? [result] : result),
     };
     if (typeof what === "string") loads.watch(what, waiter);
     else loads.wait(what, waiter);

@@ -8,7 +8,7 @@ import { testStores } from "../../../tests/support/stores.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import { fromNow } from "../keyspace/expiry.ts";
-import { Code, ofKey, operation, type Request, runOf, setOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation, type Request, setOf } from "../keyspace/operation.ts";
 import { kept, type Result } from "../keyspace/result.ts";
 import { type Found, foundOf, putOf, storedOf } from "../operations/types/entries.ts";
 import { Status, type Token } from "../operations/types/load-completion.ts";
@@ -96,7 +96,10 @@ test("a load superseded by a write isn't stored, and reaches only the callers th
     () => now(ofKey(Code.delete, key)),
     () => now(ofKey(Code.outdate, key)),
     () => now(operation(Code.append, [key], { values: [bytes("newer")] })),
-    () => now(runOf([operation(Code.invalidate, [], { flags: Invalidation.clear, values: [bytes("")] })])),
+    () =>
+      now(
+        atomicBatchOf([operation(Code.invalidate, [], { flags: Invalidation.clear, values: [bytes("")] })]),
+      ),
   ];
   for (const write of overtake) {
     owned = partitionOf(3);
@@ -118,7 +121,11 @@ test("a load superseded by a write isn't stored, and reaches only the callers th
 
 test("a loaded value isn't stored if one of its tags was invalidated during the load", () => {
   const invalidate = (tag: string): Result =>
-    now(runOf([operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [bytes(tag)] })]));
+    now(
+      atomicBatchOf([
+        operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [bytes(tag)] }),
+      ]),
+    );
   const token = grant();
   invalidate("red");
   expect(bring(token, "v", ["blue", "red"])).toBe(false);

@@ -4,7 +4,7 @@ import { decodeEffects, type Effect, EffectKind } from "../keyspace/effects.ts";
 import { isReserved } from "../keyspace/fragments.ts";
 import { nameOf } from "../keyspace/key-name.ts";
 import { noBytes } from "../keyspace/limits.ts";
-import { runKind, type Write } from "../protocol/write-wire.ts";
+import { atomicBatchKind, type Write } from "../protocol/write-wire.ts";
 import { applyEffects, applyWrite, isApplicable } from "../sync/apply.ts";
 import type { Replica } from "../sync/replica.ts";
 
@@ -30,7 +30,7 @@ export class Salvage {
   add(write: Write): void {
     const { replica } = this;
     if (write.lsn <= replica.lsn) return;
-    const all = write.kind === runKind ? decodeEffects(write.value.buffer).effects : [write];
+    const all = write.kind === atomicBatchKind ? decodeEffects(write.value.buffer).effects : [write];
     const effects = all.filter(({ key }) => !isReserved(key));
     const isNext = write.lsn === replica.lsn + 1;
     if (isNext && this.#resumedAt === undefined && applyWrite(replica, write, true) !== undefined)

@@ -5,7 +5,7 @@
  * record of the first attempt.
  */
 import { expiryAt, ttlMsAt } from "../keyspace/expiry.ts";
-import { Code, type Operation, type Request, runCode, runOf } from "../keyspace/operation.ts";
+import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { isFailure, type Result } from "../keyspace/result.ts";
 import { asTime } from "../operations/types/keys.ts";
 
@@ -14,10 +14,10 @@ export const relativeExpiryLevel = 2;
 
 /** An equivalent request that sends and asks for timestamps only. */
 export function toAbsoluteExpiry(request: Request, nowMs: number): Request {
-  if (request.code === runCode)
+  if (request.code === atomicBatchCode)
     return { ...request, parts: request.parts.map((part) => rewrite(part, nowMs)) };
   if (request.code !== Code.entry) return rewrite(request, nowMs);
-  return runOf([
+  return atomicBatchOf([
     { ...request, code: Code.get },
     { ...request, code: Code.expiry, flags: asTime },
   ]);
@@ -39,7 +39,7 @@ function rewrite(operation: Operation, nowMs: number): Operation {
 
 /** The result of `request`, given the result of its {@link toAbsoluteExpiry} form. */
 export function fromAbsoluteExpiry(request: Request, result: Result, nowMs: number): Result {
-  if (request.code === runCode) {
+  if (request.code === atomicBatchCode) {
     return (result as Result[]).map((part, i) => fromAbsoluteExpiry(request.parts[i]!, part, nowMs));
   }
   if (request.code === Code.entry) {

@@ -16,7 +16,13 @@ import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from ".
 import { isAlone } from "../../storage/free-buffer.ts";
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
-import { type Code, type Operation, type Request, runCode, runOf } from "../keyspace/operation.ts";
+import {
+  atomicBatchCode,
+  atomicBatchOf,
+  type Code,
+  type Operation,
+  type Request,
+} from "../keyspace/operation.ts";
 import { putResult, type Result, ResultReader } from "../keyspace/result.ts";
 import { table } from "../operations/table.ts";
 import { AnswerCode, type SentRequest } from "./wire.ts";
@@ -47,7 +53,7 @@ export type FrameRecord = Omit<SentRequest, "epoch" | "oldest">;
 /** An upper bound. */
 export function recordSizeBytes(request: Request, trace: Buffer | undefined): number {
   let sizeBytes = recordHeaderBytes + optionalBytesMax + (trace?.length ?? 0);
-  if (request.code !== runCode) return sizeBytes + operationSizeBytes(request);
+  if (request.code !== atomicBatchCode) return sizeBytes + operationSizeBytes(request);
   for (const part of request.parts) sizeBytes += operationSizeBytes(part);
   return sizeBytes;
 }
@@ -77,8 +83,8 @@ export function putRecord(bytes: Buffer, from: number, record: FrameRecord): num
   if (after !== undefined) at = putUint16(bytes, at, after);
   if (trace !== undefined) at = putSpan(bytes, at, spanOf(trace));
   if (origin !== undefined) at = putSpan(bytes, at, spanOf(Buffer.from(origin, "latin1")));
-  if (request.code !== runCode) return putOperation(bytes, at, request);
-  bytes[at] = runCode;
+  if (request.code !== atomicBatchCode) return putOperation(bytes, at, request);
+  bytes[at] = atomicBatchCode;
   at = putUint16(bytes, at + 1, request.parts.length);
   for (const part of request.parts) at = putOperation(bytes, at, part);
   return at;
@@ -153,9 +159,9 @@ export class OperationReader {
   }
 
   request(partition: number): Request {
-    if (this.#bytes[this.at] !== runCode) return this.#operation();
+    if (this.#bytes[this.at] !== atomicBatchCode) return this.#operation();
     this.skip(1);
-    return runOf(
+    return atomicBatchOf(
       Array.from({ length: this.uint16() }, () => this.#operation()),
       partition,
     );

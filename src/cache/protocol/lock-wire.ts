@@ -4,13 +4,13 @@
  */
 import { slotCount, slotOf } from "../../ring/partition-map/slots.ts";
 import {
+  type AtomicBatch,
+  atomicBatchCode,
+  atomicBatchOf,
   Code,
   type Operation,
   operation,
   type Request,
-  type Run,
-  runCode,
-  runOf,
 } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
 
@@ -104,11 +104,11 @@ export function lockOf(
   slots: ReadonlySet<number>,
   mode: LockMode,
   leaseMs: number,
-): Run {
+): AtomicBatch {
   const encoded = Buffer.allocUnsafe(2 * slots.size);
   let at = 0;
   for (const slot of slots) at = encoded.writeUInt16BE(slot, at);
-  return runOf(
+  return atomicBatchOf(
     [operation(Code.lock, [], { flags: mode, numbers: [leaseMs], values: [name, encoded] })],
     partition,
   );
@@ -119,8 +119,11 @@ export function slotsToLock({ values }: Operation): number[] {
   return Array.from({ length: encoded.length / 2 }, (_, i) => encoded.readUInt16BE(2 * i));
 }
 
-export function unlockOf({ partition, name }: LockId, timeMicros = 0): Run {
-  return runOf([operation(Code.unlock, [], { values: valuesOf(name, { flags: 0, timeMicros }) })], partition);
+export function unlockOf({ partition, name }: LockId, timeMicros = 0): AtomicBatch {
+  return atomicBatchOf(
+    [operation(Code.unlock, [], { values: valuesOf(name, { flags: 0, timeMicros }) })],
+    partition,
+  );
 }
 
 /** Executes the operations under the lock, and renews it. Their results follow the token's. */
@@ -128,14 +131,14 @@ export function underLock(
   { partition, name, token }: LockId,
   parts: readonly Operation[],
   options: TokenOptions = noOptions,
-): Run {
+): AtomicBatch {
   const values = valuesOf(name, options);
-  return runOf([operation(Code.token, [], { numbers: [token], values }), ...parts], partition);
+  return atomicBatchOf([operation(Code.token, [], { numbers: [token], values }), ...parts], partition);
 }
 
 /** The leading `lock`, `unlock` or `token` operation, if there is one. */
 export function lockOperationOf(request: Request): Operation | undefined {
-  const first = request.code === runCode ? request.parts[0] : undefined;
+  const first = request.code === atomicBatchCode ? request.parts[0] : undefined;
   return first !== undefined && first.code >= Code.lock && first.code <= Code.token ? first : undefined;
 }
 

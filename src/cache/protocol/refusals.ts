@@ -4,7 +4,7 @@
  */
 import type { RingcacheError } from "../../base/errors.ts";
 import { exemptShare } from "../../config/config.ts";
-import { runOperationsMax, runSizeBytesMax } from "../operations/execute.ts";
+import { atomicBatchOperationsMax, atomicBatchSizeBytesMax } from "../operations/execute.ts";
 
 const exemptFull = `entries that are exempt from eviction have reached their limit of ${100 * exemptShare}% of max memory`;
 
@@ -15,7 +15,7 @@ const messages = {
   EXEMPT_FULL: (node: string) => `${exemptFull} on node "${node}" or one of its replicas`,
   DISK_FULL: (node: string) => `the disk of node "${node}" or one of its replicas is full`,
   OPERATION_TOO_LARGE: () =>
-    `an atomic operation is limited to ${runSizeBytesMax} bytes and ${runOperationsMax} steps: split it up`,
+    `an atomic operation is limited to ${atomicBatchSizeBytesMax} bytes and ${atomicBatchOperationsMax} steps: split it up`,
   DEADLINE_EXCEEDED: () => "the caller's deadline has passed",
 } as const;
 

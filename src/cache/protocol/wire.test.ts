@@ -3,13 +3,13 @@ import { expect, test } from "vitest";
 import { type Plain, plain } from "../../../tests/support/ask.ts";
 import { Span } from "../../storage/span.ts";
 import {
+  atomicBatchCode,
+  atomicBatchOf,
   Code,
   type Operation,
   ofKey,
   operation,
   type Request,
-  runCode,
-  runOf,
   setOf,
 } from "../keyspace/operation.ts";
 import { ok, type Result } from "../keyspace/result.ts";
@@ -77,7 +77,7 @@ const asked: fc.Arbitrary<readonly [Request, Result]> = fc.oneof(
   ),
   fc.tuple(
     fc.array(key, { minLength: 1, maxLength: 3 }).map((keys) =>
-      runOf(
+      atomicBatchOf(
         keys.map((one) => ofKey(Code.get, one)),
         7,
       ),
@@ -87,7 +87,7 @@ const asked: fc.Arbitrary<readonly [Request, Result]> = fc.oneof(
 );
 
 function shown(request: Request): object {
-  const parts = request.code === runCode ? request.parts : [request];
+  const parts = request.code === atomicBatchCode ? request.parts : [request];
   return parts.map(({ code, keys, values, numbers, flags }) => ({
     ...{ code, flags, numbers: numbers.length === 0 ? [0] : numbers },
     keys: keys.map(({ buffer }) => buffer.toString("hex")),
@@ -118,7 +118,7 @@ test("requests and replies survive encoding and decoding, with the time left rou
       // The short form of a GET always returns the TTL too, so it decodes as `Code.entry`.
       const wanted = request.code === Code.get ? ofKey(Code.entry, request.keys[0]!.buffer) : request;
       expect(shown(read)).toEqual(shown(wanted));
-      const isAlone = request.code !== runCode && read.code === runCode;
+      const isAlone = request.code !== atomicBatchCode && read.code === atomicBatchCode;
       const told = request.code === Code.get && result !== null ? [result, 5] : isAlone ? [result] : result;
       const answer = Buffer.from(encodeAnswer(read, told as Result));
       expect(plain(decodeAnswer(request, answer))).toEqual(plain(result));
@@ -132,7 +132,7 @@ test("a SET with an absolute expiry is sent as an atomic batch, because the firs
     const set = setOf(Buffer.from("key"), Buffer.from("value"), expiry);
     return decodeRequest(encodeRequest(set, sending)).request.code;
   };
-  expect([0, -60_000, 1].map(codeOf)).toEqual([Code.set, Code.set, runCode]);
+  expect([0, -60_000, 1].map(codeOf)).toEqual([Code.set, Code.set, atomicBatchCode]);
 });
 
 test("a write's result can be rebuilt from its deduplication record", () => {
@@ -140,7 +140,7 @@ test("a write's result can be rebuilt from its deduplication record", () => {
     [setOf(Buffer.from("k"), Buffer.from("v")), ok, "OK"],
     [ofKey(Code.delete, Buffer.from("k")), 0, 0],
     [ofKey(Code.delete, Buffer.from("k")), 1, 1],
-    [runOf([ofKey(Code.getDelete, Buffer.from("k"))]), [new Span().of(Buffer.from("v"))], ["v"]],
+    [atomicBatchOf([ofKey(Code.getDelete, Buffer.from("k"))]), [new Span().of(Buffer.from("v"))], ["v"]],
   ];
   for (const [request, result, expected] of cases) {
     expect(plain(resultOf(request, writeAnswerOf(request, result)))).toEqual(expected);
@@ -166,7 +166,7 @@ test("decoding a truncated request throws", () => {
     values: [Buffer.alloc(0), name],
     numbers: [0],
   });
-  for (const request of [set, compareAndSet, runOf([set, set])]) {
+  for (const request of [set, compareAndSet, atomicBatchOf([set, set])]) {
     for (const sending of [untraced, traced]) {
       const frame = Buffer.from(encodeRequest(request, sending));
       for (let end = 0; end < frame.length; end++) {

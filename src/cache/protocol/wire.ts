@@ -4,7 +4,7 @@ import { firstReleases } from "../../config/release.ts";
 import { unknownRequest } from "../../peers/frames.ts";
 import { isAlone } from "../../storage/free-buffer.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
-import { Code, type Operation, type Request, runCode, runOf } from "../keyspace/operation.ts";
+import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import {
   decodeResult,
   isFailure,
@@ -41,11 +41,11 @@ function frameOf(sizeBytes: number): Buffer {
  * A request's encoding. The most common requests have a short form, and all others are sent as an atomic
  * batch.
  */
-const Form = { get: 1, set: 2, delete: 3, exists: 4, compareAndSet: 5, run: 6 } as const;
+const Form = { get: 1, set: 2, delete: 3, exists: 4, compareAndSet: 5, atomicBatch: 6 } as const;
 type Form = (typeof Form)[keyof typeof Form];
 
 function formOf(request: Request): Form {
-  if (request.code === runCode || request.keys.length !== 1) return Form.run;
+  if (request.code === atomicBatchCode || request.keys.length !== 1) return Form.atomicBatch;
   switch (request.code) {
     case Code.get:
     case Code.entry:
@@ -53,7 +53,7 @@ function formOf(request: Request): Form {
     case Code.set: {
       // With the short form, the first releases would store an entry whose expiry time has already passed.
       const namesTime = (request.numbers[0] ?? 0) > 0;
-      return request.flags === 0 && !namesTime ? Form.set : Form.run;
+      return request.flags === 0 && !namesTime ? Form.set : Form.atomicBatch;
     }
     case Code.delete:
       return Form.delete;
@@ -62,7 +62,7 @@ function formOf(request: Request): Form {
     case Code.compareAndSet:
       return Form.compareAndSet;
     default:
-      return Form.run;
+      return Form.atomicBatch;
   }
 }
 
@@ -119,7 +119,7 @@ const nothing = new Span();
 export function requestSizeBytes(request: Request): number {
   const key = request.keys[0] ?? nothing;
   let sizeBytes = requestHeaderBytes + key.length;
-  if (formOf(request) === Form.run) return sizeBytes + operationsSizeBytes(partsOf(request));
+  if (formOf(request) === Form.atomicBatch) return sizeBytes + operationsSizeBytes(partsOf(request));
   for (const { length } of (request as Operation).values) sizeBytes += expectedHeaderBytes + length;
   return sizeBytes;
 }
@@ -132,12 +132,12 @@ export function encodeRequest(request: Request, sending: Sending): Buffer {
   const { trace, origin } = sending;
   const form = formOf(request);
   const key = request.keys[0] ?? nothing;
-  const isRun = form === Form.run;
-  const [value = nothing, expected] = isRun ? [] : (request as Operation).values;
+  const isAtomicBatch = form === Form.atomicBatch;
+  const [value = nothing, expected] = isAtomicBatch ? [] : (request as Operation).values;
   const expectedBytes = expected === undefined ? 0 : expectedHeaderBytes + expected.length;
   const traceBytes = trace === undefined ? 0 : fieldHeaderBytes + trace.length;
   const originBytes = origin === undefined ? 0 : fieldHeaderBytes + Buffer.byteLength(origin);
-  const valueBytes = isRun ? operationsSizeBytes(partsOf(request)) : value.length;
+  const valueBytes = isAtomicBatch ? operationsSizeBytes(partsOf(request)) : value.length;
   const frame = frameOf(
     requestHeaderBytes + key.length + expectedBytes + traceBytes + originBytes + valueBytes,
   );
@@ -149,7 +149,7 @@ export function encodeRequest(request: Request, sending: Sending): Buffer {
   frame.writeUInt16BE(sending.partition, 2);
   frame.writeUIntBE(sending.epoch, 4, 6);
   frame.writeUInt32BE(Math.ceil(sending.leftMs), 10);
-  frame.writeDoubleBE(isRun ? 0 : ((request as Operation).numbers[0] ?? 0), 14);
+  frame.writeDoubleBE(isAtomicBatch ? 0 : ((request as Operation).numbers[0] ?? 0), 14);
   frame.writeUIntBE(sending.sequence, 22, 6);
   frame.writeUIntBE(sending.oldest, 28, 6);
   frame.writeUInt32BE(key.length, 34);
@@ -169,7 +169,7 @@ export function encodeRequest(request: Request, sending: Sending): Buffer {
     at = frame.writeUInt16BE(originBytes - fieldHeaderBytes, at);
     at += frame.write(origin, at);
   }
-  if (isRun) putOperations(frame, at, partsOf(request));
+  if (isAtomicBatch) putOperations(frame, at, partsOf(request));
   else putSpan(frame, at, value);
   return frame;
 }
@@ -177,7 +177,7 @@ export function encodeRequest(request: Request, sending: Sending): Buffer {
 /** The feature level from which all members understand the request. */
 export function levelOf(request: Request): number {
   let level = firstReleases.level;
-  if (formOf(request) !== Form.run) return level;
+  if (formOf(request) !== Form.atomicBatch) return level;
   for (const { code, values } of partsOf(request)) {
     const isOfCollections = code === Code.script && makesCollections(values[0]!.latin1);
     level = Math.max(level, isOfCollections ? collectionsLevel : (table[code]?.level ?? 0));
@@ -251,8 +251,8 @@ function requestOf(
       const values = expected === undefined ? [value] : [value, expected];
       return withKey(Code.compareAndSet, key, values, [expiry]);
     }
-    case Form.run:
-      return runOf(decodeOperations(value.buffer), partition);
+    case Form.atomicBatch:
+      return atomicBatchOf(decodeOperations(value.buffer), partition);
     default:
       throw unknownRequest("this node");
   }
@@ -327,7 +327,7 @@ export type WriteAnswer = boolean | Buffer;
 export function writeAnswerOf(request: Request, result: Result, isWhole = false): WriteAnswer {
   const form = formOf(request);
   // A read has a deduplication record once it was sent along with a later write.
-  if (!isWhole && form !== Form.run && form !== Form.get) return result !== 0 && result !== null;
+  if (!isWhole && form !== Form.atomicBatch && form !== Form.get) return result !== 0 && result !== null;
   const results = resultsOf(request, result);
   const bytes = Buffer.allocUnsafe(resultSizeBytes(results));
   putResult(bytes, 0, results);
@@ -338,7 +338,7 @@ export function writeAnswerOf(request: Request, result: Result, isWhole = false)
 export function resultOf(request: Request, answer: WriteAnswer): Result {
   if (Buffer.isBuffer(answer)) {
     const results = decodeResult(answer) as Result[];
-    return request.code === runCode ? results : (results[0] ?? null);
+    return request.code === atomicBatchCode ? results : (results[0] ?? null);
   }
   if (request.code === Code.set) return ok;
   return answer ? 1 : 0;
@@ -346,7 +346,7 @@ export function resultOf(request: Request, answer: WriteAnswer): Result {
 
 /** On the wire and in deduplication records, an operation without a short form is an atomic batch of one. */
 function resultsOf(request: Request, result: Result): Result {
-  return request.code === runCode ? result : [result];
+  return request.code === atomicBatchCode ? result : [result];
 }
 
 /** Whether an encoded request or reply is in the shared buffer, which the next message overwrites. */
@@ -356,7 +356,7 @@ export function isUsedAgain(message: Buffer): boolean {
 
 export function encodeAnswer(request: Request, result: Result): Buffer {
   const form = formOf(request);
-  if (form === Form.run) {
+  if (form === Form.atomicBatch) {
     const results = resultsOf(request, result);
     const frame = foundFrame(0, resultSizeBytes(results));
     putResult(frame, foundHeaderBytes, results);
@@ -382,7 +382,7 @@ function foundFrame(ttlMs: number, valueBytes: number): Buffer {
 export function decodeAnswer(request: Request, frame: Buffer): Result {
   const isFound = frame[0] === AnswerCode.found;
   const form = formOf(request);
-  if (form === Form.run) return resultOf(request, frame.subarray(foundHeaderBytes));
+  if (form === Form.atomicBatch) return resultOf(request, frame.subarray(foundHeaderBytes));
   if (form !== Form.get) return resultOf(request, isFound);
   if (frame[0] === AnswerCode.wrongType) return wrongType;
   if (!isFound) return null;

@@ -22,7 +22,7 @@ import type { Effect } from "../keyspace/effects.ts";
  * A kind in addition to those of `EffectKind`: several effects applied atomically. The key is the first
  * effect's, and the value comes from `encodeEffects`.
  */
-export const runKind = 4;
+export const atomicBatchKind = 4;
 
 const headerBytes = 36;
 const dedupRecordBytes = 12;

@@ -3,7 +3,7 @@ import { Key, spanOf } from "../../storage/span.ts";
 import { type Effect, encodeEffects } from "../keyspace/effects.ts";
 import { noBytes } from "../keyspace/limits.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
-import { type Cause, type DedupRecord, type OneWrite, runKind } from "../protocol/write-wire.ts";
+import { atomicBatchKind, type Cause, type DedupRecord, type OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "./follower.ts";
 import { ReplicaStream } from "./replica-stream.ts";
 
@@ -25,7 +25,7 @@ export function oneWrite(
   const isKept = hasBytes || written === true;
   const isSingle = effects.length === 1 && !hasBytes;
   return {
-    kind: isSingle ? first.kind : runKind,
+    kind: isSingle ? first.kind : atomicBatchKind,
     key: first.key,
     value: isSingle ? first.value : spanOf(encodeEffects(hasBytes ? written : noBytes, effects)),
     expiresAtMs: isSingle ? first.expiresAtMs : 0,
@@ -42,7 +42,7 @@ export function oneWrite(
 export function resultOnly(dedupRecord: DedupRecord, written: WriteAnswer): OneWrite {
   const value = spanOf(encodeEffects(written as Buffer, []));
   return {
-    kind: runKind,
+    kind: atomicBatchKind,
     key: new Key(),
     value,
     expiresAtMs: 0,

@@ -3,7 +3,7 @@ import { clientKey, databaseOf } from "../../storage/databases.ts";
 import type { Span } from "../../storage/span.ts";
 import { apis, type Via } from "../../telemetry/metrics/operations.ts";
 import type { SlowOperation } from "../../telemetry/slow-log.ts";
-import { Code, type Request, runCode } from "../keyspace/operation.ts";
+import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 
 /**
  * Display names by operation code. If a library method is named differently from its operation, the method's
@@ -24,7 +24,7 @@ const nameOf = ({ code }: Request): string => names.get(code) ?? "";
 
 export function slowOperationOf(request: Request, via: Via): SlowOperation {
   const command =
-    request.code === runCode ? [...new Set(request.parts.map(nameOf))].join("+") : nameOf(request);
+    request.code === atomicBatchCode ? [...new Set(request.parts.map(nameOf))].join("+") : nameOf(request);
   const { key, database = 0 } = slowKeyOf(request.keys[0]);
   return { interface: apis[via], command, database, key };
 }

@@ -9,7 +9,7 @@ import { silentLog } from "../../telemetry/log.ts";
 import { countOf } from "../../telemetry/metrics/histogram.ts";
 import { Kind, Path, Via } from "../../telemetry/metrics/operations.ts";
 import { type NodeSnapshot, ratesBetween } from "../../telemetry/metrics/snapshot.ts";
-import { Code, ofKey, runOf, setOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, setOf } from "../keyspace/operation.ts";
 import { CacheNode } from "../node.ts";
 
 const store = new MemoryStore(runtime);
@@ -57,7 +57,10 @@ test("a snapshot counts a node's operations, lookups and entries", async () => {
   for (let i = 0; i < 10; i++) await run(a, Code.set, `k${i}`, Via.http);
   for (let i = 5; i < 20; i++) await run(a, Code.get, `k${i}`, Via.redis);
   await run(a, Code.exists, "k0");
-  await ask(a, runOf([Code.get, Code.delete, Code.get].map((code) => ofKey(code, Buffer.from("k0")))));
+  await ask(
+    a,
+    atomicBatchOf([Code.get, Code.delete, Code.get].map((code) => ofKey(code, Buffer.from("k0")))),
+  );
   const after = a.snapshot();
   const counts = (via: Via, kind: Kind): number => after.operations.counts[via]![kind]![0]!;
   expect([counts(Via.http, Kind.set), counts(Via.http, Kind.get)]).toEqual([10, 0]);

@@ -1,6 +1,6 @@
 /** Runs one operation on every partition, as a separate write in each. */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Operation, type Run, runOf } from "../keyspace/operation.ts";
+import { type AtomicBatch, atomicBatchOf, type Operation } from "../keyspace/operation.ts";
 
 const partitionsShownMax = 10;
 
@@ -11,13 +11,13 @@ const partitionsShownMax = 10;
 export async function everywhere(
   partitions: number,
   part: Operation,
-  run: (request: Run) => Promise<unknown>,
+  run: (request: AtomicBatch) => Promise<unknown>,
 ): Promise<void> {
   const failed: number[] = [];
   let cause: unknown;
   const one = async (partition: number): Promise<void> => {
     try {
-      await run(runOf([part], partition));
+      await run(atomicBatchOf([part], partition));
     } catch (error) {
       cause ??= error;
       failed.push(partition);

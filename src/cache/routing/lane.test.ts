@@ -14,7 +14,7 @@ import { Span } from "../../storage/span.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
-import { Code, type Operation, ofKey, operation, runCode, setOf } from "../keyspace/operation.ts";
+import { atomicBatchCode, Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
 import { ok } from "../keyspace/result.ts";
 import { table } from "../operations/table.ts";
 import { decodeRequest } from "../protocol/wire.ts";
@@ -275,7 +275,7 @@ test("a read that is retried alone after a later write has its first result, in 
     );
   });
   expect(await Promise.all([execute(ofKey(Code.get, key)), add(key)])).toEqual(["1", 2]);
-  expect(codes).toEqual([runCode, runCode]);
+  expect(codes).toEqual([atomicBatchCode, atomicBatchCode]);
 });
 
 test("the replies to a short pipeline leave in one write, although the first is ready earlier", async () => {

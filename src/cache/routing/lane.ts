@@ -12,7 +12,7 @@ import { aboutOf, type Member } from "../../ring/partition-map/partition-map.ts"
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
-import { Code, type Operation, runOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import {
   type FrameRecord,
@@ -180,9 +180,11 @@ export class Lane {
     operation.sending(nowMs);
     const { partition, leftMs, sequence, trace, origin } = operation;
     // For a plain read, an older owner would keep only whether the key exists in its deduplication record.
-    const isRun =
+    const isAtomicBatch =
       sequence > 0 && (operation.request.code === Code.get || operation.request.code === Code.entry);
-    const request = isRun ? runOf([operation.request as Operation], partition) : operation.request;
+    const request = isAtomicBatch
+      ? atomicBatchOf([operation.request as Operation], partition)
+      : operation.request;
     const oldest = sequence === 0 ? 0 : unanswered.oldest;
     const message = encodeRequest(request, {
       partition,
@@ -200,7 +202,7 @@ export class Lane {
           code === AnswerCode.found || code === AnswerCode.absent || code === AnswerCode.wrongType;
         if (!hasResult) return operation.refused(code, epochOfRefusal(answer));
         const result = decodeAnswer(request, answer);
-        operation.found(isRun ? (result as readonly Result[])[0]! : result);
+        operation.found(isAtomicBatch ? (result as readonly Result[])[0]! : result);
       },
       failed: (error) => operation.failed(error),
     };

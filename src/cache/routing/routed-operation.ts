@@ -9,7 +9,7 @@ import { Path } from "../../telemetry/metrics/operations.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
-import { mayChange, runSizeBytesMax } from "../operations/execute.ts";
+import { atomicBatchSizeBytesMax, mayChange } from "../operations/execute.ts";
 import { fromAbsoluteExpiry, relativeExpiryLevel, toAbsoluteExpiry } from "../protocol/absolute-expiry.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
@@ -155,7 +155,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     else if (this.#client.deadlineMs <= 0) this.expire();
     else if (this.isWrite && this.sequence === 0 && unanswered.isFull) this.#wait(retryMs);
     // Check the size first, so that a request is encoded only if it can be sent.
-    else if (this.recordBytes > recordBytesMax && this.sizeBytes > runSizeBytesMax)
+    else if (this.recordBytes > recordBytesMax && this.sizeBytes > atomicBatchSizeBytesMax)
       this.#refuse("OPERATION_TOO_LARGE");
     else {
       this.#enter("queued", lane);

@@ -13,7 +13,7 @@ import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Key } from "../../storage/span.ts";
 import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
-import { type Request, runCode } from "../keyspace/operation.ts";
+import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { mayChange } from "../operations/execute.ts";
 import { operationsLevelMax } from "../operations/table.ts";
 import { exemptLevel, withoutExemptions } from "../operations/types/entries.ts";
@@ -90,7 +90,7 @@ export class Router implements RoutingContext {
   }
 
   partitionOf(request: Request): number {
-    const named = request.code === runCode ? request.partition : undefined;
+    const named = request.code === atomicBatchCode ? request.partition : undefined;
     if (named !== undefined) return named;
     const { bytes, from, to } = request.keys[0]!;
     return partitionOf(slotOf(bytes, from, to), this.ring.config.partitions);

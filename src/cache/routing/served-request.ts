@@ -7,7 +7,7 @@ import { WarmUp } from "../../storage/warm-up.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
 import { Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
-import { costOf, kindOf, partsOf, runSizeBytesMax } from "../operations/execute.ts";
+import { atomicBatchSizeBytesMax, costOf, kindOf, partsOf } from "../operations/execute.ts";
 import { exemptLevel } from "../operations/types/entries.ts";
 import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
 import { isExemptFull } from "../protocol/refusals.ts";
@@ -153,7 +153,7 @@ class ServedRequest implements Waiter, Answer {
     const { message } = this.#responder;
     if (this.#costBytes === 0) {
       // The common case: no large replies are queued.
-      if (message.hasRoom(runSizeBytesMax) && message.hasRoom(0)) return true;
+      if (message.hasRoom(atomicBatchSizeBytesMax) && message.hasRoom(0)) return true;
       const { store } = this.#router.partitions.get(this.partition).data;
       this.#costBytes = costOf(partsOf(this.#sent.request), store, wallMs);
     }

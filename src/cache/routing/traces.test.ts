@@ -15,7 +15,7 @@ import { Host } from "../../library/host.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
-import { Code, ofKey, operation, runOf } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../keyspace/operation.ts";
 import { CacheNode } from "../node.ts";
 
 let exporter: RecordedSpans;
@@ -154,7 +154,7 @@ test("the owner's span of a routed operation is a child of the origin's", async 
 test("the span of an atomic batch records its size and operation names", async () => {
   const key = Buffer.from(keyOf("b"));
   const add = operation(Code.add, [key], { numbers: [1] });
-  expect(await ask(nodes[0]!, runOf([add, add]))).toEqual([1, 2]);
+  expect(await ask(nodes[0]!, atomicBatchOf([add, add]))).toEqual([1, 2]);
   expect((await byName("RUN cache-platform", SpanKind.CLIENT)).attributes).toMatchObject({
     "db.operation.batch.size": 2,
     "ringcache.steps": ["add"],

@@ -15,7 +15,7 @@ import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
 
 /** By {@link Kind}. */
 const names = ["", "GET", "SET", "DELETE", "EXISTS", "COMPARE_AND_SET", "RUN"] as const;
-const runNamesMax = 8;
+const batchNamesMax = 8;
 
 /** Span outcomes for replies without a result, by {@link AnswerCode}. */
 const refusals: Readonly<Record<number, string>> = {
@@ -69,7 +69,7 @@ export class OperationTraces {
     return {
       ...this.#common,
       "db.operation.name": names[kind],
-      ...(kind === Kind.run && runAttributes(request)),
+      ...(kind === Kind.run && batchAttributes(request)),
       "ringcache.partition": partition,
     };
   }
@@ -141,11 +141,11 @@ export class ServerSpan extends OperationSpan {
 }
 
 /** Describes an atomic batch by its first few distinct operation names, without keys. */
-function runAttributes(request: Request): Attributes {
+function batchAttributes(request: Request): Attributes {
   const parts = partsOf(request);
   const kinds = new Set<string>();
   for (const { code } of parts) {
-    if (kinds.size === runNamesMax) break;
+    if (kinds.size === batchNamesMax) break;
     kinds.add(table[code]?.name ?? "");
   }
   const attributes = { "ringcache.steps": [...kinds] };

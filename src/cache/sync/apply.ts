@@ -6,7 +6,7 @@ import { flagsBytes } from "../keyspace/entry.ts";
 import { nameOf } from "../keyspace/key-name.ts";
 import type { Partition } from "../partition/partition.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
-import { runKind, type Write } from "../protocol/write-wire.ts";
+import { atomicBatchKind, type Write } from "../protocol/write-wire.ts";
 import type { Replica } from "./replica.ts";
 
 /**
@@ -15,18 +15,18 @@ import type { Replica } from "./replica.ts";
  */
 export function applyWrite(replica: Replica, write: Write, isWhole: boolean): WriteAnswer | undefined {
   let answer: WriteAnswer = true;
-  if (write.kind !== runKind) {
+  if (write.kind !== atomicBatchKind) {
     if (!isApplicable(replica, write, isWhole)) return undefined;
     replica.lsn = write.lsn;
     replica.written(write.key, write.lsn, write.committedLsn, write.isVisible);
     applyEffect(replica, write, write.lsn);
   } else {
-    const run = decodeEffects(write.value.buffer);
-    if (!run.effects.every((effect) => isApplicable(replica, effect, isWhole))) return undefined;
+    const batch = decodeEffects(write.value.buffer);
+    if (!batch.effects.every((effect) => isApplicable(replica, effect, isWhole))) return undefined;
     replica.lsn = write.lsn;
-    for (const { key } of run.effects) replica.written(key, write.lsn, write.committedLsn, write.isVisible);
-    applyEffects(replica, run.effects, write.lsn);
-    if (run.answer.length > 0) answer = Buffer.from(run.answer);
+    for (const { key } of batch.effects) replica.written(key, write.lsn, write.committedLsn, write.isVisible);
+    applyEffects(replica, batch.effects, write.lsn);
+    if (batch.answer.length > 0) answer = Buffer.from(batch.answer);
   }
   if (write.dedupRecord !== undefined) {
     const { origin, sequence, oldest } = write.dedupRecord;

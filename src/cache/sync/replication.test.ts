@@ -17,7 +17,15 @@ import { Invalidation } from "../../storage/invalidations.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { keyOf, spanOf } from "../../storage/span.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { Code, type Operation, ofKey, operation, type Request, runOf, setOf } from "../keyspace/operation.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  type Request,
+  setOf,
+} from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { putOf } from "../operations/types/entries.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
@@ -691,7 +699,7 @@ test("an owner that handed its partition over continues as a replica of the next
 
 const tagged = (key: string): Operation =>
   putOf(Buffer.from(key), Buffer.from("v"), { tags: [Buffer.from("t")] });
-const invalidate = runOf([
+const invalidate = atomicBatchOf([
   operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [Buffer.from("t")] }),
 ]);
 const isThere = ({ store }: Partition, key: string): boolean => store.has(Buffer.from(key), 1);

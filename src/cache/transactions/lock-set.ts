@@ -1,7 +1,7 @@
 /** The locks of one attempt of a transaction, on the node that has the client. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { Code, operation, type Run } from "../keyspace/operation.ts";
+import { type AtomicBatch, Code, operation } from "../keyspace/operation.ts";
 import { Compensated } from "../keyspace/rollback.ts";
 import {
   allSlots,
@@ -33,7 +33,7 @@ export interface LockContext {
   readonly extension: DeadlineExtension;
   newName(): Buffer;
   /** Resolves with the last result, or with the error. */
-  send(request: Run, timeoutMs?: number): Promise<number | RingcacheError>;
+  send(request: AtomicBatch, timeoutMs?: number): Promise<number | RingcacheError>;
 }
 
 interface HeldLock extends LockId {

@@ -1,7 +1,7 @@
 /** One attempt of a transaction: executes requests under its locks, and decides what a lost lock means. */
 import { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
-import { type Request, runCode } from "../keyspace/operation.ts";
+import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, mayChange, partsOf } from "../operations/execute.ts";
 import type { Done } from "../protocol/answers.ts";
@@ -235,7 +235,7 @@ export class Transaction {
             this.#written.delete(partition);
             this.#written.add(partition);
           }
-          done(undefined, request.code === runCode ? results.slice(1) : results[1]!, node);
+          done(undefined, request.code === atomicBatchCode ? results.slice(1) : results[1]!, node);
         }
       },
     );

@@ -2,7 +2,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
-import type { Run } from "../keyspace/operation.ts";
+import type { AtomicBatch } from "../keyspace/operation.ts";
 import { tokenOptionsLevel } from "../protocol/lock-wire.ts";
 import type { DeadlineExtension } from "../routing/deadline-extension.ts";
 import type { Router } from "../routing/router.ts";
@@ -63,7 +63,7 @@ export class Transactions implements LockContext {
     return Buffer.from(`${this.#router.ring.incarnation}/${++this.#names}`, "latin1");
   }
 
-  send(request: Run, timeoutMs: number = this.requestDeadlineMs): Promise<number | RingcacheError> {
+  send(request: AtomicBatch, timeoutMs: number = this.requestDeadlineMs): Promise<number | RingcacheError> {
     return new Promise((resolve) =>
       this.#router.executeInternal(request, timeoutMs, (error, results) =>
         resolve(error ?? (results as number[]).at(-1)!),

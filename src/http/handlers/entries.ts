@@ -6,7 +6,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
 import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
-import { Code, type Operation, ofKey, runOf, setOf } from "../../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../../cache/keyspace/operation.ts";
 import { isFailure, type Result, wrongTypeError } from "../../cache/keyspace/result.ts";
 import { hasMore, type Put, putOf } from "../../cache/operations/types/entries.ts";
 import type { Span } from "../../storage/span.ts";
@@ -119,7 +119,7 @@ export function handleEntry(
 function getBytes(context: EntryContext, res: HttpAnswer, key: Buffer): void {
   res.caller.mayUse(key);
   const preconditions = preconditionsOf(res.req);
-  const read = runOf([ofKey(Code.version, key), ofKey(Code.get, key), ofKey(Code.expiry, key)]);
+  const read = atomicBatchOf([ofKey(Code.version, key), ofKey(Code.get, key), ofKey(Code.expiry, key)]);
   context.service.execute({ ...read, kind: Kind.get }, (error, results, node) => {
     try {
       if (error !== undefined) throw error;

@@ -4,7 +4,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { decodePiece } from "../../cache/exports/chunk.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";
 import { Keyspace } from "../../cache/keyspace/keyspace.ts";
-import { Code, operation, runOf } from "../../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, operation } from "../../cache/keyspace/operation.ts";
 import { execute } from "../../cache/operations/execute.ts";
 import { Type } from "../../storage/extension.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
@@ -91,7 +91,7 @@ test("a large collection imported in parts is reassembled regardless of their or
     operation(Code.countMembers, [Buffer.from(key as string)], { flags: flags as number }),
   );
   const results = await new Promise((resolve) => {
-    service.execute(runOf(counts), (_, found) => resolve(found));
+    service.execute(atomicBatchOf(counts), (_, found) => resolve(found));
   });
   expect(results).toEqual([9_000, 9_000, 9_000, 9_000]);
 });

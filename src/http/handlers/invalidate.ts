@@ -1,7 +1,7 @@
 /** `POST /invalidate`: deletes or expires all entries with a tag, in every partition. */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
-import { Code, operation, type Run } from "../../cache/keyspace/operation.ts";
+import { type AtomicBatch, Code, operation } from "../../cache/keyspace/operation.ts";
 import { everywhere } from "../../cache/routing/everywhere.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
@@ -46,7 +46,7 @@ async function invalidateBy({ service }: EntryContext, body: JsonFields): Promis
   const flags = modes.get(parseChoice(modeOf(body), [...modes.keys()]) ?? "");
   if (flags === undefined) throw new RingcacheError("FIELD_INVALID", '"mode" must be "delete" or "expire".');
   const part = operation(Code.invalidate, [], { flags, values: [tag.bytes.bytes()] });
-  const run = (request: Run): Promise<void> =>
+  const run = (request: AtomicBatch): Promise<void> =>
     new Promise((resolve, reject) => {
       service.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
     });

@@ -2,7 +2,14 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
-import { Code, type Operation, ofKey, operation, type Run, runOf } from "../../cache/keyspace/operation.ts";
+import {
+  type AtomicBatch,
+  atomicBatchOf,
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+} from "../../cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../../cache/keyspace/result.ts";
 import { kindOf } from "../../cache/operations/execute.ts";
 import { storedOf } from "../../cache/operations/types/entries.ts";
@@ -33,7 +40,7 @@ export async function writeVersioned(
   // `If-Match: *` holds for any version, so a guard would only make it lose races.
   const write = writeOf(ifMatch && "present");
   const [node, result = null, version] = await execute(service, {
-    ...runOf([write, ofKey(Code.version, key)]),
+    ...atomicBatchOf([write, ofKey(Code.version, key)]),
     kind: kindOf(write),
   });
   if (ifMatch === "*" && !(write.code === Code.delete ? result === 1 : storedOf(result).stored))
@@ -49,12 +56,12 @@ async function writeGuarded(
 ): Promise<Written> {
   const readVersion = ofKey(Code.version, key);
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
-    const [, before] = await execute(service, runOf([readVersion]));
+    const [, before] = await execute(service, atomicBatchOf([readVersion]));
     const failed = failedHeader(preconditions, etagOf(service, before!));
     if (failed !== undefined) throw preconditionFailed(failed);
     const guard = operation(Code.guard, [key], { numbers: before as number[] });
     const [node, held, result = null, after] = await execute(service, {
-      ...runOf([guard, write, readVersion]),
+      ...atomicBatchOf([guard, write, readVersion]),
       kind: kindOf(write),
     });
     if (held === 1) return { result, etag: etagOf(service, after!), node };
@@ -62,9 +69,9 @@ async function writeGuarded(
   throw new RingcacheError("OVERLOADED", "The entry changes too often to check the precondition; try again.");
 }
 
-function execute(service: CacheService, run: Run): Promise<[node: string, ...results: Result[]]> {
+function execute(service: CacheService, batch: AtomicBatch): Promise<[node: string, ...results: Result[]]> {
   return new Promise((resolve, reject) => {
-    service.execute(run, (error, results, node) => {
+    service.execute(batch, (error, results, node) => {
       if (error !== undefined) return reject(error);
       const failed = (results as Result[]).find(isFailure);
       if (failed === undefined) resolve([node, ...(results as Result[])]);

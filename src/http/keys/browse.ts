@@ -3,7 +3,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
 import { keyText } from "../../cache/keyspace/key-name.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
-import { Code, type Operation, operation, runOf } from "../../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
 import { Members, scoreAt } from "../../cache/keyspace/packed.ts";
 import { isFailure, isOverLimit, isWrongType, kept, type Result } from "../../cache/keyspace/result.ts";
 import { scanOf, scanOfStates } from "../../cache/operations/databases.ts";
@@ -199,7 +199,7 @@ export function run<T extends readonly Result[]>(
   partition?: number,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
-    service.execute(runOf(parts, partition), (error, results) => {
+    service.execute(atomicBatchOf(parts, partition), (error, results) => {
       if (error !== undefined) return reject(error);
       const failed = (results as T).find(isFailure);
       if (failed === undefined) resolve(kept(results) as T);

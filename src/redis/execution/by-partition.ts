@@ -7,7 +7,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Operation } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
-import { runOperationsMax } from "../../cache/operations/execute.ts";
+import { atomicBatchOperationsMax } from "../../cache/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { keyBytesMax } from "../resp/limits.ts";
 import type { Call } from "./call.ts";
@@ -148,7 +148,7 @@ export class ByPartition {
  * enough for a single operation.
  */
 export function isAtOnce(args: readonly Buffer[], step: 1 | 2 = 1): boolean {
-  if (args.length > runOperationsMax * step) return false;
+  if (args.length > atomicBatchOperationsMax * step) return false;
   const slot = slotOf(args[1]!);
   let keyBytes = args[1]!.length;
   for (let i = 1 + step; i < args.length; i += step) {

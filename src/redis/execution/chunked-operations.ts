@@ -7,11 +7,11 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
 import { kept, type Result } from "../../cache/keyspace/result.ts";
-import { runOperationsMax } from "../../cache/operations/execute.ts";
+import { atomicBatchOperationsMax } from "../../cache/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { type Key, Span } from "../../storage/span.ts";
 import { keyBytesMax } from "../resp/limits.ts";
-import { type Ended, runTogether } from "./atomic-batch.ts";
+import { type Ended, executeAtomicBatch } from "./atomic-batch.ts";
 import type { Call } from "./call.ts";
 import type { OperationList } from "./operation-list.ts";
 
@@ -54,7 +54,7 @@ export function eachResult(
     new ChunkedOperations(call, operations, each, ended).next();
     return;
   }
-  runTogether(call, together.operations, (error, results) => {
+  executeAtomicBatch(call, together.operations, (error, results) => {
     if (
       error?.code === "OPERATION_TOO_LARGE" &&
       (call.attempt !== undefined || !isOneSlot(together.operations))
@@ -81,7 +81,7 @@ export function ofOnePartition({ context: { ring } }: Call, operations: Operatio
   let keyBytes = 0;
   let partition: number | undefined;
   for (let i = 0; i < operations.length; i++) {
-    if (i > runOperationsMax || keyBytes > keyBytesMax) return { operations: first, isCut: true };
+    if (i > atomicBatchOperationsMax || keyBytes > keyBytesMax) return { operations: first, isCut: true };
     const one = operations.at(i)!;
     const its = ring?.partitionFor(one.keys[0]!.buffer);
     partition ??= its;
@@ -89,7 +89,7 @@ export function ofOnePartition({ context: { ring } }: Call, operations: Operatio
     first.push(one);
     for (const key of one.keys) keyBytes += key.length;
   }
-  return { operations: first, isCut: first.length > runOperationsMax };
+  return { operations: first, isCut: first.length > atomicBatchOperationsMax };
 }
 
 /** Atomicity is guaranteed only within one slot. */
@@ -218,7 +218,7 @@ class ChunkedOperations {
     const limited = shareBytes !== Number.POSITIVE_INFINITY;
     if (limited)
       operations.unshift(limitOf(operations.reduce((sum, one) => sum + givenBytes(one), shareBytes)));
-    runTogether(this.#call, operations, (error, results) => {
+    executeAtomicBatch(this.#call, operations, (error, results) => {
       // Too many steps for one batch: the next round is narrower.
       const mayNarrow =
         limited && error?.code === "OPERATION_TOO_LARGE" && error !== this.#call.attempt?.transaction.error;

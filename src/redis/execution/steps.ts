@@ -1,5 +1,5 @@
 /** Long commands as generators. The scheduler resumes them, so other clients are served between any two steps. */
-import { type Operation, type Request, runOf } from "../../cache/keyspace/operation.ts";
+import { atomicBatchOf, type Operation, type Request } from "../../cache/keyspace/operation.ts";
 import { type Failure, isFailure, kept, type Result } from "../../cache/keyspace/result.ts";
 import { type Events, labelOf } from "../../cache/operations/types/label.ts";
 import type { Call, Handler } from "./call.ts";
@@ -84,7 +84,10 @@ export class ChunkWriter {
 
   /** The result may be a failure. */
   *write(chunk: Operation): Steps<Result> {
-    const [result, changes] = (yield runOf([chunk, labelOf(chunk, this.#events)])) as readonly Result[];
+    const [result, changes] = (yield atomicBatchOf([
+      chunk,
+      labelOf(chunk, this.#events),
+    ])) as readonly Result[];
     if (changes !== 0) this.#events = ["", "del"];
     return result!;
   }

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { PartitionPair } from "../../../../tests/support/partition-pair.ts";
 import { Segments } from "../../../storage/segments.ts";
-import { Code, type Operation, ofKey, operation, runOf, setOf } from "../../keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, operation, setOf } from "../../keyspace/operation.ts";
 import { fits } from "../execute.ts";
 import { putOf } from "../types/entries.ts";
 import { Action, encodeAccess, Overflow } from "./bit-fields.ts";
@@ -34,7 +34,9 @@ test("setting a bit in a large value or at its end neither copies nor replicates
   }
   expect(Math.max(...parts.mock.calls.map(([, first, end]) => end - first))).toBe(1);
   expect(appends).not.toHaveBeenCalled();
-  expect(fits(runOf(Array.from({ length: 4_000 }, (_, i) => setBits(i))), pair.owner, pair.nowMs)).toBe(true);
+  expect(
+    fits(atomicBatchOf(Array.from({ length: 4_000 }, (_, i) => setBits(i))), pair.owner, pair.nowMs),
+  ).toBe(true);
 });
 
 test("changes of a large value are replicated, or rolled back without a trace", () => {

@@ -18,14 +18,14 @@ import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
 import {
+  type AtomicBatch,
+  atomicBatchCode,
+  atomicBatchOf,
   Code,
   type Operation,
   ofKey,
   operation,
   type Request,
-  type Run,
-  runCode,
-  runOf,
 } from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import type { Result } from "../../keyspace/result.ts";
@@ -115,7 +115,7 @@ export function isExemptPut({ code, flags }: Operation): boolean {
 export function withoutExemptions(request: Request): Request {
   const plain = (one: Operation): Operation =>
     isExemptPut(one) ? { ...one, flags: one.flags & ~PutFlag.exempt } : one;
-  if (request.code !== runCode) return plain(request);
+  if (request.code !== atomicBatchCode) return plain(request);
   return request.parts.some(isExemptPut) ? { ...request, parts: request.parts.map(plain) } : request;
 }
 
@@ -239,8 +239,8 @@ function store(
 }
 
 /** Removes the entry if it still has that version. Its result says whether it did: see {@link wasRemoved}. */
-export function removalOf(key: Uint8Array, { since, lsn }: Version): Run {
-  return runOf([operation(Code.guard, [key], { numbers: [lsn, since] }), ofKey(Code.delete, key)]);
+export function removalOf(key: Uint8Array, { since, lsn }: Version): AtomicBatch {
+  return atomicBatchOf([operation(Code.guard, [key], { numbers: [lsn, since] }), ofKey(Code.delete, key)]);
 }
 
 export function wasRemoved(result: Result): boolean {

@@ -35,12 +35,12 @@ test("a hash matches a Map under random changes, on the owner and the replica", 
     fc.record({ kind: fc.constant("add" as const), names, value: fc.constant("5") }),
   );
   fc.assert(
-    fc.property(fc.array(fc.array(change, { minLength: 1, maxLength: 4 }), { maxLength: 20 }), (runs) => {
+    fc.property(fc.array(fc.array(change, { minLength: 1, maxLength: 4 }), { maxLength: 20 }), (batches) => {
       pair = new PartitionPair();
       const model = new Map<string, string>();
-      for (const run of runs) {
+      for (const batch of batches) {
         const expected: Plain[] = [];
-        const operations = run.map(({ kind, names: given, value }) => {
+        const operations = batch.map(({ kind, names: given, value }) => {
           if (kind === "add") {
             const [field] = given as [string];
             const before = model.get(field) ?? "0";

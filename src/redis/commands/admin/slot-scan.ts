@@ -4,7 +4,7 @@
  */
 
 import { RingcacheError } from "../../../base/errors.ts";
-import { runOf } from "../../../cache/keyspace/operation.ts";
+import { atomicBatchOf } from "../../../cache/keyspace/operation.ts";
 import { scanOf } from "../../../cache/operations/databases.ts";
 import { partitionOf, slotOf } from "../../../ring/partition-map/slots.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
@@ -42,7 +42,7 @@ export function keysInSlot(
   let count = 0;
   const page = (cursor: number): void => {
     const scan = scanOf(database, cursor, pageEntries);
-    service.execute(runOf([scan], partition), (error, results) => {
+    service.execute(atomicBatchOf([scan], partition), (error, results) => {
       if (error !== undefined) {
         done(error, nothing);
         return;

@@ -13,7 +13,7 @@ import { integerOf } from "../../../storage/integer.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import type { Span } from "../../../storage/span.ts";
 import type { PartitionSet } from "../../cluster/mastership.ts";
-import { type Ended, runTogether } from "../../execution/atomic-batch.ts";
+import { type Ended, executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { isolated } from "../../execution/isolation.ts";
@@ -70,7 +70,7 @@ function overPartitions(
         call.work(() => next(own));
       }
     };
-    runTogether(call, [what], ended, partition);
+    executeAtomicBatch(call, [what], ended, partition);
   };
   const begin = (): void => {
     if (begun === count) return;
@@ -248,7 +248,7 @@ function scan(call: Call): void {
       call.work(() => (next < cursorEnd ? from(partition, next) : from(partition + 1, 0)));
     };
     const page = scanOf(call.database, cursor, asked, options.pattern, options.type);
-    runTogether(call, [page, sizeOf(call.database)], ended, partition);
+    executeAtomicBatch(call, [page, sizeOf(call.database)], ended, partition);
   };
   from(Math.floor((given % scanFactor) / cursorFactor), given % cursorFactor);
 }
@@ -324,7 +324,7 @@ function randomkey(call: Call): void {
       if (found.length > 0) call.bulk(found[Math.floor(runtime.random() * found.length)]!.buffer);
       else call.work(() => (next < cursorEnd ? from(i, next) : from(i + 1, 0)));
     };
-    runTogether(
+    executeAtomicBatch(
       call,
       [scanOf(call.database, cursor, sampleEntries)],
       ended,

@@ -13,7 +13,7 @@ import { onlyIfNew } from "../../../cache/operations/types/keys.ts";
 import { additionOf } from "../../../cache/operations/types/staging.ts";
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
-import { runTogether } from "../../execution/atomic-batch.ts";
+import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { pageBytes, pageMembers, pagesOf } from "./chunked/pages.ts";
 
@@ -98,7 +98,7 @@ export class LargeCopy {
   }
 
   #run(operations: readonly Operation[], then: (results: readonly Result[]) => void): void {
-    runTogether(this.#call, operations, (error, results) => {
+    executeAtomicBatch(this.#call, operations, (error, results) => {
       const failed = results.find(isFailure);
       if (error !== undefined) this.#fail(error);
       else if (failed !== undefined) this.#fail(failed.failure);
@@ -150,7 +150,7 @@ export class LargeCopy {
   }
 
   #fail(why: string | RingcacheError): void {
-    runTogether(this.#call, [ofKey(Code.delete, this.#unfinished)], () => this.#ended(why));
+    executeAtomicBatch(this.#call, [ofKey(Code.delete, this.#unfinished)], () => this.#ended(why));
   }
 }
 

@@ -7,7 +7,7 @@ import { ListFlag } from "../../../cache/operations/types/lists.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";
-import { runTogether } from "../../execution/atomic-batch.ts";
+import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
@@ -144,7 +144,7 @@ function moveApart(call: Call): void {
   const [, from, to] = call.args as [Buffer, Buffer, Buffer];
   const flags = directionOf(call.args)!;
   const ask = (asked: Operation, then: Then): void =>
-    runTogether(call, [asked], (error, results) => {
+    executeAtomicBatch(call, [asked], (error, results) => {
       const failed = results.find(isFailure);
       if (error !== undefined) call.fail(error);
       else if (failed !== undefined) call.error(failed.failure);

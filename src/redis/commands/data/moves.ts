@@ -11,7 +11,7 @@ import { foundOf, putOf, storedOf } from "../../../cache/operations/types/entrie
 import { SetFlag } from "../../../cache/operations/types/strings.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
 import type { Span } from "../../../storage/span.ts";
-import { runTogether } from "../../execution/atomic-batch.ts";
+import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
@@ -102,7 +102,7 @@ function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Ha
     const end = (): void => (keepsSource || isNew ? call.integer(1) : call.ok());
     const notification = keepsSource ? "copy_to" : "rename_to";
     const read = [Code.version, ...way.read].map((code) => ofKey(code, from));
-    runTogether(call, read, (error, [versions, ...results]) => {
+    executeAtomicBatch(call, read, (error, [versions, ...results]) => {
       if (error !== undefined) {
         call.fail(error);
         return;
@@ -113,7 +113,7 @@ function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Ha
           operation(Code.guard, [from], { numbers }),
           ...labelled(call, ofKey(Code.delete, from), ["", "rename_from"]),
         ];
-        runTogether(call, remove, (lost) => (lost === undefined ? end() : call.fail(lost)));
+        executeAtomicBatch(call, remove, (lost) => (lost === undefined ? end() : call.fail(lost)));
       };
       const ended = (wasWritten: boolean): void => {
         if (!wasWritten) call.integer(0);
@@ -146,7 +146,7 @@ function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Ha
         else call.error("ERR no such key");
         return;
       }
-      runTogether(call, labelled(call, write, [notification, "del"]), (failure, [written]) => {
+      executeAtomicBatch(call, labelled(call, write, [notification, "del"]), (failure, [written]) => {
         if (failure !== undefined) call.fail(failure);
         else if (isFailure(written!)) call.error(written.failure);
         else ended(way.wasWritten(written!));

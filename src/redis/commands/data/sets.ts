@@ -6,7 +6,7 @@ import { Aggregate, Combination } from "../../../cache/operations/types/combine.
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";
-import { runTogether } from "../../execution/atomic-batch.ts";
+import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
@@ -41,7 +41,7 @@ function moveApart(call: Call): void {
   const [, from, to, name] = call.args as [Buffer, Buffer, Buffer, Buffer];
   const given = { flags: Type.set, values: [name] };
   const ask = (operations: readonly Operation[], then: (results: readonly Result[]) => void): void =>
-    runTogether(call, operations, (error, results) => {
+    executeAtomicBatch(call, operations, (error, results) => {
       const failed = results.find(isFailure);
       if (error !== undefined) call.fail(error);
       else if (failed !== undefined) call.error(failed.failure);

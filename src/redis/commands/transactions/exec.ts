@@ -7,7 +7,7 @@ import { mutants } from "../../../base/mutants.ts";
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
 import { isLimitError, kept, type Result } from "../../../cache/keyspace/result.ts";
 import { refusalOf } from "../../../cache/protocol/refusals.ts";
-import { runTogether } from "../../execution/atomic-batch.ts";
+import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { eachResult, isOneSlot, ofOnePartition } from "../../execution/chunked-operations.ts";
 import { upgradeIncomplete } from "../../execution/feature-level.ts";
@@ -82,7 +82,7 @@ export class Exec {
     if (isCut) tooLarge();
     else if (operations.length === 0) this.#replyWith([]);
     else {
-      runTogether(call, [...markers, ...operations], (error, results) => {
+      executeAtomicBatch(call, [...markers, ...operations], (error, results) => {
         if (error?.code === "OPERATION_TOO_LARGE" || (this.#hasLocks && results[0] === 0)) tooLarge();
         else if (error !== undefined) call.fail(error);
         else if (results.slice(0, first).some((result) => result !== 1)) abort(call);

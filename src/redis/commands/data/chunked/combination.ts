@@ -1,5 +1,5 @@
 /** Unions, intersections and differences at the client's node, for inputs that are large or in several partitions. */
-import { Code, ofKey, runOf } from "../../../../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey } from "../../../../cache/keyspace/operation.ts";
 import { Members, scoreAt } from "../../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../../cache/keyspace/result.ts";
 import { Aggregate, aggregated, Combination, weighted } from "../../../../cache/operations/types/combine.ts";
@@ -36,7 +36,9 @@ export function* inputsOf({ kind, keys, aggregate, weights }: Operands): Steps<I
   const types = aggregate === undefined ? [Type.set] : [Type.set, Type.sortedSet];
   const inputs: Input[] = [];
   for (const [i, key] of keys.entries()) {
-    const counts = (yield runOf(types.map((type) => countMembers({ key, type })))) as readonly Result[];
+    const counts = (yield atomicBatchOf(
+      types.map((type) => countMembers({ key, type })),
+    )) as readonly Result[];
     const which = typeof counts[1] === "number" ? 1 : 0;
     const count = yield* checked<number>(counts[which]!);
     inputs.push({ key, type: types[which]!, count, weight: weights?.[i] ?? 1 });
