@@ -107,7 +107,7 @@ test("during an outage adapters open the circuit and fail fast, and afterwards t
   // No call may wait for a timer, so all must finish within a few ticks.
   let results: unknown;
   void calls.then((all) => (results = all));
-  for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
+  for (let tick = 0; tick < 20; tick++) await new Promise((resolve) => setImmediate(resolve));
   const open = "DEADLINE_EXCEEDED";
   expect(results).toEqual([2, open, open, open, undefined, null, open, undefined, open]);
 

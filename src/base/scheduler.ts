@@ -5,7 +5,7 @@
  */
 import type { Runtime } from "./runtime.ts";
 
-const turnMs = 2;
+const tickMs = 2;
 
 interface Piece {
   readonly work: () => void;
@@ -41,11 +41,11 @@ export class Scheduler {
 
   #count(): void {
     this.#isCounting = true;
-    this.#endMs = this.#runtime.monotonicMs() + turnMs;
-    this.#runtime.soon(this.#nextTurn);
+    this.#endMs = this.#runtime.monotonicMs() + tickMs;
+    this.#runtime.soon(this.#nextTick);
   }
 
-  readonly #nextTurn = (): void => {
+  readonly #nextTick = (): void => {
     this.#isCounting = false;
     if (this.#pieces.size === 0) return;
     this.#count();

@@ -104,7 +104,7 @@ export class Journal {
     const slab = this.#slab;
     if (slab.kind === FrameKind.writes && slab.end + sizeBytes <= frameBytesMax) return slab.end;
     if (sizeBytes <= bodyBytesMax) return this.#open(FrameKind.writes, sizeBytes);
-    this.#turnOver();
+    this.#rotate();
     this.#large = Buffer.allocUnsafeSlow(sizeBytes);
     this.bytes = this.#large;
     this.frame = this.#position;
@@ -228,14 +228,14 @@ export class Journal {
   };
 
   #open(kind: number, sizeBytes: number): number {
-    if (!this.#slab.hasRoom(sizeBytes)) this.#turnOver();
+    if (!this.#slab.hasRoom(sizeBytes)) this.#rotate();
     this.#slab.open(kind);
     this.frame = this.#position + this.#slab.from;
     return this.#slab.end;
   }
 
   /** Writes or queues the current slab, leaving an empty one. */
-  #turnOver(): void {
+  #rotate(): void {
     if (this.#slab.end === 0) return;
     if (this.#isPromised || this.#isPrompt()) this.#writeNow();
     else this.#enqueueSlab();

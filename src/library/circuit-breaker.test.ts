@@ -29,7 +29,7 @@ function gate(): { opened: Promise<void>; open(): void } {
   return { opened: new Promise((resolve) => (open = resolve)), open };
 }
 
-const nextTurn = (): Promise<string> => new Promise((resolve) => setImmediate(resolve, "waited"));
+const nextTick = (): Promise<string> => new Promise((resolve) => setImmediate(resolve, "waited"));
 
 test("with all members dead, loads fall back to the factory, stop waiting once the circuit opens, and are cached again after recovery", async () => {
   const { members, client, onError, open } = await cluster(1);
@@ -43,7 +43,7 @@ test("with all members dead, loads fall back to the factory, stop waiting once t
   const reported = Object.fromEntries(onError.mock.calls.map(([, { key, reason }]) => [key, reason]));
   expect(reported).toEqual({ a: "unavailable", b: "unavailable", interrupted: "store" });
 
-  for (const key of keys) expect(await Promise.race([client.getOrSet(key, () => key), nextTurn()])).toBe(key);
+  for (const key of keys) expect(await Promise.race([client.getOrSet(key, () => key), nextTick()])).toBe(key);
   const loadAll = vi.fn(() => keys.map((key) => [key, 1] as const));
   expect([(await client.getOrSetMany(keys, loadAll)).size, loadAll.mock.calls.length]).toEqual([
     keys.length,
@@ -59,7 +59,7 @@ test("with all members dead, loads fall back to the factory, stop waiting once t
   const callers: Promise<unknown>[] = [];
   for (let i = 0; i < 5; i++) {
     callers.push(client.getOrSet("hot", () => slow.opened.then(() => ++loads)));
-    await nextTurn();
+    await nextTick();
   }
   slow.open();
   expect(await Promise.all(callers)).toEqual([1, 2, 2, 2, 2]);
@@ -87,7 +87,7 @@ test("unavailable partitions open only their own circuits", async () => {
   onTestFinished(takeover.open);
   members[0]!.node.ring.onOwn(() => takeover.opened);
   await kill(members[1]!);
-  await expect.poll(() => Promise.race([client.getOrSet(stuck, () => "loaded"), nextTurn()])).toBe("loaded");
+  await expect.poll(() => Promise.race([client.getOrSet(stuck, () => "loaded"), nextTick()])).toBe("loaded");
   expect(await client.getOrSet(healthy, () => "loaded")).toBe("stored");
   takeover.open();
   await expect.poll(() => client.getOrSet(stuck, () => "loaded")).toBe("stored");

@@ -188,12 +188,12 @@ export class ClientListener<C extends { destroy(): void }> {
   async #acceptAll(): Promise<void> {
     const { runtime, closeTimeoutMs } = this.#options;
     const endMs = runtime.monotonicMs() + closeTimeoutMs;
-    const nextTurn = (): Promise<void> => new Promise((resolve) => runtime.soon(resolve));
-    await nextTurn();
+    const nextTick = (): Promise<void> => new Promise((resolve) => runtime.soon(resolve));
+    await nextTick();
     let before: number;
     do {
       before = this.#accepted;
-      await nextTurn();
+      await nextTick();
     } while (this.#accepted > before && runtime.monotonicMs() < endMs);
   }
 

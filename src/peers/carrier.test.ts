@@ -197,7 +197,7 @@ describe.each([
     const asked = b.ends(a);
     await a.holds(1);
     let atEnd: Promise<string> | undefined;
-    a.peers.atTurnEnd(b.address, () => {
+    a.peers.atTickEnd(b.address, () => {
       atEnd = a.echo(b, "at the end");
     });
     a.held[0]!.reply(Buffer.alloc(1));

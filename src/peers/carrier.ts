@@ -76,6 +76,6 @@ function refusalOf(payload: Buffer): RingcacheError {
     : new RingcacheError("LINK_LOST", "the reply was dropped: the send queue to this node is full", options);
 }
 
-export function outOfTurn(type: FrameType): RingcacheError {
+export function unexpectedFrame(type: FrameType): RingcacheError {
   return new RingcacheError("FRAME_INVALID", `unexpected frame of type ${type}`);
 }

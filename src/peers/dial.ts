@@ -6,7 +6,7 @@ import type { KeyObject } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
 import { formatAddress } from "../net/addresses.ts";
-import { outOfTurn } from "./carrier.ts";
+import { unexpectedFrame } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import {
@@ -139,9 +139,9 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
       if (isAnswer(type)) this.#owner.answer(type, callId, payload);
       else if (type === FrameType.request) this.#requests.request(kind, callId, payload);
       else if (type === FrameType.notice) this.#requests.notice(kind, payload);
-      else throw outOfTurn(type);
+      else throw unexpectedFrame(type);
     } else if (type === FrameType.welcome) this.#welcome(payload);
-    else throw outOfTurn(type);
+    else throw unexpectedFrame(type);
   }
 
   close(reason: CloseReason): void {

@@ -43,7 +43,7 @@ class Sink implements ByteStream {
   destroy(): void {}
 }
 
-const turn = (): Promise<void> => new Promise((resolve) => systemRuntime.soon(resolve));
+const tick = (): Promise<void> => new Promise((resolve) => systemRuntime.soon(resolve));
 
 describe("FrameWriter", () => {
   it("sends a tick's frames in one write, in order, even if the payload buffer is reused", async () => {
@@ -52,11 +52,11 @@ describe("FrameWriter", () => {
     const payload = Buffer.alloc(100);
     for (let i = 0; i < 10; i++) writer.write(FrameType.request, 1, i, payload.fill(i));
     expect(sink.writes.length).toBe(0);
-    await turn();
+    await tick();
     expect(sink.writes.length).toBe(1);
     for (let i = 10; i < 101; i++) writer.write(FrameType.request, 1, i, payload.fill(i));
     payload.fill(255);
-    await turn();
+    await tick();
     const got: Frame[] = [];
     const decode = decoder(got);
     for (const bytes of sink.written) decode.push(Buffer.from(bytes));
@@ -72,7 +72,7 @@ describe("FrameWriter", () => {
     for (let i = 0; i < 30; i++) writer.write(FrameType.request, 1, i, Buffer.alloc(400));
     expect(sizes()).toEqual([expect.closeTo(8_192, -3)]);
     expect(writer.framesFlushed).toBeLessThan(writer.framesWritten);
-    await turn();
+    await tick();
     expect(sizes().length).toBe(2);
     writer.write(FrameType.request, 1, 30, Buffer.alloc(100));
     writer.sendNow();
@@ -89,7 +89,7 @@ describe("FrameWriter", () => {
       writer.write(FrameType.request, 1, i, payload.fill(i + 1).subarray(0, size));
     });
     payload.fill(255);
-    await turn();
+    await tick();
     const got: Frame[] = [];
     decoder(got).push(Buffer.concat(sink.written));
     expect(got.map((f) => f.payload.length)).toEqual(sizes);
@@ -105,7 +105,7 @@ describe("FrameWriter", () => {
       const count = 200;
       for (let i = 0; i < count; i++) {
         writer.write(FrameType.request, 1, i, Buffer.alloc(1_000, i));
-        await turn();
+        await tick();
       }
       for (const { byteOffset, buffer } of sink.writes.flat()) {
         places.add(byteOffset);
@@ -127,7 +127,7 @@ describe("FrameWriter", () => {
     const writer = new FrameWriter(systemRuntime, sink);
     writer.write(FrameType.request, 1, 1, Buffer.alloc(5));
     writer.close();
-    await turn();
+    await tick();
     expect(sink.written).toEqual([]);
     expect([writer.framesWritten, writer.framesFlushed]).toEqual([1, 0]);
   });
@@ -141,7 +141,7 @@ describe("FrameWriter", () => {
     writer.write(FrameType.request, 7, 2, Buffer.alloc(10));
     writer.write(FrameType.reply, 7, 3, Buffer.alloc(10));
     writer.write(FrameType.request, 1, 4, Buffer.alloc(10));
-    while (writer.queuedBytes > 0) await turn();
+    while (writer.queuedBytes > 0) await tick();
     const got: Frame[] = [];
     decoder(got).push(Buffer.concat(sink.written));
     expect(got.map(({ callId }) => callId)).toEqual([3, 4, 1, 2]);
@@ -153,13 +153,13 @@ describe("FrameWriter", () => {
     sink.queuedBytes = 10_000_000;
     writer.write(FrameType.reply, 1, 1, large);
     writer.write(FrameType.reply, 1, 2, Buffer.alloc(10));
-    await turn();
+    await tick();
     expect(sink.writes.length).toBe(1);
     expect(writer.hasRoom(large.length, 1_500_000)).toBe(false);
     expect(writer.hasRoom(10, 20_000_000)).toBe(true);
     sink.queuedBytes = 0;
     writer.write(FrameType.reply, 1, 3, Buffer.alloc(10));
-    while (writer.queuedBytes > 0) await turn();
+    while (writer.queuedBytes > 0) await tick();
     const got: Frame[] = [];
     decoder(got).push(Buffer.concat(sink.written));
     expect(got.map(({ callId }) => callId)).toEqual([2, 3, 1]);
@@ -176,15 +176,15 @@ describe("FrameWriter", () => {
       sent = written!;
     };
     for (let i = 1; i <= 10; i++) writer.write(FrameType.reply, 1, i, Buffer.alloc(30_000));
-    await turn();
+    await tick();
     sink.write = write;
     const before = sink.writes.length;
     writer.write(FrameType.reply, 1, 11, large);
-    await turn();
+    await tick();
     expect(sink.writes.length).toBe(before);
     sink.queuedBytes = 0;
     sent();
-    while (writer.queuedBytes > 0) await turn();
+    while (writer.queuedBytes > 0) await tick();
     const got: Frame[] = [];
     decoder(got).push(Buffer.concat(sink.written));
     expect(got.map(({ callId }) => callId)).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
@@ -207,7 +207,7 @@ describe("FrameWriter", () => {
     writer.write(FrameType.reply, 1, 4, medium, true);
     copied.fill(9);
     small.fill(9);
-    while (writer.queuedBytes > 0) await turn();
+    while (writer.queuedBytes > 0) await tick();
     const got: Frame[] = [];
     decoder(got).push(Buffer.concat(sink.written));
     expect(got.map(({ callId, payload }) => [callId, payload[0]])).toEqual([

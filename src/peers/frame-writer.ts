@@ -25,7 +25,7 @@ const ownBufferBytes = 32 * 1024;
  */
 const aheadSizeBytesMax = 256 * 1024;
 /** Limit on the bytes of parts sent per tick, so that reads aren't starved. */
-const turnSizeBytesMax = 1024 * 1024;
+const tickSizeBytesMax = 1024 * 1024;
 /**
  * A tick's batch is first sent early when it reaches this size, and the threshold then grows by a factor of
  * {@link earlyGrowth}. The peer can start working while this node continues, and a large batch costs only a
@@ -61,9 +61,9 @@ export class FrameWriter {
   readonly #stream: ByteStream;
   /** Requests of these kinds arrive in the order in which they were written. */
   readonly #orderedKinds: readonly number[];
-  readonly #endSoon = (): void => this.#endTurn();
-  /** See {@link atTurnEnd}. */
-  #atTurnEnd: (() => void)[] = [];
+  readonly #endSoon = (): void => this.#endTick();
+  /** See {@link atTickEnd}. */
+  #atTickEnd: (() => void)[] = [];
   #slab = noSlab;
   /** The part of the slab that was written since the last flush: [#from, #to). */
   #from = 0;
@@ -189,8 +189,8 @@ export class FrameWriter {
    * Calls `fn` once at the end of this tick, before the batch is flushed, so that its frames join the same
    * write. `fn` is called even if the writer has been closed meanwhile.
    */
-  atTurnEnd(fn: () => void): void {
-    this.#atTurnEnd.push(fn);
+  atTickEnd(fn: () => void): void {
+    this.#atTickEnd.push(fn);
     this.#schedule();
   }
 
@@ -244,7 +244,7 @@ export class FrameWriter {
   }
 
   #sendParts(): void {
-    const untilBytes = this.#bytes + turnSizeBytesMax;
+    const untilBytes = this.#bytes + tickSizeBytesMax;
     while (this.#large.length > 0 && !this.#closed && this.#bytes < untilBytes) {
       if (this.#stream.queuedBytes >= aheadSizeBytesMax) return;
       this.#sendPart();
@@ -279,12 +279,12 @@ export class FrameWriter {
     this.#runtime.soon(this.#endSoon);
   }
 
-  #endTurn(): void {
+  #endTick(): void {
     // Disable early sends, because the batch is about to be flushed anyway.
     this.#earlyBytes = Number.POSITIVE_INFINITY;
-    if (this.#atTurnEnd.length > 0) {
-      const fns = this.#atTurnEnd;
-      this.#atTurnEnd = [];
+    if (this.#atTickEnd.length > 0) {
+      const fns = this.#atTickEnd;
+      this.#atTickEnd = [];
       for (const fn of fns) fn();
     }
     if (this.#batchBytes > 0) this.beforeSend?.();

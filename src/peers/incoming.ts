@@ -5,7 +5,7 @@
 import type { KeyObject } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
-import { type Carrier, type CarrierUser, deliverAnswer, outOfTurn } from "./carrier.ts";
+import { type Carrier, type CarrierUser, deliverAnswer, unexpectedFrame } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import {
@@ -124,10 +124,10 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
       if (type === FrameType.request) this.#requests.request(kind, callId, payload);
       else if (type === FrameType.notice) this.#requests.notice(kind, payload);
       else if (isAnswer(type)) deliverAnswer(this.#context, this.calls, type, callId, payload);
-      else throw outOfTurn(type);
+      else throw unexpectedFrame(type);
     } else if (this.#challenge === undefined && type === FrameType.hello) this.#hello(payload);
     else if (this.#challenge !== undefined && type === FrameType.proof) this.#proof(this.#challenge, payload);
-    else throw outOfTurn(type);
+    else throw unexpectedFrame(type);
   }
 
   close({ error }: CloseReason): void {

@@ -12,18 +12,18 @@ test.each([
 ])("slow requests run in order across many ticks while reading is paused: %s", async (_, readBytes) => {
   const runtime = new ManualRuntime();
   const served: number[] = [];
-  let turns = 0;
-  let mostInTurn = 0;
-  let inTurn = 0;
+  let ticks = 0;
+  let mostInTick = 0;
+  let inTick = 0;
   const decoder = new FrameDecoder({
     frame(_type, _kind, callId) {
-      if (inTurn++ === 0) {
-        turns++;
+      if (inTick++ === 0) {
+        ticks++;
         setImmediate(() => {
-          inTurn = 0;
+          inTick = 0;
         });
       }
-      mostInTurn = Math.max(mostInTurn, inTurn);
+      mostInTick = Math.max(mostInTick, inTick);
       served.push(callId);
       runtime.stall(3);
     },
@@ -46,8 +46,8 @@ test.each([
   while (served.length < count) await new Promise((resolve) => setImmediate(resolve));
   await runtime.settle();
   expect(served).toEqual(Array.from({ length: count }, (_, i) => i));
-  expect(mostInTurn).toBeLessThanOrEqual(2);
-  expect(turns).toBeGreaterThanOrEqual(count / 2);
+  expect(mostInTick).toBeLessThanOrEqual(2);
+  expect(ticks).toBeGreaterThanOrEqual(count / 2);
   expect(reads[0]).toBe("pause");
   expect(reads.at(-1)).toBe("resume");
 });

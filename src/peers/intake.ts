@@ -10,7 +10,7 @@ import type { ByteStream } from "./transport.ts";
  * Time budget for requests per tick, which is rarely reached. Replies don't count, because this node
  * requested them and its clients are waiting.
  */
-const turnMs = 5;
+const tickMs = 5;
 /**
  * A tick may read many chunks, so the time spent accumulates across them. Totals below this threshold are
  * ignored.
@@ -38,7 +38,7 @@ export class Intake {
     const nowMs = this.#runtime.monotonicMs();
     if (this.#sinceMs !== undefined) this.#spentMs += nowMs - this.#sinceMs;
     this.#sinceMs = nowMs;
-    return this.#spentMs >= turnMs;
+    return this.#spentMs >= tickMs;
   };
 
   /** `failed` is called if the decoder or its frame handler throws. */
@@ -64,7 +64,7 @@ export class Intake {
     try {
       for (const [i, chunk] of chunks.entries()) {
         const end = this.#decoder.push(chunk, this.#isLate);
-        if (end === chunk.length && this.#spentMs < turnMs) continue;
+        if (end === chunk.length && this.#spentMs < tickMs) continue;
         this.#left = [chunk.subarray(end), ...chunks.slice(i + 1)];
         this.#stream.pause();
         this.#runtime.soon(this.#goOn);

@@ -7,7 +7,7 @@ import { messageOf, type Outcome, RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
 import { formatAddress } from "../net/addresses.ts";
 import { CallQueue } from "./call-queue.ts";
-import { type Carrier, type CarrierUser, deliverAnswer, failSoon, outOfTurn } from "./carrier.ts";
+import { type Carrier, type CarrierUser, deliverAnswer, failSoon, unexpectedFrame } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { Dial, type DialEnd, type DialOwner } from "./dial.ts";
 import type { FrameWriter } from "./frame-writer.ts";
@@ -60,9 +60,9 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   #sweepAtMs = Number.POSITIVE_INFINITY;
   readonly #sweepSoon: () => void;
   /** When this tick's batch started. Cached so that the clock is read once per tick, not once per call. */
-  #turnMs = 0;
+  #tickMs = 0;
   /** The number of the writer's batch for which the time was cached. */
-  #turnBatch = -1;
+  #tickBatch = -1;
   #unwatch: (() => void) | undefined;
   #bytesIn = 0;
   #bytesOut = 0;
@@ -129,12 +129,12 @@ export class OutgoingLink implements DialOwner, CarrierUser {
       this.#overloaded(handler, `${this.queuedBytes} bytes are queued for sending`);
       return;
     }
-    if (writer === undefined || !writer.batching || writer.batches !== this.#turnBatch) {
-      this.#turnMs = runtime.monotonicMs();
-      this.#turnBatch = writer?.batches ?? -1;
+    if (writer === undefined || !writer.batching || writer.batches !== this.#tickBatch) {
+      this.#tickMs = runtime.monotonicMs();
+      this.#tickBatch = writer?.batches ?? -1;
       this.#context.silence.beforeCalls();
     }
-    const deadlineMs = this.#turnMs + timeoutMs;
+    const deadlineMs = this.#tickMs + timeoutMs;
     const frame = writer === undefined ? notWritten : writer.framesWritten + 1;
     const callId = this.#pending.add(handler, deadlineMs, frame);
     if (callId < 0) {
@@ -199,7 +199,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   }
 
   answer(type: FrameType, callId: number, payload: Buffer): void {
-    if (this.#carrier !== undefined) throw outOfTurn(type);
+    if (this.#carrier !== undefined) throw unexpectedFrame(type);
     deliverAnswer(this.#context, this.#pending, type, callId, payload);
     if (this.#holding !== undefined) this.changeOver();
   }

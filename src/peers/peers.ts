@@ -236,10 +236,10 @@ export class Peers implements IncomingOwner {
    * Calls `fn` at the end of this tick, just before the frames for `peer` are sent, so that its calls to
    * `peer` join the same write.
    */
-  atTurnEnd(peer: PeerAddress, fn: () => void): void {
+  atTickEnd(peer: PeerAddress, fn: () => void): void {
     const writer = this.#linkTo(peer)?.writer;
     if (writer === undefined) this.#context.runtime.soon(fn);
-    else writer.atTurnEnd(fn);
+    else writer.atTickEnd(fn);
   }
 
   /** A promise-based {@link call} for infrequent messages. The reply is copied. */

@@ -13,7 +13,7 @@ let server: RedisServer;
 let redis: Redis;
 let cluster: MemoryCluster;
 let clients: Redis[];
-let turn = 0;
+let tick = 0;
 
 beforeAllWith(["redis-server"], async () => {
   server = await startRedisServer();
@@ -63,7 +63,7 @@ async function expectSame(
 ): Promise<void> {
   for (const request of requests) {
     const [expected, actual] = await Promise.all(
-      [redis, clients[turn++ % 3]!].map((client) =>
+      [redis, clients[tick++ % 3]!].map((client) =>
         manners[manner](client, request).then(comparable, comparable),
       ),
     );

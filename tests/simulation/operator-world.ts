@@ -226,7 +226,7 @@ export class OperatorWorld {
     const how = this.#random.pick(["kill", "stop", "power"]);
     this.sim.trace("operator", `ends all nodes: ${how}`);
     this.#wasStaggered = this.#random.chance(0.3);
-    if (this.#wasStaggered) await this.#endInTurn(how === "stop");
+    if (this.#wasStaggered) await this.#endOneByOne(how === "stop");
     await this.#beginWrites();
     const { up } = this.#cluster;
     if (how === "stop")
@@ -238,7 +238,7 @@ export class OperatorWorld {
   }
 
   /** Ends all nodes but one, with writes and failovers in between. */
-  async #endInTurn(isGraceful: boolean): Promise<void> {
+  async #endOneByOne(isGraceful: boolean): Promise<void> {
     while (this.#cluster.up.length > 1) {
       const node = this.#random.pick(this.#cluster.up);
       await this.#beginWrites();

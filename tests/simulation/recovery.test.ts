@@ -35,7 +35,7 @@ function world(fsync?: "everysec", refusals?: string[]) {
     killAll() {
       for (const node of cluster.nodes) cluster.kill(node);
     },
-    async endInTurn(how: string) {
+    async endOneByOne(how: string) {
       for (const node of cluster.nodes) {
         if (how === "stopped" && node.state === "up") await sim.settle(cluster.leave(node, false), 60_000);
         else cluster.kill(node);
@@ -138,12 +138,12 @@ const all = ["n1", "n2", "n3"];
 test.each(["killed", "stopped"])(
   "the snapshot of the last node to be %s loses to the newer disks of former holders",
   async (how) => {
-    const { cluster, start, write, read, endInTurn, recover } = world("everysec", []);
+    const { cluster, start, write, read, endOneByOne, recover } = world("everysec", []);
     await start(...all);
     await write("old");
     const snapshot = cluster.disks!.of("n3").snapshot();
     await write("new");
-    await endInTurn(how);
+    await endOneByOne(how);
     cluster.disks!.replace("n3", snapshot);
     await start(...all);
     if (how === "stopped") {
@@ -156,13 +156,13 @@ test.each(["killed", "stopped"])(
 );
 
 test("recover brings back yesterday's folders, although one node has joined with today's map", async () => {
-  const { cluster, start, write, read, endInTurn, recover } = world("everysec", []);
+  const { cluster, start, write, read, endOneByOne, recover } = world("everysec", []);
   await start(...all);
   await write("v");
-  await endInTurn("stopped");
+  await endOneByOne("stopped");
   const folders = all.map((id) => cluster.disks!.of(id).snapshot());
   await start(...all);
-  await endInTurn("stopped");
+  await endOneByOne("stopped");
   for (const [i, id] of all.entries()) cluster.disks!.replace(id, folders[i]);
   await start(...all);
   expect(cluster.up.length).toBeGreaterThan(0);

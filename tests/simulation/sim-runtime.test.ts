@@ -157,12 +157,12 @@ describe("a run", () => {
     const [a, b] = [sim.node("a"), sim.node("b")];
     const heard: string[] = [];
     sim.schedule(5, () => {
-      a.atTurnEnd(() => {
+      a.atTickEnd(() => {
         heard.push("end of a");
-        a.atTurnEnd(() => heard.push("another end"));
+        a.atTickEnd(() => heard.push("another end"));
         b.crash();
       });
-      b.atTurnEnd(() => heard.push("end of b"));
+      b.atTickEnd(() => heard.push("end of b"));
       void Promise.resolve().then(() => heard.push("reaction"));
       heard.push("event");
     });
@@ -177,7 +177,7 @@ describe("a run", () => {
     const atMs: number[] = [];
     sim.schedule(5, () => {
       node.pause();
-      node.atTurnEnd(() => atMs.push(sim.nowMs));
+      node.atTickEnd(() => atMs.push(sim.nowMs));
     });
     sim.schedule(20, () => node.resume());
     await sim.run(30);

@@ -9,14 +9,14 @@ import { Random } from "./random.ts";
 /**
  * The duration of an event-loop tick. If it were zero, two nodes replying to each other would stop the clock.
  */
-const turnMs = 0.005;
+const tickMs = 0.005;
 /** The wall clock at the start of every run, in Unix milliseconds. */
 const wallStartMs = 1_750_000_000_000;
 const traceLinesMax = 200_000;
 /** Events, including cancelled timers, processed per tick of the real event loop. */
-const turnSteps = 1_000;
+const tickSteps = 1_000;
 /** This many real ticks without virtual time advancing indicate a livelock. */
-const stillTurnsMax = 100;
+const stillTicksMax = 100;
 
 class SimEvent {
   readonly atMs: number;
@@ -86,7 +86,7 @@ export class SimNode {
       monotonicMs: () => startMs + sim.nowMs * clockRate,
       wallMs: () => wallStartMs + wallSkewMs + sim.nowMs,
       after: (delayMs, fn) => this.after(Math.max(delayMs, 0) / clockRate, fn),
-      soon: (fn) => void this.after(turnMs, fn),
+      soon: (fn) => void this.after(tickMs, fn),
       randomBytes: (size) => random.bytes(size),
       random: () => random.next(),
     };
@@ -118,9 +118,9 @@ export class SimNode {
   }
 
   /** Runs `fn` in this process at the end of the current tick, or on resume if it is paused. */
-  atTurnEnd(fn: () => void): void {
+  atTickEnd(fn: () => void): void {
     if (this.#held !== undefined || this.#behind > 0) this.after(0, fn);
-    else this.#sim.atTurnEnd(fn, this);
+    else this.#sim.atTickEnd(fn, this);
   }
 
   /** SIGSTOP: the process stops running, its clocks keep advancing, and its events are deferred. */
@@ -183,7 +183,7 @@ export class Simulation {
   /** Called with the event count after each event and its follow-up work. */
   onEvent: ((events: number) => void) | undefined;
   readonly #queue = new EventQueue<SimEvent>();
-  readonly #atTurnEnd: (() => void)[] = [];
+  readonly #atTickEnd: (() => void)[] = [];
   readonly #ofNode: SimNode[] = [];
   readonly #float = new Float64Array(1);
   readonly #words = new Uint32Array(this.#float.buffer);
@@ -192,9 +192,9 @@ export class Simulation {
   #events = 0;
   #hash = 0x811c9dc5;
   #running = false;
-  #stillTurns = 0;
+  #stillTicks = 0;
   /** The last event's end-of-tick callbacks have yet to run. */
-  #endsTurn = true;
+  #endsTick = true;
   /** {@link onEvent} has yet to be called for the last event. */
   #hasRun = false;
 
@@ -232,8 +232,8 @@ export class Simulation {
   }
 
   /** Runs `fn` after the current event and its microtasks, unless the process has crashed by then. */
-  atTurnEnd(fn: () => void, node: SimNode): void {
-    this.#atTurnEnd.push(fn);
+  atTickEnd(fn: () => void, node: SimNode): void {
+    this.#atTickEnd.push(fn);
     this.#ofNode.push(node);
   }
 
@@ -281,12 +281,12 @@ export class Simulation {
         // Yield to the real event loop periodically, for signals and IPC messages. Also yield at the start,
         // so that work that the caller began has reached the queue.
         await macrotask();
-        this.#endsTurn = true;
+        this.#endsTick = true;
         const fromMs = this.#nowMs;
         const outcome = await steps(() => this.#step(untilMs, reached));
         if (outcome !== undefined) return outcome;
-        this.#stillTurns = this.#nowMs === fromMs ? this.#stillTurns + 1 : 0;
-        if (this.#stillTurns >= stillTurnsMax) throw new Error(`the clock stands still at ${fromMs} ms`);
+        this.#stillTicks = this.#nowMs === fromMs ? this.#stillTicks + 1 : 0;
+        if (this.#stillTicks >= stillTicksMax) throw new Error(`the clock stands still at ${fromMs} ms`);
       }
     } finally {
       this.#running = false;
@@ -298,9 +298,9 @@ export class Simulation {
    * Returns undefined while there is more to do.
    */
   #step(untilMs: number, reached: () => boolean): boolean | undefined {
-    if (this.#endsTurn) {
-      this.#endsTurn = false;
-      if (this.#endTurn()) return undefined;
+    if (this.#endsTick) {
+      this.#endsTick = false;
+      if (this.#endTick()) return undefined;
     }
     if (this.#hasRun) {
       this.#hasRun = false;
@@ -318,20 +318,20 @@ export class Simulation {
     this.#events++;
     this.#float[0] = event.atMs;
     this.#mix(this.#words[0]! ^ this.#words[1]! ^ event.serial);
-    this.#endsTurn = true;
+    this.#endsTick = true;
     this.#hasRun = true;
     run();
     return undefined;
   }
 
   /** Runs the end-of-tick callbacks. Returns false if there were none. */
-  #endTurn(): boolean {
-    if (this.#atTurnEnd.length === 0) return false;
+  #endTick(): boolean {
+    if (this.#atTickEnd.length === 0) return false;
     // Callbacks added during the loop run too.
-    for (let i = 0; i < this.#atTurnEnd.length; i++) {
-      if (!this.#ofNode[i]!.isCrashed) this.#atTurnEnd[i]!();
+    for (let i = 0; i < this.#atTickEnd.length; i++) {
+      if (!this.#ofNode[i]!.isCrashed) this.#atTickEnd[i]!();
     }
-    this.#atTurnEnd.length = 0;
+    this.#atTickEnd.length = 0;
     this.#ofNode.length = 0;
     return true;
   }
@@ -348,13 +348,13 @@ function macrotask(): Promise<void> {
 }
 
 /**
- * Calls `step` until it returns a value, at most {@link turnSteps} times. Each call is a separate immediate,
+ * Calls `step` until it returns a value, at most {@link tickSteps} times. Each call is a separate immediate,
  * so Node.js drains microtasks between them, yet all of them fit in one tick of the event loop.
  */
 function steps<T>(step: () => T | undefined): Promise<T | undefined> {
   return new Promise((resolve, reject) => {
     let isOver = false;
-    let left = turnSteps;
+    let left = tickSteps;
     const next = (): void => {
       if (isOver) return;
       try {
@@ -366,6 +366,6 @@ function steps<T>(step: () => T | undefined): Promise<T | undefined> {
         reject(error);
       }
     };
-    for (let i = 0; i < turnSteps; i++) setImmediate(next);
+    for (let i = 0; i < tickSteps; i++) setImmediate(next);
   });
 }

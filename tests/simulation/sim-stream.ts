@@ -104,7 +104,7 @@ export class SimStream implements ByteStream {
   pump(): void {
     if (this.#pumping || this.#closed || !this.#open) return;
     this.#pumping = true;
-    this.node.atTurnEnd(() => {
+    this.node.atTickEnd(() => {
       this.#pumping = false;
       if (!this.#closed) this.#send();
     });

@@ -8,7 +8,7 @@ interface Pending {
 }
 
 /** Enough event-loop ticks for chains of promises and `soon` callbacks to finish. */
-const settleTurns = 12;
+const settleTicks = 12;
 
 export class ManualRuntime implements Runtime {
   nowMs = 1_000;
@@ -52,7 +52,7 @@ export class ManualRuntime implements Runtime {
 
   /** Lets everything run that doesn't wait for the clock. */
   async settle(): Promise<void> {
-    for (let turn = 0; turn < settleTurns; turn++) await new Promise((resolve) => setImmediate(resolve));
+    for (let tick = 0; tick < settleTicks; tick++) await new Promise((resolve) => setImmediate(resolve));
   }
 
   /** Moves the clock on, stopping at each timer on the way. */

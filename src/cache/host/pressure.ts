@@ -23,7 +23,7 @@ import type { Stores } from "../partition/stores.ts";
 /** How often a node under pressure evicts and sends requests to the owners of its replicas. */
 const reliefEveryMs = 20;
 /** Eviction candidates examined per tick, which takes about a millisecond. */
-const looksPerTurn = 2_000;
+const candidatesPerTick = 2_000;
 /**
  * Eviction candidates examined per write. More are examined for a large write, or if the limit is already
  * exceeded.
@@ -189,7 +189,7 @@ export class MemoryPressure {
     for (const { store, owner } of replicas()) {
       add(held, owner?.incarnation ?? "unknown", store);
       // Entries that the owner has already evicted may only need compaction to free their memory.
-      store.compact(looksPerTurn >> 3);
+      store.compact(candidatesPerTick >> 3);
     }
     const evenBytes = evenBytesOf(held, memory.costBytes);
     const evicts = stores.eviction !== "none";
@@ -205,7 +205,7 @@ export class MemoryPressure {
     const isFull = memory.excessBytes > 0;
     for (const [incarnation, { overBytes }] of held) {
       const askedBytes = allOver > 0 ? Math.ceil((tooMuchBytes * overBytes) / allOver) : 0;
-      if (incarnation === "") this.#evict(looksPerTurn, askedBytes, undefined);
+      if (incarnation === "") this.#evict(candidatesPerTick, askedBytes, undefined);
       else if (askedBytes > 0 || (isFull && !evicts))
         this.#ask(incarnation, askedBytes, isFull ? Full.memory : 0);
     }
@@ -253,7 +253,7 @@ export class MemoryPressure {
   /** Does one tick's worth of eviction for each requesting peer, and repeats until all requests are met. */
   #goOn(): void {
     for (const [incarnation, sizeBytes] of this.#asked) {
-      const freedBytes = this.#evict(looksPerTurn, sizeBytes, incarnation);
+      const freedBytes = this.#evict(candidatesPerTick, sizeBytes, incarnation);
       if (freedBytes === 0 || freedBytes >= sizeBytes) this.#asked.delete(incarnation);
       else this.#asked.set(incarnation, sizeBytes - freedBytes);
     }

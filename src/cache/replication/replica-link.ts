@@ -170,7 +170,7 @@ export class ReplicaLink {
   #flushSoon(): void {
     if (this.#flushing) return;
     this.#flushing = true;
-    this.#peers.atTurnEnd(this.to, this.#flushNow);
+    this.#peers.atTickEnd(this.to, this.#flushNow);
   }
 
   readonly #flushNow = (): void => {

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Runtime } from "../../base/runtime.ts";
 import { pieceBytes, SyncWindow } from "./sync-window.ts";
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 class Clock {
   nowMs = 0;
@@ -48,7 +48,7 @@ class Node {
       this.clock.nowMs = atMs;
       this.answered++;
       left(true);
-      await turn();
+      await tick();
     }
   }
 }
@@ -56,7 +56,7 @@ class Node {
 test("a nearby receiver has only a few milliseconds of work in flight, however many syncs are running", async () => {
   const node = new Node(0.1, 0.5);
   for (let i = 0; i < 8; i++) void node.sync();
-  await turn();
+  await tick();
   await node.answer(500);
   expect(node.inFlight).toBeGreaterThanOrEqual(3);
   expect(node.inFlight * node.workMs).toBeLessThan(5);
@@ -82,7 +82,7 @@ test("a burst of replies from a busy receiver doesn't inflate the sync window", 
     }
   };
   void enterAll();
-  await turn();
+  await tick();
   expect(entered).toBeGreaterThanOrEqual(3);
   expect(entered).toBeLessThan(9);
 });
@@ -90,7 +90,7 @@ test("a burst of replies from a busy receiver doesn't inflate the sync window", 
 test("the sync window grows to keep a distant receiver busy", async () => {
   const node = new Node(20, 0.5);
   for (let i = 0; i < 8; i++) void node.sync();
-  await turn();
+  await tick();
   await node.answer(500);
   const fromMs = node.clock.nowMs;
   await node.answer(200);
@@ -100,7 +100,7 @@ test("the sync window grows to keep a distant receiver busy", async () => {
 test("at most 8 MiB of sync data is in flight", async () => {
   const node = new Node(1_000, 0.01);
   for (let i = 0; i < 8; i++) void node.sync();
-  await turn();
+  await tick();
   for (let i = 0; i < 500; i++) {
     await node.answer(1);
     expect(node.inFlight * pieceBytes).toBeLessThanOrEqual(8 * 1024 * 1024);
@@ -121,10 +121,10 @@ test("a sync that is cancelled while waiting passes its room in the window to th
     window.leave(true);
   });
   void window.enter().then(() => woken.push("next"));
-  await turn();
+  await tick();
   expect(woken).toEqual([]);
   sent[0]!(false);
-  await turn();
+  await tick();
   expect(woken).toEqual(["called off", "next"]);
 });
 
@@ -136,14 +136,14 @@ test("a sync that ends without using its room in the window wakes the next", asy
     entered.push(sync);
   };
   for (let sync = 0; sync < 8; sync++) void enter(sync);
-  await turn();
+  await tick();
   const first = entered.length;
   expect(first).toBeLessThan(8);
   // All of them fail before they send anything.
   for (let sync = 0; sync < 8; sync++) {
     window.leave(false);
     window.wake();
-    await turn();
+    await tick();
   }
   expect(entered).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
 });

@@ -105,7 +105,7 @@ export class Lane {
   #flushSoon(): void {
     if (this.#isScheduled || this.#queued.length === 0) return;
     this.#isScheduled = true;
-    this.#context.ring.peers.atTurnEnd(this.owner, this.#flush);
+    this.#context.ring.peers.atTickEnd(this.owner, this.#flush);
   }
 
   readonly #flush = (): void => {

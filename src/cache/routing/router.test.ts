@@ -39,7 +39,7 @@ class FakeRing {
     members: [a, b],
     assignments: [{ ...emptyMap(1).assignments[0]!, owner: b.id }],
   };
-  readonly peers = { atTurnEnd: (_to: unknown, flush: () => void): void => flush() };
+  readonly peers = { atTickEnd: (_to: unknown, flush: () => void): void => flush() };
   readonly calls: CallHandler[] = [];
   readonly sent: SentRequest[] = [];
   readonly relay = {

@@ -165,8 +165,8 @@ class Network {
       new Promise<Buffer>((resolve, failed) =>
         call(peer, kind, payload, timeoutMs, { reply: resolve, failed }),
       );
-    const atTurnEnd = (_peer: PeerAddress, fn: () => void): void => void setImmediate(fn);
-    return { call, requestPromise, atTurnEnd } as unknown as Peers;
+    const atTickEnd = (_peer: PeerAddress, fn: () => void): void => void setImmediate(fn);
+    return { call, requestPromise, atTickEnd } as unknown as Peers;
   }
 }
 
@@ -272,7 +272,7 @@ function stateOf(data: Partition): { entries: string[]; dedupRecords: string[] }
   return { entries: contents(data), dedupRecords: dedupRecords.sort() };
 }
 
-const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test("a replica uses the owner's expiry clock, corrected by the measured clock difference", async () => {
   const network = new Network();
@@ -299,11 +299,11 @@ describe("replication of a partition", () => {
     void owner.run(get("k")).then(note("get k"));
     void owner.run(get("other")).then(note("get other"));
     void owner.run(del("k")).then(note("delete k"));
-    for (let i = 0; i < 20; i++) await turn();
+    for (let i = 0; i < 20; i++) await tick();
     expect(answers).toEqual(["get other"]);
     network.cut = false;
     await owner.owned.until(() => owner.owned.isCommitted);
-    await turn();
+    await tick();
     expect(answers).toEqual(["get other", "set k", "get k", "delete k"]);
     expect(contents(node.replica!)).toEqual([]);
     expect(node.replica!.lsn).toBe(2);
@@ -319,7 +319,7 @@ describe("replication of a partition", () => {
     const [key, value] = [keyOf(Buffer.from("k")), spanOf(Buffer.alloc(0))];
     const write = { kind: 9, completes: false, key, value, expiresAtMs: 0, dedupRecord: undefined };
     stream.write(partition, lsn + 1, lsn, write);
-    while (!stream.broken) await turn();
+    while (!stream.broken) await tick();
     expect(contents(node.replica!)).toEqual(["k=v@0"]);
     expect(node.replica!.lsn).toBe(lsn);
   });
@@ -332,7 +332,7 @@ describe("replication of a partition", () => {
     const stream = await owner.syncReplica(node.member);
     node.replica!.store.delete(Buffer.from("k"), 0);
     void owner.run(append("k", "+"));
-    while (!stream.broken) await turn();
+    while (!stream.broken) await tick();
     expect(contents(node.replica!)).toEqual([]);
   });
 
@@ -408,7 +408,7 @@ describe("replication of a partition", () => {
     // The replica knows of a later owner.
     b.since = 2;
     void owner.run(set("k", "w"), 60_000, { origin: "b-1", sequence: 2, oldest: 2 });
-    for (let i = 0; i < 20; i++) await turn();
+    for (let i = 0; i < 20; i++) await tick();
     expect(b.completed).toEqual([[1, true]]);
   });
 
@@ -424,8 +424,8 @@ describe("replication of a partition", () => {
     const syncing = owner.syncReplica(c.member).then(() => {
       synced = true;
     });
-    while (c.replica?.whole !== true) await turn();
-    for (let i = 0; i < 20; i++) await turn();
+    while (c.replica?.whole !== true) await tick();
+    for (let i = 0; i < 20; i++) await tick();
     expect([synced, contents(b.replica!)]).toEqual([false, ["k=v@0"]]);
     network.cutFrom = "";
     await syncing;
@@ -438,19 +438,19 @@ describe("replication of a partition", () => {
     const owner = new Owner(network, "a", 1);
     const stream = owner.stream(node.member);
     const synced = syncReplica({ peers: owner.peers, runtime, owned: owner.owned, stream, ...shared() });
-    while (node.replica?.whole !== true) await turn();
+    while (node.replica?.whole !== true) await tick();
     // The final reply is still in flight. Until it arrives, writes don't wait for this replica.
     expect(stream.required).toBe(false);
     const held: (() => void)[] = [];
     network.held = held;
     expect(await owner.run(set("k", "v"))).toBe("OK");
-    while (!stream.required || held.length === 0) await turn();
+    while (!stream.required || held.length === 0) await tick();
     expect(owner.owned.isCommitted).toBe(false);
     let isSynced = false;
     void synced.then(() => {
       isSynced = true;
     });
-    for (let i = 0; i < 20; i++) await turn();
+    for (let i = 0; i < 20; i++) await tick();
     expect([isSynced, contents(node.replica!)]).toEqual([false, []]);
     network.held = undefined;
     for (const deliver of held) deliver();
@@ -464,7 +464,7 @@ describe("replication of a partition", () => {
     const stream = await owner.syncReplica(network.add("b").member);
     network.cut = true;
     const answer = owner.run(set("k", "v"));
-    await turn();
+    await tick();
     owner.drop(stream);
     expect(await answer).toBe("OK");
   });
@@ -490,7 +490,7 @@ describe("replication of a partition", () => {
     node.since = 2;
     let settled = false;
     void owner.run(set("k", "v")).then(() => (settled = true));
-    while (!stream.broken) await turn();
+    while (!stream.broken) await tick();
     expect(settled).toBe(false);
     expect(contents(node.replica!)).toEqual([]);
     const begin = {
@@ -554,12 +554,12 @@ test("a delta sync makes a restarted node's replica identical, whatever was writ
         const stream = await owner.syncReplica(member);
         const play = async (steps: typeof before): Promise<void> => {
           for (const [i, [kind, name]] of steps.entries()) {
-            if (kind === "turn") await turn();
+            if (kind === "turn") await tick();
             else void owner.run(command([kind, name], i));
           }
         };
         await play(before);
-        await turn();
+        await tick();
         // Simulate loading the replica from disk.
         const replica = node.replicas.take(partition)!;
         owner.drop(stream);
@@ -598,7 +598,7 @@ test("a sync produces an identical replica despite concurrent writes and broken 
         const synced = owner.syncReplica(node.member);
         const answers: Promise<unknown>[] = [];
         for (const [i, [kind, name]] of steps.entries()) {
-          if (kind === "turn") await turn();
+          if (kind === "turn") await tick();
           else answers.push(owner.run(command([kind, name], i)));
         }
         await synced;
@@ -632,7 +632,7 @@ test("a failover loses no acknowledged write and leaves the other replica identi
         /** By key, the possible values: those of the last acknowledged write and all later ones. */
         const possible = new Map<string, { step: number; value: string | undefined }[]>();
         for (const [i, [kind, name]] of steps.entries()) {
-          if (kind === "turn") await turn();
+          if (kind === "turn") await tick();
           else {
             const now = command([kind, name], i);
             const before = possible.get(name) ?? [{ step: -1, value: undefined }];
@@ -652,7 +652,7 @@ test("a failover loses no acknowledged write and leaves the other replica identi
         }
         owner.owned.close(new RingcacheError("CLOSED", "dead", { outcome: "unknown" }));
         network.trouble = () => "none";
-        await turn();
+        await tick();
         network.trouble = () => {
           random = (random * 1_103_515_245 + 12_345) % 2 ** 31;
           return random % 5 === 0 ? "lost" : random % 7 === 0 ? "unanswered" : "none";
@@ -731,7 +731,7 @@ test.each(["the invalidation", "nothing of it"])(
     const answers: unknown[] = [];
     void owner.run(invalidate).then((answer) => answers.push(answer));
     void owner.run(get("k")).then((answer) => answers.push(answer));
-    while (isThere(b.replica!, "k")) await turn();
+    while (isThere(b.replica!, "k")) await tick();
     expect([isThere(c.replica!, "k"), answers]).toEqual([true, []]);
     owner.owned.close(new RingcacheError("CLOSED", "dead", { outcome: "unknown" }));
     network.cutFrom = "";

@@ -15,7 +15,7 @@ export function replicaFloor(bands) {
   return replicaBand.outer - bands * (replicaBand.height + replicaBand.gap) + replicaBand.gap;
 }
 
-const fullTurn = 2 * Math.PI;
+const fullCircle = 2 * Math.PI;
 
 /**
  * @param {number} angle as a fraction of a full circle
@@ -23,7 +23,7 @@ const fullTurn = 2 * Math.PI;
  * @returns {[number, number]}
  */
 export function point(angle, radius) {
-  const radians = angle * fullTurn - Math.PI / 2;
+  const radians = angle * fullCircle - Math.PI / 2;
   return [center + radius * Math.cos(radians), center + radius * Math.sin(radians)];
 }
 
@@ -80,7 +80,7 @@ export function partitionAt(x, y, total) {
   const radius = Math.hypot(dx, dy);
   if (radius < replicaBand.outer - 3 * (replicaBand.height + replicaBand.gap) || radius > marks.outer + 6)
     return -1;
-  const turn = (Math.atan2(dx, -dy) / fullTurn + 1) % 1;
+  const turn = (Math.atan2(dx, -dy) / fullCircle + 1) % 1;
   return Math.min(Math.floor(turn * total), total - 1);
 }
 

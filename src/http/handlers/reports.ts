@@ -16,7 +16,7 @@ export class Reports {
 
   /** `moreMetrics` is appended to the node's own metrics. */
   constructor(runtime: Runtime, service: CacheService, moreMetrics: Report = async () => "") {
-    const shared = (make: Report): Report => sharedInTurn(runtime, make);
+    const shared = (make: Report): Report => sharedInTick(runtime, make);
     this.stats = shared(async () => JSON.stringify(service.stats()));
     this.status = shared(async () => JSON.stringify(service.status()));
     this.cluster = shared(async () => JSON.stringify(await service.cluster()));
@@ -25,7 +25,7 @@ export class Reports {
 }
 
 /** The report is built after all calls that share it, so no caller gets data older than its request. */
-function sharedInTurn(runtime: Runtime, make: Report): Report {
+function sharedInTick(runtime: Runtime, make: Report): Report {
   let next: Promise<string> | undefined;
   return () => {
     next ??= new Promise<void>((resolve) => runtime.soon(resolve)).then(() => {

@@ -195,11 +195,11 @@ test("only a few clients with large unread replies are served per tick, because 
     client.socket.pause();
     client.send("GET", "k");
   }
-  let [closed, mostInTurn] = [0, 0];
+  let [closed, mostInTick] = [0, 0];
   while (closed < 30) {
     await new Promise(setImmediate);
-    mostInTurn = Math.max(mostInTurn, budget.closed - closed);
+    mostInTick = Math.max(mostInTick, budget.closed - closed);
     closed = budget.closed;
   }
-  expect(mostInTurn).toBeLessThan(5);
+  expect(mostInTick).toBeLessThan(5);
 });

@@ -30,13 +30,13 @@ import { Pace, type Ticks, type TickTask } from "./ticks.ts";
  * The time slice of one client per tick. A small request can cause a lot of work, such as an APPEND to a
  * large value.
  */
-const turnMs = 1;
+const tickMs = 1;
 /** How far a paused connection reads ahead while its client keeps reading replies. */
 const aheadBytesMax = 1024 * 1024;
 const heldBytesMax = 16 * 1024;
 
 export interface ConnectionOptions {
-  readonly turns: Ticks;
+  readonly ticks: Ticks;
   readonly handlers: Handlers;
   readonly isOnClusterPort: boolean;
   /** Called when the last reply has been sent. The socket may stay open so that the client can read it. */
@@ -84,7 +84,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     id: number,
     socket: ClientSocket,
     context: RedisContext,
-    { turns, handlers, isOnClusterPort, ended }: ConnectionOptions,
+    { ticks, handlers, isOnClusterPort, ended }: ConnectionOptions,
   ) {
     super(context, isOnClusterPort);
     this.id = id;
@@ -92,7 +92,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.intake = new Intake(socket, context.limits, context.budget);
     this.intake.authenticated = this.authenticated;
     this.intake.onReceived = (count) => this.#received(count);
-    this.#pace = new Pace(turns, this);
+    this.#pace = new Pace(ticks, this);
     this.#handlers = handlers;
     this.#ended = ended;
     this.#calls = new CallQueue(this, this);
@@ -247,7 +247,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   #process(): void {
     const { runtime } = this.context;
-    const endMs = runtime.monotonicMs() + turnMs;
+    const endMs = runtime.monotonicMs() + tickMs;
     while (!this.#ending && !this.isClosed) {
       const held = this.#held;
       const isLate = runtime.monotonicMs() >= endMs;
@@ -399,7 +399,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.#pace.fallBehind(this.context.runtime.monotonicMs());
   }
 
-  turn(nowMs: number, hasMore: boolean): void {
+  tick(nowMs: number, hasMore: boolean): void {
     this.#pace.begin(nowMs);
     this.activeMs = nowMs;
     this.#hasNewInput = false;

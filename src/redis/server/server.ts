@@ -157,7 +157,7 @@ class ServerContext implements RedisContext {
   /** Created once the node has joined. */
   #common: RequestBatch | undefined;
   #reads: Batch | undefined;
-  readonly #turns: Ticks;
+  readonly #ticks: Ticks;
   readonly #handlers: Handlers;
 
   constructor(options: RedisOptions) {
@@ -167,7 +167,7 @@ class ServerContext implements RedisContext {
     this.runtime = runtime;
     this.scheduler = new Scheduler(runtime);
     const sentBytes = (): number => this.statistics.bytesOut;
-    this.#turns = new Ticks(runtime, this.scheduler, () => this.#commonRequests(), sentBytes);
+    this.#ticks = new Ticks(runtime, this.scheduler, () => this.#commonRequests(), sentBytes);
     this.host = host;
     this.port = port;
     this.limits = { ...defaultRedisLimits, ...options.limits };
@@ -251,7 +251,7 @@ class ServerContext implements RedisContext {
     this.statistics.connections++;
     const id = ++this.#lastId;
     const connection = new Connection(id, socket, this, {
-      turns: this.#turns,
+      ticks: this.#ticks,
       handlers: this.#handlers,
       isOnClusterPort,
       ended: () => this.sessions.delete(id),

@@ -22,7 +22,7 @@ export interface TickTask {
    * Executes the remaining requests, and then sends all replies in one write. `nowMs` is monotonic time.
    * `hasMore`: the connection has used up its share.
    */
-  turn(nowMs: number, hasMore: boolean): void;
+  tick(nowMs: number, hasMore: boolean): void;
   fail(thrown: unknown): void;
 }
 
@@ -105,7 +105,7 @@ export class Ticks {
       }
       const connection = connections[i]!;
       try {
-        connection.turn(nowMs, behind?.has(connection) === true);
+        connection.tick(nowMs, behind?.has(connection) === true);
       } catch (thrown) {
         connection.fail(thrown);
       }
@@ -151,7 +151,7 @@ const greedyMs = 100;
 
 /** Decides when one connection is served. */
 export class Pace {
-  readonly #turns: Ticks;
+  readonly #ticks: Ticks;
   readonly #connection: TickTask;
   /** Whether the connection is already scheduled. */
   #isDue = false;
@@ -159,8 +159,8 @@ export class Pace {
   /** On the monotonic clock. */
   #greedyUntilMs = 0;
 
-  constructor(turns: Ticks, connection: TickTask) {
-    this.#turns = turns;
+  constructor(ticks: Ticks, connection: TickTask) {
+    this.#ticks = ticks;
     this.#connection = connection;
   }
 
@@ -168,8 +168,8 @@ export class Pace {
   schedule(): void {
     if (this.#isDue) return;
     this.#isDue = true;
-    if (this.#isGreedy) this.#turns.scheduleLater(this.#connection);
-    else this.#turns.schedule(this.#connection);
+    if (this.#isGreedy) this.#ticks.scheduleLater(this.#connection);
+    else this.#ticks.schedule(this.#connection);
   }
 
   /** Lowers the priority of a connection that needed more than its time slice. */

@@ -522,16 +522,16 @@ describe("a node that fences itself", () => {
   });
 
   test("is fenced only once, even if it is declared dead at the same time", async () => {
-    for (let turns = 0; turns < 30; turns++) {
-      const self = member(`a${turns}`);
+    for (let ticks = 0; ticks < 30; ticks++) {
+      const self = member(`a${ticks}`);
       const a = await started(self);
       a.bucket.deaf = true;
-      const b = await started(member(`b${turns}`));
+      const b = await started(member(`b${ticks}`));
       expect(await b.membership.declareDead(self)).toBe(true);
       const renewed = a.membership.renew();
-      for (let turn = 0; turn < turns; turn++) await Promise.resolve();
+      for (let tick = 0; tick < ticks; tick++) await Promise.resolve();
       await Promise.all([renewed, a.membership.isolate()]);
-      expect([turns, ...a.events]).toEqual([turns, "regained", "fenced"]);
+      expect([ticks, ...a.events]).toEqual([ticks, "regained", "fenced"]);
       expect(text((await b.bucket.get(self.id))?.value)).toContain('"dead":true');
       a.membership.stop();
       b.membership.stop();
