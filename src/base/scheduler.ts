@@ -7,7 +7,7 @@ import type { Runtime } from "./runtime.ts";
 
 const tickMs = 2;
 
-interface Piece {
+interface Chunk {
   readonly work: () => void;
   readonly failed: (thrown: unknown) => void;
 }
@@ -15,7 +15,7 @@ interface Piece {
 export class Scheduler {
   readonly #runtime: Runtime;
   /** Queued chunks by owner, in round-robin order. */
-  readonly #pieces = new Map<object, Piece[]>();
+  readonly #chunks = new Map<object, Chunk[]>();
   #isRunning = false;
   /** Whether this tick's time budget has started and the next tick is scheduled. */
   #isCounting = false;
@@ -31,8 +31,8 @@ export class Scheduler {
    * the other chunks continue.
    */
   run(owner: object, work: () => void, failed: (thrown: unknown) => void): void {
-    const waiting = this.#pieces.get(owner);
-    if (waiting === undefined) this.#pieces.set(owner, [{ work, failed }]);
+    const waiting = this.#chunks.get(owner);
+    if (waiting === undefined) this.#chunks.set(owner, [{ work, failed }]);
     else waiting.push({ work, failed });
     if (this.#isRunning) return;
     if (!this.#isCounting) this.#count();
@@ -47,14 +47,14 @@ export class Scheduler {
 
   readonly #nextTick = (): void => {
     this.#isCounting = false;
-    if (this.#pieces.size === 0) return;
+    if (this.#chunks.size === 0) return;
     this.#count();
     this.#work();
   };
 
   #work(): void {
     this.#isRunning = true;
-    while (this.#pieces.size > 0 && this.#runtime.monotonicMs() < this.#endMs) {
+    while (this.#chunks.size > 0 && this.#runtime.monotonicMs() < this.#endMs) {
       const { work, failed } = this.#next();
       try {
         work();
@@ -65,11 +65,11 @@ export class Scheduler {
     this.#isRunning = false;
   }
 
-  #next(): Piece {
-    const [[owner, waiting]] = this.#pieces as Iterable<[object, Piece[]]> as [[object, Piece[]]];
-    const piece = waiting.shift()!;
-    this.#pieces.delete(owner);
-    if (waiting.length > 0) this.#pieces.set(owner, waiting);
-    return piece;
+  #next(): Chunk {
+    const [[owner, waiting]] = this.#chunks as Iterable<[object, Chunk[]]> as [[object, Chunk[]]];
+    const chunk = waiting.shift()!;
+    this.#chunks.delete(owner);
+    if (waiting.length > 0) this.#chunks.set(owner, waiting);
+    return chunk;
   }
 }

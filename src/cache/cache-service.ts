@@ -92,7 +92,7 @@ export interface CacheService {
   /** The last 1,024 HTTP addresses of current and former members that this node has seen. */
   httpAddresses(): Iterable<string>;
   /**
-   * Fetches the next chunk of a partition's export from its owner, to be decoded with `decodePiece`. `id`
+   * Fetches the next chunk of a partition's export from its owner, to be decoded with `decodeChunk`. `id`
    * comes from the previous chunk; undefined starts a new export. Throws NOT_READY and the errors of
    * `Ring.call`.
    */

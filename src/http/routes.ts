@@ -18,7 +18,7 @@ import { booleanOfQuery, keyOfPlainTail, keyOfQuery } from "./connection/request
 import { checkMayDrain, type NodeControl } from "./handlers/control.ts";
 import { entriesPath, failOperation, get, handleEntry, remove, set } from "./handlers/entries.ts";
 import type { EventStreams } from "./handlers/event-streams.ts";
-import { importEntries, sendPiece } from "./handlers/exports.ts";
+import { importEntries, sendChunk } from "./handlers/exports.ts";
 import { invalidate } from "./handlers/invalidate.ts";
 import { deleteKey, expireKey, listKeys, showKey } from "./handlers/keys.ts";
 import { type Pages, sendPage } from "./handlers/pages.ts";
@@ -98,7 +98,7 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
   ["/drain", of("POST", "admin", drain)],
   ["/rebalance", of("POST", "admin", (context, _req, res) => rebalance(context, res))],
   ["/upgrade", of("POST", "admin", upgrade)],
-  ["/export", of("POST", roleFor(Code.scan), (context, _req, res, query) => sendPiece(context, res, query))],
+  ["/export", of("POST", roleFor(Code.scan), (context, _req, res, query) => sendChunk(context, res, query))],
   ["/import", of("POST", roleFor(Code.put), importEntries)],
   ["/forget", of("POST", "admin", forget)],
 ]);

@@ -97,10 +97,10 @@ test("slabs freed by index tables of one size can be reused for other allocation
     for (const table of tables.filter((_, i) => i % 3 !== 1)) memory.giveTable(table);
     expect(memory.costBytes).toBe(0);
   }
-  const { pieceBytes } = memory;
-  const blocks = Array.from({ length: pieceBytes / 65_536 }, () => memory.take(65_536));
-  expect(memory.pieceBytes).toBe(pieceBytes);
-  expect(blocks).toHaveLength(pieceBytes / 65_536);
+  const { chunkBytes } = memory;
+  const blocks = Array.from({ length: chunkBytes / 65_536 }, () => memory.take(65_536));
+  expect(memory.chunkBytes).toBe(chunkBytes);
+  expect(blocks).toHaveLength(chunkBytes / 65_536);
 });
 
 test("index tables of each size waste at most about 2% of a block", () => {
@@ -147,7 +147,7 @@ test("a split block is merged again once all its quarters are free", () => {
     for (const block of blocks.filter((_, i) => i % 3 !== 0)) memory.give(block);
   }
   // A new chunk is at most a quarter of the previous total, so the total exceeds the need by at most 25%.
-  expect(memory.pieceBytes).toBeLessThanOrEqual(1.25 * mib);
+  expect(memory.chunkBytes).toBeLessThanOrEqual(1.25 * mib);
   const whole = Array.from({ length: 16 }, () => memory.take(65_536));
   whole.forEach((block, i) => {
     block.fill(i);

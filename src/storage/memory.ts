@@ -25,8 +25,8 @@ const largest = blockBytes.length - 1;
  * A new chunk is a quarter of the total so far, within these bounds. Pages that were never written use no
  * physical memory.
  */
-const pieceBytesMin = blockBytesMax;
-const pieceBytesMax = 4 * 1024 * 1024;
+const chunkBytesMin = blockBytesMax;
+const chunkBytesMax = 4 * 1024 * 1024;
 
 /**
  * The slot counts through which an index page grows. Each size packs into a slab with at most about 2% waste.
@@ -63,10 +63,10 @@ export class StoreMemory {
   #quarterBytes = 0;
   /** Free bytes in slabs. */
   #roomBytes = 0;
-  #pieceBytes = 0;
+  #chunkBytes = 0;
   /** Each chunk's base address in a virtual contiguous address space. */
   readonly #bases = new Map<ArrayBufferLike, number>();
-  readonly #pieces = new Map<ArrayBufferLike, Buffer>();
+  readonly #chunks = new Map<ArrayBufferLike, Buffer>();
   /** Free blocks by size class and address. */
   readonly #free: Map<number, Buffer>[] = blockBytes.map(() => new Map());
   /** By size class, a stack of the addresses of freed blocks. Some may no longer be free. */
@@ -80,8 +80,8 @@ export class StoreMemory {
   }
 
   /** The total size of all chunks. Only pages that were ever written use physical memory. */
-  get pieceBytes(): number {
-    return this.#pieceBytes;
+  get chunkBytes(): number {
+    return this.#chunkBytes;
   }
 
   /** The total size of allocated blocks and tables. */
@@ -124,8 +124,8 @@ export class StoreMemory {
   }
 
   /** The chunk that contains the block, at the block's `byteOffset`. */
-  pieceOf({ buffer }: Buffer): Buffer {
-    return this.#pieces.get(buffer)!;
+  chunkOf({ buffer }: Buffer): Buffer {
+    return this.#chunks.get(buffer)!;
   }
 
   /** Frees a block. It may be reused immediately, so no references to it may remain. */
@@ -185,7 +185,7 @@ export class StoreMemory {
       return known;
     }
     const sizeBytes = blockBytes[size]!;
-    const whole = size === largest ? this.#piece() : this.#block(size + 1);
+    const whole = size === largest ? this.#chunk() : this.#block(size + 1);
     const from = this.#placeOf(whole);
     for (let at = sizeBytes; at < whole.length; at += sizeBytes) {
       free.set(from + at, Buffer.from(whole.buffer, whole.byteOffset + at, sizeBytes));
@@ -228,14 +228,14 @@ export class StoreMemory {
    * Allocates a chunk. It is a SharedArrayBuffer, though never shared, because V8 runs a full garbage
    * collection for every 64 MiB of ordinary buffers, pausing the process for milliseconds.
    */
-  #piece(): Buffer {
-    const quarter = Math.floor(this.#pieceBytes / 4 / blockBytesMax) * blockBytesMax;
-    const sizeBytes = Math.min(Math.max(quarter, pieceBytesMin), pieceBytesMax);
-    const piece = Buffer.from(new SharedArrayBuffer(sizeBytes));
-    this.#pieces.set(piece.buffer, piece);
-    this.#bases.set(piece.buffer, this.#pieceBytes);
-    this.#pieceBytes += sizeBytes;
-    return piece;
+  #chunk(): Buffer {
+    const quarter = Math.floor(this.#chunkBytes / 4 / blockBytesMax) * blockBytesMax;
+    const sizeBytes = Math.min(Math.max(quarter, chunkBytesMin), chunkBytesMax);
+    const chunk = Buffer.from(new SharedArrayBuffer(sizeBytes));
+    this.#chunks.set(chunk.buffer, chunk);
+    this.#bases.set(chunk.buffer, this.#chunkBytes);
+    this.#chunkBytes += sizeBytes;
+    return chunk;
   }
 }
 

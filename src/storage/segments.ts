@@ -450,7 +450,7 @@ export class Segments {
       previous: undefined,
     };
     this.#segments[number] = segment;
-    this.#bytes[number] = this.#memory.pieceOf(segment.bytes);
+    this.#bytes[number] = this.#memory.chunkOf(segment.bytes);
     this.#offsets[number] = segment.bytes.byteOffset;
     this.#allocatedBytes += block;
     return segment;

@@ -97,12 +97,12 @@ test("the dashboard shows fifty nodes with distinct badges, from a report of les
   const drawn = await page.evaluate<Record<string, number>>(`Object.fromEntries(
     [...document.querySelectorAll(".owners [data-node]")].map((group) =>
       [group.dataset.node, group.querySelector("path").getAttribute("d").split("Z").length - 1]))`);
-  const pieces: Record<string, number> = {};
+  const chunks: Record<string, number> = {};
   table.owners.forEach((owner, p) => {
     const id = table.members[owner]!.id;
-    if (table.owners[p - 1] !== owner) pieces[id] = (pieces[id] ?? 0) + 1;
+    if (table.owners[p - 1] !== owner) chunks[id] = (chunks[id] ?? 0) + 1;
   });
-  expect(drawn).toEqual(pieces);
+  expect(drawn).toEqual(chunks);
   // Each node has a unique combination of hue and pattern, and a unique number.
   const looks = await page.evaluate<string[]>(`[...document.querySelectorAll(".badge")].map((badge) =>
     badge.querySelector(".body").getAttribute("class") + badge.querySelector(".body-pattern").getAttribute("fill"))`);

@@ -41,9 +41,9 @@ test.each([
   ["nested lists", "["],
   ["nested objects", '{"a":'],
   ["fields", '"a":1,'],
-])("a JSON body that is expensive to parse (%s) doesn't delay other clients", async (title, piece) => {
+])("a JSON body that is expensive to parse (%s) doesn't delay other clients", async (title, chunk) => {
   await arena.withstands(`25 MB of JSON: ${title}`, async () => {
-    const bomb = Buffer.alloc(25 * mib, piece);
+    const bomb = Buffer.alloc(25 * mib, chunk);
     const body = Buffer.concat([Buffer.from('{"key":"bomb","value":"v","more":['), bomb]);
     expect(await post(arena.nodes[0]!.httpPort, "/set", body)).toMatch(/ 4\d\d /);
     expect(await post(arena.nodes[0]!.httpPort, "/set", bomb)).toMatch(/ 4\d\d /);

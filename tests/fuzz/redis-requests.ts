@@ -32,7 +32,7 @@ const words = [
   "'",
   "\0",
 ];
-const pieces = [
+const chunks = [
   ...[
     "*",
     "$",
@@ -144,11 +144,11 @@ export class Fuzzer {
         this.#replace(at, chance.below(8), Buffer.alloc(0));
         break;
       case 2:
-        this.#replace(at, 0, pieces[chance.below(pieces.length)]!);
+        this.#replace(at, 0, chunks[chance.below(chunks.length)]!);
         break;
       case 3: {
-        const piece = pieces[chance.below(pieces.length)]!;
-        this.#replace(at, piece.length, piece);
+        const chunk = chunks[chance.below(chunks.length)]!;
+        this.#replace(at, chunk.length, chunk);
         break;
       }
       case 4: {

@@ -81,17 +81,17 @@ function readSlowly(port: number, request: Buffer, reply: Buffer, count: number)
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1");
     let received = 0;
-    socket.on("data", (piece) => {
-      for (let at = 0; at < piece.length; ) {
+    socket.on("data", (chunk) => {
+      for (let at = 0; at < chunk.length; ) {
         const from = (received + at) % reply.length;
-        const to = Math.min(from + piece.length - at, reply.length);
-        if (!reply.subarray(from, to).equals(piece.subarray(at, at + to - from))) {
+        const to = Math.min(from + chunk.length - at, reply.length);
+        if (!reply.subarray(from, to).equals(chunk.subarray(at, at + to - from))) {
           socket.destroy(new Error(`wrong bytes near ${received + at}`));
           return;
         }
         at += to - from;
       }
-      received += piece.length;
+      received += chunk.length;
       if (received === count * reply.length) socket.end();
       socket.pause();
       setImmediate(() => socket.resume());

@@ -54,7 +54,7 @@ export class Asks {
   readonly #random: Random;
   #serial = 0;
   /** The members added so far to the hash and to the sorted set. */
-  readonly #pieces: readonly [string[], string[]] = [[], []];
+  readonly #members: readonly [string[], string[]] = [[], []];
 
   constructor(options: AsksOptions, client: string, random: Random) {
     this.#options = options;
@@ -67,7 +67,7 @@ export class Asks {
     const { values } = this.#options;
     const step = this.step();
     // One write may change an entry several times.
-    if (step.kind === "put" && this.#pieces[0].length % 2 === 0) {
+    if (step.kind === "put" && this.#members[0].length % 2 === 0) {
       const another: Step = { ...step, value: `${this.#name()};` };
       return exec([step, another, { ...step, kind: "cut" }], values);
     }
@@ -126,10 +126,10 @@ export class Asks {
       const on = keys.hasHashes && this.#serial % 2 === 1 ? collection : keys.log;
       const value = `${this.#name()};`;
       if (on !== keys.log && kind === "append") {
-        const pieces = this.#pieces[on === keys.fields ? 0 : 1];
-        pieces.push(value);
-        return pieces.length % 3 === 0
-          ? { on, kind: "cut", value: pieces[pieces.length - 3]! }
+        const members = this.#members[on === keys.fields ? 0 : 1];
+        members.push(value);
+        return members.length % 3 === 0
+          ? { on, kind: "cut", value: members[members.length - 3]! }
           : { on, kind: "put", value };
       }
       if (kind === "append") return { on, kind, value };
@@ -325,8 +325,8 @@ function requestOf(step: Step, values: Values): readonly string[] {
 }
 
 /** Uses only a few distinct scores, so that many members tie. */
-function scoreOf(piece: string): string {
-  return String(piece.charCodeAt(piece.length - 2) % 4);
+function scoreOf(member: string): string {
+  return String(member.charCodeAt(member.length - 2) % 4);
 }
 
 function expiry(ttlMs = 0): string[] {
@@ -338,8 +338,8 @@ export function answered(step: Step, { text, elements }: Reply, values: Values):
   switch (step.kind) {
     case "get":
       if (elements !== undefined) {
-        const pieces = elements.map((one) => one.text!);
-        return { ...step, result: pieces.sort().join("") || undefined };
+        const members = elements.map((one) => one.text!);
+        return { ...step, result: members.sort().join("") || undefined };
       }
       return { ...step, result: text === undefined ? undefined : values.nameOf(text) };
     case "append":

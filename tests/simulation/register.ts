@@ -95,15 +95,15 @@ export function act(
       return isKnown && action.result !== value.length ? refused : changed(entry, value);
     }
     case "put": {
-      const pieces = piecesOf(entry);
-      const isNew = !pieces.includes(action.value);
+      const members = membersOf(entry);
+      const isNew = !members.includes(action.value);
       if (isKnown && action.result !== isNew) return refused;
-      return isNew ? changed(entry, [...pieces, action.value].sort().join("")) : entry;
+      return isNew ? changed(entry, [...members, action.value].sort().join("")) : entry;
     }
     case "cut": {
-      const pieces = piecesOf(entry);
-      const left = pieces.filter((piece) => piece !== action.value);
-      if (isKnown && action.result !== left.length < pieces.length) return refused;
+      const members = membersOf(entry);
+      const left = members.filter((member) => member !== action.value);
+      if (isKnown && action.result !== left.length < members.length) return refused;
       return left.length === 0 ? undefined : changed(entry, left.join(""));
     }
     case "add": {
@@ -137,7 +137,7 @@ export function entryOf(value: string, ttlMs = 0, span: Span = atOnce, { earlyMs
 const atOnce: Span = { invokedAt: 0, completedAt: 0 };
 
 /** Splits a collection's value into its members. */
-function piecesOf(entry: Entry | undefined): string[] {
+function membersOf(entry: Entry | undefined): string[] {
   return entry?.value.match(/[^;]*;/g) ?? [];
 }
 

@@ -115,12 +115,12 @@ export class SimStream implements ByteStream {
     if (sizeBytes > 0) {
       this.queuedBytes -= sizeBytes;
       this.#inWindowBytes += sizeBytes;
-      for (const piece of this.#network.cut(this.#take(sizeBytes))) {
-        this.#network.carry(this, piece.length, (other) => {
+      for (const chunk of this.#network.cut(this.#take(sizeBytes))) {
+        this.#network.carry(this, chunk.length, (other) => {
           // The window opens when the process reads, not when its kernel has received.
-          this.#inWindowBytes -= piece.length;
+          this.#inWindowBytes -= chunk.length;
           if (this.queuedBytes > 0) this.pump();
-          other.handlers?.data(piece);
+          other.handlers?.data(chunk);
         });
       }
     }

@@ -7,14 +7,14 @@ import { SimNetwork } from "./sim-transport.ts";
 /** One end of a stream, with a record of its events. */
 class End {
   readonly heard: string[] = [];
-  readonly pieces: Buffer[] = [];
+  readonly chunks: Buffer[] = [];
   readonly closes: CloseReason[] = [];
   stream!: ByteStream;
   readonly handlers: StreamHandlers = {
     open: () => this.heard.push("open"),
     data: (bytes) => {
       this.heard.push("data");
-      this.pieces.push(bytes);
+      this.chunks.push(bytes);
     },
     close: (reason) => {
       this.heard.push("close");
@@ -23,7 +23,7 @@ class End {
   };
 
   get text(): string {
-    return Buffer.concat(this.pieces).toString();
+    return Buffer.concat(this.chunks).toString();
   }
 }
 
@@ -81,10 +81,10 @@ describe("streams", () => {
     }
     await pass(100);
     const whole = Buffer.concat(sent);
-    expect(Buffer.concat(far.pieces).equals(whole)).toBe(true);
-    expect(Buffer.concat(near.pieces).equals(whole)).toBe(true);
+    expect(Buffer.concat(far.chunks).equals(whole)).toBe(true);
+    expect(Buffer.concat(near.chunks).equals(whole)).toBe(true);
     const sizes = new Set(sent.map((bytes) => bytes.length));
-    expect(far.pieces.some((piece) => !sizes.has(piece.length))).toBe(true);
+    expect(far.chunks.some((chunk) => !sizes.has(chunk.length))).toBe(true);
   });
 
   test("deliver data written before they are open", async () => {
@@ -152,7 +152,7 @@ describe("streams", () => {
     b.resume();
     await pass(1_000);
     expect(near.stream.queuedBytes).toBe(0);
-    expect(Buffer.concat(far.pieces)).toHaveLength(100 * 10_000);
+    expect(Buffer.concat(far.chunks)).toHaveLength(100 * 10_000);
   });
 
   test("are delayed by the latency and bandwidth of a slow link", async () => {

@@ -18,7 +18,7 @@ export interface LinkProfile {
 
 export const fastLink: LinkProfile = { delayMs: 0.1, jitterMs: 0.2, bytesPerMs: 100_000 };
 
-const pieceBytesMax = 64 * 1024;
+const chunkBytesMax = 64 * 1024;
 
 interface Bound {
   readonly node: SimNode;
@@ -144,19 +144,19 @@ export class SimNetwork implements Wire {
 
   cut(bytes: Buffer): Buffer[] {
     let splits = this.#random.integer(0, this.splitsMax - 1);
-    if (splits === 0 && bytes.length <= pieceBytesMax) return [bytes];
-    const pieces: Buffer[] = [];
+    if (splits === 0 && bytes.length <= chunkBytesMax) return [bytes];
+    const chunks: Buffer[] = [];
     let from = 0;
     while (from < bytes.length) {
       const leftBytes = bytes.length - from;
       const size = splits > 0 ? this.#random.integer(1, leftBytes) : leftBytes;
       splits--;
-      const to = from + Math.min(size, pieceBytesMax);
+      const to = from + Math.min(size, chunkBytesMax);
       // Copy, because the receiver may modify its buffer.
-      pieces.push(Buffer.from(bytes.subarray(from, to)));
+      chunks.push(Buffer.from(bytes.subarray(from, to)));
       from = to;
     }
-    return pieces;
+    return chunks;
   }
 
   carry(from: SimStream, sizeBytes: number, arrive: (other: SimStream) => void): void {

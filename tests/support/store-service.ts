@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { RingcacheError } from "../../src/base/errors.ts";
 import type { Runtime } from "../../src/base/runtime.ts";
 import type { CacheService, LookedUp } from "../../src/cache/cache-service.ts";
-import { encodePiece } from "../../src/cache/exports/chunk.ts";
+import { encodeChunk } from "../../src/cache/exports/chunk.ts";
 import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
 import type { Request } from "../../src/cache/keyspace/operation.ts";
 import { execute } from "../../src/cache/operations/execute.ts";
@@ -223,7 +223,7 @@ export class StoreService implements CacheService {
     const lsn = this.executed;
     const origin = { lineage: "live", epoch: 100, lsn, settled: lsn, ancestors: this.ancestors };
     const end = { lsn, entries: store.size, origin, born: 0 };
-    return encodePiece({ id: "only", kind: "image", bytes: image, begin, end });
+    return encodeChunk({ id: "only", kind: "image", bytes: image, begin, end });
   }
 
   lookUp(key: Buffer, done: LookedUp): void {

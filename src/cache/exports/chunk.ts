@@ -39,7 +39,7 @@ export interface ExportEnd {
 }
 
 /** Format: u32 header length, the header as JSON, the payload. */
-export function encodePiece({ bytes, ...heading }: Chunk): Buffer {
+export function encodeChunk({ bytes, ...heading }: Chunk): Buffer {
   const text = Buffer.from(JSON.stringify(heading));
   const length = Buffer.allocUnsafe(4);
   length.writeUInt32BE(text.length);
@@ -47,7 +47,7 @@ export function encodePiece({ bytes, ...heading }: Chunk): Buffer {
 }
 
 /** Throws a RangeError or a SyntaxError if the chunk is malformed. */
-export function decodePiece(bytes: Buffer): Chunk {
+export function decodeChunk(bytes: Buffer): Chunk {
   const end = 4 + bytes.readUInt32BE();
   return {
     ...(JSON.parse(bytes.toString("utf8", 4, end)) as Omit<Chunk, "bytes">),

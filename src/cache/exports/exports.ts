@@ -6,7 +6,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Partitions } from "../partition/partitions.ts";
-import { type Chunk, encodePiece } from "./chunk.ts";
+import { type Chunk, encodeChunk } from "./chunk.ts";
 import { PartitionExport } from "./partition-export.ts";
 
 const method = "cache.export";
@@ -37,11 +37,11 @@ export class Exports {
     this.#ring = ring;
     this.#runtime = runtime;
     this.#partitions = partitions;
-    ring.handle<ExportRequest, Buffer>(method, async (request) => encodePiece(await this.#next(request)));
+    ring.handle<ExportRequest, Buffer>(method, async (request) => encodeChunk(await this.#next(request)));
   }
 
   /**
-   * Fetches the next chunk from the partition's owner, encoded by {@link encodePiece}. Throws NOT_READY and
+   * Fetches the next chunk from the partition's owner, encoded by {@link encodeChunk}. Throws NOT_READY and
    * the errors of `Ring.call`.
    */
   async read(partition: number, id: string | undefined): Promise<Buffer> {
@@ -72,15 +72,15 @@ export class Exports {
     const { read } = found;
     const { owned } = read;
     if (read.failure === "" && this.#ring.serves(owned.partition)) {
-      const piece = { id, ...read.next() };
-      const { end } = piece;
+      const chunk = { id, ...read.next() };
+      const { end } = chunk;
       if (end === undefined) {
         found.timer = this.#endLater(id);
-        return piece;
+        return chunk;
       }
       this.#end(id);
       // An uncommitted write could still be rolled back.
-      if (await owned.until(() => owned.committedLsn >= end.lsn)) return piece;
+      if (await owned.until(() => owned.committedLsn >= end.lsn)) return chunk;
     }
     this.#end(id);
     return failed(read.failure || "its owner has changed");

@@ -51,12 +51,12 @@ test("an export taken during writes matches the partition's state after the last
     for (let i = 0; i < 6_000; i++) change();
     const exported = new ExportedPartition(systemRuntime, new StoreMemory());
     const reading = new PartitionExport(owned);
-    let pieces = 0;
-    for (let isWhole = false; !isWhole; pieces++) {
+    let chunks = 0;
+    for (let isWhole = false; !isWhole; chunks++) {
       isWhole = exported.add({ id: "", ...reading.next() });
       if (!isWhole) for (let i = random.integer(0, 500); i > 0; i--) change();
     }
-    expect(pieces).toBeGreaterThan(2);
+    expect(chunks).toBeGreaterThan(2);
     expect(exported.about).toMatchObject({ lsn: owned.data.lsn, entries: owned.data.store.size });
     expect(contentsOfImages(exported)).toEqual(contentsOf(owned.data.store));
   }

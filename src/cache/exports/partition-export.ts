@@ -18,7 +18,7 @@ import type { Chunk } from "./chunk.ts";
 import { originOf } from "./origin.ts";
 
 /** Less than the HTTP server sends in one write. */
-const pieceBytes = 192 * 1024;
+const chunkBytes = 192 * 1024;
 /** Memory limit for the changed keys, including a map overhead of `changeBytes` per key. */
 const changedBytesMax = 16 * 1024 * 1024;
 const changeBytes = 100;
@@ -46,13 +46,13 @@ export class PartitionExport implements Follower {
   next(): Omit<Chunk, "id"> {
     const { store } = this.owned.data;
     if (this.#cursor < cursorEnd) {
-      const { image, next } = store.image(this.#cursor, pieceBytes);
+      const { image, next } = store.image(this.#cursor, chunkBytes);
       this.#cursor = next;
       return { kind: "image", bytes: image, ...this.#end() };
     }
     const batch = new RecordBatch();
     for (const [text, key] of this.#changed) {
-      if (batch.sizeBytes >= pieceBytes) break;
+      if (batch.sizeBytes >= chunkBytes) break;
       this.#changed.delete(text);
       this.#changedBytes -= key.length + changeBytes;
       const entry = store.peek(key, Number.NEGATIVE_INFINITY);

@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { type About, thisRelease } from "../../config/release.ts";
-import { decodePiece } from "../exports/chunk.ts";
+import { decodeChunk } from "../exports/chunk.ts";
 import { importImage } from "../import.ts";
 import { fromNow } from "../keyspace/expiry.ts";
 import { atomicBatchOf, Code, ofKey, operation, type Request } from "../keyspace/operation.ts";
@@ -312,10 +312,10 @@ describe("Put.isExempt", () => {
   test("is kept by export and import", async () => {
     const [from, to] = [await start({ partitions: 1 }, 1), await start(withoutPatterns, 1)];
     await putExempt(from.nodes[0]!, "s", value);
-    for (let piece = decodePiece(await from.nodes[0]!.exportPartition(0, undefined)); ; ) {
-      if (piece.kind === "image") await importImage(to.nodes[0]!, piece.bytes, { nowMs: 0, replace: false });
-      if (piece.end !== undefined) break;
-      piece = decodePiece(await from.nodes[0]!.exportPartition(0, piece.id));
+    for (let chunk = decodeChunk(await from.nodes[0]!.exportPartition(0, undefined)); ; ) {
+      if (chunk.kind === "image") await importImage(to.nodes[0]!, chunk.bytes, { nowMs: 0, replace: false });
+      if (chunk.end !== undefined) break;
+      chunk = decodeChunk(await from.nodes[0]!.exportPartition(0, chunk.id));
     }
     expect(await isExempt(to.nodes[0]!, "s")).toBe(true);
   });

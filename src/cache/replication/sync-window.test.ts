@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Runtime } from "../../base/runtime.ts";
-import { pieceBytes, SyncWindow } from "./sync-window.ts";
+import { chunkBytes, SyncWindow } from "./sync-window.ts";
 
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
@@ -38,7 +38,7 @@ class Node {
       if (this.isOver) return;
       const freeMs = (this.#answers.at(-1)?.atMs ?? 0) + this.workMs;
       const atMs = Math.max(this.clock.nowMs + this.wayMs + this.workMs, freeMs);
-      this.#answers.push({ atMs, left: this.window.sent(pieceBytes) });
+      this.#answers.push({ atMs, left: this.window.sent(chunkBytes) });
     }
   }
 
@@ -67,9 +67,9 @@ test("a burst of replies from a busy receiver doesn't inflate the sync window", 
   const window = new SyncWindow(clock.runtime);
   for (let i = 0; i < 100; i++) {
     const sent: ((isAnswered: boolean) => void)[] = [];
-    for (let piece = 0; piece < 6; piece++) {
+    for (let chunk = 0; chunk < 6; chunk++) {
       clock.nowMs += 0.5;
-      sent.push(window.sent(pieceBytes));
+      sent.push(window.sent(chunkBytes));
     }
     clock.nowMs += 0.1;
     for (const left of sent) left(true);
@@ -103,7 +103,7 @@ test("at most 8 MiB of sync data is in flight", async () => {
   await tick();
   for (let i = 0; i < 500; i++) {
     await node.answer(1);
-    expect(node.inFlight * pieceBytes).toBeLessThanOrEqual(8 * 1024 * 1024);
+    expect(node.inFlight * chunkBytes).toBeLessThanOrEqual(8 * 1024 * 1024);
   }
 });
 
@@ -113,7 +113,7 @@ test("a sync that is cancelled while waiting passes its room in the window to th
   for (let i = 0; i < 4; i++) {
     await window.enter();
     window.leave(false);
-    sent.push(window.sent(pieceBytes));
+    sent.push(window.sent(chunkBytes));
   }
   const woken: string[] = [];
   void window.enter().then(() => {

@@ -6,7 +6,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 
 /** The approximate size of one sync message. */
-export const pieceBytes: number = 64 * 1024;
+export const chunkBytes: number = 64 * 1024;
 const windowBytesMax = 8 * 1024 * 1024;
 /** Queueing time allowed on top of the round trip, so that the receiver always has the next chunk ready. */
 const queuedMs = 2;
@@ -17,7 +17,7 @@ const forgettingWhenLate = 0.8;
 
 export class SyncWindow {
   readonly #runtime: Runtime;
-  #sizeBytes = 4 * pieceBytes;
+  #sizeBytes = 4 * chunkBytes;
   /** Sent and not answered, or about to be sent. */
   #inFlightBytes = 0;
   #answeredBytes = 0;
@@ -45,12 +45,12 @@ export class SyncWindow {
     while (this.#inFlightBytes >= this.#sizeBytes) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }
-    this.#inFlightBytes += pieceBytes;
+    this.#inFlightBytes += chunkBytes;
   }
 
   /** Releases the reservation. The sync sends its chunk in this tick, or nothing if `isOver` is set. */
   leave(isOver: boolean): void {
-    this.#inFlightBytes -= pieceBytes;
+    this.#inFlightBytes -= chunkBytes;
     if (isOver) this.wake();
   }
 
@@ -83,12 +83,12 @@ export class SyncWindow {
   #measured(sizeBytes: number, bytesPerMs: number, tookMs: number): void {
     this.#shortestMs = Math.min(this.#shortestMs, tookMs);
     // Small messages measure the round-trip time, but not the throughput.
-    if (sizeBytes < pieceBytes / 2) return;
+    if (sizeBytes < chunkBytes / 2) return;
     // Allow two round trips, or the window could never grow to discover a higher throughput.
     const targetMs = 2 * this.#shortestMs + queuedMs;
     const kept = tookMs > targetMs ? forgettingWhenLate : forgetting;
     this.#bytesPerMs = Math.max(bytesPerMs, this.#bytesPerMs * kept);
     const wantedBytes = this.#bytesPerMs * targetMs;
-    this.#sizeBytes = Math.min(Math.max(wantedBytes, 2 * pieceBytes), windowBytesMax);
+    this.#sizeBytes = Math.min(Math.max(wantedBytes, 2 * chunkBytes), windowBytesMax);
   }
 }

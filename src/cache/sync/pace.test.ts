@@ -21,16 +21,16 @@ class Loop {
   }
 }
 
-/** Starts `syncs` syncs whose chunks take `pieceMs` each. The result counts the finished chunks. */
-function startSyncs(loop: Loop, syncs: number, pieceMs: number, isHurried = false): { pieces: number } {
+/** Starts `syncs` syncs whose chunks take `chunkMs` each. The result counts the finished chunks. */
+function startSyncs(loop: Loop, syncs: number, chunkMs: number, isHurried = false): { chunks: number } {
   const pace = new Pace(loop.runtime, () => isHurried);
-  const done = { pieces: 0 };
+  const done = { chunks: 0 };
   const sync = async (): Promise<void> => {
     for (;;) {
       await pace.turn();
       const fromMs = loop.nowMs;
-      loop.nowMs += pieceMs;
-      done.pieces++;
+      loop.nowMs += chunkMs;
+      done.chunks++;
       pace.worked(fromMs);
     }
   };
@@ -43,7 +43,7 @@ test("on an idle node, syncs together work for a millisecond per tick, however m
     const loop = new Loop();
     const done = startSyncs(loop, syncs, 0.25);
     for (let i = 0; i < 100; i++) await loop.turn(0.01);
-    expect(done.pieces / 400).toBeCloseTo(1, 1);
+    expect(done.chunks / 400).toBeCloseTo(1, 1);
   }
 });
 
@@ -55,6 +55,6 @@ test("on a busy node, syncs get half of the time, or four fifths while a node le
     const loop = new Loop();
     const done = startSyncs(loop, 8, 0.5, isHurried);
     for (let i = 0; i < 1_000; i++) await loop.turn(0.25);
-    expect((done.pieces * 0.5) / loop.nowMs).toBeCloseTo(share, 1);
+    expect((done.chunks * 0.5) / loop.nowMs).toBeCloseTo(share, 1);
   }
 });

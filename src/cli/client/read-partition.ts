@@ -1,6 +1,6 @@
 /** Reads a whole partition from the cluster into memory. */
 import type { Runtime } from "../../base/runtime.ts";
-import { decodePiece, type ExportBegin, type ExportEnd } from "../../cache/exports/chunk.ts";
+import { decodeChunk, type ExportBegin, type ExportEnd } from "../../cache/exports/chunk.ts";
 import { ExportedPartition } from "../../cache/exports/exported-partition.ts";
 import type { StoreMemory } from "../../storage/memory.ts";
 import { type RetryPolicy, TransientError } from "./retry-policy.ts";
@@ -32,16 +32,16 @@ async function readOnce(
   try {
     for (let id = ""; ; ) {
       const path = `/export?partition=${partition}${id === "" ? "" : `&id=${id}`}`;
-      const piece = decodePiece(await retries.ask(url, path));
-      if (piece.kind === "failed") {
-        throw new TransientError(`Partition ${partition} can't be read: ${piece.bytes.toString("utf8")}.`, 1);
+      const chunk = decodeChunk(await retries.ask(url, path));
+      if (chunk.kind === "failed") {
+        throw new TransientError(`Partition ${partition} can't be read: ${chunk.bytes.toString("utf8")}.`, 1);
       }
-      if (piece.begin !== undefined) {
-        begin = piece.begin;
+      if (chunk.begin !== undefined) {
+        begin = chunk.begin;
         exported.begin(begin);
       }
-      if (exported.add(piece)) return { begin: begin!, end: piece.end!, exported };
-      id = piece.id;
+      if (exported.add(chunk)) return { begin: begin!, end: chunk.end!, exported };
+      id = chunk.id;
     }
   } catch (error) {
     exported.clear();

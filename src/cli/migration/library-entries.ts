@@ -2,7 +2,7 @@
  * Finds entries that lose metadata when exported to Redis. The Redis port shows them as plain strings, so
  * this reads their flags from the stream that backups use, one chunk at a time.
  */
-import { decodePiece } from "../../cache/exports/chunk.ts";
+import { decodeChunk } from "../../cache/exports/chunk.ts";
 import { Entry } from "../../cache/keyspace/entry.ts";
 import { Flag, serializerOf } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
@@ -31,17 +31,17 @@ export async function* libraryEntries(context: ClientContext): AsyncGenerator<Li
   });
   for (let partition = 0, partitions = 1; partition < partitions; partition++) {
     for (let query = ""; ; ) {
-      const piece = decodePiece(await http.ask(values.url, `/export?partition=${partition}${query}`));
-      if (piece.kind === "failed")
-        throw new CommandError(`Partition ${partition} can't be read: ${piece.bytes}.`, 1);
-      partitions = piece.begin?.partitions ?? partitions;
-      if (piece.kind === "image") {
-        store.apply(piece.bytes);
+      const chunk = decodeChunk(await http.ask(values.url, `/export?partition=${partition}${query}`));
+      if (chunk.kind === "failed")
+        throw new CommandError(`Partition ${partition} can't be read: ${chunk.bytes}.`, 1);
+      partitions = chunk.begin?.partitions ?? partitions;
+      if (chunk.kind === "image") {
+        store.apply(chunk.bytes);
         yield entriesOf(store);
         store.clear();
       }
-      if (piece.end !== undefined) break;
-      query = `&id=${piece.id}`;
+      if (chunk.end !== undefined) break;
+      query = `&id=${chunk.id}`;
     }
   }
 }

@@ -15,14 +15,14 @@ import { valueTooLarge } from "./request.ts";
 export interface BodySink {
   /** The memory that the sink currently holds. */
   readonly heldBytes: number;
-  add(piece: Buffer): void;
+  add(chunk: Buffer): void;
 }
 
 /**
  * The number of body chunks processed per tick. A client could block the event loop by sending each byte as a
  * chunk.
  */
-const piecesAtOnce = 1_000;
+const chunksAtOnce = 1_000;
 
 export interface BodyReaderOptions {
   readonly runtime: Runtime;
@@ -79,7 +79,7 @@ export class BodyReader {
       return;
     }
     const connection = connectionOf(req.socket);
-    let pieces = 0;
+    let chunks = 0;
     let sizeBytes = 0;
     let reportedBytes = 0;
     let settled = false;
@@ -96,14 +96,14 @@ export class BodyReader {
     const decoder = codingOf(req) === "zlib" ? this.#decode(req, settle) : undefined;
     const body: Readable = decoder ?? req;
     connection.body = { sink, refuse: () => settle(noRoom()) };
-    body.on("data", (piece: Buffer) => {
-      if (++pieces % piecesAtOnce === 0) {
+    body.on("data", (chunk: Buffer) => {
+      if (++chunks % chunksAtOnce === 0) {
         body.pause();
         runtime.soon(() => body.resume());
       }
       if (settled) return;
-      sizeBytes += piece.length;
-      sink.add(piece);
+      sizeBytes += chunk.length;
+      sink.add(chunk);
       const error = this.#tooLarge(req, sizeBytes);
       if (error !== undefined) settle(error);
       else if (sink.heldBytes > reportedBytes + unreportedBytesMax) {
@@ -129,8 +129,8 @@ export class BodyReader {
       if (!req.readableEnded) decoder.destroy();
     });
     req.pipe(decoder);
-    req.on("data", (piece: Buffer) => {
-      sizeBytes += piece.length;
+    req.on("data", (chunk: Buffer) => {
+      sizeBytes += chunk.length;
       const error = this.#tooLarge(req, sizeBytes);
       if (error !== undefined) fail(error);
     });

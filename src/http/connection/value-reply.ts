@@ -17,7 +17,7 @@ export interface ValueContext {
 }
 
 /** Encoding this many bytes as JSON takes about a millisecond. */
-const pieceSizeBytesMax = 256 * 1024;
+const chunkSizeBytesMax = 256 * 1024;
 
 /** Matches the characters that rule out the ASCII fast path: `"`, `\` and anything but printable ASCII. */
 const mustEscape = /[^\x20\x21\x23-\x5b\x5d-\x7e]/;
@@ -38,9 +38,9 @@ export function sendText(
     outbox.add(res, 404, `{"found":false,"node":${node}}`, sendJson);
     return;
   }
-  if (value.length > pieceSizeBytesMax) {
+  if (value.length > chunkSizeBytesMax) {
     const headers = { "Content-Type": contentType, "Cache-Control": "no-store", ...noSniff };
-    sendPieces(context, res, value, headers, (bytes) => jsonPieces(bytes, node));
+    sendChunks(context, res, value, headers, (bytes) => jsonChunks(bytes, node));
     return;
   }
   const text = value.toString("latin1");
@@ -52,20 +52,20 @@ export function sendText(
   outbox.add(res, 200, `{"found":true,"value":${json},"node":${node}}`, sendJson);
 }
 
-function* jsonPieces(value: Buffer, node: string): Generator<string, void> {
+function* jsonChunks(value: Buffer, node: string): Generator<string, void> {
   yield '{"found":true,"value":"';
   const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-  for (let start = 0; start < value.length; start += pieceSizeBytesMax) {
-    const end = start + pieceSizeBytesMax;
+  for (let start = 0; start < value.length; start += chunkSizeBytesMax) {
+    const end = start + chunkSizeBytesMax;
     const text = decoder.decode(value.subarray(start, end), { stream: end < value.length });
     yield JSON.stringify(text).slice(1, -1);
   }
   yield `","node":${node}}`;
 }
 
-function* bytePieces(value: Buffer): Generator<Buffer, void> {
-  for (let start = 0; start < value.length; start += pieceSizeBytesMax) {
-    yield value.subarray(start, start + pieceSizeBytesMax);
+function* byteChunks(value: Buffer): Generator<Buffer, void> {
+  for (let start = 0; start < value.length; start += chunkSizeBytesMax) {
+    yield value.subarray(start, start + chunkSizeBytesMax);
   }
 }
 
@@ -73,27 +73,27 @@ function* bytePieces(value: Buffer): Generator<Buffer, void> {
  * Copies `value` and sends it at most one chunk per tick, waiting for the socket to drain. This makes a
  * client's read progress observable.
  */
-function sendPieces(
+function sendChunks(
   { runtime, budget }: ValueContext,
   res: HttpAnswer,
   value: Buffer,
   headers: Readonly<Record<string, string | number>>,
-  piecesOf: (value: Buffer) => Iterator<string | Buffer, void>,
+  chunksOf: (value: Buffer) => Iterator<string | Buffer, void>,
 ): void {
   if (!budget.hasRoomFor(value.length)) {
     sendError(res, noRoom(), true);
     return;
   }
-  const pieces = piecesOf(Buffer.from(value));
+  const chunks = chunksOf(Buffer.from(value));
   res.writeHead(200, headers);
   res.holdValue(value.length);
   const next = (): void => {
     if (res.destroyed) return;
-    const piece = pieces.next();
-    if (piece.done) {
+    const chunk = chunks.next();
+    if (chunk.done) {
       res.holdValue(0);
       res.end();
-    } else if (res.write(piece.value)) runtime.soon(next);
+    } else if (res.write(chunk.value)) runtime.soon(next);
     else res.once("drain", () => runtime.soon(next));
   };
   next();
@@ -129,8 +129,8 @@ export function sendValue(context: ValueContext, res: HttpAnswer, value: Buffer,
     ...noSniff,
     ...entryHeaders(entry),
   };
-  if (value.length > pieceSizeBytesMax) {
-    sendPieces(context, res, value, headers, bytePieces);
+  if (value.length > chunkSizeBytesMax) {
+    sendChunks(context, res, value, headers, byteChunks);
     return;
   }
   res.writeHead(200, headers);

@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { decodePiece } from "../../cache/exports/chunk.ts";
+import { decodeChunk } from "../../cache/exports/chunk.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";
 import { Keyspace } from "../../cache/keyspace/keyspace.ts";
 import { atomicBatchOf, Code, operation } from "../../cache/keyspace/operation.ts";
@@ -50,9 +50,9 @@ test("an import skips entries that have expired by the image's clock, and overwr
   });
   const replaced = await post("/import?now=2000&replace=true", imageOf(store));
   expect(JSON.parse(replaced.bytes.toString())).toMatchObject({ stored: 2, kept: 0 });
-  const piece = decodePiece((await post("/export?partition=0")).bytes);
-  expect([piece.kind, piece.end?.entries]).toEqual(["image", 2]);
-  expect(piece.bytes.includes("a4")).toBe(true);
+  const chunk = decodeChunk((await post("/export?partition=0")).bytes);
+  expect([chunk.kind, chunk.end?.entries]).toEqual(["image", 2]);
+  expect(chunk.bytes.includes("a4")).toBe(true);
 });
 
 test("a large collection imported in parts is reassembled regardless of their order", async () => {

@@ -24,7 +24,7 @@ const mergeHeadingBytesMax = 4 * 1024 * 1024;
  * The query has `partition` and, to continue an export, the `id` from the previous chunk. Throws
  * FIELD_INVALID.
  */
-export function sendPiece(context: EntryContext, res: HttpAnswer, query: string): void {
+export function sendChunk(context: EntryContext, res: HttpAnswer, query: string): void {
   res.caller.mayUse(undefined);
   const parameters = new URLSearchParams(query);
   const partition = wholeOf(parameters, "partition");
@@ -32,7 +32,7 @@ export function sendPiece(context: EntryContext, res: HttpAnswer, query: string)
   if (partition >= service.partitionCount)
     throw new RingcacheError("FIELD_INVALID", `"partition" must be less than ${service.partitionCount}.`);
   service.exportPartition(partition, parameters.get("id") ?? undefined).then(
-    (piece) => sendValue(context, res, piece, { etag: undefined, ttlMs: 0, node: service.nodeId }),
+    (chunk) => sendValue(context, res, chunk, { etag: undefined, ttlMs: 0, node: service.nodeId }),
     (thrown: unknown) => context.fail(res, thrown),
   );
 }

@@ -30,8 +30,8 @@ export class BoundedBytes {
     this.sizeBytes = 0;
   }
 
-  add(piece: Buffer): void {
-    this.append(piece, 0, piece.length);
+  add(chunk: Buffer): void {
+    this.append(chunk, 0, chunk.length);
   }
 
   push(byte: number): void {

@@ -143,10 +143,10 @@ describe("the streaming JSON parser", () => {
     ["escapes", '"\\u0000",'],
   ])("skips millions of %s without retaining memory", (_what, part) => {
     const fields = new JsonFields(sizes);
-    const piece = Buffer.from(part.repeat(20_000));
+    const chunk = Buffer.from(part.repeat(20_000));
     fields.add(Buffer.from('{"key":"k","x":['));
     const before = process.memoryUsage().heapUsed;
-    for (let i = 0; i < 100; i++) fields.add(piece);
+    for (let i = 0; i < 100; i++) fields.add(chunk);
     expect(process.memoryUsage().heapUsed - before).toBeLessThan(50_000_000);
     fields.add(Buffer.from('0],"value":"v"}'));
     fields.end();

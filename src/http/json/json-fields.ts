@@ -102,16 +102,16 @@ export class JsonFields {
     return this.#fields.get(name);
   }
 
-  add(piece: Buffer): void {
+  add(chunk: Buffer): void {
     if (this.error !== undefined) return;
-    if (!this.#utf8.add(piece)) this.error = "The request body isn't UTF-8.";
-    const { length } = piece;
+    if (!this.#utf8.add(chunk)) this.error = "The request body isn't UTF-8.";
+    const { length } = chunk;
     for (let i = 0; i < length && this.error === undefined; ) {
-      if (this.#next === Next.string) i = this.#readString(piece, i);
-      else if (this.#next === Next.scalar) i = this.#readScalar(piece, i);
+      if (this.#next === Next.string) i = this.#readString(chunk, i);
+      else if (this.#next === Next.scalar) i = this.#readScalar(chunk, i);
       else {
-        while (i < length && isSpace(piece[i]!)) i++;
-        if (i < length) this.#read(piece[i++]!);
+        while (i < length && isSpace(chunk[i]!)) i++;
+        if (i < length) this.#read(chunk[i++]!);
       }
     }
   }
@@ -193,9 +193,9 @@ export class JsonFields {
     this.#next = this.#depth === 0 ? Next.nothing : Next.commaOrEnd;
   }
 
-  #readString(piece: Buffer, start: number): number {
+  #readString(chunk: Buffer, start: number): number {
     const string = this.#string;
-    const end = string.read(piece, start);
+    const end = string.read(chunk, start);
     if (string.isWrong) this.error = notJson;
     if (!string.isWhole) return end;
     if (this.#isName) {
@@ -233,18 +233,18 @@ export class JsonFields {
     items.push(this.#field);
   }
 
-  #readScalar(piece: Buffer, start: number): number {
+  #readScalar(chunk: Buffer, start: number): number {
     let i = start;
     let at = this.#scalar;
-    for (; i < piece.length; i++) {
-      const next = scalarStep(at, piece[i]!);
+    for (; i < chunk.length; i++) {
+      const next = scalarStep(at, chunk[i]!);
       if (next === scalarStart) break;
       at = next;
     }
     this.#scalar = at;
     const field = this.#field;
-    field?.bytes.append(piece, start, i);
-    if (i === piece.length) return i;
+    field?.bytes.append(chunk, start, i);
+    if (i === chunk.length) return i;
     if (!isScalar(at)) this.error = notJson;
     if (field !== undefined && isNumber(at)) field.type = "number";
     this.#endValue();

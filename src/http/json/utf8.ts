@@ -7,18 +7,18 @@ export class Utf8Check {
   #begun: Buffer = noBytes;
 
   /** Returns false if the chunk makes the input invalid. */
-  add(piece: Buffer): boolean {
-    let bytes = piece;
+  add(chunk: Buffer): boolean {
+    let bytes = chunk;
     if (this.#begun.length > 0) {
       const missing = charSizeBytes(this.#begun[0]!) - this.#begun.length;
-      const joined = Buffer.concat([this.#begun, piece.subarray(0, missing)]);
-      if (piece.length < missing) {
+      const joined = Buffer.concat([this.#begun, chunk.subarray(0, missing)]);
+      if (chunk.length < missing) {
         this.#begun = joined;
         return true;
       }
       this.#begun = noBytes;
       if (!isUtf8(joined)) return false;
-      bytes = piece.subarray(missing);
+      bytes = chunk.subarray(missing);
     }
     const wholeBytes = endOfWhole(bytes);
     if (wholeBytes === bytes.length) return isUtf8(bytes);

@@ -200,9 +200,9 @@ export class Call {
   }
 
   /** Runs one chunk of the request through the scheduler. */
-  work(piece: () => void): void {
+  work(chunk: () => void): void {
     const { session, context } = this;
-    context.scheduler.run(session, piece, (thrown) => {
+    context.scheduler.run(session, chunk, (thrown) => {
       this.attempt?.fail(thrown);
       session.fail(thrown);
     });

@@ -200,12 +200,12 @@ test.each([
   ["lines of blanks", " \n"],
   ["requests for nothing", "*0\r\n"],
   ["small requests", "*1\r\n$4\r\nPING\r\n"],
-])("other clients are served while one has sent 100,000 %s", async (_, piece) => {
+])("other clients are served while one has sent 100,000 %s", async (_, chunk) => {
   const { port } = await start({ runtime: slowRuntime() });
   const [one, other] = [new Client(port), new Client(port)];
   other.send("PING\r\n");
   await other.receive("+PONG\r\n");
-  const bytes = `${piece.repeat(100_000)}QUIT\r\n`;
+  const bytes = `${chunk.repeat(100_000)}QUIT\r\n`;
   await new Promise((sent) => one.socket.write(bytes, sent));
   other.send("PING\r\n");
   await other.receive("+PONG\r\n");

@@ -46,8 +46,8 @@ function expressionOf(pattern: string): RegExp {
 
 test("glob patterns of any length match the same keys as the equivalent regular expression", () => {
   const letters = fc.constantFrom("a", "b", "?");
-  const piece = fc.array(letters, { maxLength: 70 }).map((all) => all.join(""));
-  const pattern = fc.array(piece, { minLength: 1, maxLength: 4 }).map((pieces) => pieces.join("*"));
+  const part = fc.array(letters, { maxLength: 70 }).map((all) => all.join(""));
+  const pattern = fc.array(part, { minLength: 1, maxLength: 4 }).map((parts) => parts.join("*"));
   // The empty pattern stands for all keys.
   const stated = pattern.filter((text) => text !== "");
   const key = fc.array(fc.constantFrom("a", "a", "b"), { maxLength: 150 }).map((all) => all.join(""));

@@ -19,8 +19,8 @@ const backslash = 0x5c;
 /** An empty pattern matches everything. */
 export function globOf(pattern: Buffer): (key: Buffer) => boolean {
   if (pattern.length === 0 || (pattern.length === 1 && pattern[0] === star)) return () => true;
-  const pieces = piecesOf(pattern);
-  return (key) => matches(pieces, key);
+  const parts = partsOf(pattern);
+  return (key) => matches(parts, key);
 }
 
 /** The approximate number of steps needed to match `keyBytes` of keys against the pattern. */
@@ -28,23 +28,23 @@ export function globWork(pattern: Buffer, keyBytes: number): number {
   return keyBytes * (1 + (pattern.length >> 5));
 }
 
-function matches(pieces: readonly Piece[], key: Buffer): boolean {
-  const first = pieces[0]!;
-  const last = pieces[pieces.length - 1]!;
-  if (pieces.length === 1) return key.length === first.length && first.isAt(key, 0);
+function matches(parts: readonly Part[], key: Buffer): boolean {
+  const first = parts[0]!;
+  const last = parts[parts.length - 1]!;
+  if (parts.length === 1) return key.length === first.length && first.isAt(key, 0);
   const end = key.length - last.length;
   if (end < first.length || !first.isAt(key, 0) || !last.isAt(key, end)) return false;
   let at = first.length;
   // The earliest match of a chunk leaves the most room for later chunks.
-  for (let i = 1; i < pieces.length - 1; i++) {
-    at = pieces[i]!.endIn(key, at, end);
+  for (let i = 1; i < parts.length - 1; i++) {
+    at = parts[i]!.endIn(key, at, end);
     if (at === -1) return false;
   }
   return true;
 }
 
 /** The part of a pattern between two stars: a set of accepted bytes for each position. */
-class Piece {
+class Part {
   readonly length: number;
   /** The number of 32-bit words in a mask of positions. */
   readonly #words: number;
@@ -93,8 +93,8 @@ class Piece {
   }
 }
 
-function piecesOf(pattern: Buffer): Piece[] {
-  const pieces: Piece[] = [];
+function partsOf(pattern: Buffer): Part[] {
+  const parts: Part[] = [];
   let places: Uint8Array[] = [];
   for (let at = 0; at < pattern.length; ) {
     if (pattern[at] !== star) {
@@ -103,12 +103,12 @@ function piecesOf(pattern: Buffer): Piece[] {
       at = next;
       continue;
     }
-    pieces.push(new Piece(places));
+    parts.push(new Part(places));
     places = [];
     while (pattern[at] === star) at++;
   }
-  pieces.push(new Piece(places));
-  return pieces;
+  parts.push(new Part(places));
+  return parts;
 }
 
 const everyByte = Uint8Array.from({ length: 256 }, (_, byte) => byte);

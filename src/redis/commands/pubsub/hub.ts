@@ -252,11 +252,11 @@ class Hub {
       leave(names.length);
       return;
     }
-    const piece = (): void => {
+    const chunk = (): void => {
       leave(namesAtOnce);
-      if (names.length > 0) this.#context.scheduler.run(session, piece, (thrown) => session.fail(thrown));
+      if (names.length > 0) this.#context.scheduler.run(session, chunk, (thrown) => session.fail(thrown));
     };
-    piece();
+    chunk();
   }
 }
 
