@@ -20,7 +20,7 @@ const imageBytes = 64 * 1024;
 /** The size of one part of a large collection. It must not exceed what one operation can add. */
 const partBytes = 8 * 1024;
 const entriesAtOnce = 256;
-const tidiedAtOnce = 4_096;
+const freedPerStep = 4_096;
 
 /** A partition's metadata in a backup file. */
 export interface ExportedAbout {
@@ -82,7 +82,7 @@ export class ExportedPartition {
     if (end.entries !== store.size)
       throw new RangeError(`${end.entries} entries were sent, but ${store.size} arrived`);
     this.#lsn = end.lsn;
-    tidy(store, end.lsn, this.#runtime.wallMs() + this.#offsetMs);
+    freeInvalidated(store, end.lsn, this.#runtime.wallMs() + this.#offsetMs);
     return true;
   }
 
@@ -106,13 +106,13 @@ export class ExportedPartition {
  * Removes invalidated entries, because a backup file doesn't record invalidations and a restore doesn't check
  * them. `nowMs` is on the partition's clock.
  */
-export function tidy(store: PartitionStore, lsn: number, nowMs: number): void {
+export function freeInvalidated(store: PartitionStore, lsn: number, nowMs: number): void {
   const space = new Keyspace(store);
-  const tidier = new LazyFree(space, (atMs, change) => {
+  const lazyFree = new LazyFree(space, (atMs, change) => {
     space.begin(atMs, lsn, false);
     change();
   });
-  while (tidier.step(nowMs, tidiedAtOnce) > 0);
+  while (lazyFree.step(nowMs, freedPerStep) > 0);
 }
 
 export function* imagesOf(store: PartitionStore): Generator<Buffer> {

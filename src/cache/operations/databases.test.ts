@@ -8,7 +8,7 @@ import { Invalidation, invalidationsMax } from "../../storage/invalidations.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { spanOf } from "../../storage/span.ts";
-import { tidy } from "../exports/exported-partition.ts";
+import { freeInvalidated } from "../exports/exported-partition.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
@@ -92,13 +92,13 @@ test.each([
   run(operation(Code.setAdd, [key(flushed)], { values }));
   run(clearOf(flushed, databasesLevel));
   expect([run(sizeOf(flushed)), run(sizeOf(other))]).toEqual([0, 1]);
-  tidy(store, 3, 1);
+  freeInvalidated(store, 3, 1);
   expect([store.fragments, orphansIn(store)]).toEqual([fragments, 0]);
   expect(run(operation(Code.hasMembers, [key(other)], { flags: Type.set, values }))).toEqual(
     values.map(() => 1),
   );
   run(clearAll);
-  tidy(store, 5, 1);
+  freeInvalidated(store, 5, 1);
   expect(store.size).toBe(0);
 });
 

@@ -11,7 +11,7 @@ import { atticFolder } from "../../disk/checkpoints.ts";
 import { type Disk, type DiskFile, isFullError, listIfPresent } from "../../disk/disk.ts";
 import { type JournalFile, journalPath } from "../../disk/journal-reader.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { type ExportedAbout, imagesOf, tidy } from "../exports/exported-partition.ts";
+import { type ExportedAbout, freeInvalidated, imagesOf } from "../exports/exported-partition.ts";
 import { originOf } from "../exports/origin.ts";
 import { positionOf } from "../partition/partition.ts";
 import type { Replica } from "../sync/replica.ts";
@@ -118,7 +118,8 @@ export class Attic {
 
   async #add(name: string, all: ReplicaList, why: string, isPartial: boolean): Promise<void> {
     const { log, runtime } = this.#options;
-    for (const [, { store, lsn, clockOffsetMs }] of all) tidy(store, lsn, runtime.wallMs() + clockOffsetMs);
+    for (const [, { store, lsn, clockOffsetMs }] of all)
+      freeInvalidated(store, lsn, runtime.wallMs() + clockOffsetMs);
     // Keep a complete replica even if it is empty: it proves that the keys of older replicas were deleted.
     const replicas = all.filter(([, { store }]) => store.size > 0 || !isPartial);
     if (replicas.length === 0) return;
