@@ -53,8 +53,8 @@ async function closeAll({ servers, nodes, store }: Opened): Promise<void> {
 
 /** `ringcache dev`: a whole cluster in this process, for trying out and for development. */
 export async function dev(values: Values, files: OptionFiles, runtime: Runtime): Promise<number> {
-  const outlet = new LogSink(1, runtime);
-  const log = await createLog({ level: values["log-level"], format: values["log-format"], outlet });
+  const sink = new LogSink(1, runtime);
+  const log = await createLog({ level: values["log-level"], format: values["log-format"], sink });
   for (const name of ["http", "redis", "redis-cluster"] as const) {
     const address = values[name];
     const port = typeof address === "object" ? address.port : 0;
@@ -69,25 +69,25 @@ export async function dev(values: Values, files: OptionFiles, runtime: Runtime):
   const opened: Opened = { servers: [], nodes: [] };
   let nodes: Reached[];
   try {
-    nodes = await startNodes(values, { files, reloads, runtime, log }, outlet, opened);
+    nodes = await startNodes(values, { files, reloads, runtime, log }, sink, opened);
   } catch (error) {
     await closeAll(opened);
     throw error;
   }
   warnIfProtected(values, log);
-  outlet.write(whatToTry(nodes, values["tls-ca"], howToJoin(opened.store?.path, values.platform)));
+  sink.write(whatToTry(nodes, values["tls-ca"], howToJoin(opened.store?.path, values.platform)));
   fixHeapGrowth();
   await stop.asked;
   await stopWithin(runtime, log, closingMs, () => closeAll(opened));
   const left = values.data === "" ? "gone" : `in ${values.data}`;
-  outlet.write(`Stopped ${values.nodes} ${values.nodes === 1 ? "node" : "nodes"}; the data is ${left}.\n`);
+  sink.write(`Stopped ${values.nodes} ${values.nodes === 1 ? "node" : "nodes"}; the data is ${left}.\n`);
   return 0;
 }
 
 async function startNodes(
   values: Values,
   context: FileContext & { readonly log: RootLog },
-  outlet: LogSink,
+  sink: LogSink,
   opened: Opened,
 ): Promise<Reached[]> {
   const { reloads, runtime } = context;
@@ -96,7 +96,7 @@ async function startNodes(
   const users = await openUsers(values.users, context);
   const redisUsers = users ?? (await openRedisPassword(values, context));
   const open: (HttpApi | RedisServer)[] = [];
-  const ofProcess = new ProcessExposition(runtime, { log: outlet, servers: open });
+  const ofProcess = new ProcessExposition(runtime, { log: sink, servers: open });
   const endpoints: Endpoints[] = [];
   const pages = dashboardPages(runtime);
   const tls = await openServerTls(values, runtime, log);

@@ -58,9 +58,9 @@ export async function start(
   runtime: Runtime,
   variation: Variation = {},
 ): Promise<number> {
-  const outlet = new LogSink(1, runtime);
+  const sink = new LogSink(1, runtime);
   const { "log-level": level, "log-format": format } = values;
-  const root = await createLog({ level, format, outlet });
+  const root = await createLog({ level, format, sink });
   const log = root.child({ node: values.node });
   exitOnDefect(log);
   const stop = listenForStop(runtime, log);
@@ -76,7 +76,7 @@ export async function start(
   let running: Running;
   try {
     const context = { files, reloads, runtime, log, logControl: root.control };
-    running = await startNode(values, context, outlet, startup, (by) => stop.ask(by));
+    running = await startNode(values, context, sink, startup, (by) => stop.ask(by));
   } catch (error) {
     if (!startup.isAborted) throw error;
     log.info({ event: "stopped" }, "stopped before the node had joined");
@@ -94,7 +94,7 @@ export async function start(
     `serving on ${schemeOf("http", values)}${http}${endpoints.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${endpoints.redis}`}`,
   );
   warnIfProtected(values, log);
-  if (variation.serving !== undefined) outlet.write(variation.serving(`${schemeOf("http", values)}${http}/`));
+  if (variation.serving !== undefined) sink.write(variation.serving(`${schemeOf("http", values)}${http}/`));
   void running.ready.then(tellSupervisor);
   fixHeapGrowth();
   limitGarbage(runtime, config, running.memoryLimitBytes);
@@ -128,7 +128,7 @@ interface Running {
 async function startNode(
   values: Values,
   context: FileContext & { readonly logControl: LogControl },
-  outlet: LogSink,
+  sink: LogSink,
   startup: Startup,
   leave: (by: string) => void,
 ): Promise<Running> {
@@ -155,7 +155,7 @@ async function startNode(
     const services = slotsOf(values.node, () => startup.awaited);
     const clientsMax = clientsPerPort(values.redis === undefined ? 1 : 2);
     const open: (HttpApi | RedisServer)[] = [];
-    const ofProcess = new ProcessExposition(runtime, { log: outlet, servers: open });
+    const ofProcess = new ProcessExposition(runtime, { log: sink, servers: open });
     const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"]);
     const budget = new BufferBudget({ sizeBytesMax, runtime, log });
     const http = await startHttp({
@@ -202,7 +202,7 @@ async function startNode(
     }
     const loading: DataOptions["loading"] = (look) => {
       explainLoading(services, look);
-      void showLoading(look, outlet, runtime);
+      void showLoading(look, sink, runtime);
     };
     const joined = await CacheNode.start({
       config,

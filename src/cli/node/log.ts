@@ -9,7 +9,7 @@ export interface LogOptions {
   /** `auto`: human if stdout is a terminal, else json. */
   readonly format: "auto" | "human" | "json";
   /** Receives the formatted lines. */
-  readonly outlet: Pick<LogSink, "write" | "recovered" | "defects">;
+  readonly sink: Pick<LogSink, "write" | "recovered" | "defects">;
 }
 
 /** `child(fields)` creates a logger that adds those fields to every line. */
@@ -20,7 +20,7 @@ export interface RootLog extends Log {
 }
 
 /** A pino logger. */
-export async function createLog({ level, format, outlet }: LogOptions): Promise<RootLog> {
+export async function createLog({ level, format, sink }: LogOptions): Promise<RootLog> {
   const isTerminal = process.stdout.isTTY === true;
   const human = format === "human" || (format === "auto" && isTerminal);
   const formatted = human ? await prettyLines(isTerminal) : (line: string) => line;
@@ -36,7 +36,7 @@ export async function createLog({ level, format, outlet }: LogOptions): Promise<
       hooks: {
         logMethod(args, method) {
           const [fields] = args as [{ event?: string; err?: unknown }];
-          if (fields.event !== "defect-survived" || outlet.defects.add(fields.err)) method.apply(this, args);
+          if (fields.event !== "defect-survived" || sink.defects.add(fields.err)) method.apply(this, args);
         },
       },
       formatters: { level: (label: string) => ({ level: label }) },
@@ -44,9 +44,9 @@ export async function createLog({ level, format, outlet }: LogOptions): Promise<
       // on one line.
       ...(human && { errorKey: "thrown" }),
     },
-    { write: (line: string) => outlet.write(formatted(line)) },
+    { write: (line: string) => sink.write(formatted(line)) },
   );
-  outlet.recovered = (lines) =>
+  sink.recovered = (lines) =>
     log.warn({ event: "log-dropped", lines }, `dropped ${lines} log lines: the output was not writable`);
   const set = (next: LogThreshold): void => {
     for (const one of [log, ...children]) one.level = next;
