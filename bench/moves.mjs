@@ -24,7 +24,7 @@ const timesMax = 2;
 const p99MsMax = 10;
 const pollMs = 10;
 /** Poll rarely while data moves, because each poll takes CPU time away from the move. */
-const patiently = { everyMs: 50, waitMsMax: 600_000 };
+const slowPolling = { everyMs: 50, waitMsMax: 600_000 };
 
 export async function run({ rounds, only }) {
   const nats = await startNats();
@@ -91,14 +91,14 @@ async function cluster(nats, valueBytes, backups) {
       const [second, { fromMs, cpuMicros }] = await Promise.all([start("node-2"), joining(first)]);
       const secondCpuMicros = await second.worker.cpuMicros();
       await load.call("add", second.redisPort);
-      await settled(first.port, 2, patiently);
+      await settled(first.port, 2, slowPolling);
       const tookMs = performance.now() - fromMs;
       const usedMicros =
         (await first.worker.cpuMicros()) - cpuMicros + (await second.worker.cpuMicros()) - secondCpuMicros;
       const latencies = await load.call("stop");
       const { entries, backup_entries: copied } = await getJson(second.port, "/stats");
       await second.worker.stop();
-      await settled(first.port, 1, patiently);
+      await settled(first.port, 1, slowPolling);
       return figures((entries + copied) * valueBytes, tookMs, usedMicros, latencies);
     },
     async stop() {

@@ -90,10 +90,10 @@ export class Load {
   readonly errors: string[] = [];
   /** Tolerated failures at nodes that were killed, paused or cut off. */
   readonly excused: string[] = [];
-  /** Tolerated 503 responses to operations that began before {@link patientUntilMs}. */
+  /** Tolerated 503 responses to operations that began before {@link timeoutsAllowedUntilMs}. */
   readonly late: string[] = [];
   /** Operations that begin before this time may exceed their deadline on any node. */
-  patientUntilMs = Number.NEGATIVE_INFINITY;
+  timeoutsAllowedUntilMs = Number.NEGATIVE_INFINITY;
   operations = 0;
   /** By partition, when its operations were acknowledged. */
   readonly acknowledged = new Map<number, number[]>();
@@ -211,7 +211,7 @@ export class Load {
 
   #failuresOf(endpoint: Endpoint, invokedAt: number, answer: JsonAnswer | undefined): string[] {
     if (endpoint.excuses(invokedAt)) return this.excused;
-    return answer?.status === 503 && invokedAt < this.patientUntilMs ? this.late : this.errors;
+    return answer?.status === 503 && invokedAt < this.timeoutsAllowedUntilMs ? this.late : this.errors;
   }
 
   #partitionOf(key: string): number {

@@ -101,10 +101,10 @@ async function cutOff(stage: Stage, network: Network, victim: Endpoint, begin: C
   );
   // A node that is cut off looks like a slow one at first, so operations may reach their deadline until it is
   // detected.
-  stage.load.patientUntilMs = Number.POSITIVE_INFINITY;
+  stage.load.timeoutsAllowedUntilMs = Number.POSITIVE_INFINITY;
   const moved = async (): Promise<void> => {
     await eventually(owns, (count) => count === 0, `${victim.id} owns nothing any more`, cutMs);
-    stage.load.patientUntilMs = performance.now();
+    stage.load.timeoutsAllowedUntilMs = performance.now();
   };
   await Promise.all([pause(cutMs), moved()]);
   end();
@@ -141,11 +141,11 @@ test.concurrent("two nodes that can't reach each other keep serving and replicat
         `${node.id} can't reach ${members} nodes`,
         soonMs,
       );
-    stage.load.patientUntilMs = Number.POSITIVE_INFINITY;
+    stage.load.timeoutsAllowedUntilMs = Number.POSITIVE_INFINITY;
     const end = cut(network, [one.id, other.id], [other.id, one.id]);
     await Promise.all([one, other].map(said(1)));
     await pause(settleMs);
-    stage.load.patientUntilMs = performance.now();
+    stage.load.timeoutsAllowedUntilMs = performance.now();
     const isWhole = ({ under_replicated_partitions }: StatusReport): boolean =>
       under_replicated_partitions === 0;
     await Promise.all([

@@ -7,7 +7,7 @@ import { connectNats, isOlder } from "../../src/coordination/nats/nats.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 import { freePort, type NatsServer, startNatsServer } from "../support/nats-server.ts";
 
-const patience = { timeout: 60_000, interval: 100 };
+const pollOptions = { timeout: 60_000, interval: 100 };
 
 async function serve(config: string, jetstream = true): Promise<NatsServer> {
   const server = await startNatsServer({ config, jetstream });
@@ -22,7 +22,7 @@ async function open(server: NatsServer, domain: string, bucket: string) {
   const admin = await connect({ servers: server.url });
   onTestFinished(() => admin.close());
   const { streams } = await jetstreamManager(admin, { domain, checkAPI: false, timeout: 1_000 });
-  await vi.waitFor(() => streams.names().next(), patience);
+  await vi.waitFor(() => streams.names().next(), pollOptions);
   const warn = vi.fn();
   const coordination = await connectNats({
     url: server.url,
@@ -31,7 +31,7 @@ async function open(server: NatsServer, domain: string, bucket: string) {
     log: { ...silentLog, warn },
   });
   onTestFinished(() => coordination.close());
-  await vi.waitFor(() => coordination.openBucket(bucket), patience);
+  await vi.waitFor(() => coordination.openBucket(bucket), pollOptions);
   const replicas = async (): Promise<number> => (await streams.info(`KV_${bucket}`)).config.num_replicas;
   return { coordination, replicas, events: (): string[] => warn.mock.calls.map(([{ event }]) => event) };
 }
@@ -76,8 +76,8 @@ test("a clustered hub gives a warning while it lacks a server, and then three re
   expect(early.events().includes("nats-old")).toBe(isOlder(early.coordination.serverVersion, [2, 12, 3]));
 
   await startHub(2);
-  await expect.poll(() => early.coordination.warnings, patience).toEqual([]);
-  await expect.poll(early.replicas, patience).toBe(3);
+  await expect.poll(() => early.coordination.warnings, pollOptions).toEqual([]);
+  await expect.poll(early.replicas, pollOptions).toBe(3);
   const late = await open(leaf, "hub", "late");
   expect([await late.replicas(), late.coordination.warnings]).toEqual([3, []]);
 });

@@ -8,7 +8,7 @@ import { startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess } from "../support/node-process.ts";
 import { redisPort, startRedisNodes } from "../support/redis-subject.ts";
 
-const patience = { timeout: 30_000 };
+const pollOptions = { timeout: 30_000 };
 
 function connect(node: NodeProcess): Redis {
   const client = new Redis({ port: redisPort(node), host: "127.0.0.1", retryStrategy: null });
@@ -29,7 +29,7 @@ async function killDuringRename(node: NodeProcess, observer: Redis): Promise<str
   const startBytes = await usedBytes();
   client.rename("source", "target").catch(() => {});
   await vi.waitFor(async () => expect(await usedBytes()).toBeGreaterThan(startBytes + 500_000), {
-    ...patience,
+    ...pollOptions,
     interval: 1,
   });
   await node.kill();
@@ -66,7 +66,7 @@ test("after a kill during a large RENAME, the disk has the old set or the new on
   await client.del("source", "target");
   await vi.waitFor(
     async () => expect((await restarted.stats()).memory_bytes).toBeLessThan(400_000),
-    patience,
+    pollOptions,
   );
 });
 

@@ -13,7 +13,7 @@ import { silentLog as log } from "../../telemetry/log.ts";
 import { tlsServer } from "../resp/client-socket.ts";
 import { type RedisOptions, type RedisServer, startRedis } from "./server.ts";
 
-const patience = { timeout: 20_000 };
+const pollOptions = { timeout: 20_000 };
 const holdable = await startHoldableNode();
 let cluster: MemoryCluster;
 let reader: Redis;
@@ -66,7 +66,7 @@ async function countOf(prefix: string): Promise<number> {
 async function untilAlone({ port }: RedisServer, accepted = 1): Promise<void> {
   const observer = new Redis(port, "127.0.0.1");
   const expected = new RegExp(`connected_clients:1\\s.*total_connections_received:${accepted + 1}\\s`, "s");
-  await vi.waitFor(async () => expect(await observer.info()).toMatch(expected), patience);
+  await vi.waitFor(async () => expect(await observer.info()).toMatch(expected), pollOptions);
   observer.disconnect();
 }
 
@@ -124,7 +124,10 @@ describe.each(Object.entries(departures))("a client that %s without waiting for 
       ]),
     );
     depart(socket);
-    await vi.waitFor(() => expect(received).toEqual(Array.from({ length: 20 }, (_, i) => `${i}`)), patience);
+    await vi.waitFor(
+      () => expect(received).toEqual(Array.from({ length: 20 }, (_, i) => `${i}`)),
+      pollOptions,
+    );
   });
 
   test("has requests executed that arrived behind a slow one", async () => {
@@ -157,7 +160,7 @@ test.each(["closes", "resets"])("a TLS client that %s has its requests executed"
   const prefix = `run${++runs}:`;
   await send(socket, renames(prefix, 200));
   departures[how]!(raw);
-  await vi.waitFor(async () => expect(await countOf(prefix)).toBe(200), patience);
+  await vi.waitFor(async () => expect(await countOf(prefix)).toBe(200), pollOptions);
 });
 
 test("reads are skipped once their replies can't be delivered", async () => {

@@ -4,7 +4,7 @@ import { MemoryCluster } from "../../../../tests/support/memory-cluster.ts";
 import { thisRelease } from "../../../config/release.ts";
 import { aboutOf } from "../../../ring/partition-map/partition-map.ts";
 
-const patience = { timeout: 20_000 };
+const pollOptions = { timeout: 20_000 };
 const mib = 1024 * 1024;
 
 async function start(size = 3, about = thisRelease): Promise<MemoryCluster> {
@@ -71,7 +71,7 @@ test("subscribers on all nodes get keyspace events for writes pipelined right af
     ]);
     const expected = keys.flatMap((key) => [`expire ${key}`, `expired ${key}`]).sort();
     for (const events of heard) {
-      await vi.waitFor(() => expect([...events].sort(), `round ${round}`).toEqual(expected), patience);
+      await vi.waitFor(() => expect([...events].sort(), `round ${round}`).toEqual(expected), pollOptions);
       events.length = 0;
     }
     await set(client, "notify-keyspace-events", "");
@@ -115,7 +115,7 @@ test("maxmemory applies to one node, which evicts down to it and announces it", 
   await vi.waitFor(() => {
     expect(cluster.nodes[0]!.stats().memory_bytes).toBeLessThan(8 * mib);
     expect(aboutOf(cluster.nodes[1]!.ring.map.members[0]!).memory).toBe(8 * mib);
-  }, patience);
+  }, pollOptions);
 });
 
 test("CONFIG SET with one invalid pair changes nothing, and the error says why", async () => {

@@ -11,7 +11,7 @@ import type { NodeConfig } from "../../../../config/config.ts";
 import { thisRelease } from "../../../../config/release.ts";
 import { readImage } from "../../../../storage/image.ts";
 
-const patience = { timeout: 20_000 };
+const pollOptions = { timeout: 20_000 };
 const [oldCount, newCount] = [1_500, 3_000];
 const oldMembers = namesOf("old", oldCount);
 /** More than the 1 MiB that one write can store. */
@@ -75,7 +75,7 @@ async function expectNoLeftovers(client: Redis, nodes: readonly CacheNode[], key
   await client.del(keys);
   const digests = (): number[] =>
     nodes.flatMap((node) => node.ring.map.assignments.flatMap((_, i) => node.copy(i)?.digest() ?? []));
-  await vi.waitFor(() => expect(new Set(digests())).toEqual(new Set([0])), patience);
+  await vi.waitFor(() => expect(new Set(digests())).toEqual(new Set([0])), pollOptions);
 }
 
 type Command = (from: string, to: string, client: Redis) => Promise<(string | Buffer)[]> | string[];
@@ -147,7 +147,7 @@ test("an abandoned result is invisible, and is removed from owner and replica", 
   expect(await client.dbsize()).toBe(2);
   expect([from, to]).toContain(await client.randomkey());
   await expectNoLeftovers(client, survivors, [from, to]);
-  await vi.waitFor(() => expect(events.sort()).toEqual([from, to].sort()), patience);
+  await vi.waitFor(() => expect(events.sort()).toEqual([from, to].sort()), pollOptions);
 });
 
 test.each([
@@ -179,7 +179,7 @@ test("the new value survives a handover that begins in the middle, and its repli
   const left = owner.leave();
   await vi.waitFor(
     () => expect(first.ring.map.assignments.some((row) => row.incoming !== "")).toBe(true),
-    patience,
+    pollOptions,
   );
   resume();
   expect(await reply).toBe("OK");
