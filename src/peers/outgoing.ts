@@ -357,7 +357,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     try {
       call.handler.failed(new RingcacheError(code, why, { ...cause, outcome }));
     } catch (error) {
-      this.#defect(error);
+      this.#internalError(error);
     }
   }
 
@@ -411,7 +411,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     }
   }
 
-  #defect(error: unknown): void {
+  #internalError(error: unknown): void {
     this.#context.log.error(
       { event: "defect-survived", where: "peers", peer: this.peer.id, err: error },
       "a call's handler threw",

@@ -33,13 +33,13 @@ export interface LogControl {
 
 export const silentLog: Log = { debug() {}, info() {}, warn() {}, error() {} };
 
-const defectKindsMax = 100;
+const internalErrorKindsMax = 100;
 
 /**
  * Counts the internal errors that a node survives. Only the first of each kind is logged, because an error
  * may recur with every request.
  */
-export class SurvivedDefects {
+export class InternalErrors {
   count = 0;
   readonly #kinds = new Set<string>();
 
@@ -47,7 +47,7 @@ export class SurvivedDefects {
   add(thrown: unknown): boolean {
     this.count++;
     const kind = messageOf(thrown);
-    if (this.#kinds.has(kind) || this.#kinds.size >= defectKindsMax) return false;
+    if (this.#kinds.has(kind) || this.#kinds.size >= internalErrorKindsMax) return false;
     this.#kinds.add(kind);
     return true;
   }
@@ -58,7 +58,7 @@ export class SurvivedDefects {
  * first such failure emits a process warning.
  */
 export function guarded(log: Log): Log {
-  const defects = new SurvivedDefects();
+  const internalErrors = new InternalErrors();
   let hasFailed = false;
   const failed = (thrown: unknown): void => {
     if (!hasFailed) process.emitWarning(`the logger passed to ringcache threw: ${messageOf(thrown)}`);
@@ -79,7 +79,8 @@ export function guarded(log: Log): Log {
     info: guard((fields, message) => log.info(fields, message)),
     warn: guard((fields, message) => log.warn(fields, message)),
     error: guard((fields, message) => {
-      if (fields.event !== "defect-survived" || defects.add(fields.err)) return log.error(fields, message);
+      if (fields.event !== "defect-survived" || internalErrors.add(fields.err))
+        return log.error(fields, message);
     }),
   };
 }

@@ -62,10 +62,10 @@ test("a decoder may throw, and its nested reads fall back to the router", () => 
   set("k", "v");
   const nested = (value: Span): unknown[] => [reads.read("other", text), value.text];
   expect(reads.read("k", nested)).toEqual([elsewhere, "v"]);
-  const defect = new TypeError("no such thing");
+  const internalError = new TypeError("no such thing");
   const throwing = (): never => {
-    throw defect;
+    throw internalError;
   };
-  expect(() => reads.read("k", throwing)).toThrow(defect);
+  expect(() => reads.read("k", throwing)).toThrow(internalError);
   expect(reads.read("k", text)).toBe("v");
 });

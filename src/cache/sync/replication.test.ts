@@ -182,7 +182,7 @@ function shared(): Pick<TransferOptions, "pace" | "traffic"> {
 }
 
 class Owner {
-  readonly defects: unknown[] = [];
+  readonly internalErrors: unknown[] = [];
   readonly owned: OwnedPartition;
   readonly peers: Peers;
   readonly #links = new Map<string, ReplicaLink>();
@@ -196,7 +196,7 @@ class Owner {
     tail: readonly Buffer[] = [],
   ) {
     this.owned = new OwnedPartition(
-      testHost(id, { internalError: (thrown) => void this.defects.push(thrown) }),
+      testHost(id, { internalError: (thrown) => void this.internalErrors.push(thrown) }),
       partition,
       since,
       data,
@@ -342,14 +342,14 @@ describe("replication of a partition", () => {
     const store = new PartitionStore({ seed: { low: 1, high: 2 }, segmentBytesMax: 1_024 });
     const owner = new Owner(network, "a", 1, { ...empty(), store });
     await owner.syncReplica(node.member);
-    const { defects } = owner;
+    const { internalErrors } = owner;
     await owner.run(set("k", "v"));
     // The value needs more segments than an entry can have. Production code never creates such a store.
     expect(await owner.run(set("k", "v".repeat(17 * 1024 * 1024)))).toMatchObject({
       code: "INTERNAL",
       outcome: "none",
     });
-    expect(defects).toEqual([expect.any(RangeError)]);
+    expect(internalErrors).toEqual([expect.any(RangeError)]);
     expect(await owner.run(set("other", "v"))).toBe("OK");
     expect([contents(owner.owned.data), contents(node.replica!)]).toEqual([
       ["k=v@0", "other=v@0"],

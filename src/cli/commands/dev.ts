@@ -19,7 +19,7 @@ import { nodeControl } from "../node/control.ts";
 import { dataOf, returningNodes } from "../node/data.ts";
 import { type DevStore, openDevStore } from "../node/dev-store.ts";
 import { fixHeapGrowth } from "../node/heap.ts";
-import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
+import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading } from "../node/loading.ts";
 import { createLog, type RootLog } from "../node/log.ts";
 import { clientsPerPort, httpLimits } from "../node/node-config.ts";
@@ -62,7 +62,7 @@ export async function dev(values: Values, files: OptionFiles, runtime: Runtime):
       throw new CommandError(`--${name} ${port} leaves no room for ${values.nodes} ports.`, 2);
     }
   }
-  exitOnDefect(log);
+  exitOnInternalError(log);
   const stop = listenForStop(runtime, log);
   const reloads = listenForReload(log);
   onTerminalClosed(() => stop.ask("SIGHUP"));

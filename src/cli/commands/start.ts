@@ -18,7 +18,7 @@ import { openTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { dataOf } from "../node/data.ts";
 import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
-import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
+import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
 import { createLog } from "../node/log.ts";
 import { clientsPerPort, httpLimits, nodeConfig, reachedAt } from "../node/node-config.ts";
@@ -62,7 +62,7 @@ export async function start(
   const { "log-level": level, "log-format": format } = values;
   const root = await createLog({ level, format, sink });
   const log = root.child({ node: values.node });
-  exitOnDefect(log);
+  exitOnInternalError(log);
   const stop = listenForStop(runtime, log);
   const reloads = listenForReload(log);
   if (variation.isInteractive === true) onTerminalClosed(() => stop.ask("SIGHUP"));

@@ -47,7 +47,7 @@ export function listenForStop(runtime: Runtime, log: Log): StopRequest {
  * Exits on an uncaught exception, because the process's state can no longer be trusted. The other nodes take
  * over.
  */
-export function exitOnDefect(log: Log): void {
+export function exitOnInternalError(log: Log): void {
   // Any value can be thrown, and an error in this handler would end the process without a log line.
   process.on("uncaughtException", (err: unknown) => {
     log.error({ event: "defect", err }, `exiting after an internal error: ${messageOf(err)}`);

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
-import { SurvivedDefects } from "../../telemetry/log.ts";
+import { InternalErrors } from "../../telemetry/log.ts";
 import { createLog, type LogOptions, type RootLog } from "./log.ts";
 
 async function linesOf(options: Omit<LogOptions, "sink">, write: (log: RootLog) => void): Promise<string[]> {
   const lines: string[] = [];
-  const defects = new SurvivedDefects();
-  const sink = { write: (line: string) => void lines.push(line), recovered: () => {}, defects };
+  const internalErrors = new InternalErrors();
+  const sink = { write: (line: string) => void lines.push(line), recovered: () => {}, internalErrors };
   write(await createLog({ ...options, sink }));
   for (const line of lines) expect(line).toMatch(/^[^\n]+\n$/);
   return lines;

@@ -9,7 +9,7 @@ export interface LogOptions {
   /** `auto`: human if stdout is a terminal, else json. */
   readonly format: "auto" | "human" | "json";
   /** Receives the formatted lines. */
-  readonly sink: Pick<LogSink, "write" | "recovered" | "defects">;
+  readonly sink: Pick<LogSink, "write" | "recovered" | "internalErrors">;
 }
 
 /** `child(fields)` creates a logger that adds those fields to every line. */
@@ -36,7 +36,8 @@ export async function createLog({ level, format, sink }: LogOptions): Promise<Ro
       hooks: {
         logMethod(args, method) {
           const [fields] = args as [{ event?: string; err?: unknown }];
-          if (fields.event !== "defect-survived" || sink.defects.add(fields.err)) method.apply(this, args);
+          if (fields.event !== "defect-survived" || sink.internalErrors.add(fields.err))
+            method.apply(this, args);
         },
       },
       formatters: { level: (label: string) => ({ level: label }) },

@@ -6,7 +6,7 @@
  */
 import { constants, fstatSync, openSync, write, writeSync } from "node:fs";
 import type { Runtime } from "../../base/runtime.ts";
-import { SurvivedDefects } from "../../telemetry/log.ts";
+import { InternalErrors } from "../../telemetry/log.ts";
 
 /** Beyond this, the oldest queued lines are dropped, because the newest explain why a process ended. */
 const queuedBytesMax = 256 * 1024;
@@ -41,7 +41,7 @@ export class LogSink {
   /** The last write failed partway, so the output may end in the middle of a line. */
   #isCut = false;
   /** The internal errors that have been reported to the log. */
-  readonly defects = new SurvivedDefects();
+  readonly internalErrors = new InternalErrors();
   #dropped = 0;
   /** The number of dropped lines already reported to {@link recovered}. */
   #told = 0;

@@ -48,7 +48,7 @@ test("every refusal is counted, and each kind is logged once without the client'
   );
   expect(server.refusals).toEqual({ command: 6, database: 2, script: 0, limit: 4 });
   const metrics = new ProcessExposition(runtime, {
-    log: { dropped: 0, defects: { count: 0 } },
+    log: { dropped: 0, internalErrors: { count: 0 } },
     servers: [server],
   });
   expect(await metrics.text()).toContain('ringcache_redis_refusals_total{kind="command"} 6');

@@ -19,7 +19,7 @@ const logDropped = {
   name: "ringcache_log_dropped_total",
   help: "Log lines dropped because the disk was full or stdout was not being read.",
 } as const;
-const defects = {
+const internalErrors = {
   name: "ringcache_defects_total",
   help: "Internal errors that failed one request, link or partition.",
 } as const;
@@ -46,8 +46,8 @@ export const processMetrics = {
     help: logDropped.help,
     advice: "The node is unaffected. Free up disk space or check the log collector.",
   },
-  [defects.name]: {
-    help: defects.help,
+  [internalErrors.name]: {
+    help: internalErrors.help,
     advice:
       "Please report it, with the `defect-survived` line that is logged for the first error of each kind.",
   },
@@ -119,7 +119,7 @@ export const processMetrics = {
 
 /** The process's own counters. */
 export interface ProcessCounts {
-  readonly log: { readonly dropped: number; readonly defects: { readonly count: number } };
+  readonly log: { readonly dropped: number; readonly internalErrors: { readonly count: number } };
   /** The servers that have been started so far. */
   readonly servers: readonly {
     readonly kind: "http" | "redis";
@@ -166,11 +166,11 @@ async function openRegistry(runtime: Runtime, { log, servers }: ProcessCounts): 
     },
   });
   new Counter({
-    ...defects,
+    ...internalErrors,
     registers,
     collect() {
       this.reset();
-      this.inc(log.defects.count);
+      this.inc(log.internalErrors.count);
     },
   });
   new Counter({
