@@ -69,7 +69,7 @@ function options(): ScenarioOptions {
   return { profile, schedule: parseSchedule(readFileSync(values.schedule, "utf8")) };
 }
 
-function plantBug(name: string): void {
+function enableMutant(name: string): void {
   if (!Object.hasOwn(mutants, name))
     refuse(`--plant is one of ${Object.keys(mutants).join(", ")}, not "${name}"`);
   mutants[name as keyof typeof mutants] = true;
@@ -155,7 +155,7 @@ async function runMany(from: number, count: number, jobs: number): Promise<boole
   return progress.failed === 0;
 }
 
-if (values.plant !== undefined) plantBug(values.plant);
+if (values.plant !== undefined) enableMutant(values.plant);
 const from = wholeNumber("from", values.from);
 const count = wholeNumber("seeds", values.seeds);
 if (values.worker) {

@@ -25,7 +25,7 @@ import type { PartitionHost } from "./partition-host.ts";
 const batchMax = 8;
 /** Timeout of each wait before the change is sent, which bounds how long operations queue. */
 const sealMsMax = 1_000;
-const plantedUnsealMs = 300;
+const mutantUnsealMs = 300;
 
 export interface HandoversOptions {
   readonly runtime: Runtime;
@@ -254,7 +254,7 @@ export class Handovers {
   /** Called in the tick in which the handover's map change is sent. */
   sent(ownershipEpoch: OwnershipEpoch): void {
     if (!mutants.unsealByTimer) return;
-    this.#options.runtime.after(plantedUnsealMs, () => {
+    this.#options.runtime.after(mutantUnsealMs, () => {
       if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#options.serveOn(ownershipEpoch);
     });
   }
