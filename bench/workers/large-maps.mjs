@@ -50,7 +50,7 @@ async function withNode(map, use) {
   );
   mapStore.subscribe((next) => ownership.reconcile(next));
   await mapStore.start();
-  use((value) => mapStore.overhear(value, revision + 1));
+  use((value) => mapStore.adoptFromPeer(value, revision + 1));
   ownership.stop();
   mapStore.close();
   await coordination.close();

@@ -253,7 +253,7 @@ export function isRangeError(value: unknown): value is RangeError {
 }
 
 /** Whether this is a transient failure of the coordination store, so that a retry may succeed. */
-export function mayPass(error: unknown): error is RingcacheError {
+export function isTransientStoreError(error: unknown): error is RingcacheError {
   if (!(error instanceof RingcacheError)) return false;
   return error.code === "COORDINATION_TIMEOUT" || error.code === "COORDINATION_UNAVAILABLE";
 }

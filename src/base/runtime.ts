@@ -62,7 +62,7 @@ class LoopDelay {
     return Math.max(this.#worstMs, this.#lastWorstMs);
   }
 
-  saw(delayMs: number, nowMs: number): void {
+  record(delayMs: number, nowMs: number): void {
     this.#turnTo(nowMs);
     if (delayMs > this.#worstMs) this.#worstMs = delayMs;
   }
@@ -87,7 +87,7 @@ class SystemTimer implements Timer {
     const dueAtMs = performance.now() + waitMs;
     this.#handle = setTimeout(() => {
       const nowMs = performance.now();
-      loopDelay.saw(nowMs - dueAtMs, nowMs);
+      loopDelay.record(nowMs - dueAtMs, nowMs);
       fn();
     }, waitMs);
     this.#handle.unref();
@@ -164,19 +164,19 @@ export function sleep(runtime: Runtime, delayMs: number): Promise<void> {
 }
 
 /**
- * Settles like `work` or, if `delayMs` passes first, with what `late` returns or throws. `work` is not
+ * Settles like `work` or, if `delayMs` passes first, with what `onTimeout` returns or throws. `work` is not
  * cancelled.
  */
-export function unlessLate<T>(
+export function raceTimeout<T>(
   runtime: Runtime,
   work: Promise<T>,
   delayMs: number,
-  late: () => T,
+  onTimeout: () => T,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     const timer = runtime.after(delayMs, () => {
       try {
-        resolve(late());
+        resolve(onTimeout());
       } catch (error) {
         reject(error);
       }
@@ -194,5 +194,5 @@ export async function settledWithin(
   work: Promise<unknown>,
   delayMs: number,
 ): Promise<void> {
-  await unlessLate(runtime, work, delayMs, () => undefined).catch(() => {});
+  await raceTimeout(runtime, work, delayMs, () => undefined).catch(() => {});
 }

@@ -18,7 +18,7 @@ export class Scheduler {
   readonly #chunks = new Map<object, Chunk[]>();
   #isRunning = false;
   /** Whether this tick's time budget has started and the next tick is scheduled. */
-  #isCounting = false;
+  #hasBudgetStarted = false;
   #endMs = 0;
 
   constructor(runtime: Runtime) {
@@ -35,20 +35,20 @@ export class Scheduler {
     if (waiting === undefined) this.#chunks.set(owner, [{ work, failed }]);
     else waiting.push({ work, failed });
     if (this.#isRunning) return;
-    if (!this.#isCounting) this.#count();
+    if (!this.#hasBudgetStarted) this.#startBudget();
     this.#work();
   }
 
-  #count(): void {
-    this.#isCounting = true;
+  #startBudget(): void {
+    this.#hasBudgetStarted = true;
     this.#endMs = this.#runtime.monotonicMs() + tickMs;
     this.#runtime.soon(this.#nextTick);
   }
 
   readonly #nextTick = (): void => {
-    this.#isCounting = false;
+    this.#hasBudgetStarted = false;
     if (this.#chunks.size === 0) return;
-    this.#count();
+    this.#startBudget();
     this.#work();
   };
 

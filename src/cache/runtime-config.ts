@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { RingcacheError } from "../base/errors.ts";
-import { keptAlive, type Runtime, sleep, unlessLate } from "../base/runtime.ts";
+import { keptAlive, type Runtime, raceTimeout, sleep } from "../base/runtime.ts";
 import type { Overrides } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
 import type { StoreMemory } from "../storage/memory.ts";
@@ -113,7 +113,7 @@ export class RuntimeConfig {
     // Publish even if nothing seems to change: only a successful write proves that this node's map is the
     // latest.
     const published = ring.publishOverrides((current) => (isLate ? undefined : merged(current, changes)));
-    await unlessLate(runtime, published, ring.config.requestDeadlineMs, () => {
+    await raceTimeout(runtime, published, ring.config.requestDeadlineMs, () => {
       isLate = true;
       const why = "the coordination store did not confirm the settings in time";
       throw new RingcacheError("DEADLINE_EXCEEDED", why, { outcome: "unknown" });

@@ -1,6 +1,6 @@
 /** `getOrSetMany`: reads the cached values, and loads the missing ones with one factory call per batch. */
 import { RingcacheError } from "../base/errors.ts";
-import { type Runtime, type Timer, unlessLate } from "../base/runtime.ts";
+import { type Runtime, raceTimeout, type Timer } from "../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../config/options.ts";
 import { type FactoryContext, type Making, madeHere, makeWithin } from "./factory-call.ts";
 import { Loading, subjectOf } from "./loading.ts";
@@ -117,7 +117,7 @@ async function readHits<V>(scope: Scope<V>, keys: readonly string[], rules: Load
   const { eager, forceFresh, timeoutMs = Number.POSITIVE_INFINITY } = rules;
   if (eager !== 0 || forceFresh || breaker.isProbing) return new Results();
   const waitMs = Math.min(breaker.slowMs, timeoutMs / 2);
-  return await unlessLate(runtime, readMany(scope, keys, undefined), waitMs, () => new Results());
+  return await raceTimeout(runtime, readMany(scope, keys, undefined), waitMs, () => new Results());
 }
 
 /** See `Cache.getOrSetMany`. */

@@ -5,7 +5,7 @@
  */
 
 import { messageOf, RingcacheError } from "../base/errors.ts";
-import { type Runtime, sleep, unlessLate } from "../base/runtime.ts";
+import { type Runtime, raceTimeout, sleep } from "../base/runtime.ts";
 import { type Found, putOf } from "../cache/operations/types/entries.ts";
 import { Status, type Token } from "../cache/operations/types/load-completion.ts";
 import type { Loaded } from "../cache/operations/types/loads.ts";
@@ -153,7 +153,7 @@ export class Loading<V> {
     const { runtime } = this.#subject;
     const { timeoutMs } = this.#rules;
     if (timeoutMs === undefined) return work;
-    return unlessLate(runtime, work, Math.max(fromMs + timeoutMs - runtime.monotonicMs(), 0), late);
+    return raceTimeout(runtime, work, Math.max(fromMs + timeoutMs - runtime.monotonicMs(), 0), late);
   }
 
   #timedOut(what = "the value was not loaded"): never {
@@ -216,7 +216,7 @@ export class Loading<V> {
     waits?.();
     const again = (): Made<V> => ({ kind: "again" });
     const others: Promise<Made<V>> = loads.others(key, loaded).catch(again);
-    return unlessLate(runtime, others, Math.max(untilMs - runtime.monotonicMs(), 1), again);
+    return raceTimeout(runtime, others, Math.max(untilMs - runtime.monotonicMs(), 1), again);
   }
 
   /**
@@ -226,7 +226,7 @@ export class Loading<V> {
   #orStale(made: Promise<Made<V>>, found: Found | undefined): Promise<Made<V> | Late> {
     const { softTimeoutMs } = this.#rules;
     if (found === undefined || softTimeoutMs === undefined) return made;
-    return unlessLate<Made<V> | Late>(this.#subject.runtime, made, softTimeoutMs, () => ({ kind: "late" }));
+    return raceTimeout<Made<V> | Late>(this.#subject.runtime, made, softTimeoutMs, () => ({ kind: "late" }));
   }
 
   /** Runs the factory on behalf of all callers. Never rejects. */
@@ -347,7 +347,7 @@ export class Loading<V> {
   #unlessDeadlocked(other: Promise<Outcome>): Promise<Outcome> {
     if (this.#nestedUntilMs === undefined) return other;
     const { runtime } = this.#subject;
-    return unlessLate(runtime, other, this.#nestedUntilMs - runtime.monotonicMs(), () => ({ kind: "full" }));
+    return raceTimeout(runtime, other, this.#nestedUntilMs - runtime.monotonicMs(), () => ({ kind: "full" }));
   }
 
   /** Runs the factory for this caller only. */

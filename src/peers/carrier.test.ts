@@ -18,7 +18,7 @@ const held = 2;
 const open: Node[] = [];
 
 afterEach(async () => {
-  for (const { looking } of open) clearInterval(looking);
+  for (const { checkTimer } of open) clearInterval(checkTimer);
   await Promise.all(open.splice(0).map(({ peers }) => peers.close()));
 });
 
@@ -45,7 +45,7 @@ class Node {
   readonly dialed: Dialed[] = [];
   readonly events: LinkEvent[] = [];
   readonly held: IncomingRequest[] = [];
-  readonly looking: NodeJS.Timeout;
+  readonly checkTimer: NodeJS.Timeout;
   address: PeerAddress;
   /** Whether new connections are cut from the start. */
   isCut = false;
@@ -86,7 +86,7 @@ class Node {
     const secret = Buffer.alloc(32, 1);
     // The first TLS handshake in a process is slow.
     const connectTimeoutMs = over.protection === undefined ? 200 : 1_000;
-    const options = { connectTimeoutMs, quietLooksMax: 8 };
+    const options = { connectTimeoutMs, quietChecksMax: 8 };
     this.peers = new Peers({
       runtime: systemRuntime,
       transport,
@@ -102,7 +102,7 @@ class Node {
       this.#arrived();
     });
     this.peers.onLink((_, event) => this.events.push(event));
-    this.looking = setInterval(() => this.peers.silence.look(), 25);
+    this.checkTimer = setInterval(() => this.peers.silence.check(), 25);
     this.address = { ...self, host, port: 0 };
     open.push(this);
   }

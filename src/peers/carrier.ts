@@ -29,7 +29,7 @@ export interface Carrier {
 }
 
 /** Whether this node's calls to `peer` use the connection that `peer` dialed. */
-export function goesOverTheirs(self: PeerIdentity, peer: PeerIdentity): boolean {
+export function usesPeerConnection(self: PeerIdentity, peer: PeerIdentity): boolean {
   return self.id > peer.id;
 }
 

@@ -37,7 +37,7 @@ export interface LinkContext extends LinkSecrets {
   readonly queuedBytesMax: number;
   /** Requests of these kinds arrive in the order in which they were made, large ones too. */
   readonly orderedKinds: readonly number[];
-  readonly briefKinds: readonly number[];
+  readonly transientKinds: readonly number[];
   /** Redials a link that has pending calls but has received nothing for too long. */
   readonly silence: SilenceWatch;
   /** Covers both connecting and the handshake. */

@@ -25,7 +25,7 @@ test("a lingering connection reports a clean close that a busy machine sends lat
       noticeSources: [],
       noticeHandlers: new Map(),
       orderedKinds: [],
-      briefKinds: [],
+      transientKinds: [],
     },
     ...{ inFlightCallsMax: 1, queuedBytesMax: 1, connectTimeoutMs: 1 },
     silence: new SilenceWatch(runtime, 1),

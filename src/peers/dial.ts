@@ -79,7 +79,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.#context = context;
     this.#peer = peer;
     this.#owner = owner;
-    this.#decoder = new FrameDecoder(this, handshakeFrameSizeBytesMax, context.briefKinds);
+    this.#decoder = new FrameDecoder(this, handshakeFrameSizeBytesMax, context.transientKinds);
     const hello = { clusterName, from: self, to: peer, protocols };
     this.#secret = secrets[0]!;
     this.#hello = encodeHello(this.#secret, hello, runtime.randomBytes(randomBytes));

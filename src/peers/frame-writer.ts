@@ -145,14 +145,14 @@ export class FrameWriter {
 
   /**
    * `payload` has at most {@link payloadSizeBytesMax} bytes, and may be reused when this returns. With
-   * `stays`, the caller promises not to modify it, and it is copied only if it is small.
+   * `isImmutable`, the caller promises not to modify it, and it is copied only if it is small.
    */
-  write(type: FrameType, kind: number, callId: number, payload: Uint8Array, stays = false): void {
+  write(type: FrameType, kind: number, callId: number, payload: Uint8Array, isImmutable = false): void {
     if (this.#closed) return;
     this.#framesWritten++;
     this.#schedule();
     if (payload.length > partSizeBytes || (this.#large.length > 0 && this.#mustQueue(type, kind, callId))) {
-      const isKept = stays && payload.length > partSizeBytes;
+      const isKept = isImmutable && payload.length > partSizeBytes;
       const bytes = isKept ? bufferOver(payload) : Buffer.from(payload);
       this.#large.push({ type, kind, callId, payload: bytes, sentBytes: 0 });
       this.#largeBytes += payload.length;
@@ -168,7 +168,7 @@ export class FrameWriter {
     this.#batchBytes += size;
     if (payload.length >= ownBufferBytes) {
       this.#seal();
-      if (stays) this.#filled.push(headerOf(type, kind, callId, payload.length), bufferOver(payload));
+      if (isImmutable) this.#filled.push(headerOf(type, kind, callId, payload.length), bufferOver(payload));
       else this.#filled.push(encodeFrame(type, kind, callId, payload));
       this.#sendEarly();
       return;

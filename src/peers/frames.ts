@@ -61,7 +61,7 @@ export function unknownRequest(node: string): RingcacheError {
  * Returns the error that prevents sending this request to `node` with that protocol version, if any.
  * `version` is 0 until it has been negotiated.
  */
-export function whyNotSent(
+export function unsendableError(
   node: string,
   version: number,
   kind: number,
@@ -161,10 +161,10 @@ interface Large {
  */
 export class FrameDecoder {
   readonly #handler: FrameHandler;
-  readonly #briefKinds: readonly number[];
+  readonly #transientKinds: readonly number[];
   #sizeBytesMax: number;
   #stopped = false;
-  /** A reusable buffer for assembling requests of `briefKinds`. */
+  /** A reusable buffer for assembling requests of `transientKinds`. */
   #spare: Buffer = Buffer.alloc(0);
   /** The header of a frame that spans chunks. */
   readonly #header = Buffer.alloc(headerBytes);
@@ -179,16 +179,16 @@ export class FrameDecoder {
   #delivered: FrameType | undefined;
 
   /**
-   * `briefKinds` are the request kinds whose payload isn't used after the handler returns, so their buffer
+   * `transientKinds` are the request kinds whose payload isn't used after the handler returns, so their buffer
    * can be reused.
    */
   constructor(
     handler: FrameHandler,
     sizeBytesMax: number = frameSizeBytesMax,
-    briefKinds: readonly number[] = [],
+    transientKinds: readonly number[] = [],
   ) {
     this.#handler = handler;
-    this.#briefKinds = briefKinds;
+    this.#transientKinds = transientKinds;
     this.#sizeBytesMax = sizeBytesMax;
   }
 
@@ -211,11 +211,11 @@ export class FrameDecoder {
   }
 
   /**
-   * Decodes a chunk and returns the number of bytes consumed. Returns early if `isLate` is true after a
+   * Decodes a chunk and returns the number of bytes consumed. Returns early if `shouldYield` is true after a
    * frame. Throws FRAME_INVALID, and stops permanently, if a frame is too large, too short, unexpected or of
    * an unknown type.
    */
-  push(chunk: Buffer, isLate: (type: FrameType) => boolean = never): number {
+  push(chunk: Buffer, shouldYield: (type: FrameType) => boolean = never): number {
     const end = chunk.length;
     for (let at = 0; at < end && !this.#stopped; ) {
       if (this.#partBytes > 0) at = this.#fill(chunk, at);
@@ -233,7 +233,7 @@ export class FrameDecoder {
       }
       const delivered = this.#delivered;
       this.#delivered = undefined;
-      if (delivered !== undefined && isLate(delivered)) return at;
+      if (delivered !== undefined && shouldYield(delivered)) return at;
     }
     return end;
   }
@@ -273,8 +273,9 @@ export class FrameDecoder {
 
   /** Returns a buffer for the frame whose header is in `#header`. */
   #bufferOf(size: number): Buffer {
-    const isBrief = this.#header[4] === FrameType.request && this.#briefKinds.includes(this.#header[5]!);
-    if (!isBrief || size > frameSizeBytesMax) return Buffer.allocUnsafe(size);
+    const isTransient =
+      this.#header[4] === FrameType.request && this.#transientKinds.includes(this.#header[5]!);
+    if (!isTransient || size > frameSizeBytesMax) return Buffer.allocUnsafe(size);
     if (this.#spare.length < size) this.#spare = Buffer.allocUnsafeSlow(size);
     return this.#spare.subarray(0, size);
   }
@@ -285,10 +286,10 @@ export class FrameDecoder {
     const callId = readU32(bytes, at + 6);
     const payload = bytes.subarray(at + headerBytes, end);
     if (type === FrameType.large) this.#announced(kind, callId, payload);
-    else this.#handOn(type, kind, callId, payload);
+    else this.#emit(type, kind, callId, payload);
   }
 
-  #handOn(type: FrameType, kind: number, callId: number, payload: Buffer): void {
+  #emit(type: FrameType, kind: number, callId: number, payload: Buffer): void {
     this.#handler.frame(type, kind, callId, payload);
     this.#delivered = type;
   }
@@ -322,7 +323,7 @@ export class FrameDecoder {
     this.#partBytes -= taken;
     if (large.have === large.payload.length) {
       this.#large = undefined;
-      this.#handOn(large.type, large.kind, large.callId, large.payload);
+      this.#emit(large.type, large.kind, large.callId, large.payload);
     }
     return at + taken;
   }

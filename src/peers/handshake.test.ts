@@ -7,7 +7,7 @@ import {
   encodeHello,
   encodeProof,
   encodeWelcome,
-  proofIsRight,
+  isValidProof,
   randomBytes,
 } from "./handshake.ts";
 
@@ -25,14 +25,14 @@ describe("handshake", () => {
   it("authenticates both sides and exchanges their protocol versions", () => {
     expect(decodeHello(secret, "p", hello)).toEqual(said);
     expect(decodeWelcome(secret, welcome, hello)).toEqual(answered);
-    expect(proofIsRight(secret, encodeProof(secret, hello, welcome), hello, welcome)).toBe(true);
+    expect(isValidProof(secret, encodeProof(secret, hello, welcome), hello, welcome)).toBe(true);
   });
 
   it("rejects a different secret or cluster name", () => {
     expect(decodeHello(other, "p", hello)).toBeUndefined();
     expect(decodeHello(secret, "q", hello)).toBeUndefined();
     expect(decodeWelcome(other, welcome, hello)).toBeUndefined();
-    expect(proofIsRight(other, encodeProof(secret, hello, welcome), hello, welcome)).toBe(false);
+    expect(isValidProof(other, encodeProof(secret, hello, welcome), hello, welcome)).toBe(false);
   });
 
   it("rejects modified, truncated and extended messages", () => {
@@ -53,11 +53,11 @@ describe("handshake", () => {
   it("rejects a message of the wrong step or from another handshake", () => {
     expect(decodeWelcome(secret, hello, hello)).toBeUndefined();
     expect(decodeHello(secret, "p", welcome)).toBeUndefined();
-    expect(proofIsRight(secret, welcome.subarray(-32), hello, welcome)).toBe(false);
+    expect(isValidProof(secret, welcome.subarray(-32), hello, welcome)).toBe(false);
     const later = encodeHello(secret, said, random(3));
     expect(decodeWelcome(secret, welcome, later)).toBeUndefined();
     const laterWelcome = encodeWelcome(secret, answered, random(4), hello);
-    expect(proofIsRight(secret, encodeProof(secret, hello, welcome), hello, laterWelcome)).toBe(false);
+    expect(isValidProof(secret, encodeProof(secret, hello, welcome), hello, laterWelcome)).toBe(false);
   });
 
   // As ringcache 0.1.0 sent them, with nonces of 32 random bytes.

@@ -21,7 +21,7 @@ import { firstReleases, type Protocols } from "../config/release.ts";
 import type { PeerIdentity } from "./messages.ts";
 
 /** The version of the handshake format, which is independent of the protocol version. */
-const handshakeForm = 2;
+const handshakeVersion = 2;
 
 /**
  * Nonce layout: {@link randomBytes}, {@link versionsMark}, u8 lowest and highest version, and zeros reserved
@@ -144,7 +144,7 @@ function signedPart(
 /** `random` must be {@link randomBytes} fresh random bytes. */
 export function encodeHello(secret: KeyObject, hello: Hello, random: Uint8Array): Buffer {
   const signed = Buffer.concat([
-    Buffer.of(handshakeForm),
+    Buffer.of(handshakeVersion),
     name(hello.clusterName),
     identity(hello.from),
     identity(hello.to),
@@ -158,7 +158,7 @@ export function decodeHello(secret: KeyObject, clusterName: string, message: Buf
   const signed = signedPart(secret, "hello", message);
   if (signed === undefined) return undefined;
   const reader = new Reader(signed);
-  if (reader.byte() !== handshakeForm) return undefined;
+  if (reader.byte() !== handshakeVersion) return undefined;
   const [name, from, to] = [reader.name(), reader.identity(), reader.identity()];
   const hello: Hello = { clusterName: name, from, to, protocols: protocolsIn(reader.take(nonceBytes)) };
   return reader.finished && hello.clusterName === clusterName ? hello : undefined;
@@ -190,7 +190,7 @@ export function encodeProof(secret: KeyObject, hello: Buffer, welcome: Buffer): 
   return mac(secret, "proof", hello, welcome);
 }
 
-export function proofIsRight(secret: KeyObject, proof: Buffer, hello: Buffer, welcome: Buffer): boolean {
+export function isValidProof(secret: KeyObject, proof: Buffer, hello: Buffer, welcome: Buffer): boolean {
   return proof.length === macBytes && timingSafeEqual(proof, mac(secret, "proof", hello, welcome));
 }
 

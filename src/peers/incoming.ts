@@ -21,7 +21,7 @@ import {
   decodeHello,
   encodeWelcome,
   type Hello,
-  proofIsRight,
+  isValidProof,
   randomBytes,
   sameIdentity,
 } from "./handshake.ts";
@@ -75,7 +75,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     this.#stream = stream;
     this.#owner = owner;
     this.#self = context.self;
-    this.#decoder = new FrameDecoder(this, handshakeFrameSizeBytesMax, context.briefKinds);
+    this.#decoder = new FrameDecoder(this, handshakeFrameSizeBytesMax, context.transientKinds);
     this.#intake = new Intake(context.runtime, stream, this.#decoder, (thrown) =>
       this.invalid("FRAME_INVALID", messageOf(thrown)),
     );
@@ -195,7 +195,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
 
   #proof({ from, to, protocols, secret, message, welcome }: Challenge, payload: Buffer): void {
     const { protocols: ours, protections } = this.#context;
-    if (!sameIdentity(to, this.#self) || !proofIsRight(secret, payload, message, welcome)) {
+    if (!sameIdentity(to, this.#self) || !isValidProof(secret, payload, message, welcome)) {
       throw new RingcacheError("FRAME_INVALID", "invalid proof of identity");
     }
     protections.check(from, this.#stream);

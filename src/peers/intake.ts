@@ -27,10 +27,10 @@ export class Intake {
   /** Time spent on requests in this tick. */
   #spentMs = 0;
   /** Whether `#spentMs` is scheduled to be reset for the next tick. */
-  #isCounting = false;
+  #isResetScheduled = false;
   /** When work on the current frame started; undefined after a frame that isn't a request. */
   #sinceMs: number | undefined;
-  readonly #isLate = (type: FrameType): boolean => {
+  readonly #shouldYield = (type: FrameType): boolean => {
     if (type !== FrameType.request) {
       this.#sinceMs = undefined;
       return false;
@@ -63,29 +63,29 @@ export class Intake {
     this.#sinceMs = this.#runtime.monotonicMs();
     try {
       for (const [i, chunk] of chunks.entries()) {
-        const end = this.#decoder.push(chunk, this.#isLate);
+        const end = this.#decoder.push(chunk, this.#shouldYield);
         if (end === chunk.length && this.#spentMs < tickMs) continue;
         this.#left = [chunk.subarray(end), ...chunks.slice(i + 1)];
         this.#stream.pause();
-        this.#runtime.soon(this.#goOn);
+        this.#runtime.soon(this.#resume);
         return;
       }
     } catch (thrown) {
       this.#failed(thrown);
     }
-    if (this.#isCounting) return;
-    this.#isCounting = this.#spentMs >= countedMs;
-    if (this.#isCounting) this.#runtime.soon(this.#forget);
+    if (this.#isResetScheduled) return;
+    this.#isResetScheduled = this.#spentMs >= countedMs;
+    if (this.#isResetScheduled) this.#runtime.soon(this.#resetBudget);
     else this.#spentMs = 0;
   }
 
-  readonly #forget = (): void => {
-    this.#isCounting = false;
+  readonly #resetBudget = (): void => {
+    this.#isResetScheduled = false;
     this.#spentMs = 0;
   };
 
-  readonly #goOn = (): void => {
-    this.#forget();
+  readonly #resume = (): void => {
+    this.#resetBudget();
     const left = this.#left;
     this.#left = [];
     this.#decode(left);

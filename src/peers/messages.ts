@@ -26,15 +26,15 @@ export interface IncomingRequest {
   hasRoom(sizeBytes: number): boolean;
   /**
    * Sends the reply, at most once. Does nothing if the link has closed. The payload is copied or sent
-   * immediately, unless it is large and `stays` promises that it won't be modified.
+   * immediately, unless it is large and `isImmutable` promises that it won't be modified.
    */
-  reply(payload: Uint8Array, stays?: boolean): void;
+  reply(payload: Uint8Array, isImmutable?: boolean): void;
 }
 
 /** A request that came directly from its sender, not through a relay. */
 export interface DirectRequest extends IncomingRequest {
   /** Sends a part of the answer ahead of {@link reply}. Only for request kinds whose callers expect that. */
-  replyPartly(payload: Uint8Array, stays?: boolean): void;
+  replyPartly(payload: Uint8Array, isImmutable?: boolean): void;
 }
 
 /**

@@ -11,7 +11,7 @@ import { type Carrier, type CarrierUser, deliverAnswer, failSoon, unexpectedFram
 import type { LinkContext } from "./context.ts";
 import { Dial, type DialEnd, type DialOwner } from "./dial.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { FrameType, whyNotSent } from "./frames.ts";
+import { FrameType, unsendableError } from "./frames.ts";
 import type { CallHandler, PeerAddress } from "./messages.ts";
 import { type EndedCall, notWritten, PendingCalls } from "./pending.ts";
 
@@ -24,8 +24,8 @@ const backoffMsMax = 500;
  * How long calls are held back while switching to the peer's connection, and the delay before the switch is
  * retried.
  */
-const changeMsMax = 5;
-const changeAgainMs = 1_000;
+const switchMsMax = 5;
+const switchRetryMs = 1_000;
 
 export class OutgoingLink implements DialOwner, CarrierUser {
   readonly peer: PeerAddress;
@@ -46,7 +46,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
    * switch to the carrier.
    */
   #holding: Timer | undefined;
-  #changeAgain: Timer | undefined;
+  #switchRetry: Timer | undefined;
   /** The connection that the peer dialed, while it carries this node's calls. */
   #carrier: Carrier | undefined;
   #retry: Timer | undefined;
@@ -121,10 +121,16 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#connect();
   }
 
-  call(kind: number, payload: Uint8Array, timeoutMs: number, handler: CallHandler, stays?: boolean): void {
+  call(
+    kind: number,
+    payload: Uint8Array,
+    timeoutMs: number,
+    handler: CallHandler,
+    isImmutable?: boolean,
+  ): void {
     const { runtime, queuedBytesMax } = this.#context;
     const writer = this.#holding === undefined ? this.#writer : undefined;
-    if (this.#isImpossible(kind, payload, handler)) return;
+    if (this.#failIfUnsendable(kind, payload, handler)) return;
     if (!(writer ?? this.#queue).hasRoom(payload.length, queuedBytesMax)) {
       this.#overloaded(handler, `${this.queuedBytes} bytes are queued for sending`);
       return;
@@ -143,7 +149,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     }
     if (deadlineMs + sweepMs < this.#sweepAtMs) this.#armSweep(deadlineMs);
     if (writer !== undefined) {
-      writer.write(FrameType.request, kind, callId, payload, stays);
+      writer.write(FrameType.request, kind, callId, payload, isImmutable);
       return;
     }
     this.#queue.add(callId, kind, payload);
@@ -157,8 +163,8 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   #watchSilence(): void {
     const { silence } = this.#context;
     const connection = (): Carrier | Dial => (this.#carrier ?? this.#dial)!;
-    const heardBytes = (): number | undefined => (this.inFlight > 0 ? connection().bytesIn : undefined);
-    this.#unwatch = silence.add(heardBytes, () => {
+    const receivedBytes = (): number | undefined => (this.inFlight > 0 ? connection().bytesIn : undefined);
+    this.#unwatch = silence.add(receivedBytes, () => {
       const why = `no data received from ${this.peer.id} while calls are pending`;
       connection().invalid("LINK_LOST", why);
     });
@@ -193,7 +199,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#watchSilence();
     // Redial immediately after a first loss, but back off if the connection keeps breaking.
     this.#failures = Math.min(this.#failures, 1);
-    this.changeOver();
+    this.switchToCarrier();
     this.#sendQueued();
     this.#context.linkEvent(this.peer, "up");
   }
@@ -201,7 +207,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   answer(type: FrameType, callId: number, payload: Buffer): void {
     if (this.#carrier !== undefined) throw unexpectedFrame(type);
     deliverAnswer(this.#context, this.#pending, type, callId, payload);
-    if (this.#holding !== undefined) this.changeOver();
+    if (this.#holding !== undefined) this.switchToCarrier();
   }
 
   /**
@@ -209,24 +215,24 @@ export class OutgoingLink implements DialOwner, CarrierUser {
    * order, it first waits for the calls in flight on this node's own connection. If that takes too long, the
    * switch is retried later.
    */
-  changeOver(): void {
+  switchToCarrier(): void {
     if (this.#writer === undefined || this.#carrier !== undefined) return;
     const carrier = this.#context.carrierFrom(this.peer);
     if (carrier === undefined) return;
     const { runtime } = this.#context;
     if (this.#pending.size > this.#queue.size) {
-      if (this.#changeAgain !== undefined) return;
-      this.#holding ??= runtime.after(changeMsMax, () => {
+      if (this.#switchRetry !== undefined) return;
+      this.#holding ??= runtime.after(switchMsMax, () => {
         this.#holding = undefined;
         this.#sendQueued();
-        this.#changeAgain = runtime.after(changeAgainMs, () => {
-          this.#changeAgain = undefined;
-          this.changeOver();
+        this.#switchRetry = runtime.after(switchRetryMs, () => {
+          this.#switchRetry = undefined;
+          this.switchToCarrier();
         });
       });
       return;
     }
-    this.#stopChange();
+    this.#cancelSwitch();
     carrier.carry(this);
     this.#carrier = carrier;
     this.#writer = carrier.writer;
@@ -278,18 +284,18 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#pending = now;
     for (const { callId, kind, payload } of this.#queue.takeAll()) {
       const call = before.withdraw(callId);
-      if (call === undefined || this.#isImpossible(kind, payload, call.handler)) continue;
+      if (call === undefined || this.#failIfUnsendable(kind, payload, call.handler)) continue;
       const id = now.add(call.handler, call.deadlineMs, writer.framesWritten + 1);
       if (id < 0) this.#full(call.handler);
       else writer.write(FrameType.request, kind, id, payload);
     }
   }
 
-  #stopChange(): void {
+  #cancelSwitch(): void {
     this.#holding?.cancel();
-    this.#changeAgain?.cancel();
+    this.#switchRetry?.cancel();
     this.#holding = undefined;
-    this.#changeAgain = undefined;
+    this.#switchRetry = undefined;
   }
 
   /** Dials, unless the link is connected, connecting or waiting to retry. */
@@ -309,7 +315,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#carrier?.carry(undefined);
     const flushed = (this.#carrier?.writer ?? dial?.writer)?.framesFlushed ?? 0;
     this.#carrier = undefined;
-    this.#stopChange();
+    this.#cancelSwitch();
     this.#unwatch?.();
     this.#dial = undefined;
     this.#writer = undefined;
@@ -362,8 +368,8 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   }
 
   /** Fails the call and returns true if the request is too large or the peer doesn't support it. */
-  #isImpossible(kind: number, payload: Uint8Array, handler: CallHandler): boolean {
-    const why = whyNotSent(this.peer.id, this.#dial?.version ?? 0, kind, payload.length);
+  #failIfUnsendable(kind: number, payload: Uint8Array, handler: CallHandler): boolean {
+    const why = unsendableError(this.peer.id, this.#dial?.version ?? 0, kind, payload.length);
     if (why !== undefined) failSoon(this.#context, handler, why);
     return why !== undefined;
   }

@@ -11,7 +11,7 @@ import type { Protocols } from "../config/release.ts";
 import { thisRelease } from "../config/release.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { PeerReading } from "../telemetry/metrics/snapshot.ts";
-import { type Carrier, failSoon, goesOverTheirs } from "./carrier.ts";
+import { type Carrier, failSoon, usesPeerConnection } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { Dial } from "./dial.ts";
 import { sameIdentity } from "./handshake.ts";
@@ -38,8 +38,8 @@ import type { ByteStream, Listener, Transport } from "./transport.ts";
  * Limit on unauthenticated connections, which is lowered if the process has few file descriptors. At the
  * limit, the oldest is closed.
  */
-const strangersMost = 256;
-const strangersShare = 1 / 16;
+const unauthenticatedCap = 256;
+const unauthenticatedShare = 1 / 16;
 /** How long `close` waits for what was written to be sent. */
 const closeTimeoutMs = 1_000;
 
@@ -64,12 +64,12 @@ export interface PeersOptions {
   /** Requests of these kinds arrive in the order in which they were made, large ones too; others overtake large ones. */
   readonly orderedKinds?: readonly number[];
   /** Request kinds whose handlers keep no reference to the payload, so that its buffer can be reused. */
-  readonly briefKinds?: readonly number[];
+  readonly transientKinds?: readonly number[];
   /**
    * A link with pending calls is redialed after this many {@link SilenceWatch} checks without input. Default:
    * never.
    */
-  readonly quietLooksMax?: number;
+  readonly quietChecksMax?: number;
   /** Covers both connecting and the handshake; 2,000 by default. */
   readonly connectTimeoutMs?: number;
 }
@@ -107,7 +107,7 @@ export class Peers implements IncomingOwner {
   readonly #lastUsed = new Map<string, OutgoingLink>();
   readonly #incoming = new Set<IncomingLink>();
   /** The inbound links that have not authenticated yet, oldest first. */
-  readonly #strangers = new Set<IncomingLink>();
+  readonly #unauthenticated = new Set<IncomingLink>();
   readonly #ledger = new PeerLedger();
   readonly #returns: ReturnLinks;
   /** A cancel function for each probe in progress. */
@@ -121,7 +121,7 @@ export class Peers implements IncomingOwner {
       throw new RingcacheError("OPTION_INVALID", `inFlightCallsMax must be 1 to ${pendingCallsMax}`);
     }
     this.#secret = createSecretKey(options.secret);
-    this.silence = new SilenceWatch(options.runtime, options.quietLooksMax ?? Number.POSITIVE_INFINITY);
+    this.silence = new SilenceWatch(options.runtime, options.quietChecksMax ?? Number.POSITIVE_INFINITY);
     const secrets = options.transport.secrets ?? ((): readonly KeyObject[] => [this.#secret]);
     this.#context = {
       get secrets() {
@@ -140,7 +140,7 @@ export class Peers implements IncomingOwner {
       inFlightCallsMax,
       queuedBytesMax: options.queuedBytesMax ?? 64 * 1024 * 1024,
       orderedKinds: options.orderedKinds ?? [],
-      briefKinds: options.briefKinds ?? [],
+      transientKinds: options.transientKinds ?? [],
       silence: this.silence,
       connectTimeoutMs: options.connectTimeoutMs ?? 2_000,
       carrierFrom: (peer) => this.#carrierFrom(peer),
@@ -156,15 +156,18 @@ export class Peers implements IncomingOwner {
 
   /** Accepts connections from other nodes. Port 0 selects any free port. Throws PORT_UNUSABLE. */
   async listen(host: string, port: number): Promise<{ host: string; port: number }> {
-    const strangersMax = Math.min(strangersMost, Math.ceil(descriptorsMax() * strangersShare));
+    const unauthenticatedMax = Math.min(
+      unauthenticatedCap,
+      Math.ceil(descriptorsMax() * unauthenticatedShare),
+    );
     const accept = (stream: ByteStream): IncomingLink => {
       const link = new IncomingLink(this.#context, stream, this);
       this.#incoming.add(link);
-      this.#strangers.add(link);
+      this.#unauthenticated.add(link);
       if (this.#closing !== undefined) link.destroy();
-      else if (this.#strangers.size > strangersMax) {
-        for (const oldest of this.#strangers) {
-          this.#strangers.delete(oldest);
+      else if (this.#unauthenticated.size > unauthenticatedMax) {
+        for (const oldest of this.#unauthenticated) {
+          this.#unauthenticated.delete(oldest);
           oldest.destroy();
           break;
         }
@@ -206,7 +209,7 @@ export class Peers implements IncomingOwner {
   /**
    * Sends a request to `peer`, dialing it first if there is no link. After a failed connection attempt, calls
    * to a retained peer wait for the next one, which follows within a second. `payload` may be reused on
-   * return, unless `stays` promises that it won't be modified; it is then copied only if it is small. A peer
+   * return, unless `isImmutable` promises that it won't be modified; it is then copied only if it is small. A peer
    * without an address (port 0) is called over the connection that it dialed.
    */
   call(
@@ -215,7 +218,7 @@ export class Peers implements IncomingOwner {
     payload: Uint8Array,
     timeoutMs: number,
     handler: CallHandler,
-    stays?: boolean,
+    isImmutable?: boolean,
   ): void {
     if (hasNoAddress(peer) && this.#closing === undefined) {
       this.#returns.call(peer, kind, payload, timeoutMs, handler, () => this.#connectionOf(peer));
@@ -224,7 +227,7 @@ export class Peers implements IncomingOwner {
     const link = this.#linkTo(peer);
     if (link === undefined) {
       failSoon(this.#context, handler, new RingcacheError("CLOSED", "the peer links have been closed"));
-    } else link.call(kind, payload, timeoutMs, handler, stays);
+    } else link.call(kind, payload, timeoutMs, handler, isImmutable);
   }
 
   /** How many calls to `peer` have no answer yet. */
@@ -262,8 +265,8 @@ export class Peers implements IncomingOwner {
     for (const peer of peers) if (!sameIdentity(peer, this.#context.self)) wanted.set(keyOf(peer), peer);
     for (const [key, link] of [...this.#outgoing]) {
       // Don't interrupt a call to a node that isn't a peer yet.
-      const isAsked = !link.retained && link.inFlight > 0;
-      if (wanted.has(key) || isAsked) continue;
+      const hasPendingCalls = !link.retained && link.inFlight > 0;
+      if (wanted.has(key) || hasPendingCalls) continue;
       this.#forget(link);
       link.destroy("LINK_LOST", `the link to ${link.peer.id} is no longer needed`);
     }
@@ -334,7 +337,7 @@ export class Peers implements IncomingOwner {
   }
 
   /** Sets the source of the peer metadata that determines how links are protected. */
-  know(directory: Directory): void {
+  setDirectory(directory: Directory): void {
     this.#context.protections.directory = directory;
   }
 
@@ -389,16 +392,16 @@ export class Peers implements IncomingOwner {
   }
 
   authenticated(link: IncomingLink): void {
-    this.#strangers.delete(link);
+    this.#unauthenticated.delete(link);
     if (link.from !== undefined) this.#returns.renew(link.from);
     for (const outgoing of this.#outgoing.values()) {
-      if (link.from !== undefined && sameIdentity(outgoing.peer, link.from)) outgoing.changeOver();
+      if (link.from !== undefined && sameIdentity(outgoing.peer, link.from)) outgoing.switchToCarrier();
     }
   }
 
   closed(link: IncomingLink, byPeer: boolean): void {
     if (this.#incoming.has(link)) this.#ledger.incomingEnded(link);
-    this.#strangers.delete(link);
+    this.#unauthenticated.delete(link);
     this.#incoming.delete(link);
     const { peer } = link;
     if (!byPeer || peer === undefined) return;
@@ -411,7 +414,7 @@ export class Peers implements IncomingOwner {
     const { runtime } = this.#context;
     this.#listeners.clear();
     for (const giveUp of [...this.#probes]) giveUp();
-    for (const stranger of this.#strangers) stranger.destroy();
+    for (const stranger of this.#unauthenticated) stranger.destroy();
     const dials: (Dial | undefined)[] = [];
     const ended: Promise<void>[] = [];
     for (const link of this.#outgoing.values()) {
@@ -419,7 +422,7 @@ export class Peers implements IncomingOwner {
     }
     this.#outgoing.clear();
     this.#lastUsed.clear();
-    const incoming = [...this.#incoming].filter((link) => !this.#strangers.has(link));
+    const incoming = [...this.#incoming].filter((link) => !this.#unauthenticated.has(link));
     for (const link of incoming) ended.push(new Promise((resolve) => link.end(resolve)));
     ended.push(this.#listener?.close() ?? Promise.resolve());
     // The calls failed above are notified asynchronously. Wait until that has happened.
@@ -446,7 +449,7 @@ export class Peers implements IncomingOwner {
   }
 
   #carrierFrom(peer: PeerIdentity): Carrier | undefined {
-    return goesOverTheirs(this.#context.self, peer) ? this.#connectionOf(peer) : undefined;
+    return usesPeerConnection(this.#context.self, peer) ? this.#connectionOf(peer) : undefined;
   }
 
   /** The latest connection dialed by the peer that doesn't carry this node's calls yet. */

@@ -7,7 +7,7 @@ import type { PeerAddress, PeerIdentity } from "./messages.ts";
 import type { ByteStream } from "./transport.ts";
 
 /** The advertised details of a node that affect link protection. */
-export type Described = Pick<PeerAddress, "host"> & { readonly about?: About };
+export type PeerDescription = Pick<PeerAddress, "host"> & { readonly about?: About };
 
 /**
  * Plaintext if either node supports nothing else. Otherwise the mode that both want or, if they differ, the
@@ -22,7 +22,7 @@ function between(ours: LinkProtection | undefined, theirs: LinkProtection | unde
 /** Information about peers, provided by the ring. */
 export interface Directory {
   /** Returns undefined if nothing is known about the node yet. */
-  find(id: string): Described | undefined;
+  find(id: string): PeerDescription | undefined;
   /** Whether all other members have certificates. */
   isCertified(): boolean;
 }
@@ -71,7 +71,7 @@ export class Protections {
   }
 
   /** An unknown peer must use the same protection as this node. */
-  #with(known: Pick<Described, "about"> | undefined): LinkProtection {
+  #with(known: Pick<PeerDescription, "about"> | undefined): LinkProtection {
     return between(this.#own, known === undefined ? this.#own : known.about?.links);
   }
 }

@@ -43,15 +43,21 @@ class Request implements DirectRequest {
     return this.#requests.hasRoom(sizeBytes);
   }
 
-  reply(payload: Uint8Array, stays?: boolean): void {
+  reply(payload: Uint8Array, isImmutable?: boolean): void {
     if (this.#answered) return;
     this.#answered = true;
-    this.#requests.reply(this.#kind, this.#callId, payload, stays);
+    this.#requests.reply(this.#kind, this.#callId, payload, isImmutable);
   }
 
-  replyPartly(payload: Uint8Array, stays?: boolean): void {
+  replyPartly(payload: Uint8Array, isImmutable?: boolean): void {
     if (!this.#answered)
-      this.#answered = this.#requests.reply(this.#kind, this.#callId, payload, stays, FrameType.partial);
+      this.#answered = this.#requests.reply(
+        this.#kind,
+        this.#callId,
+        payload,
+        isImmutable,
+        FrameType.partial,
+      );
   }
 }
 
@@ -110,7 +116,7 @@ export class Requests {
     kind: number,
     callId: number,
     payload: Uint8Array,
-    stays?: boolean,
+    isImmutable?: boolean,
     type: FrameType = FrameType.reply,
   ): boolean {
     if (this.#over) return true;
@@ -118,7 +124,7 @@ export class Requests {
     const refusal = this.#refusalOf(payload.length);
     const isEnd = refusal !== undefined || type === FrameType.reply;
     if (isEnd) this.#inFlight--;
-    if (refusal === undefined) writer.write(type, kind, callId, payload, stays);
+    if (refusal === undefined) writer.write(type, kind, callId, payload, isImmutable);
     else writer.write(FrameType.refusal, kind, callId, Buffer.of(refusal));
     // This node's calls may share the connection, but are rejected at the limit. Anything beyond it is small
     // replies.

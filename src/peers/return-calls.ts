@@ -6,7 +6,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
 import { type Carrier, type CarrierUser, failSoon } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
-import { FrameType, whyNotSent } from "./frames.ts";
+import { FrameType, unsendableError } from "./frames.ts";
 import type { CallHandler, PeerAddress, PeerIdentity } from "./messages.ts";
 import type { EndedCall } from "./pending.ts";
 
@@ -81,7 +81,7 @@ class ReturnLink implements CarrierUser {
     const { runtime, protocols, inFlightCallsMax, queuedBytesMax } = this.#context;
     const { calls, writer } = this.#carrier;
     const { id } = this.#peer;
-    const why = whyNotSent(id, protocols[1], kind, payload.length);
+    const why = unsendableError(id, protocols[1], kind, payload.length);
     if (why !== undefined) {
       failSoon(this.#context, handler, why);
       return;

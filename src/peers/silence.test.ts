@@ -2,17 +2,17 @@ import { expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { SilenceWatch } from "./silence.ts";
 
-const quietLooksMax = 8;
+const quietChecksMax = 8;
 
 test("a connection with a pending call is reported silent after too many checks without input", async () => {
   const runtime = new ManualRuntime();
-  const silence = new SilenceWatch(runtime, quietLooksMax);
+  const silence = new SilenceWatch(runtime, quietChecksMax);
   const silent: string[] = [];
-  const connection = (name: string, heardBytes: () => number | undefined): (() => void) =>
-    silence.add(heardBytes, () => silent.push(name));
-  const look = async (times: number): Promise<void> => {
+  const connection = (name: string, receivedBytes: () => number | undefined): (() => void) =>
+    silence.add(receivedBytes, () => silent.push(name));
+  const check = async (times: number): Promise<void> => {
     for (let i = 0; i < times; i++) {
-      silence.look();
+      silence.check();
       await runtime.settle();
     }
   };
@@ -21,9 +21,9 @@ test("a connection with a pending call is reported silent after too many checks 
   connection("heard", () => ++bytes);
   connection("unused", () => undefined);
   const unwatch = connection("closed", () => 7);
-  await look(quietLooksMax);
+  await check(quietChecksMax);
   expect(silent).toEqual([]);
   unwatch();
-  await look(3 * quietLooksMax);
+  await check(3 * quietChecksMax);
   expect(silent).toEqual(["cut"]);
 });

@@ -109,7 +109,7 @@ export class TcpStream implements ByteStream {
 const noBytes = Buffer.alloc(0);
 
 /** Observes a stream's sockets and reports to its handlers how it closed. */
-export class Ending {
+export class CloseTracker {
   readonly #handlers: StreamHandlers;
   readonly #explained: (error: Error) => Error;
   #error: Error | undefined;
@@ -161,7 +161,7 @@ export const tcpTransport: Transport = {
     const server = createServer(socketOptions, (socket) => {
       const handlers = accept(new TcpStream(socket, formatEnd(socket.remoteAddress, socket.remotePort)));
       socket.on("data", (bytes: Buffer) => handlers.data(bytes));
-      new Ending(handlers).follow(socket);
+      new CloseTracker(handlers).follow(socket);
     });
     const actualPort = await listenOn(server, "The peer port", host, port);
     // A failed accept, for example for lack of file descriptors, affects only one connection. Keep listening.
@@ -180,7 +180,7 @@ export const tcpTransport: Transport = {
       const onread = new Slab((bytes) => handlers.data(bytes));
       const socket = connect({ host, port, ...socketOptions, onread });
       socket.once("connect", () => handlers.open?.());
-      new Ending(handlers).follow(socket);
+      new CloseTracker(handlers).follow(socket);
       return new TcpStream(socket, remote);
     } catch (error) {
       return failedStream(remote, handlers, isError(error) ? error : new Error(String(error)));

@@ -213,13 +213,13 @@ describe("peer authentication", () => {
     let isCertified = false;
     const links = { a: "certificate", b: "secret" } as const;
     const find = (id: string) => ({ host, about: { ...about, links: links[id as "a" | "b"] } });
-    for (const { peers } of [a, b]) peers.know({ find, isCertified: () => isCertified });
+    for (const { peers } of [a, b]) peers.setDirectory({ find, isCertified: () => isCertified });
     expect(await refusalOf(a, b)).toBeUndefined();
     expect(await refusalOf(b, a)).toBeUndefined();
     b.peers.retain([]);
     isCertified = true;
     const again = await start("b");
-    again.peers.know({ find, isCertified: () => true });
+    again.peers.setDirectory({ find, isCertified: () => true });
     expect(await refusalOf(again, a)).toMatch(/broke$|ECONNRESET|didn't answer/);
   });
 });

@@ -24,8 +24,15 @@ import { listenOn } from "../net/listening.ts";
 import type { Certificates } from "../net/tls/certificates.ts";
 import type { CertificateExpiry } from "../net/tls/expiry.ts";
 import type { LiveFiles } from "../net/tls/live-files.ts";
-import { Ending, failedStream, socketOptions, TcpStream, tcpTransport } from "./tcp.ts";
-import type { ByteStream, LinkSecrets, Listener, StreamHandlers, Transport, Wanted } from "./transport.ts";
+import { CloseTracker, failedStream, socketOptions, TcpStream, tcpTransport } from "./tcp.ts";
+import type {
+  ByteStream,
+  ConnectSecurity,
+  LinkSecrets,
+  Listener,
+  StreamHandlers,
+  Transport,
+} from "./transport.ts";
 
 /** TLS 1.2, because Node.js has no pre-shared keys in 1.3. ECDHE provides forward secrecy. */
 const secretCipher = "ECDHE-PSK-CHACHA20-POLY1305";
@@ -41,7 +48,7 @@ const handshakeByte = 22;
  * An empty CA list. Certificates aren't checked with a pre-shared key, so this avoids the slow loading of the
  * system trust store.
  */
-const nobody: string[] = [];
+const noAuthorities: string[] = [];
 const keyBytes = 32;
 const keyNameBytes = 8;
 
@@ -166,7 +173,7 @@ export class TlsTransport implements Transport {
     const server = createServer(socketOptions, (wire) => {
       const stream = new TlsStream(wire, formatEnd(wire.remoteAddress, wire.remotePort));
       const handlers = accept(stream);
-      const ending = new Ending(handlers);
+      const ending = new CloseTracker(handlers);
       ending.follow(wire);
       const data = (bytes: Buffer): void => handlers.data(bytes);
       wire.once("data", (first: Buffer) => {
@@ -189,13 +196,13 @@ export class TlsTransport implements Transport {
     return { host, port: actualPort, close: async () => void server.close() };
   }
 
-  connect(host: string, port: number, handlers: StreamHandlers, wanted: Wanted): ByteStream {
+  connect(host: string, port: number, handlers: StreamHandlers, wanted: ConnectSecurity): ByteStream {
     if (wanted.protection === "plain") return tcpTransport.connect(host, port, handlers, wanted);
     const remote = formatAddress({ host, port });
     try {
       const wire = connect({ host, port, ...socketOptions });
       const stream = new TlsStream(wire, remote);
-      const ending = new Ending(handlers, explained);
+      const ending = new CloseTracker(handlers, explained);
       ending.follow(wire);
       wire.once("connect", () => {
         stream.guard();
@@ -214,13 +221,13 @@ export class TlsTransport implements Transport {
     }
   }
 
-  #clientOptions({ platform, secrets, protection, names }: Wanted): ConnectionOptions {
+  #clientOptions({ platform, secrets, protection, names }: ConnectSecurity): ConnectionOptions {
     const [secret] = secrets;
     if (protection === "secret") {
       return {
         ciphers: secretCipher,
         maxVersion: "TLSv1.2",
-        ca: nobody,
+        ca: noAuthorities,
         pskCallback: () => ({ psk: keyOf(secret!), identity: identityOf(platform, secret!) }),
         checkServerIdentity: () => undefined,
       };
@@ -249,7 +256,7 @@ export class TlsTransport implements Transport {
       },
     };
     const certificates = this.#certificates;
-    if (certificates === undefined) return createTlsServer({ ...options, ca: nobody });
+    if (certificates === undefined) return createTlsServer({ ...options, ca: noAuthorities });
     const server = createTlsServer({
       ...options,
       ...certificates.value,

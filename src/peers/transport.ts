@@ -59,7 +59,7 @@ export interface LinkSecrets {
   readonly secrets: readonly KeyObject[];
 }
 
-export interface Wanted extends LinkSecrets {
+export interface ConnectSecurity extends LinkSecrets {
   readonly protection: LinkProtection;
   /** The peer's certificate must contain one of these names. */
   readonly names: readonly string[];
@@ -89,5 +89,5 @@ export interface Transport {
     accept: (stream: ByteStream) => StreamHandlers,
     secrets?: () => LinkSecrets,
   ): Promise<Listener>;
-  connect(host: string, port: number, handlers: StreamHandlers, wanted?: Wanted): ByteStream;
+  connect(host: string, port: number, handlers: StreamHandlers, wanted?: ConnectSecurity): ByteStream;
 }

@@ -19,7 +19,7 @@ export interface FailedDiskOptions {
 
 export class FailedDisk {
   /** The disk has failed, but the cluster may still rely on it. */
-  isCounted = false;
+  isReliedOn = false;
   readonly #options: FailedDiskOptions;
 
   constructor(options: FailedDiskOptions) {
@@ -29,7 +29,7 @@ export class FailedDisk {
   /** Announces the failure, and resolves once the cluster no longer relies on the disk. */
   async failed(): Promise<void> {
     const { coordinator, membership, mapStore } = this.#options;
-    this.isCounted = true;
+    this.isReliedOn = true;
     const forgotten = new Promise<void>((resolve) => {
       const stop = mapStore.subscribe((map) => {
         if (!this.#isForgotten(map)) return;
@@ -40,7 +40,7 @@ export class FailedDisk {
     await membership.announce({ about: aboutOf(withoutDisk(membership.self)) });
     coordinator.planNow();
     await forgotten;
-    this.isCounted = false;
+    this.isReliedOn = false;
     this.#options.regained();
   }
 

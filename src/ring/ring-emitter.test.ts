@@ -4,7 +4,7 @@ import { RingEmitter } from "./ring-emitter.ts";
 
 class Emitter extends RingEmitter {
   say(): void {
-    this.tell("lost", [1, 2]);
+    this.notify("lost", [1, 2]);
   }
 }
 

@@ -30,27 +30,27 @@ export class RingEmitter extends EventEmitter<RingEvents> {
       // Don't log the members that joined before this node.
       if (previous.epoch > 0)
         this.#events.info({ event: "member-joined", member: member.id, members }, `${member.id} has joined`);
-      this.tell("joined", member);
+      this.notify("joined", member);
     }
     for (const member of left) {
       this.#events.info(
         { event: "member-left", member: member.id, members },
         `${member.id} is no longer a member`,
       );
-      this.tell("left", member);
+      this.notify("left", member);
     }
     const lost = lostPartitions(map, previous);
     if (lost.length > 0) {
       const here = lost.filter((partition) => map.assignments[partition]!.owner === nodeId);
       const message = `${lost.length} partitions lost their owner and its entries; ${here.length} start empty here`;
       this.#events.error({ event: "partitions-lost", partitions: lost, here, epoch: map.epoch }, message);
-      this.tell("lost", lost);
+      this.notify("lost", lost);
     }
-    this.tell("map", map, previous);
-    if (this.listenerCount("table") > 0) this.tell("table", releasedMapOf(map), releasedMapOf(previous));
+    this.notify("map", map, previous);
+    if (this.listenerCount("table") > 0) this.notify("table", releasedMapOf(map), releasedMapOf(previous));
   }
 
-  protected tell<E extends keyof RingEvents>(event: E, ...args: RingEvents[E]): void {
+  protected notify<E extends keyof RingEvents>(event: E, ...args: RingEvents[E]): void {
     // Call the listeners one by one, because `emit` would skip the rest after one throws.
     for (const listener of this.rawListeners(event)) {
       try {

@@ -15,7 +15,7 @@ import { newIncarnation } from "./membership/registration.ts";
 import { type Member, redisAddressOf } from "./partition-map/partition-map.ts";
 import { agreeOnSettings, readSettings, type Settings } from "./partition-map/settings.ts";
 import type { RingOptions } from "./ring-options.ts";
-import { briefKinds, orderedKinds } from "./rpc/calls.ts";
+import { orderedKinds, transientKinds } from "./rpc/calls.ts";
 import type { Startup } from "./startup.ts";
 
 export interface RingParts {
@@ -58,7 +58,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
     ...(links !== undefined && { links }),
   };
   const identity = { id: config.node, incarnation: newIncarnation(runtime) };
-  const quietLooksMax = Math.ceil(config.leaseMs / pingIntervalMs(config.heartbeatMs, config.leaseMs));
+  const quietChecksMax = Math.ceil(config.leaseMs / pingIntervalMs(config.heartbeatMs, config.leaseMs));
   const peers = new Peers({
     ...settings,
     runtime,
@@ -67,8 +67,8 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
     clusterName,
     self: identity,
     orderedKinds,
-    briefKinds,
-    quietLooksMax,
+    transientKinds,
+    quietChecksMax,
     protocols: about.protocols,
   });
   try {

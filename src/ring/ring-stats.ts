@@ -28,7 +28,7 @@ export function ringStats(map: PartitionMap, owned: number, isCoordinator: boole
 }
 
 /** Diagnostics of this node's local ring state. */
-export interface RingInside {
+export interface RingDiagnostics {
   /** Milliseconds since the lease was last renewed; infinite before the first time. */
   readonly leaseAgeMs: number;
   readonly owned: OwnedStates;
@@ -51,7 +51,7 @@ export interface RingInside {
   about(member: Member): About;
 }
 
-export function ringInside(services: RingServices, ownership: Ownership): RingInside {
+export function ringDiagnostics(services: RingServices, ownership: Ownership): RingDiagnostics {
   const { membership, store, settings, clocks } = services;
   const addresses = services.addressProblems();
   const { leaseAgeMs } = membership;

@@ -15,7 +15,7 @@ import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordi
 import { Departure } from "./departure.ts";
 import { FailedDisk } from "./failed-disk.ts";
 import type { Relay } from "./health/relay.ts";
-import { kindMisfitOf, requireSameKind } from "./membership/node-kind.ts";
+import { kindMismatchOf, requireSameKind } from "./membership/node-kind.ts";
 import { newIncarnation } from "./membership/registration.ts";
 import { Mesh } from "./mesh/mesh.ts";
 import { Ownership, type PartitionsHook } from "./ownership/ownership.ts";
@@ -32,13 +32,13 @@ import {
 } from "./partition-map/partition-map.ts";
 import { releasedMapOf, type Table } from "./partition-map/released-map.ts";
 import { partitionOf, slotOf } from "./partition-map/slots.ts";
-import { requireFit } from "./partition-map/upgrade.ts";
+import { requireCompatible } from "./partition-map/upgrade.ts";
 import { waitUntil } from "./partition-map/wait.ts";
 import { ReplicaOffer } from "./recovery/replica-offer.ts";
 import { RingEmitter } from "./ring-emitter.ts";
 import type { RingOptions, RingStats } from "./ring-options.ts";
 import { openParts, type RingParts } from "./ring-parts.ts";
-import { type RingInside, ringInside, ringStats } from "./ring-stats.ts";
+import { type RingDiagnostics, ringDiagnostics, ringStats } from "./ring-stats.ts";
 import { type BroadcastResult, Calls } from "./rpc/calls.ts";
 import type { Handler } from "./rpc/rpc.ts";
 import { RingServices } from "./services.ts";
@@ -122,7 +122,7 @@ export class Ring extends RingEmitter {
     });
     this.#mapStore = mapStore;
     const regained = (): void => {
-      this.tell("lease");
+      this.notify("lease");
       this.#ownership.check();
     };
     const offer = new ReplicaOffer(options.disk, () => host?.retained?.());
@@ -134,9 +134,9 @@ export class Ring extends RingEmitter {
       grantors: (partition) => this.#ownership.grantors(partition),
       membersChanged: () => this.#coordinator.membersChanged(),
       clientsChanged: () => {
-        this.#coordinator.upgrade.look();
+        this.#coordinator.upgrade.check();
         this.mesh.membershipChanged();
-        this.tell("clients", this.clients);
+        this.notify("clients", this.clients);
       },
       peersChanged: () => this.#ownership.check(),
       processIsDead: (peer) => this.#coordinator.processIsDead(peer),
@@ -177,9 +177,9 @@ export class Ring extends RingEmitter {
         isBroken: (partition, member) => host?.isBroken(partition, member) === true,
         hasLeft: () => this.#departure.state === "left",
         isLeased: () => this.#services.membership.leaseHolds,
-        waitMs: (assignment) => this.#services.waits.leftMs(assignment),
+        waitMs: (assignment) => this.#services.takeoverDelay.leftMs(assignment),
         gather: (asked) => this.call(this.coordinator, changeMethod, asked),
-        changed: () => this.tell("owned"),
+        changed: () => this.notify("owned"),
       },
       self,
       config.partitions,
@@ -207,12 +207,12 @@ export class Ring extends RingEmitter {
     startup.cause = () => this.#services.restoreWaitsFor;
     // Load the member records and the map in parallel. A failure surfaces later, where the records are
     // awaited.
-    this.#services.membership.look().catch(() => undefined);
+    this.#services.membership.startWatch().catch(() => undefined);
     await passStartGate(this.#mapStore, { ...options, startup, saved: options.disk });
     const isThere = (): boolean => livingMembers(this.map).length > 0;
     if (this.isClient) await startup.within("a member", this.#waitFor(isThere, startTimeoutMs, "a member"));
     const { self } = this.#services.membership;
-    requireFit(this.map, self, this.config.role);
+    requireCompatible(this.map, self, this.config.role);
     await startup.within("the members", requireSameKind(this, self));
     await startup.within(`the id ${this.nodeId} to be free`, this.#services.membership.start());
     await startup.within("the coordinator record", this.#coordinator.start());
@@ -221,7 +221,7 @@ export class Ring extends RingEmitter {
         "admission by the coordinator",
         this.#waitFor(isDecided, startTimeoutMs, "a partition map that includes this node"),
       );
-    await admission(() => this.isMember || kindMisfitOf(livingMembers(this.map), self) !== "");
+    await admission(() => this.isMember || kindMismatchOf(livingMembers(this.map), self) !== "");
     if (this.isMember) return;
     // A node of the other kind may have founded the cluster meanwhile.
     await startup.within("the members", requireSameKind(this, self));
@@ -313,7 +313,7 @@ export class Ring extends RingEmitter {
   serves(partition: number, leased = false): boolean {
     // After leaving, the member record is or will be removed, which lets other nodes take over immediately
     // despite any peer leases.
-    if (this.#departure.state === "left" || this.#failedDisk.isCounted) return false;
+    if (this.#departure.state === "left" || this.#failedDisk.isReliedOn) return false;
     return this.#ownership.isActive(partition) && (leased || this.#services.fencing.mayServe(partition));
   }
 
@@ -459,8 +459,8 @@ export class Ring extends RingEmitter {
   }
 
   /** Local diagnostics that aren't in the partition map. */
-  inside(): RingInside {
-    return ringInside(this.#services, this.#ownership);
+  inside(): RingDiagnostics {
+    return ringDiagnostics(this.#services, this.#ownership);
   }
 
   stats(): RingStats {
@@ -547,7 +547,7 @@ export class Ring extends RingEmitter {
     );
     const identity = { id: this.nodeId, incarnation: newIncarnation(this.#runtime) };
     this.#ownership.loseAll({ ...this.#services.membership.self, ...identity });
-    this.tell("fenced");
+    this.notify("fenced");
     this.peers.setSelf(identity);
     this.mesh.restart();
     await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.state === "open");

@@ -19,7 +19,7 @@ import { memberOfRecord } from "./membership/member-record.ts";
 import { Membership } from "./membership/membership.ts";
 import { ReplicaPlacesCheck } from "./membership/replica-places.ts";
 import { SettingsComparison, sharedSettings } from "./membership/shared-settings.ts";
-import { tellersOf } from "./membership/shared-watch.ts";
+import { feedSourcesOf } from "./membership/shared-watch.ts";
 import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
 import { isPredecessor } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
@@ -38,7 +38,7 @@ import { MapExchange } from "./recovery/map-exchange.ts";
 import { MapRestorer } from "./recovery/map-restorer.ts";
 
 /** How long another node with this node's id has to answer a probe. */
-const askTimeoutMs = 1_000;
+const probeTimeoutMs = 1_000;
 
 export interface RingServicesOptions {
   readonly config: NodeConfig;
@@ -101,7 +101,7 @@ export class RingServices {
   readonly #restorer: MapRestorer | ClientRecovery;
   readonly #exchange: MapExchange;
   readonly crashDetector: CrashDetector;
-  readonly waits: TakeoverDelay;
+  readonly takeoverDelay: TakeoverDelay;
   /**
    * This node's latest incarnation that appeared in a map. Once admitted, an incarnation stops offering its
    * data.
@@ -120,7 +120,7 @@ export class RingServices {
     this.membership = new Membership({
       bucket: members,
       peers,
-      tellers: () => this.#tellers(),
+      feedSources: () => this.#feedSources(),
       runtime,
       log,
       heartbeatMs,
@@ -129,7 +129,7 @@ export class RingServices {
       isClient,
       reach: () => {
         const refusals = this.admission.refusals();
-        const reach = this.membership.view.reach.tell(this.#heartbeats.reach());
+        const reach = this.membership.view.reach.encode(this.#heartbeats.reach());
         return refusals.length === 0 ? reach : { ...reach, refusals };
       },
       disk: () => (this.#joinedAs === this.membership.self.incarnation ? undefined : options.offer()),
@@ -143,7 +143,7 @@ export class RingServices {
       },
       isAlive: async (peer) => {
         const name = nameInStore(config.platform, peer);
-        const answers = [peers.probe(peer, askTimeoutMs), options.coordination.seek(name, askTimeoutMs)];
+        const answers = [peers.probe(peer, probeTimeoutMs), options.coordination.seek(name, probeTimeoutMs)];
         return (await Promise.all(answers)).some((answer) => answer === "alive" || answer === "present");
       },
       hasExited: (peer) => this.crashDetector.hasExited(peer),
@@ -156,7 +156,7 @@ export class RingServices {
         options.membersChanged();
       },
       clientsChanged: () => {
-        this.#seekDeaths();
+        this.#updateCrashDetector();
         options.clientsChanged();
       },
       stored: this.store.writer("heartbeat"),
@@ -164,7 +164,7 @@ export class RingServices {
       fenced: () => this.fencing.fence(),
       beat: options.beat,
     });
-    peers.know({
+    peers.setDirectory({
       find: (id) => this.membership.view.get(id)?.record ?? memberOf(mapStore.map, id),
       isCertified: () => isCertified(mapStore.map, self.id),
     });
@@ -183,9 +183,9 @@ export class RingServices {
         this.#renewals.request();
         options.peersChanged();
       },
-      beaten: (ranMs) => this.#look(ranMs),
+      afterRound: (ranMs) => this.#checkHealth(ranMs),
     });
-    this.waits = new TakeoverDelay({
+    this.takeoverDelay = new TakeoverDelay({
       runtime,
       mapStore,
       heartbeats: this.#heartbeats,
@@ -281,7 +281,7 @@ export class RingServices {
     // owners.
     for (const member of newlyDead(map, previous)) this.#options.peers.giveUp(member);
     this.#heartbeats.setMembers(this.membership.self, map.members, partners(map, id));
-    this.#seekDeaths();
+    this.#updateCrashDetector();
     this.crashDetector.pruneProofs(map.members);
   }
 
@@ -289,15 +289,15 @@ export class RingServices {
    * The members to poll for member records. Empty until this node is admitted, so it watches the store
    * itself.
    */
-  #tellers(): readonly Member[] {
+  #feedSources(): readonly Member[] {
     const { config, coordinator, selfWatchingMax, mapStore } = this.#options;
     const { id, incarnation } = this.membership.self;
-    const isTakenIn = config.role === "client" || memberOf(mapStore.map, id)?.incarnation === incarnation;
-    return isTakenIn ? tellersOf(mapStore.map, coordinator(), selfWatchingMax) : [];
+    const isAdmitted = config.role === "client" || memberOf(mapStore.map, id)?.incarnation === incarnation;
+    return isAdmitted ? feedSourcesOf(mapStore.map, coordinator(), selfWatchingMax) : [];
   }
 
   /** Points the crash detector at the other members and the clients. Clients don't detect crashes. */
-  #seekDeaths(): void {
+  #updateCrashDetector(): void {
     const { config, mapStore } = this.#options;
     if (config.role === "client") return;
     const members = mapStore.map.members.filter(({ dead }) => dead !== "gone");
@@ -323,10 +323,10 @@ export class RingServices {
    * Periodic check of state that changes without an event: peer leases arrive while the store lease is
    * expired, and peers stay unreachable. Returns true if nothing needs frequent checks.
    */
-  #look(ranMs: number): boolean {
+  #checkHealth(ranMs: number): boolean {
     const { peersChanged, regained, beat, coordination } = this.#options;
-    const isWhole = this.isolation.look(ranMs) && coordination.status === "connected";
-    this.#exchange.look();
+    const isWhole = this.isolation.check(ranMs) && coordination.status === "connected";
+    this.#exchange.poll();
     if (!this.membership.leaseHolds) regained();
     if (this.#heartbeats.unreachable().length === 0) return isWhole;
     peersChanged();

@@ -59,7 +59,7 @@ export async function passStartGate(mapStore: MapStore, options: StartGateOption
       request,
       hasWaited: runtime.monotonicMs() >= untilMs,
     });
-    if (decision.action === "restore") mapStore.recall(saved!.map!);
+    if (decision.action === "restore") mapStore.adoptFromDisk(saved!.map!);
     if (!("reason" in decision) || mutants.joinDespiteConflict) return;
     if (unclaimed !== undefined && (await startup.within("the partition map", mapStore.claim(unclaimed))))
       unclaimed = undefined;

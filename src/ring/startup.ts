@@ -1,12 +1,12 @@
 /** Applies one deadline and one abort mechanism to all steps of a node's startup. */
-import { mayPass, RingcacheError } from "../base/errors.ts";
+import { isTransientStoreError, RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 
 const retryMsMin = 50;
 const retryMsMax = 1_000;
 /** How often startup considers logging what it is waiting for. A faster startup logs nothing. */
-const lookMs = 2_000;
+const progressLogMs = 2_000;
 
 export interface StartupOptions {
   readonly runtime: Runtime;
@@ -31,8 +31,8 @@ export class Startup {
   #fail: (error: RingcacheError) => void = () => {};
   #isOver = false;
   #retry: Timer | undefined;
-  #look: Timer;
-  #said = "";
+  #progressTimer: Timer;
+  #lastLogged = "";
   /** The latest error from the coordination store. */
   #lastFailure: RingcacheError | undefined;
   /** The pending step; empty while the node does local work. */
@@ -49,8 +49,8 @@ export class Startup {
     this.#over.catch(() => {});
     this.#timeoutMs = timeoutMs;
     this.#endsAtMs = runtime.monotonicMs() + timeoutMs;
-    this.#deadline = this.#endLater();
-    this.#look = this.#scheduleLook();
+    this.#deadline = this.#armDeadline();
+    this.#progressTimer = this.#scheduleProgressLog();
   }
 
   /** Reports an error from the coordination store. A permanent error aborts startup. */
@@ -81,7 +81,7 @@ export class Startup {
     this.#isOver = true;
     this.#deadline.cancel();
     this.#retry?.cancel();
-    this.#look.cancel();
+    this.#progressTimer.cancel();
   }
 
   /** Settles as `step` does, or rejects as soon as the start can't succeed any more. */
@@ -98,7 +98,7 @@ export class Startup {
       return await this.within("", step);
     } finally {
       this.#endsAtMs += this.#runtime.monotonicMs() - fromMs;
-      if (!this.#isOver) this.#deadline = this.#endLater();
+      if (!this.#isOver) this.#deadline = this.#armDeadline();
     }
   }
 
@@ -109,7 +109,7 @@ export class Startup {
         const result = await this.within(waitsFor, step());
         if (result !== undefined) return result;
       } catch (error) {
-        if (this.#isOver || !mayPass(error)) throw error;
+        if (this.#isOver || !isTransientStoreError(error)) throw error;
         this.storeFailed(error);
       }
       const pause = new Promise<void>((resolve) => {
@@ -120,20 +120,20 @@ export class Startup {
   }
 
   /** Logs what startup is waiting for, and again whenever that or the store's last error changes. */
-  #scheduleLook(): Timer {
-    return this.#runtime.after(lookMs, () => {
-      this.#look = this.#scheduleLook();
+  #scheduleProgressLog(): Timer {
+    return this.#runtime.after(progressLogMs, () => {
+      this.#progressTimer = this.#scheduleProgressLog();
       const what = this.#waitsFor;
       if (what === "") return;
       const error = this.#lastFailure?.message;
       const text = `startup is waiting for ${this.awaited}${error === undefined ? "" : `: ${error}`}`;
-      if (text === this.#said) return;
-      this.#said = text;
+      if (text === this.#lastLogged) return;
+      this.#lastLogged = text;
       this.#log.warn({ event: "start-waits", for: what, ...(error !== undefined && { error }) }, text);
     });
   }
 
-  #endLater(): Timer {
+  #armDeadline(): Timer {
     return this.#runtime.after(this.#endsAtMs - this.#runtime.monotonicMs(), () => this.#timedOut());
   }
 

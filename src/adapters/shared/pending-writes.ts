@@ -1,12 +1,12 @@
 /** Next.js and undici don't await their stores' writes, yet expect the next read to see them. */
 import { RingcacheError } from "../../base/errors.ts";
-import { systemRuntime, unlessLate } from "../../base/runtime.ts";
+import { raceTimeout, systemRuntime } from "../../base/runtime.ts";
 
 const timeoutMs = 2_000;
 
 /** Limits how long a request waits for the cache. Rejects with DEADLINE_EXCEEDED. */
 export function withTimeout<T>(work: Promise<T>): Promise<T> {
-  return unlessLate(systemRuntime, work, timeoutMs, () => {
+  return raceTimeout(systemRuntime, work, timeoutMs, () => {
     throw new RingcacheError("DEADLINE_EXCEEDED", `the cache did not respond within ${timeoutMs} ms`);
   });
 }

@@ -6,7 +6,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import {
-  isAnother,
+  isDifferentCluster,
   livingMembers,
   type Member,
   type PartitionMap,
@@ -75,7 +75,7 @@ export class Watcher {
   /** Must be called with every new partition map. */
   mapChanged(map: PartitionMap, previous: PartitionMap): void {
     // A different cluster has replaced the previous one, so epochs start over.
-    if (isAnother(map.history, previous.history)) this.#ownershipEpochs.clear();
+    if (isDifferentCluster(map.history, previous.history)) this.#ownershipEpochs.clear();
     this.#findSources();
   }
 

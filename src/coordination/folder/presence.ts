@@ -5,7 +5,7 @@
  */
 import { createHash } from "node:crypto";
 import { connect, createServer, type Socket } from "node:net";
-import { type Runtime, type Timer, unlessLate } from "../../base/runtime.ts";
+import { type Runtime, raceTimeout, type Timer } from "../../base/runtime.ts";
 import type { Presence } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { removeQuietly, systemCodeOf } from "./files.ts";
@@ -64,7 +64,7 @@ export class LocalPresence {
     const path = this.#pathOf(name);
     if (this.#isClosed) return "unknown";
     const probe = this.#probes.get(path) ?? this.#probe(path);
-    return unlessLate(this.#runtime, probe.result, timeoutMs, () => "unknown");
+    return raceTimeout(this.#runtime, probe.result, timeoutMs, () => "unknown");
   }
 
   close(): void {

@@ -5,7 +5,7 @@
 import { JetStreamApiError, type JetStreamClient, type JetStreamManager } from "@nats-io/jetstream";
 import { type NatsConnection, errors as natsErrors } from "@nats-io/transport-node";
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
-import { type Runtime, unlessLate } from "../../base/runtime.ts";
+import { type Runtime, raceTimeout } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { CoordinationStatus } from "../coordination.ts";
 import { isConsumerLimit, isOrdinary, refusalOf } from "./refusal.ts";
@@ -142,7 +142,7 @@ export class NatsSession {
       () => true,
       () => true,
     );
-    const isThere = await unlessLate(this.runtime, answered, this.#requestTimeoutMs, () => false);
+    const isThere = await raceTimeout(this.runtime, answered, this.#requestTimeoutMs, () => false);
     this.#isProbing = false;
     if (!isThere && this.#status === "connected") await this.connection.reconnect();
   }

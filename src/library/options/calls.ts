@@ -1,7 +1,7 @@
 /** Executes operations on the node as promises, with the per-call `signal` and `timeout` options. */
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
-import { type Runtime, unlessLate } from "../../base/runtime.ts";
+import { type Runtime, raceTimeout } from "../../base/runtime.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
 import type { CacheNode } from "../../cache/node.ts";
@@ -103,7 +103,7 @@ export function unlessDue<T>(
   request: Request,
 ): Promise<T> {
   const outcome = mayChange(request) ? "unknown" : "none";
-  return unlessLate(runtime, work, durationMs(timeout) + timeoutGraceMs, () => {
+  return raceTimeout(runtime, work, durationMs(timeout) + timeoutGraceMs, () => {
     const message = `the operation exceeded its timeout of ${described(timeout)}`;
     throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
   });

@@ -12,9 +12,9 @@ import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Refusal } from "../membership/member-record.ts";
-import { kindMisfitOf } from "../membership/node-kind.ts";
+import { kindMismatchOf } from "../membership/node-kind.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import { linkMisfitOf, misfitOf } from "../partition-map/upgrade.ts";
+import { linkMismatchOf, releaseMismatchOf } from "../partition-map/upgrade.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
 const witnesses = 2;
@@ -26,7 +26,7 @@ const dialBackTimeoutMs = 1_500;
 const retryMsMin = 250;
 const retryMsMax = 10_000;
 /** A failed check is reported to the newcomer only once the retry backoff has reached this delay. */
-const tellFromMs = 1_000;
+const reportFromMs = 1_000;
 /** The maximum number of refusals in a member record. The oldest is dropped first. */
 const refusalsMax = 8;
 
@@ -61,7 +61,7 @@ export class Admission {
     });
     // The coordinator asks this node to test a newcomer.
     peers.handle(PeerKind.meet, (request) => {
-      void this.#meet(decode(request.payload)).then((why) => request.reply(Buffer.from(why)));
+      void this.#testConnectivity(decode(request.payload)).then((why) => request.reply(Buffer.from(why)));
     });
   }
 
@@ -87,7 +87,9 @@ export class Admission {
       this.#isAdmitted(
         newcomer,
         members,
-        misfitOf(map, newcomer) || linkMisfitOf(map, newcomer) || kindMisfitOf(present, newcomer),
+        releaseMismatchOf(map, newcomer) ||
+          linkMismatchOf(map, newcomer) ||
+          kindMismatchOf(present, newcomer),
       );
     return expected.filter((member) => !newcomers.has(member) || isAdmitted(member));
   }
@@ -96,7 +98,7 @@ export class Admission {
    * Runs on a member: connects to the newcomer and has it connect back. Returns an empty string on success,
    * and otherwise the reason without a final period.
    */
-  async #meet(newcomer: PeerAddress): Promise<string> {
+  async #testConnectivity(newcomer: PeerAddress): Promise<string> {
     const { peers, self } = this.#options;
     const own = self();
     const { id } = own;
@@ -109,12 +111,12 @@ export class Admission {
       // A 0.1.0 node can't dial back, but the handshake has shown that it is reachable.
       if (isUnsupported(error)) return "";
       const why = `${id} ${messageOf(error)}`;
-      return isOfTrust(error)
+      return isTrustError(error)
         ? why
         : `${why}. Start ${newcomer.id} with an --advertise address that ${id} can reach`;
     }
     if (found === "alive") return "";
-    const what = whatIsThere[found as keyof typeof whatIsThere] ?? found;
+    const what = probeDescriptions[found as keyof typeof probeDescriptions] ?? found;
     return (
       `it can't reach ${id} at ${formatAddress(own)}: ${what}. If that address is wrong, restart ${id} with a different --advertise: ` +
       `it leaves the ring, and data held only by ${id} is lost`
@@ -156,11 +158,11 @@ export class Admission {
     const { changed, log, runtime, self } = this.#options;
     // While there are no members, the founding node acts as the first.
     const present = members.length === 0 ? [self()] : members;
-    const why = await (misfit === "" ? this.#whyNot(newcomer, present) : misfit);
+    const why = await (misfit === "" ? this.#refusalReason(newcomer, present) : misfit);
     if (this.#applications.get(newcomer.incarnation) !== application) return;
     if (why === "") {
       application.state = "admitted";
-      this.#settle(newcomer);
+      this.#setRefusal(newcomer);
       changed();
       return;
     }
@@ -168,9 +170,9 @@ export class Admission {
     const sentence = `${id} was not admitted to the ring: ${why}.`;
     // Report an incompatibility immediately. A connectivity failure may be transient, as when the witness has
     // just died.
-    if (sentence !== application.why && (misfit !== "" || application.retryMs >= tellFromMs)) {
+    if (sentence !== application.why && (misfit !== "" || application.retryMs >= reportFromMs)) {
       log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
-      this.#settle(newcomer, { incarnation, why: sentence });
+      this.#setRefusal(newcomer, { incarnation, why: sentence });
       changed();
       application.why = sentence;
     }
@@ -185,7 +187,7 @@ export class Admission {
    * Returns the reason for refusal, or an empty string once enough members have tested the newcomer. This
    * node tests first if it is a member, then others in random order.
    */
-  async #whyNot(newcomer: Member, members: readonly Member[]): Promise<string> {
+  async #refusalReason(newcomer: Member, members: readonly Member[]): Promise<string> {
     const { peers, runtime, self } = this.#options;
     const own = self().incarnation;
     const rank = new Map(
@@ -201,14 +203,14 @@ export class Admission {
       const round = asked.splice(0, wanted - met);
       const answers = await Promise.all(
         round.map(async (member) => {
-          if (member.incarnation === own) return this.#meet(newcomer);
+          if (member.incarnation === own) return this.#testConnectivity(newcomer);
           try {
             const timeoutMs = meetTimeoutMs + dialBackTimeoutMs;
             const answer = await peers.requestPromise(member, PeerKind.meet, encode(newcomer), timeoutMs);
             return answer.toString("utf8");
           } catch (error) {
             // A 0.1.0 node can't be a witness, so this node checks in its place.
-            if (isUnsupported(error)) return this.#meet(newcomer);
+            if (isUnsupported(error)) return this.#testConnectivity(newcomer);
             return `the connectivity check could not be requested from ${member.id} (${messageOf(error)})`;
           }
         }),
@@ -221,14 +223,14 @@ export class Admission {
     return met >= wanted ? "" : reasons[0]!;
   }
 
-  #settle({ incarnation }: PeerIdentity, refusal?: Refusal): void {
+  #setRefusal({ incarnation }: PeerIdentity, refusal?: Refusal): void {
     const others = this.#refusals.filter((known) => known.incarnation !== incarnation);
     this.#refusals = refusal === undefined ? others : [...others, refusal].slice(-refusalsMax);
   }
 
   #forget(incarnation: string): void {
     this.#applications.delete(incarnation);
-    this.#settle({ id: "", incarnation });
+    this.#setRefusal({ id: "", incarnation });
   }
 }
 
@@ -237,7 +239,7 @@ function isUnsupported(error: unknown): boolean {
 }
 
 /** The address is right, but the two have different secrets or certificates. */
-function isOfTrust(error: unknown): boolean {
+function isTrustError(error: unknown): boolean {
   const cause = isError(error) ? error.cause : undefined;
   return cause instanceof RingcacheError && cause.code === "PEER_UNTRUSTED";
 }
@@ -250,7 +252,7 @@ function decode(payload: Buffer): PeerAddress {
   return JSON.parse(payload.toString("utf8")) as PeerAddress;
 }
 
-const whatIsThere = {
+const probeDescriptions = {
   refused: "connection refused",
   replaced: "another node answers there",
   silent: "no answer",

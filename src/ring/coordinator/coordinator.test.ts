@@ -60,7 +60,7 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
     bucket: members,
     heartbeatMs,
     self,
-    ...{ peers: { call() {}, handle() {} }, tellers: () => [] },
+    ...{ peers: { call() {}, handle() {} }, feedSources: () => [] },
     isAlive: async () => false,
     changed: () => coordinator.membersChanged(),
     leaseRegained: () => {},

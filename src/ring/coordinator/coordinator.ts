@@ -109,7 +109,7 @@ export class Coordinator {
       this.#roster.mapChanged(map, previous);
       if (this.isCoordinator) this.#schedulePlan(planEveryMs);
     });
-    await this.#election.look();
+    await this.#election.startWatch();
     this.tick();
   }
 

@@ -69,8 +69,8 @@ export class GracePeriods {
    */
   admissible(map: PartitionMap, members: readonly Member[], reports: Reports): readonly Member[] {
     const { leaseMs, runtime } = this.#options;
-    const cast = memberStatesOf(map, members, reports);
-    if (featureLevelOf(map) < recoveryLevel || !lacksReports(map, cast)) {
+    const states = memberStatesOf(map, members, reports);
+    if (featureLevelOf(map) < recoveryLevel || !lacksReports(map, states)) {
       this.#collectingSinceMs = undefined;
       return members;
     }
@@ -78,7 +78,7 @@ export class GracePeriods {
     if (runtime.monotonicMs() - this.#collectingSinceMs >= leaseMs) return members;
     this.#replanLater();
     const isRestarted = (id: string): boolean =>
-      cast.folders.has(id) || cast.returned.get(id)?.with === "disk";
+      states.folders.has(id) || states.returned.get(id)?.with === "disk";
     return members.filter(({ id, dead }) => dead !== "" || !isRestarted(id));
   }
 

@@ -77,11 +77,11 @@ export class LeaderElection {
   }
 
   /** Starts watching the key, and resolves once its current value is known. */
-  look(): Promise<void> {
+  startWatch(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#watch = this.#options.bucket.watch({
         change: ({ key, value, revision }) => {
-          if (key === coordinatorKey) this.#sight(value, revision);
+          if (key === coordinatorKey) this.#observe(value, revision);
         },
         current: resolve,
         lost: () => this.#lost(),
@@ -129,7 +129,7 @@ export class LeaderElection {
     this.#options.vacant();
   }
 
-  #sight(value: Uint8Array | undefined, revision: number): void {
+  #observe(value: Uint8Array | undefined, revision: number): void {
     if (revision <= this.#revision) return;
     this.#revision = revision;
     this.#holderSeenAtMs = this.#options.runtime.monotonicMs();
@@ -180,7 +180,7 @@ export class LeaderElection {
       stored?.();
       if (!result.written) return;
       this.#renewedAtMs = nowMs;
-      this.#sight(value, result.revision);
+      this.#observe(value, result.revision);
       if (wasMine) return;
       log.info({ event: "coordinator" }, "this node is now the coordinator");
       taken();

@@ -20,7 +20,7 @@ test("departed clients are purged from memory and from the store after an hour",
   const store = new MemoryStore(runtime);
   const bucket = await new MemoryCoordination(store).openBucket("members");
   const view = new MembershipView({ runtime, log: silentLog, changed: () => {} });
-  bucket.watch({ change: (change) => view.sight(change), lost: () => {} });
+  bucket.watch({ change: (change) => view.observe(change), lost: () => {} });
   const revisions = new Map<string, number>();
   for (const id of ["gone", "lives", "named"]) {
     const value = encodeRecord({ ...clientOf(id), dead: false, role: "client", beat: 1 });
@@ -44,7 +44,7 @@ test("departed clients are purged from memory and from the store after an hour",
   await forgetLeavers(options, false);
   expect([view.get("gone"), await seenAnew()]).toEqual([undefined, ["gone", "lives", "named"]]);
   // Another node coordinates, and has seen the removal too.
-  view.sight({ key: "gone", value: undefined, revision: 4 });
+  view.observe({ key: "gone", value: undefined, revision: 4 });
   await runtime.advance(hourMs);
   await forgetLeavers(options, true);
   expect(await seenAnew()).toEqual(["lives", "named"]);

@@ -21,16 +21,16 @@ export interface LeaversOptions {
 }
 
 /**
- * Forgets nodes that left long ago and aren't in the map. With `tidies`, which only the coordinator sets,
+ * Forgets nodes that left long ago and aren't in the map. With `purgesStore`, which only the coordinator sets,
  * also purges them from the store.
  */
 export async function forgetLeavers(
   { log, membership, mapStore }: LeaversOptions,
-  tidies: boolean,
+  purgesStore: boolean,
 ): Promise<void> {
   const isNamed = (id: string): boolean => memberOf(mapStore.map, id) !== undefined;
   const leavers = membership.view.forget(keptMs, isNamed);
-  if (!tidies) return;
+  if (!purgesStore) return;
   try {
     for (const { key, revision } of leavers) await membership.bucket.forget(key, revision);
   } catch (error) {

@@ -35,14 +35,14 @@ export function mainComponent(
     const holders = new Set(all.filter(({ isNewcomer }) => isNewcomer !== true).map(({ id }) => id));
     return {
       component,
-      copies: assignments.filter((assignment) => isHeldBy(assignment, holders)).length,
+      partitionsHeld: assignments.filter((assignment) => isHeldBy(assignment, holders)).length,
       staying: all.filter(({ leaving }) => leaving !== true).length,
     };
   });
   return ranked.reduce((main, other) => {
     // Leaving members only break ties: they still hold the partitions that they haven't handed over.
     const more =
-      other.copies - main.copies ||
+      other.partitionsHeld - main.partitionsHeld ||
       other.staying - main.staying ||
       other.component.size - main.component.size;
     return more > 0 ? other : main;

@@ -7,7 +7,7 @@
  *   process resets the links that it drops, and closes one cleanly only when it leaves.
  * - The member's address refuses connections, or another incarnation answers there.
  * - The incarnation used to answer through the coordination store, which now reports it absent twice,
- *   {@link apartMs} apart.
+ *   {@link absenceGapMs} apart.
  * - If the store has several servers, members on two of them see the absence. A server that is cut off
  *   reports all clients of the other servers as absent.
  *
@@ -34,30 +34,30 @@ import type { Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
 /** Long enough for a store client to reconnect after its connection broke. */
-const apartMs = 50;
+const absenceGapMs = 50;
 /** Probes are repeated quickly, because one that the server sent to a dying connection is never answered. */
-const askEveryMs = 10;
-const askTimeoutMs = 400;
+const probeEveryMs = 10;
+const probeTimeoutMs = 400;
 /** An inquiry without a result ends after this time. The next refused connection starts a new one. */
 const inquiryMsMax = 500;
 /**
- * Interval of the initial presence probes to a new member. It starts doubling after {@link greetingsMax}
+ * Interval of the initial presence probes to a new member. It starts doubling after {@link firstProbesMax}
  * failures.
  */
-const greetMsMin = 250;
-const greetMsMax = 60_000;
+const firstProbeMsMin = 250;
+const firstProbeMsMax = 60_000;
 /** The number of unanswered initial probes after which a warning is logged. */
-const greetingsMax = 4;
-const complainEveryMs = 60_000;
+const firstProbesMax = 4;
+const warnEveryMs = 60_000;
 /** How long a silent member must refuse connections and be absent from the store before it counts as dead. */
 const lostMs = 120_000;
 /**
  * The most that one check counts towards {@link lostMs}, because this node may have been paused since the
  * previous one.
  */
-const lookMsMax = 5_000;
+const checkMsMax = 5_000;
 /** When a process exits, the kernel closes all its connections within this time. */
-const togetherMs = 1_000;
+const closeWindowMs = 1_000;
 const proofsMax = 1_024;
 const never = Number.NEGATIVE_INFINITY;
 
@@ -74,7 +74,7 @@ export interface CrashDetectorOptions {
 }
 
 /** The evidence collected about one peer. */
-interface Known {
+interface TrackedPeer {
   member: Member;
   /** Whether the peer has ever answered a presence probe through the store. */
   hasAnswered: boolean;
@@ -82,16 +82,16 @@ interface Known {
   closedAtMs: number;
   /** How the peer's address last rejected a connection; undefined while a link is open. */
   refusal: "refused" | "replaced" | undefined;
-  isAskedFor: boolean;
+  isProbing: boolean;
   /**
    * How long the peer has been missing from both its address and the store, and when that was last checked.
    */
   missedMs: number;
-  lookedAtMs: number;
+  checkedAtMs: number;
   /** The peer answered through the store although its address refused connections. */
   isSuspected: boolean;
   isDead: boolean;
-  complainedAtMs: number;
+  warnedAtMs: number;
 }
 
 export function nameInStore(clusterName: string, { incarnation }: PeerIdentity): string {
@@ -101,7 +101,7 @@ export function nameInStore(clusterName: string, { incarnation }: PeerIdentity):
 export class CrashDetector {
   readonly #options: CrashDetectorOptions;
   /** By incarnation. */
-  readonly #known = new Map<string, Known>();
+  readonly #known = new Map<string, TrackedPeer>();
   /** Incarnations whose processes are known to be dead. */
   readonly #proofs = new Set<string>();
   #stopped = false;
@@ -113,11 +113,11 @@ export class CrashDetector {
       const incarnation = request.payload.toString("utf8");
       const { server } = options.coordination.vantage;
       if (!/^[\w-]{1,64}$/.test(incarnation)) {
-        request.reply(Buffer.from(JSON.stringify({ presence: "unknown", server } satisfies Sight)));
+        request.reply(Buffer.from(JSON.stringify({ presence: "unknown", server } satisfies PresenceReport)));
         return;
       }
       void this.#seek({ id: "", incarnation }).then((presence) => {
-        request.reply(Buffer.from(JSON.stringify({ presence, server } satisfies Sight)));
+        request.reply(Buffer.from(JSON.stringify({ presence, server } satisfies PresenceReport)));
       });
     });
   }
@@ -136,7 +136,7 @@ export class CrashDetector {
       }
       const added = newcomer(member);
       this.#known.set(member.incarnation, added);
-      void this.#greet(added);
+      void this.#awaitFirstPresence(added);
     }
   }
 
@@ -147,7 +147,7 @@ export class CrashDetector {
     if (event === "down" || event === "up") known.missedMs = 0;
     if (event === "down") {
       // An older clean close belongs to another connection, which the link outlived.
-      if (nowMs - known.closedAtMs > togetherMs) known.closedAtMs = never;
+      if (nowMs - known.closedAtMs > closeWindowMs) known.closedAtMs = never;
       return;
     }
     if (event === "up") {
@@ -160,7 +160,7 @@ export class CrashDetector {
     else known.refusal = event;
     if (known.refusal === undefined) return;
     if (known.isDead || mutants.refusalIsDeath) this.#prove(peer);
-    else if (!known.isAskedFor) void this.#inquire(known);
+    else if (!known.isProbing) void this.#inquire(known);
   }
 
   /** One warning for each live member whose address refuses connections or leads to another node. */
@@ -189,10 +189,10 @@ export class CrashDetector {
   async hasExited(peer: PeerAddress): Promise<boolean> {
     const { address, coordination, peers, clusterName } = this.#options;
     if (coordination.vantage.isLocal !== true) return false;
-    if ((await coordination.seek(nameInStore(clusterName, peer), askTimeoutMs)) !== "absent") return false;
+    if ((await coordination.seek(nameInStore(clusterName, peer), probeTimeoutMs)) !== "absent") return false;
     if (hasNoAddress(peer)) return true;
     const isReplaced = peer.host === address.host && peer.port === address.port;
-    if (!isReplaced && (await peers.probe(peer, askTimeoutMs)) !== "refused") return false;
+    if (!isReplaced && (await peers.probe(peer, probeTimeoutMs)) !== "refused") return false;
     if (!this.#stopped && !this.isDead(peer)) this.#announce(peer, isReplaced ? "replaced" : "refused");
     return true;
   }
@@ -238,35 +238,35 @@ export class CrashDetector {
    * Probes a new member until it answers once. Absence is evidence only after that, because an older release
    * or a node without permission to subscribe never answers.
    */
-  async #greet(known: Known): Promise<void> {
+  async #awaitFirstPresence(known: TrackedPeer): Promise<void> {
     const { coordination, log, clusterName, runtime } = this.#options;
     const { id, incarnation } = known.member;
     const isCurrent = (): boolean => !this.#stopped && this.#known.get(incarnation) === known;
-    let waitMs = greetMsMin;
-    for (let greetings = 1; isCurrent(); greetings++) {
-      const presence = await coordination.seek(nameInStore(clusterName, known.member), askTimeoutMs);
+    let waitMs = firstProbeMsMin;
+    for (let attempts = 1; isCurrent(); attempts++) {
+      const presence = await coordination.seek(nameInStore(clusterName, known.member), probeTimeoutMs);
       if (presence === "present") {
         known.hasAnswered = true;
         return;
       }
       if (presence === "absent" && this.#isLocal(known.member) && (await this.hasExited(known.member)))
         return;
-      if (greetings === greetingsMax && isCurrent() && known.member.dead === "") {
+      if (attempts === firstProbesMax && isCurrent() && known.member.dead === "") {
         const message = `${id} can't be probed through ${coordination.name}: a crash will be detected only when its lease expires`;
         log.warn({ event: "presence-unknown", member: id }, message);
       }
       await sleep(runtime, waitMs);
       // Retry quickly at first: the member may just be busy starting, and until it answers, only its lease
       // would reveal a crash.
-      if (greetings >= greetingsMax) waitMs = Math.min(2 * waitMs, greetMsMax);
+      if (attempts >= firstProbesMax) waitMs = Math.min(2 * waitMs, firstProbeMsMax);
     }
   }
 
-  async #inquire(known: Known): Promise<void> {
+  async #inquire(known: TrackedPeer): Promise<void> {
     const { member } = known;
-    known.isAskedFor = true;
+    known.isProbing = true;
     if (this.#isLocal(member) && (await this.hasExited(member))) {
-      known.isAskedFor = false;
+      known.isProbing = false;
       return;
     }
     const askedAtMs = this.#options.runtime.monotonicMs();
@@ -278,8 +278,8 @@ export class CrashDetector {
       known.refusal !== undefined &&
       ((known.hasAnswered && known.closedAtMs !== never) || known.missedMs >= lostMs);
     const isMissed = presence === "absent" || known.missedMs >= lostMs;
-    const isDead = isMissed && isProven() && (await this.#isMissedElsewhere(member));
-    known.isAskedFor = false;
+    const isDead = isMissed && isProven() && (await this.#isAbsentElsewhere(member));
+    known.isProbing = false;
     // A link may have been opened meanwhile.
     if (this.#stopped || known.refusal === undefined) return;
     if (presence === "present") this.#suspect(known, known.refusal);
@@ -287,18 +287,18 @@ export class CrashDetector {
     this.#announce(member, known.refusal);
   }
 
-  #countMissed(known: Known, presence: Presence): void {
+  #countMissed(known: TrackedPeer, presence: Presence): void {
     const nowMs = this.#options.runtime.monotonicMs();
-    const sinceMs = Math.min(nowMs - known.lookedAtMs, lookMsMax);
+    const sinceMs = Math.min(nowMs - known.checkedAtMs, checkMsMax);
     // A silent member that could reach the store would find its record marked dead, and rejoin.
     const cannotTell = presence === "unknown" && this.#options.coordination.mayLackPresence === true;
     const isMissed =
       (presence === "absent" || cannotTell) && known.refusal !== undefined && known.member.dead === "silent";
     known.missedMs = isMissed ? known.missedMs + sinceMs : 0;
-    known.lookedAtMs = nowMs;
+    known.checkedAtMs = nowMs;
   }
 
-  /** Probes the peer through the store. `absent` requires two such results, {@link apartMs} apart. */
+  /** Probes the peer through the store. `absent` requires two such results, {@link absenceGapMs} apart. */
   #seek(peer: PeerIdentity): Promise<Presence> {
     const { coordination, clusterName, runtime } = this.#options;
     const name = nameInStore(clusterName, peer);
@@ -317,12 +317,12 @@ export class CrashDetector {
           end("unknown");
           return;
         }
-        timer = runtime.after(askEveryMs, ask);
-        void coordination.seek(name, askTimeoutMs).then((presence) => {
+        timer = runtime.after(probeEveryMs, ask);
+        void coordination.seek(name, probeTimeoutMs).then((presence) => {
           if (presence === "present") end("present");
           if (presence !== "absent") return;
           missedSinceMs = Math.min(missedSinceMs, sentAtMs);
-          if (sentAtMs - missedSinceMs >= apartMs) end("absent");
+          if (sentAtMs - missedSinceMs >= absenceGapMs) end("absent");
         });
       };
       ask();
@@ -330,63 +330,63 @@ export class CrashDetector {
   }
 
   /** Whether a member on another server of the store confirms the absence, and no member sees the process. */
-  async #isMissedElsewhere({ incarnation }: PeerIdentity): Promise<boolean> {
+  async #isAbsentElsewhere({ incarnation }: PeerIdentity): Promise<boolean> {
     const { coordination, peers } = this.#options;
     const { isOnly, server } = coordination.vantage;
     if (isOnly) return true;
     const others = [...this.#known.values()].filter((known) => known.refusal === undefined && !known.isDead);
     const question = Buffer.from(incarnation);
-    const sights = await Promise.all(
-      others.map(async ({ member }): Promise<Sight> => {
+    const reports = await Promise.all(
+      others.map(async ({ member }): Promise<PresenceReport> => {
         try {
-          const answer = await peers.requestPromise(member, PeerKind.presence, question, askTimeoutMs);
-          return JSON.parse(answer.toString("utf8")) as Sight;
+          const answer = await peers.requestPromise(member, PeerKind.presence, question, probeTimeoutMs);
+          return JSON.parse(answer.toString("utf8")) as PresenceReport;
         } catch {
           // An unreachable witness is no evidence either way.
           return { presence: "unknown", server };
         }
       }),
     );
-    if (sights.some(({ presence }) => presence === "present")) return false;
-    return sights.some((sight) => sight.presence === "absent" && sight.server !== server);
+    if (reports.some(({ presence }) => presence === "present")) return false;
+    return reports.some((report) => report.presence === "absent" && report.server !== server);
   }
 
-  #suspect(known: Known, refusal: "refused" | "replaced"): void {
+  #suspect(known: TrackedPeer, refusal: "refused" | "replaced"): void {
     if (hasNoAddress(known.member)) return;
     const { log, runtime } = this.#options;
     known.isSuspected = true;
     const nowMs = runtime.monotonicMs();
-    if (nowMs - known.complainedAtMs < complainEveryMs) return;
-    known.complainedAtMs = nowMs;
+    if (nowMs - known.warnedAtMs < warnEveryMs) return;
+    known.warnedAtMs = nowMs;
     const { id } = known.member;
     const address = formatAddress(known.member);
     log.warn({ event: "address-suspected", member: id, address, found: refusal }, describe(known));
   }
 }
 
-interface Sight {
+interface PresenceReport {
   readonly presence: Presence;
   /** The store server through which the probe was made. */
   readonly server: string;
 }
 
-function describe({ member, refusal }: Known): string {
+function describe({ member, refusal }: TrackedPeer): string {
   const found = refusal === "replaced" ? "another node answers" : "nothing is listening";
   return `${member.id} is alive, but ${found} at its advertised address ${formatAddress(member)}: check its --advertise and any firewalls between the nodes`;
 }
 
-function newcomer(member: Member): Known {
+function newcomer(member: Member): TrackedPeer {
   return {
     member,
     hasAnswered: false,
     closedAtMs: never,
     // A client has no address to refuse connections, so its closed connections have to suffice.
     refusal: hasNoAddress(member) ? "refused" : undefined,
-    isAskedFor: false,
+    isProbing: false,
     missedMs: 0,
-    lookedAtMs: never,
+    checkedAtMs: never,
     isSuspected: false,
     isDead: false,
-    complainedAtMs: never,
+    warnedAtMs: never,
   };
 }

@@ -40,7 +40,7 @@ export interface FencingOptions {
 export class Fencing {
   readonly #options: FencingOptions;
   /** Stops answering presence requests for this incarnation. */
-  #silence: () => void = () => {};
+  #stopAnswering: () => void = () => {};
   #fencedAtMs = Number.NEGATIVE_INFINITY;
   #pauseMs = 0;
 
@@ -63,7 +63,7 @@ export class Fencing {
 
   /** This incarnation was declared dead: its peer leases are void. */
   fence(): void {
-    this.#silence();
+    this.#stopAnswering();
     this.#options.heartbeats.revoke();
     this.#options.fenced();
   }
@@ -72,7 +72,7 @@ export class Fencing {
   async rejoin(incarnation: string, isWanted: () => boolean): Promise<void> {
     const { log, runtime } = this.#options;
     this.#answerAs({ id: this.#options.membership.self.id, incarnation });
-    await this.#pauseIfAgain();
+    await this.#backOffIfRepeated();
     while (isWanted()) {
       if (!this.#options.isolation.mayRejoin()) {
         await sleep(runtime, rejoinPollMs);
@@ -89,14 +89,14 @@ export class Fencing {
   }
 
   stop(): void {
-    this.#silence();
+    this.#stopAnswering();
   }
 
   /**
    * Backs off after repeated fencing. A persistent cause would fence this node again immediately, and move
    * partitions each time.
    */
-  async #pauseIfAgain(): Promise<void> {
+  async #backOffIfRepeated(): Promise<void> {
     const { log, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
     const isAgain = nowMs - this.#fencedAtMs < soonMs + this.#pauseMs;
@@ -121,7 +121,7 @@ export class Fencing {
 
   #answerAs(identity: PeerIdentity): void {
     const { config, coordination } = this.#options;
-    this.#silence();
-    this.#silence = coordination.answerAs(nameInStore(config.platform, identity));
+    this.#stopAnswering();
+    this.#stopAnswering = coordination.answerAs(nameInStore(config.platform, identity));
   }
 }

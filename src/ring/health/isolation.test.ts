@@ -90,7 +90,7 @@ class Cluster {
   #look(): void {
     runtime.after(intervalMs, () => {
       if (!this.#beating) return;
-      for (const { isolation } of this.nodes.values()) isolation.look();
+      for (const { isolation } of this.nodes.values()) isolation.check();
       this.#look();
     });
   }

@@ -76,7 +76,7 @@ export class Isolation {
    * Must be called after each round of pings, with this node's running time since the previous round. Returns
    * true if the lease is valid and no member reports a broken link.
    */
-  look(ranMs = this.#intervalMs): boolean {
+  check(ranMs = this.#intervalMs): boolean {
     this.#tick += Math.max(Math.round(ranMs / this.#intervalMs), 1);
     this.#evaluate();
     const { heartbeats, membership } = this.#options;

@@ -55,7 +55,7 @@ export interface PeerHeartbeatsOptions {
    * Called after each round of pings with this node's running time since the previous round, so that other
    * periodic checks need no timer. Returns true if those checks can wait until the next heartbeat.
    */
-  beaten?(ranMs: number): boolean;
+  afterRound?(ranMs: number): boolean;
 }
 
 interface Ping {
@@ -90,17 +90,17 @@ export class PeerHeartbeats {
   readonly #options: PeerHeartbeatsOptions;
   readonly #intervalMs: number;
   readonly #request = Buffer.alloc(4);
-  readonly #askedMs: number;
+  readonly #requestedMs: number;
   readonly #states = new Map<string, PeerState>();
   /** Expiry of the peer leases that this node has granted, by incarnation, on its monotonic clock. */
   readonly #grantedLeases = new Map<string, number>();
   /** This node's running time, which excludes stalls. */
   #runMs = 0;
   #ranUntilMs: number;
-  #beatenRunMs = 0;
+  #lastRoundRunMs = 0;
   #heartbeatDueMs: number;
   #isResting = false;
-  /** The last result of the `beaten` callback. */
+  /** The last result of the `afterRound` callback. */
   #isCalm = false;
   #self = "";
   #unreachable: string[] = [];
@@ -113,8 +113,8 @@ export class PeerHeartbeats {
     this.clocks = new Clocks(options.runtime, options.log);
     const { heartbeatMs, leaseMs, peers, runtime } = options;
     this.#intervalMs = pingIntervalMs(heartbeatMs, leaseMs);
-    this.#askedMs = Math.min(Math.floor(leaseMs), peerLeaseMsMax);
-    this.#request.writeUInt32BE(this.#askedMs);
+    this.#requestedMs = Math.min(Math.floor(leaseMs), peerLeaseMsMax);
+    this.#request.writeUInt32BE(this.#requestedMs);
     peers.handle(PeerKind.peerLease, (request) => {
       const answer = Buffer.alloc(answerBytes);
       answer[0] = this.#grant(request.from, request.payload);
@@ -154,7 +154,7 @@ export class PeerHeartbeats {
       if (known === undefined || isNewPartner) this.#ping(state);
     }
     this.clocks.retain(new Set(this.#states.keys()));
-    this.#tell();
+    this.#updateUnreachable();
   }
 
   /**
@@ -247,8 +247,8 @@ export class PeerHeartbeats {
     const { heartbeatMs, leaseMs, peers, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
     // This node has stalled, so replies that arrived meanwhile haven't been read yet.
-    if (nowMs - this.#timerDueMs > leaseMs / 8) this.#excuse();
-    this.#runOn();
+    if (nowMs - this.#timerDueMs > leaseMs / 8) this.#discardStrikes();
+    this.#advanceRunTime();
     this.#isResting = false;
     this.#schedule(this.#intervalMs);
     const isHeartbeat = nowMs > this.#heartbeatDueMs - this.#intervalMs / 2;
@@ -261,12 +261,12 @@ export class PeerHeartbeats {
         if (this.#hasRun(ping.sentAtRunMs, leaseMs / 4)) this.#strike(state, ping);
       }
       this.#judge(state);
-      if ((isHeartbeat && this.#isDue(state)) || !this.#isAtEase(state)) this.#ping(state);
+      if ((isHeartbeat && this.#isDue(state)) || !this.#isHealthyAndIdle(state)) this.#ping(state);
     }
-    this.#tell();
-    peers.silence.look();
-    this.#isCalm = this.#options.beaten?.(this.#runMs - this.#beatenRunMs) ?? true;
-    this.#beatenRunMs = this.#runMs;
+    this.#updateUnreachable();
+    peers.silence.check();
+    this.#isCalm = this.#options.afterRound?.(this.#runMs - this.#lastRoundRunMs) ?? true;
+    this.#lastRoundRunMs = this.#runMs;
     this.#rest();
   }
 
@@ -280,7 +280,7 @@ export class PeerHeartbeats {
   }
 
   /** Whether the member is healthy and idle, so that it needs no ping before one is due. */
-  #isAtEase({ grantedUntilMs, isPartner, member, pings, reached, strikes }: PeerState): boolean {
+  #isHealthyAndIdle({ grantedUntilMs, isPartner, member, pings, reached, strikes }: PeerState): boolean {
     if (!reached || strikes > 0 || pings.size > 0) return false;
     const { peers, runtime } = this.#options;
     return (!isPartner || grantedUntilMs > runtime.monotonicMs()) && peers.waitingFor(member) === 0;
@@ -289,7 +289,7 @@ export class PeerHeartbeats {
   /** Sleeps until the next heartbeat if everything is healthy and idle. */
   #rest(): void {
     if (this.#isResting || !this.#isCalm || this.#stopped) return;
-    for (const state of this.#states.values()) if (!this.#isAtEase(state)) return;
+    for (const state of this.#states.values()) if (!this.#isHealthyAndIdle(state)) return;
     this.#schedule(this.#options.heartbeatMs);
     this.#isResting = true;
   }
@@ -298,11 +298,11 @@ export class PeerHeartbeats {
   #wake(): void {
     if (!this.#isResting) return;
     this.#isResting = false;
-    this.#runOn();
+    this.#advanceRunTime();
     this.#schedule(this.#intervalMs);
   }
 
-  #runOn(): void {
+  #advanceRunTime(): void {
     const nowMs = this.#options.runtime.monotonicMs();
     this.#runMs += Math.max(Math.min(nowMs, this.#timerDueMs) - this.#ranUntilMs, 0);
     this.#ranUntilMs = nowMs;
@@ -316,7 +316,7 @@ export class PeerHeartbeats {
   }
 
   /** This node itself has stalled: silence up to now says nothing about the others. */
-  #excuse(): void {
+  #discardStrikes(): void {
     for (const state of this.#states.values()) {
       for (const ping of state.pings) ping.judged = true;
       state.strikes = 0;
@@ -333,7 +333,7 @@ export class PeerHeartbeats {
     peers.call(state.member, PeerKind.peerLease, this.#request, leaseMs, {
       reply: (payload) => {
         if (payload.length === answerBytes && state.pings.has(ping))
-          this.clocks.told(state.member.id, payload.readDoubleBE(1), ping.sentAtMs);
+          this.clocks.record(state.member.id, payload.readDoubleBE(1), ping.sentAtMs);
         this.#answered(state, ping, payload[0] === granted);
       },
       failed: ({ code }) => {
@@ -342,7 +342,7 @@ export class PeerHeartbeats {
         if (code === "OVERLOADED" || code === "CLOSED") return;
         this.#strike(state, ping);
         this.#judge(state);
-        this.#tell();
+        this.#updateUnreachable();
       },
     });
   }
@@ -352,7 +352,7 @@ export class PeerHeartbeats {
     if (!state.pings.delete(ping)) return;
     if (isGranted) {
       const fromMs = mutants.leaseFromAnswer ? this.#options.runtime.monotonicMs() : ping.sentAtMs;
-      state.grantedUntilMs = Math.max(state.grantedUntilMs, fromMs + this.#askedMs);
+      state.grantedUntilMs = Math.max(state.grantedUntilMs, fromMs + this.#requestedMs);
     }
     state.strikes = 0;
     state.reached = true;
@@ -361,7 +361,7 @@ export class PeerHeartbeats {
       return;
     }
     state.unreachableSinceRunMs = never;
-    this.#tell();
+    this.#updateUnreachable();
   }
 
   #strike(state: PeerState, ping: Ping): void {
@@ -377,7 +377,7 @@ export class PeerHeartbeats {
   }
 
   /** Recomputes the list of unreachable members, and reports it if it has changed. */
-  #tell(): void {
+  #updateUnreachable(): void {
     if (this.#stopped) return;
     const { changed, log } = this.#options;
     const before = this.#unreachable;

@@ -24,14 +24,14 @@ export interface RelayOptions {
 }
 
 /** The first byte of the relay's reply. With `answered`, the target's reply follows. */
-const Passed = { answered: 0, notSent: 1, unknown: 2, refused: 3 } as const;
+const RelayStatus = { answered: 0, notSent: 1, unknown: 2, refused: 3 } as const;
 /** Extra time for the relay to report the request's outcome. */
 const relayGraceMs = 100;
 
 /** The feature level from which every member can relay. */
 const relayLevel = 2;
 
-interface Heading {
+interface RelayHeader {
   readonly peer: PeerIdentity;
   readonly kind: number;
   readonly timeoutMs: number;
@@ -44,7 +44,7 @@ export class Relay {
 
   constructor(options: RelayOptions) {
     this.#options = options;
-    options.peers.handle(PeerKind.relay, (request) => this.#pass(request));
+    options.peers.handle(PeerKind.relay, (request) => this.#forward(request));
     options.peers.handle(PeerKind.relayed, (request) => this.#serve(request));
   }
 
@@ -66,20 +66,20 @@ export class Relay {
     payload: Uint8Array,
     timeoutMs: number,
     handler: CallHandler,
-    stays?: boolean,
+    isImmutable?: boolean,
   ): void {
     const { peers } = this.#options;
-    const between = this.reaches(to) ? undefined : this.#between(to);
-    if (between === undefined) {
-      peers.call(to, kind, payload, timeoutMs, handler, stays);
+    const via = this.reaches(to) ? undefined : this.#pickRelay(to);
+    if (via === undefined) {
+      peers.call(to, kind, payload, timeoutMs, handler, isImmutable);
       return;
     }
-    this.callThrough(between, to, kind, payload, timeoutMs, handler);
+    this.callThrough(via, to, kind, payload, timeoutMs, handler);
   }
 
   /** As {@link call}, through that member. From feature level 4, `to` may be a client. */
   callThrough(
-    between: Member,
+    via: Member,
     to: PeerIdentity,
     kind: number,
     payload: Uint8Array,
@@ -87,12 +87,12 @@ export class Relay {
     handler: CallHandler,
   ): void {
     const { peers } = this.#options;
-    const heading = { peer: { id: to.id, incarnation: to.incarnation }, kind, timeoutMs };
-    peers.call(between, PeerKind.relay, encode(heading, payload), timeoutMs + relayGraceMs, {
+    const header = { peer: { id: to.id, incarnation: to.incarnation }, kind, timeoutMs };
+    peers.call(via, PeerKind.relay, encode(header, payload), timeoutMs + relayGraceMs, {
       reply: (answer) => {
-        if (answer[0] === Passed.answered) handler.reply(answer.subarray(1));
-        else if (answer[0] === Passed.refused) handler.failed(unknownRequest(to.id));
-        else handler.failed(lost(to, between, answer[0] === Passed.notSent ? "none" : "unknown"));
+        if (answer[0] === RelayStatus.answered) handler.reply(answer.subarray(1));
+        else if (answer[0] === RelayStatus.refused) handler.failed(unknownRequest(to.id));
+        else handler.failed(lost(to, via, answer[0] === RelayStatus.notSent ? "none" : "unknown"));
       },
       failed: (error) => handler.failed(error),
     });
@@ -101,7 +101,7 @@ export class Relay {
   /**
    * Picks, round-robin, a member that is connected to both this node and `to`; undefined if there is none.
    */
-  #between(to: Member): Member | undefined {
+  #pickRelay(to: Member): Member | undefined {
     const { heartbeats, reports, self, map } = this.#options;
     if (featureLevelOf(map()) < relayLevel) return undefined;
     const known = new Map(reports().map((report) => [report.incarnation, report]));
@@ -122,54 +122,57 @@ export class Relay {
   }
 
   /** Runs on the relay: forwards a request over a direct link, never through another relay. */
-  #pass(request: IncomingRequest): void {
-    const { heading, payload } = decode(request.payload);
+  #forward(request: IncomingRequest): void {
+    const { header, payload } = decode(request.payload);
     const { client, peers, map } = this.#options;
-    const to = client(heading.peer.id) ?? memberOf(map(), heading.peer.id);
+    const to = client(header.peer.id) ?? memberOf(map(), header.peer.id);
     // The caller may not know yet that the target is dead. Nothing would cancel a call made now, so it would
     // hang until its deadline.
-    const lives = to?.incarnation === heading.peer.incarnation && to.dead === "";
+    const lives = to?.incarnation === header.peer.incarnation && to.dead === "";
     if (to === undefined || !lives || !this.reaches(to)) {
-      request.reply(Uint8Array.of(Passed.notSent));
+      request.reply(Uint8Array.of(RelayStatus.notSent));
       return;
     }
-    const message = encode({ ...heading, peer: request.from }, payload);
-    peers.call(to, PeerKind.relayed, message, heading.timeoutMs, {
-      reply: (answer) => request.reply(Buffer.concat([Uint8Array.of(Passed.answered), answer])),
+    const message = encode({ ...header, peer: request.from }, payload);
+    peers.call(to, PeerKind.relayed, message, header.timeoutMs, {
+      reply: (answer) => request.reply(Buffer.concat([Uint8Array.of(RelayStatus.answered), answer])),
       failed: ({ code, outcome }) => {
-        const missed = outcome === "none" ? Passed.notSent : Passed.unknown;
-        request.reply(Uint8Array.of(code === "METHOD_UNKNOWN" ? Passed.refused : missed));
+        const missed = outcome === "none" ? RelayStatus.notSent : RelayStatus.unknown;
+        request.reply(Uint8Array.of(code === "METHOD_UNKNOWN" ? RelayStatus.refused : missed));
       },
     });
   }
 
   #serve(request: IncomingRequest): void {
-    const { heading, payload } = decode(request.payload);
-    const handler = this.#handlers.get(heading.kind);
+    const { header, payload } = decode(request.payload);
+    const handler = this.#handlers.get(header.kind);
     if (handler === undefined) throw unknownRequest("this node");
     handler({
-      from: heading.peer,
+      from: header.peer,
       payload,
       hasRoom: (sizeBytes) => request.hasRoom(sizeBytes),
-      reply: (answer, stays) => request.reply(answer, stays),
+      reply: (answer, isImmutable) => request.reply(answer, isImmutable),
     });
   }
 }
 
-function lost(to: PeerIdentity, between: Member, outcome: Outcome): RingcacheError {
-  const why = `can't reach ${to.id}, and ${between.id} got no answer from it`;
+function lost(to: PeerIdentity, via: Member, outcome: Outcome): RingcacheError {
+  const why = `can't reach ${to.id}, and ${via.id} got no answer from it`;
   return new RingcacheError(outcome === "none" ? "PEER_UNREACHABLE" : "LINK_LOST", why, { outcome });
 }
 
 /** Format: u16 header length, the header as JSON, the request's payload. */
-function encode(heading: Heading, payload: Uint8Array): Buffer {
-  const text = Buffer.from(JSON.stringify(heading));
+function encode(header: RelayHeader, payload: Uint8Array): Buffer {
+  const text = Buffer.from(JSON.stringify(header));
   const length = Buffer.alloc(2);
   length.writeUInt16BE(text.length);
   return Buffer.concat([length, text, payload]);
 }
 
-function decode(message: Buffer): { heading: Heading; payload: Buffer } {
+function decode(message: Buffer): { header: RelayHeader; payload: Buffer } {
   const end = 2 + message.readUInt16BE(0);
-  return { heading: JSON.parse(message.toString("utf8", 2, end)) as Heading, payload: message.subarray(end) };
+  return {
+    header: JSON.parse(message.toString("utf8", 2, end)) as RelayHeader,
+    payload: message.subarray(end),
+  };
 }

@@ -13,7 +13,7 @@ function world() {
   const told = (id: string, aheadMs: number, rttMs: number): void => {
     const askedAtMs = runtime.nowMs;
     runtime.nowMs += rttMs;
-    clocks.told(id, runtime.wallMs() - rttMs / 2 + aheadMs, askedAtMs);
+    clocks.record(id, runtime.wallMs() - rttMs / 2 + aheadMs, askedAtMs);
   };
   return { runtime, clocks, told, warned: () => lines.splice(0).map(({ members }) => members) };
 }

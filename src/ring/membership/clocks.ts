@@ -25,17 +25,17 @@ export class Clocks {
   readonly #log: Log;
   /** By the member's id. */
   readonly #measured = new Map<string, Measurement>();
-  #wrong: string[] = [];
+  #skewed: string[] = [];
 
   constructor(runtime: Runtime, log: Log) {
     this.#runtime = runtime;
     this.#log = log;
   }
 
-  /** Records that `id` reported `wallMs` in reply to a ping sent at `askedAtMs` on the monotonic clock. */
-  told(id: string, wallMs: number, askedAtMs: number): void {
+  /** Records that `id` reported `wallMs` in reply to a ping sent at `sentAtMs` on the monotonic clock. */
+  record(id: string, wallMs: number, sentAtMs: number): void {
     const atMs = this.#runtime.monotonicMs();
-    const errorMs = (atMs - askedAtMs) / 2;
+    const errorMs = (atMs - sentAtMs) / 2;
     const aheadMs = wallMs - (this.#runtime.wallMs() - errorMs);
     const known = this.#measured.get(id);
     const isBetter =
@@ -46,13 +46,13 @@ export class Clocks {
       Math.abs(aheadMs - known.aheadMs) > errorMs + known.errorMs;
     if (!isBetter) return;
     this.#measured.set(id, { aheadMs, errorMs, atMs });
-    this.#tell();
+    this.#logSkew();
   }
 
   /** Drops the measurements of all other members. */
   retain(ids: ReadonlySet<string>): void {
     for (const id of this.#measured.keys()) if (!ids.has(id)) this.#measured.delete(id);
-    this.#tell();
+    this.#logSkew();
   }
 
   /** Returns undefined if the member hasn't been measured yet. */
@@ -67,20 +67,20 @@ export class Clocks {
 
   /** One warning for each clock that is certainly off by more than a second. */
   warnings(self: string): string[] {
-    return this.#wrong.map((id) => {
+    return this.#skewed.map((id) => {
       const { aheadMs } = this.#measured.get(id)!;
       const seconds = Math.abs(aheadMs / 1_000).toFixed(1);
       return `the clock of ${id} is ${seconds} s ${aheadMs > 0 ? "ahead of" : "behind"} that of ${self}`;
     });
   }
 
-  #tell(): void {
+  #logSkew(): void {
     const wrong = [...this.#measured]
       .filter(([, { aheadMs, errorMs }]) => Math.abs(aheadMs) - errorMs > skewMsMax)
       .map(([id]) => id)
       .sort();
-    if (wrong.join() === this.#wrong.join()) return;
-    this.#wrong = wrong;
+    if (wrong.join() === this.#skewed.join()) return;
+    this.#skewed = wrong;
     const aheadMs = Object.fromEntries(wrong.map((id) => [id, Math.round(this.#measured.get(id)!.aheadMs)]));
     const message =
       wrong.length === 0

@@ -3,7 +3,7 @@
 import { mutants } from "../../base/mutants.ts";
 import type { Bucket, Change, WriteResult } from "../../coordination/coordination.ts";
 import type { Member } from "../partition-map/partition-map.ts";
-import { deathOf, encodeRecord, isClient } from "./member-record.ts";
+import { deathRecordOf, encodeRecord, isClient } from "./member-record.ts";
 import type { SeenRecord } from "./membership-view.ts";
 
 /**
@@ -21,7 +21,7 @@ export async function markDead(
   const written = (result: WriteResult, value?: Uint8Array): Change | undefined =>
     result.written ? { key, value, revision: result.revision } : undefined;
   const leaseMs = record?.leaseMs;
-  const mark = { ...deathOf(member), ...(leaseMs !== undefined && { leaseMs }) };
+  const mark = { ...deathRecordOf(member), ...(leaseMs !== undefined && { leaseMs }) };
   if (isOwn && isClient(record) && revision > 0) {
     const removed = written(await bucket.remove(key, revision));
     if (removed !== undefined || (await bucket.get(key)) !== undefined) return removed;

@@ -76,7 +76,7 @@ export function memberOfRecord(record: MemberRecord): Member {
 }
 
 /** The death record for the member's incarnation. */
-export function deathOf(member: Member): MemberRecord {
+export function deathRecordOf(member: Member): MemberRecord {
   return { ...member, dead: true, beat: 0 };
 }
 

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import type { Member } from "../partition-map/partition-map.ts";
-import { deathOf, encodeRecord } from "./member-record.ts";
+import { deathRecordOf, encodeRecord } from "./member-record.ts";
 import { MembershipView } from "./membership-view.ts";
 
 const b1: Member = {
@@ -32,19 +32,19 @@ beforeEach(() => {
 
 function see(incarnation: string, isDead = false): void {
   const member = { ...b1, incarnation };
-  const record = isDead ? deathOf(member) : { ...member, dead: false, beat: 1 };
-  view.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
+  const record = isDead ? deathRecordOf(member) : { ...member, dead: false, beat: 1 };
+  view.observe({ key: "b", value: encodeRecord(record), revision: ++revision });
 }
 
 function seeNothing(): void {
-  view.sight({ key: "b", value: undefined, revision: ++revision });
+  view.observe({ key: "b", value: undefined, revision: ++revision });
 }
 
 test("a change of a member's metadata is reported, but a renewal isn't", () => {
   const about = { release: "1", protocols: [2, 3], level: 2 } as const;
   const say = (change: Partial<Member>, beat: number): void => {
     const record = { ...b1, ...change, dead: false, beat };
-    view.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
+    view.observe({ key: "b", value: encodeRecord(record), revision: ++revision });
   };
   say({ about }, 1);
   expect(changes).toBe(1);
@@ -61,8 +61,8 @@ test("clients aren't listed as members, and their changes are reported separatel
   view = new MembershipView({ runtime: new ManualRuntime(), log: silentLog, changed, clientsChanged });
   const job = { ...b1, id: "job", incarnation: "j1", dead: false, beat: 1, role: "client" } as const;
   see("b1");
-  view.sight({ key: "job", value: encodeRecord(job), revision: ++revision });
-  view.sight({ key: "job", value: encodeRecord({ ...job, beat: 2 }), revision: ++revision });
+  view.observe({ key: "job", value: encodeRecord(job), revision: ++revision });
+  view.observe({ key: "job", value: encodeRecord({ ...job, beat: 2 }), revision: ++revision });
   expect([changes, clientChanges]).toEqual([1, 1]);
   expect([view.living(), view.reports(), view.clients()]).toMatchObject([
     [{ id: "b" }],
@@ -70,7 +70,7 @@ test("clients aren't listed as members, and their changes are reported separatel
     [{ id: "job" }],
   ]);
   expect([...view.departed([])]).toEqual([]);
-  view.sight({ key: "job", value: undefined, revision: ++revision });
+  view.observe({ key: "job", value: undefined, revision: ++revision });
   expect([changes, clientChanges, [...view.departed([])]]).toEqual([1, 2, ["j1"]]);
 });
 

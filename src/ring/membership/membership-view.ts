@@ -36,9 +36,9 @@ export interface SeenRecord {
    * The incarnation whose death record was the last one under this id and has since been deleted; otherwise
    * empty.
    */
-  readonly markGone: string;
+  readonly deletedDeathOf: string;
   /** The value at this revision is unreadable. The other fields keep their previous values. */
-  readonly isSpoilt?: boolean;
+  readonly isUnreadable?: boolean;
 }
 
 /** The status that a live member publishes in its record. */
@@ -106,7 +106,7 @@ export class MembershipView {
   reports(): MemberReport[] {
     return this.#livingRecords().map(({ record, seenAtMs }) => {
       const { id, incarnation, refusals = [], lastTable: lastMap, settings, disk } = record;
-      const reach = this.reach.read(record);
+      const reach = this.reach.decode(record);
       return { id, incarnation, ...reach, refusals, lastMap, settings, disk, seenAtMs };
     });
   }
@@ -129,7 +129,7 @@ export class MembershipView {
   hasEnded({ id, incarnation }: PeerIdentity): boolean {
     const observation = this.#byId.get(id);
     if (observation === undefined || !observation.past.includes(incarnation)) return false;
-    return observation.record?.incarnation !== incarnation && observation.markGone !== incarnation;
+    return observation.record?.incarnation !== incarnation && observation.deletedDeathOf !== incarnation;
   }
 
   /**
@@ -138,12 +138,12 @@ export class MembershipView {
    */
   seemsGone({ id, incarnation }: PeerIdentity): boolean {
     const observation = this.#byId.get(id);
-    if (observation === undefined || observation.isSpoilt === true) return false;
+    if (observation === undefined || observation.isUnreadable === true) return false;
     return observation.record?.incarnation !== incarnation;
   }
 
   /** Records that the incarnation's record has been superseded. */
-  followed({ id, incarnation }: PeerIdentity): void {
+  markSuperseded({ id, incarnation }: PeerIdentity): void {
     const observation = this.#byId.get(id);
     if (observation === undefined || observation.record?.incarnation === incarnation) return;
     this.#byId.set(id, { ...observation, past: [...observation.past, incarnation].slice(-pastMax) });
@@ -167,15 +167,15 @@ export class MembershipView {
   forget(ms: number, isNamed: (id: string) => boolean): { key: string; revision: number }[] {
     const nowMs = this.#options.runtime.monotonicMs();
     const forgotten: { key: string; revision: number }[] = [];
-    for (const [key, { record, revision, seenAtMs, isSpoilt }] of this.#byId) {
-      if (record !== undefined || isSpoilt === true || nowMs - seenAtMs < ms || isNamed(key)) continue;
+    for (const [key, { record, revision, seenAtMs, isUnreadable }] of this.#byId) {
+      if (record !== undefined || isUnreadable === true || nowMs - seenAtMs < ms || isNamed(key)) continue;
       this.#byId.delete(key);
       if (revision > 0) forgotten.push({ key, revision });
     }
     return forgotten;
   }
 
-  sight(change: Change): void {
+  observe(change: Change): void {
     const known = this.#byId.get(change.key);
     if (known !== undefined && known.revision >= change.revision) return;
     let record: MemberRecord | undefined;
@@ -191,29 +191,30 @@ export class MembershipView {
         { event: "member-unreadable", key: change.key, error: messageOf(error) },
         `the member record of ${change.key} is unreadable; the node will rewrite it if it is alive`,
       );
-      this.#spoilt(change);
+      this.#markUnreadable(change);
       return;
     }
     if (!isClient(record)) this.longestLeaseMs = Math.max(this.longestLeaseMs, record?.leaseMs ?? 0);
-    if (known !== undefined && record !== undefined && this.#isAnotherLife(known, record)) {
+    if (known !== undefined && record !== undefined && this.#isResurrection(known, record)) {
       this.#byId.set(change.key, { ...known, revision: change.revision });
       return;
     }
     const before = known?.record;
     const past = [...(known?.past ?? [])];
     if (before !== undefined && before.incarnation !== record?.incarnation) past.push(before.incarnation);
-    let markGone = "";
-    if (record === undefined) markGone = before?.dead === true ? before.incarnation : (known?.markGone ?? "");
+    let deletedDeathOf = "";
+    if (record === undefined)
+      deletedDeathOf = before?.dead === true ? before.incarnation : (known?.deletedDeathOf ?? "");
     this.#byId.set(change.key, {
       record,
       value: change.value,
       revision: change.revision,
       seenAtMs: this.#options.runtime.monotonicMs(),
       past: past.slice(-pastMax),
-      markGone,
+      deletedDeathOf,
     });
     const firstSeenGone = known === undefined && record === undefined;
-    if (!firstSeenGone && saySame(before, record)) return;
+    if (!firstSeenGone && haveSameContent(before, record)) return;
     // A client may replace a member under the same id, or vice versa.
     const seen = [before, record].filter((one) => one !== undefined);
     if (seen.some(isClient)) this.#options.clientsChanged?.();
@@ -223,17 +224,17 @@ export class MembershipView {
   /**
    * Remembers the revision of an unreadable record, which the next renewal or death record must overwrite.
    */
-  #spoilt({ key, revision }: Change): void {
+  #markUnreadable({ key, revision }: Change): void {
     const seenAtMs = this.#options.runtime.monotonicMs();
-    const known = this.#byId.get(key) ?? { record: undefined, seenAtMs, past: [], markGone: "" };
-    this.#byId.set(key, { ...known, revision, isSpoilt: true });
+    const known = this.#byId.get(key) ?? { record: undefined, seenAtMs, past: [], deletedDeathOf: "" };
+    this.#byId.set(key, { ...known, revision, isUnreadable: true });
   }
 
   /**
    * Detects a dead incarnation that has rewritten its record because the store lost its death record. It must
    * stay dead, since its partitions have been reassigned. It learns of its death from the map.
    */
-  #isAnotherLife(known: SeenRecord, { incarnation, dead }: MemberRecord): boolean {
+  #isResurrection(known: SeenRecord, { incarnation, dead }: MemberRecord): boolean {
     if (!this.#hasLost || dead === true) return false;
     const wasDead = known.record?.incarnation === incarnation && known.record.dead === true;
     return wasDead || known.past.includes(incarnation);
@@ -250,7 +251,7 @@ export class MembershipView {
 }
 
 /** Whether nothing but the renewal differs. */
-function saySame(a: MemberRecord | undefined, b: MemberRecord | undefined): boolean {
+function haveSameContent(a: MemberRecord | undefined, b: MemberRecord | undefined): boolean {
   if (a === b || a === undefined || b === undefined) return a === b;
   return (
     a.incarnation === b.incarnation &&

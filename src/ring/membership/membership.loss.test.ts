@@ -47,7 +47,7 @@ async function started(self: Member): Promise<Node> {
     heartbeatMs,
     leaseMs,
     self,
-    ...{ peers: { call() {}, handle() {} }, tellers: () => [] },
+    ...{ peers: { call() {}, handle() {} }, feedSources: () => [] },
     isAlive: async () => false,
     lastMap: () => ({ generation: "g", epoch: 7 }),
     isStillMember: async () => {

@@ -49,7 +49,7 @@ async function node(self: Member, isAlive = false, predecessor = ""): Promise<No
     leaseMs,
     self,
     reach: () => ({ unreachable: made.unreachable, unknown: [] }),
-    ...{ peers: { call() {}, handle() {} }, tellers: () => [] },
+    ...{ peers: { call() {}, handle() {} }, feedSources: () => [] },
     isAlive: async () => isAlive,
     isPredecessor: ({ incarnation }) => incarnation === predecessor,
     changed: () => void made.changes++,

@@ -120,12 +120,12 @@ export class Membership {
   }
 
   /** Starts watching all records, and resolves once the existing ones have been seen. */
-  look(): Promise<void> {
+  startWatch(): Promise<void> {
     this.#seen ??= new Promise<void>((resolve, reject) => {
       this.#watch = new SharedWatch({
         ...this.#options,
         self: () => this.#self,
-        change: (change) => this.view.sight(change),
+        change: (change) => this.view.observe(change),
         current: resolve,
         lost: () => this.#lost(),
         ended: (error) => {
@@ -142,7 +142,7 @@ export class Membership {
 
   /** Registers this node. Throws NODE_ID_IN_USE if a live node has the id. */
   async start(): Promise<void> {
-    await this.look();
+    await this.startWatch();
     this.#registering = this.#register();
     await this.#registering;
   }
@@ -289,9 +289,9 @@ export class Membership {
       const change = await markDead(bucket, member, this.view.get(member.id));
       // On a conflict, read the record directly, because the watch may be delivering renewals late.
       const latest = change ?? (await bucket.get(member.id));
-      if (latest !== undefined) this.view.sight(latest);
+      if (latest !== undefined) this.view.observe(latest);
       if (change === undefined) return false;
-      if (!this.isGone(member)) this.view.followed(member);
+      if (!this.isGone(member)) this.view.markSuperseded(member);
       return this.isGone(member);
     } catch (error) {
       log.warn(
@@ -457,10 +457,10 @@ export class Membership {
         ? "others"
         : "unknown";
     }
-    if (readIsNewer) this.view.sight(entry);
-    const { record, isSpoilt = false } = this.view.get(this.#self.id) ?? {};
+    if (readIsNewer) this.view.observe(entry);
+    const { record, isUnreadable = false } = this.view.get(this.#self.id) ?? {};
     // While the lease is valid, the unreadable value can't have replaced a death record.
-    const isOurs = isSpoilt ? this.leaseHolds : record?.incarnation === this.#self.incarnation;
+    const isOurs = isUnreadable ? this.leaseHolds : record?.incarnation === this.#self.incarnation;
     if (!isOurs || record?.dead === true) return "others";
     this.#revision = revision;
     return "ours";

@@ -21,7 +21,7 @@ interface JoiningRing {
 }
 
 /** Why the newcomer cannot join these members; empty if none of them announces another kind. */
-export function kindMisfitOf(members: readonly Member[], newcomer: Member): string {
+export function kindMismatchOf(members: readonly Member[], newcomer: Member): string {
   const kind = newcomer.about?.kind;
   if (kind === undefined) return "";
   const other = members.find(({ about }) => (about?.kind ?? kind) !== kind);

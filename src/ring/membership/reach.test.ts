@@ -22,20 +22,20 @@ const most: Reach = { unreachable: ids.filter((_, i) => i % 3 !== 0), unknown: i
 test("a record lists a few unreachable members by id, and many as a bitmap", () => {
   const lists = listsOf(mapOf(ids));
   const few = { unreachable: ["node-7", "node-8"], unknown: ["node-9"] };
-  expect(lists.tell(few)).toEqual(few);
-  const told = lists.tell(most);
+  expect(lists.encode(few)).toEqual(few);
+  const told = lists.encode(most);
   expect(JSON.stringify(told).length).toBeLessThan(500);
-  for (const reach of [few, most]) expect(lists.read(recordOf(lists.tell(reach)))).toEqual(reach);
+  for (const reach of [few, most]) expect(lists.decode(recordOf(lists.encode(reach)))).toEqual(reach);
 });
 
 test("ids are listed while the feature level doesn't allow bitmaps", () => {
-  expect(listsOf(mapOf(ids, 1)).tell(most)).toEqual(most);
-  expect(new ReachLists().tell(most)).toEqual(most);
+  expect(listsOf(mapOf(ids, 1)).encode(most)).toEqual(most);
+  expect(new ReachLists().encode(most)).toEqual(most);
 });
 
 test("a bitmap is decoded with the member list that it was encoded with", () => {
-  const told = recordOf(listsOf(mapOf(ids)).tell(most));
-  expect(listsOf(mapOf(ids), mapOf(ids.slice(5))).read(told)).toEqual(most);
+  const told = recordOf(listsOf(mapOf(ids)).encode(most));
+  expect(listsOf(mapOf(ids), mapOf(ids.slice(5))).decode(told)).toEqual(most);
   // Without that member list, no member counts as either unreachable or reached.
-  expect(listsOf(mapOf(["a", "b"])).read(told)).toEqual({ unreachable: [], unknown: ["a", "b"] });
+  expect(listsOf(mapOf(["a", "b"])).decode(told)).toEqual({ unreachable: [], unknown: ["a", "b"] });
 });

@@ -12,11 +12,11 @@ const bitsLevel = 2;
 /** The maximum number of ids that a record lists instead of using bitmaps. */
 const namedMax = 3;
 /** The number of recent member lists kept, because nodes receive a new map at different times. */
-const rollsMax = 8;
+const memberListsMax = 8;
 
 export class ReachLists {
   /** The member ids of recent maps, by checksum, newest last. */
-  readonly #rolls = new Map<string, readonly string[]>();
+  readonly #memberLists = new Map<string, readonly string[]>();
   #name = "";
   #hasBits = false;
 
@@ -25,17 +25,17 @@ export class ReachLists {
     this.#hasBits = featureLevelOf(map) >= bitsLevel;
     const ids = map.members.map(({ id }) => id);
     this.#name = crc32(JSON.stringify(ids)).toString(36);
-    this.#rolls.delete(this.#name);
-    this.#rolls.set(this.#name, ids);
-    for (const oldest of this.#rolls.keys()) {
-      if (this.#rolls.size <= rollsMax) return;
-      this.#rolls.delete(oldest);
+    this.#memberLists.delete(this.#name);
+    this.#memberLists.set(this.#name, ids);
+    for (const oldest of this.#memberLists.keys()) {
+      if (this.#memberLists.size <= memberListsMax) return;
+      this.#memberLists.delete(oldest);
     }
   }
 
   /** Encodes a report for this node's record. */
-  tell(reach: Reach): Reach | { readonly cut: ReachBits } {
-    const members = this.#rolls.get(this.#name);
+  encode(reach: Reach): Reach | { readonly cut: ReachBits } {
+    const members = this.#memberLists.get(this.#name);
     const { unreachable, unknown } = reach;
     if (!this.#hasBits || members === undefined || unreachable.length + unknown.length <= namedMax)
       return reach;
@@ -47,10 +47,10 @@ export class ReachLists {
    * Decodes a record's report. If it refers to a member list that this node doesn't have yet, all members
    * count as `unknown`.
    */
-  read({ cut, unreachable = [], unknown = [] }: MemberRecord): Reach {
+  decode({ cut, unreachable = [], unknown = [] }: MemberRecord): Reach {
     if (cut === undefined) return { unreachable, unknown };
-    const members = this.#rolls.get(cut.members);
-    if (members === undefined) return { unreachable: [], unknown: this.#rolls.get(this.#name) ?? [] };
+    const members = this.#memberLists.get(cut.members);
+    if (members === undefined) return { unreachable: [], unknown: this.#memberLists.get(this.#name) ?? [] };
     return { unreachable: namedBy(members, cut.unreachable), unknown: namedBy(members, cut.unknown) };
   }
 }

@@ -11,20 +11,20 @@ import { isRenewalOf } from "./member-record.ts";
 const removalsMax = 1_024;
 
 /** `text` is omitted for a renewal, and null for a deletion. */
-type RecordNews = readonly [key: string, revision: number, text?: string | null];
+type RecordUpdate = readonly [key: string, revision: number, text?: string | null];
 
 /** An incremental update: the reply to a poll. */
-export interface News {
+export interface RecordUpdates {
   /** The source log's name, and the position that this update reaches. */
   readonly log: string;
   readonly position: number;
   /** The store generation that the records belong to. */
   readonly generation: string;
-  readonly records: readonly RecordNews[];
+  readonly records: readonly RecordUpdate[];
 }
 
 /** A polling node's position in a log. */
-export type Known = Pick<News, "log" | "position">;
+export type LogCursor = Pick<RecordUpdates, "log" | "position">;
 
 interface Entry {
   /** Undefined if the record was deleted. */
@@ -54,7 +54,7 @@ export class RecordLog {
   }
 
   /** Whether only renewals have happened since that position. */
-  isKnown({ log, position }: Known): boolean {
+  hasOnlyRenewalsSince({ log, position }: LogCursor): boolean {
     return log === this.#name && position >= this.#contentPosition;
   }
 
@@ -86,9 +86,9 @@ export class RecordLog {
   }
 
   /** Returns the changes since `position`, or all records if the position belongs to a different log. */
-  tell({ log, position }: Known, generation: string): News {
+  updatesSince({ log, position }: LogCursor, generation: string): RecordUpdates {
     const known = log === this.#name ? position : 0;
-    const records: RecordNews[] = [];
+    const records: RecordUpdate[] = [];
     for (const [key, entry] of this.#entries) {
       const { revision, value } = entry;
       const text = value === undefined ? null : Buffer.from(value).toString("utf8");
@@ -102,7 +102,7 @@ export class RecordLog {
    * Converts an update into watch changes. Returns undefined if it renews a record that this node doesn't
    * have.
    */
-  changesIn({ records }: News): Change[] | undefined {
+  changesIn({ records }: RecordUpdates): Change[] | undefined {
     const changes: Change[] = [];
     for (const [key, revision, text] of records) {
       const known = this.#entries.get(key);

@@ -1,6 +1,6 @@
 /** Claims a starting node's id, which no live node may hold. */
 
-import { mayPass, RingcacheError } from "../../base/errors.ts";
+import { isTransientStoreError, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Bucket, Entry } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
@@ -73,7 +73,7 @@ export async function claimId(
       }
       if (free && (await write(entry?.revision ?? 0))) return true;
     } catch (error) {
-      if (!mayPass(error) || runtime.monotonicMs() > giveUpAtMs) throw error;
+      if (!isTransientStoreError(error) || runtime.monotonicMs() > giveUpAtMs) throw error;
     }
     await sleep(runtime, Math.min(100, leaseMs / 10));
   }

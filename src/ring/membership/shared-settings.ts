@@ -29,13 +29,13 @@ export interface Difference {
   readonly values: string;
 }
 
-interface Teller {
+interface MemberSettings {
   readonly id: string;
   readonly settings?: SharedSettings | undefined;
 }
 
 /** The settings known to this release that differ between members. */
-export function differencesOf(members: readonly Teller[]): Difference[] {
+export function differencesOf(members: readonly MemberSettings[]): Difference[] {
   return sharedSettingNames.flatMap((setting) => {
     const idsByValue = new Map<string, string[]>();
     for (const { id, settings } of members) {
@@ -70,7 +70,7 @@ export class SettingsComparison {
     return [...this.#known].map(([setting, values]) => ({ setting, values }));
   }
 
-  compare(members: readonly Teller[]): void {
+  compare(members: readonly MemberSettings[]): void {
     const before = this.#known;
     this.#known = new Map(differencesOf(members).map(({ setting, values }) => [setting, values]));
     for (const [setting, values] of this.#known) {

@@ -15,11 +15,11 @@ import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/mes
 import type { Peers } from "../../peers/peers.ts";
 import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
-import { type Known, type News, RecordLog } from "./record-log.ts";
+import { type LogCursor, RecordLog, type RecordUpdates } from "./record-log.ts";
 
-/** How often polls are answered with renewals. Other changes are sent within {@link togetherMs}. */
-const tellingsPerHeartbeat = 4;
-const togetherMs = 10;
+/** How often polls are answered with renewals. Other changes are sent within {@link coalesceMs}. */
+const updatesPerHeartbeat = 4;
+const coalesceMs = 10;
 /**
  * For this many heartbeats, a node watches the store itself after being polled or after the store lost data,
  * and avoids a source that failed.
@@ -29,7 +29,7 @@ const pauseHeartbeats = 5;
 const lateHeartbeats = 0.75;
 
 /** Up to this cluster size every node watches the store itself, which is cheaper and slightly faster. */
-const selfWatchingMaxUsual = 8;
+const defaultSelfWatchingMax = 8;
 
 export interface SharingOptions {
   readonly bucket: Bucket;
@@ -40,7 +40,7 @@ export interface SharingOptions {
    * The members to poll, in order of preference; may include this node. If empty, this node watches the store
    * itself.
    */
-  tellers(): readonly PeerAddress[];
+  feedSources(): readonly PeerAddress[];
 }
 
 export interface SharedWatchOptions extends SharingOptions, WatchHandlers {
@@ -48,10 +48,10 @@ export interface SharedWatchOptions extends SharingOptions, WatchHandlers {
 }
 
 /** The members to poll: the coordinator, and one fallback. */
-export function tellersOf(
+export function feedSourcesOf(
   map: PartitionMap,
   coordinator: string,
-  selfWatchingMax = selfWatchingMaxUsual,
+  selfWatchingMax = defaultSelfWatchingMax,
 ): readonly Member[] {
   const living = livingMembers(map);
   if (living.length <= selfWatchingMax) return [];
@@ -62,12 +62,12 @@ export function tellersOf(
 
 interface Waiting {
   readonly request: IncomingRequest;
-  readonly known: Known;
+  readonly known: LogCursor;
 }
 
 /** The reply of a node that is shutting down. */
-const nobodyWatches = Buffer.alloc(0);
-const nothing: Known = { log: "", position: 0 };
+const shuttingDownReply = Buffer.alloc(0);
+const nothing: LogCursor = { log: "", position: 0 };
 
 export class SharedWatch {
   readonly #options: SharedWatchOptions;
@@ -75,37 +75,37 @@ export class SharedWatch {
   readonly #watch: Watch;
   /** By incarnation. */
   readonly #waiting = new Map<string, Waiting>();
-  #telling: { readonly timer: Timer; readonly atMs: number } | undefined;
+  #replyTimer: { readonly timer: Timer; readonly atMs: number } | undefined;
   #isCurrent = false;
   /** Whether this node polls another member, with its own watch paused. */
-  #isTold = false;
+  #isPolling = false;
   /** Identifies the poll in flight. */
-  #asking: object | undefined;
+  #currentPoll: object | undefined;
   /** The member polled last, and this node's position in its log. */
-  #heardFrom: { readonly incarnation: string; readonly known: Known } | undefined;
+  #source: { readonly incarnation: string; readonly known: LogCursor } | undefined;
   /** By incarnation, until when a source that failed or was late isn't polled. */
   readonly #silentUntilMs = new Map<string, number>();
-  #ownUntilMs = Number.NEGATIVE_INFINITY;
+  #directUntilMs = Number.NEGATIVE_INFINITY;
   /** The oldest renewal of this node's record that the watch or poll hasn't delivered yet. */
-  #unheard: { readonly revision: number; readonly sinceMs: number } | undefined;
+  #unseenRenewal: { readonly revision: number; readonly sinceMs: number } | undefined;
   #stopped = false;
 
   constructor(options: SharedWatchOptions) {
     this.#options = options;
     this.#log = new RecordLog(options.runtime);
-    options.peers.handle(PeerKind.records, (request) => this.#asked(request));
+    options.peers.handle(PeerKind.records, (request) => this.#servePoll(request));
     this.#watch = options.bucket.watch({
-      change: (change) => this.#heard(change),
+      change: (change) => this.#onChange(change),
       current: () => {
         this.#isCurrent = true;
         options.current?.();
       },
       lost: () => {
         this.#log.lost();
-        this.#unheard = undefined;
-        this.#heardFrom = undefined;
+        this.#unseenRenewal = undefined;
+        this.#source = undefined;
         // All members now rewrite their records. Watch directly, to see that promptly.
-        this.#watchOwn();
+        this.#watchDirectly();
         options.lost();
       },
       ended: (error) => options.ended?.(error),
@@ -117,73 +117,74 @@ export class SharedWatch {
     const { heartbeatMs, runtime, self } = this.#options;
     const nowMs = runtime.monotonicMs();
     const isLate =
-      this.#unheard !== undefined && nowMs - this.#unheard.sinceMs >= lateHeartbeats * heartbeatMs;
-    if (this.#isTold && isLate) this.#giveUp();
+      this.#unseenRenewal !== undefined &&
+      nowMs - this.#unseenRenewal.sinceMs >= lateHeartbeats * heartbeatMs;
+    if (this.#isPolling && isLate) this.#giveUp();
     const heard = this.#log.revisionOf(self().id);
-    if (heard < revision) this.#unheard ??= { revision, sinceMs: nowMs };
+    if (heard < revision) this.#unseenRenewal ??= { revision, sinceMs: nowMs };
     // The revision went backwards, so the store has lost writes. Only a direct watch detects that.
-    else if (heard > revision) this.#watchOwn();
-    if (this.#asking === undefined) this.#ask();
+    else if (heard > revision) this.#watchDirectly();
+    if (this.#currentPoll === undefined) this.#poll();
   }
 
   stop(): void {
     this.#stopped = true;
-    this.#telling?.timer.cancel();
-    for (const { request } of this.#waiting.values()) request.reply(nobodyWatches);
+    this.#replyTimer?.timer.cancel();
+    for (const { request } of this.#waiting.values()) request.reply(shuttingDownReply);
     this.#waiting.clear();
     this.#watch.stop();
   }
 
-  #heard(change: Change): void {
+  #onChange(change: Change): void {
     const isNews = this.#log.note(change);
-    if (change.key === this.#options.self().id && change.revision >= (this.#unheard?.revision ?? 0))
-      this.#unheard = undefined;
+    if (change.key === this.#options.self().id && change.revision >= (this.#unseenRenewal?.revision ?? 0))
+      this.#unseenRenewal = undefined;
     this.#options.change(change);
-    if (isNews && this.#waiting.size > 0) this.#tellIn(togetherMs);
+    if (isNews && this.#waiting.size > 0) this.#scheduleReplies(coalesceMs);
   }
 
   /** Polls the current source for changes, or resumes the direct watch if there is none. */
-  #ask(): void {
+  #poll(): void {
     if (this.#stopped || !this.#isCurrent) return;
     const { heartbeatMs, peers } = this.#options;
-    const peer = this.#teller();
+    const peer = this.#pickSource();
     if (peer === undefined) {
       this.#resume();
       return;
     }
     const { incarnation } = peer;
-    const known = this.#heardFrom?.incarnation === incarnation ? this.#heardFrom.known : nothing;
-    this.#heardFrom = { incarnation, known };
+    const known = this.#source?.incarnation === incarnation ? this.#source.known : nothing;
+    this.#source = { incarnation, known };
     const asking = {};
-    this.#asking = asking;
+    this.#currentPoll = asking;
     peers.call(peer, PeerKind.records, Buffer.from(JSON.stringify(known)), heartbeatMs, {
       reply: (payload) => {
-        if (this.#asking !== asking) return;
+        if (this.#currentPoll !== asking) return;
         if (payload.length === 0) {
           this.#giveUp();
           return;
         }
-        this.#asking = undefined;
-        this.#told(incarnation, JSON.parse(payload.toString("utf8")) as News);
+        this.#currentPoll = undefined;
+        this.#applyUpdates(incarnation, JSON.parse(payload.toString("utf8")) as RecordUpdates);
       },
       failed: () => {
-        if (this.#asking === asking) this.#giveUp();
+        if (this.#currentPoll === asking) this.#giveUp();
       },
     });
   }
 
-  #teller(): PeerAddress | undefined {
-    const { runtime, self, tellers } = this.#options;
+  #pickSource(): PeerAddress | undefined {
+    const { runtime, self, feedSources } = this.#options;
     const nowMs = runtime.monotonicMs();
-    if (nowMs < this.#ownUntilMs) return undefined;
+    if (nowMs < this.#directUntilMs) return undefined;
     for (const [incarnation, untilMs] of this.#silentUntilMs) {
       if (untilMs <= nowMs) this.#silentUntilMs.delete(incarnation);
     }
-    const first = tellers().find(({ incarnation }) => !this.#silentUntilMs.has(incarnation));
+    const first = feedSources().find(({ incarnation }) => !this.#silentUntilMs.has(incarnation));
     return first?.incarnation === self().incarnation ? undefined : first;
   }
 
-  #told(incarnation: string, news: News): void {
+  #applyUpdates(incarnation: string, news: RecordUpdates): void {
     if (this.#stopped) return;
     const changes = this.#log.changesIn(news);
     // One of the two nodes hasn't noticed yet that the store lost its data, or this node lacks a record that
@@ -192,38 +193,38 @@ export class SharedWatch {
       this.#giveUp();
       return;
     }
-    this.#heardFrom = { incarnation, known: { log: news.log, position: news.position } };
-    for (const change of changes) this.#heard(change);
+    this.#source = { incarnation, known: { log: news.log, position: news.position } };
+    for (const change of changes) this.#onChange(change);
     // A change may have made this node the one that watches.
-    if (!this.#isTold && this.#teller() !== undefined) {
-      this.#isTold = true;
+    if (!this.#isPolling && this.#pickSource() !== undefined) {
+      this.#isPolling = true;
       this.#watch.pause();
     }
-    this.#ask();
+    this.#poll();
   }
 
   /** Avoids the current source for a while, and falls back to the next. */
   #giveUp(): void {
     const { heartbeatMs, runtime } = this.#options;
-    this.#asking = undefined;
-    this.#unheard = undefined;
-    if (this.#heardFrom !== undefined) {
+    this.#currentPoll = undefined;
+    this.#unseenRenewal = undefined;
+    if (this.#source !== undefined) {
       const untilMs = runtime.monotonicMs() + pauseHeartbeats * heartbeatMs;
-      this.#silentUntilMs.set(this.#heardFrom.incarnation, untilMs);
+      this.#silentUntilMs.set(this.#source.incarnation, untilMs);
     }
-    this.#heardFrom = undefined;
-    this.#ask();
+    this.#source = undefined;
+    this.#poll();
   }
 
-  #watchOwn(): void {
+  #watchDirectly(): void {
     const { heartbeatMs, runtime } = this.#options;
-    this.#ownUntilMs = runtime.monotonicMs() + pauseHeartbeats * heartbeatMs;
+    this.#directUntilMs = runtime.monotonicMs() + pauseHeartbeats * heartbeatMs;
     this.#resume();
   }
 
   #resume(): void {
-    if (!this.#isTold) return;
-    this.#isTold = false;
+    if (!this.#isPolling) return;
+    this.#isPolling = false;
     this.#watch.resume();
   }
 
@@ -231,33 +232,35 @@ export class SharedWatch {
    * Serves a poll. Any polled node starts watching the store, because it may not know yet that it is the
    * coordinator.
    */
-  #asked(request: IncomingRequest): void {
+  #servePoll(request: IncomingRequest): void {
     if (this.#stopped) {
-      request.reply(nobodyWatches);
+      request.reply(shuttingDownReply);
       return;
     }
-    const known = JSON.parse(request.payload.toString("utf8")) as Known;
-    this.#watchOwn();
+    const known = JSON.parse(request.payload.toString("utf8")) as LogCursor;
+    this.#watchDirectly();
     this.#waiting.set(request.from.incarnation, { request, known });
-    this.#tellIn(this.#log.isKnown(known) ? this.#options.heartbeatMs / tellingsPerHeartbeat : togetherMs);
+    this.#scheduleReplies(
+      this.#log.hasOnlyRenewalsSince(known) ? this.#options.heartbeatMs / updatesPerHeartbeat : coalesceMs,
+    );
   }
 
-  #tellIn(delayMs: number): void {
+  #scheduleReplies(delayMs: number): void {
     const { runtime } = this.#options;
     const atMs = runtime.monotonicMs() + delayMs;
-    if (this.#telling !== undefined && this.#telling.atMs <= atMs) return;
-    this.#telling?.timer.cancel();
-    this.#telling = { timer: runtime.after(delayMs, () => this.#tell()), atMs };
+    if (this.#replyTimer !== undefined && this.#replyTimer.atMs <= atMs) return;
+    this.#replyTimer?.timer.cancel();
+    this.#replyTimer = { timer: runtime.after(delayMs, () => this.#sendReplies()), atMs };
   }
 
-  #tell(): void {
-    this.#telling = undefined;
+  #sendReplies(): void {
+    this.#replyTimer = undefined;
     const { generation } = this.#options.bucket;
     /** Encoded replies by log position, since most pollers are at the same one. */
     const made = new Map<string, Buffer>();
     for (const { request, known } of this.#waiting.values()) {
       const key = `${known.log} ${known.position}`;
-      const news = made.get(key) ?? Buffer.from(JSON.stringify(this.#log.tell(known, generation)));
+      const news = made.get(key) ?? Buffer.from(JSON.stringify(this.#log.updatesSince(known, generation)));
       made.set(key, news);
       request.reply(news, true);
     }

@@ -20,7 +20,7 @@ export interface ActivationsOptions {
   waitMs(assignment: Assignment): number;
   view(): View;
   /** The partition must be served from this tick on. */
-  opened(ownershipEpoch: OwnershipEpoch): void;
+  activated(ownershipEpoch: OwnershipEpoch): void;
 }
 
 export class Activations {
@@ -63,27 +63,27 @@ export class Activations {
     for (const ownershipEpoch of arrived) this.#waiting.delete(ownershipEpoch);
     if (this.#waiting.size > 0)
       this.#timer = runtime.after(Math.min(Math.max(nextMs, 1), waitMsMax), () => this.review());
-    if (arrived.length > 0) this.#arrive(arrived);
+    if (arrived.length > 0) this.#runOnOwn(arrived);
   }
 
   /**
    * Reactivates a partition whose handover was cancelled after `onRelease`. It stays sealed until `onOwn` has
    * run again.
    */
-  reopen(ownershipEpoch: OwnershipEpoch): void {
+  reactivate(ownershipEpoch: OwnershipEpoch): void {
     ownershipEpoch.state = "opening";
     ownershipEpoch.isKeptSealed = true;
-    this.#arrive([ownershipEpoch]);
+    this.#runOnOwn([ownershipEpoch]);
   }
 
   /** Runs `onOwn` and then activates the partitions, which no other node serves any more. */
-  #arrive(ownershipEpochs: readonly OwnershipEpoch[]): void {
+  #runOnOwn(ownershipEpochs: readonly OwnershipEpoch[]): void {
     const { hooks, onOwn } = this.#options;
     for (const ownershipEpoch of ownershipEpochs) ownershipEpoch.hooks = "owned";
     const own = onOwn();
     const open = (): void => {
       for (const ownershipEpoch of ownershipEpochs)
-        if (ownershipEpoch.state === "opening") this.#open(ownershipEpoch);
+        if (ownershipEpoch.state === "opening") this.#activate(ownershipEpoch);
     };
     // Without hooks or a host, a partition is served in the same tick in which the map assigns it.
     if (own.length === 0) open();
@@ -93,26 +93,26 @@ export class Activations {
     }
   }
 
-  #open(ownershipEpoch: OwnershipEpoch): void {
-    const { host, opened } = this.#options;
-    if (host === undefined || ownershipEpoch.isKeptSealed) opened(ownershipEpoch);
-    else void this.#openWhenReady(ownershipEpoch, host);
+  #activate(ownershipEpoch: OwnershipEpoch): void {
+    const { host, activated } = this.#options;
+    if (host === undefined || ownershipEpoch.isKeptSealed) activated(ownershipEpoch);
+    else void this.#activateWhenReady(ownershipEpoch, host);
   }
 
   /**
    * Waits until the replicas have all of the owner's data. Otherwise a read could return a value that a
    * failover rolls back.
    */
-  async #openWhenReady(ownershipEpoch: OwnershipEpoch, host: PartitionHost): Promise<void> {
-    const { log, opened, runtime } = this.#options;
+  async #activateWhenReady(ownershipEpoch: OwnershipEpoch, host: PartitionHost): Promise<void> {
+    const { log, activated, runtime } = this.#options;
     const { partition } = ownershipEpoch;
     for (;;) {
-      const told = ownershipEpoch.timesTold;
+      const updates = ownershipEpoch.replicaUpdates;
       try {
         await host.ready(partition);
         if (ownershipEpoch.state !== "opening") return;
         // Wait again if the set of replicas has changed meanwhile.
-        if (ownershipEpoch.timesTold === told) break;
+        if (ownershipEpoch.replicaUpdates === updates) break;
       } catch (error) {
         if (ownershipEpoch.state !== "opening") return;
         log.warn(
@@ -123,6 +123,6 @@ export class Activations {
         if (ownershipEpoch.state !== "opening") return;
       }
     }
-    opened(ownershipEpoch);
+    activated(ownershipEpoch);
   }
 }

@@ -38,23 +38,23 @@ export interface GatheredChangesOptions {
 export class GatheredChanges {
   readonly #options: GatheredChangesOptions;
   /** Each owner's latest request, by id. */
-  #asked = new Map<string, OwnersChanges>();
+  #requests = new Map<string, OwnersChanges>();
 
   constructor(options: GatheredChangesOptions) {
     this.#options = options;
   }
 
   add(asked: OwnersChanges): void {
-    if (this.#asked.size === 0) this.#options.runtime.after(gatherMs, () => void this.#publish());
-    this.#asked.set(asked.owner.id, asked);
+    if (this.#requests.size === 0) this.#options.runtime.after(gatherMs, () => void this.#publish());
+    this.#requests.set(asked.owner.id, asked);
   }
 
   async #publish(): Promise<void> {
     const { log, mapStore } = this.#options;
-    const all = [...this.#asked.values()];
-    this.#asked = new Map();
+    const all = [...this.#requests.values()];
+    this.#requests = new Map();
     try {
-      await mapStore.publish((base) => together(base, all));
+      await mapStore.publish((base) => mergeChanges(base, all));
     } catch (error) {
       // No retry is needed: the owners fall back to publishing their changes themselves.
       if (error instanceof RingcacheError && error.code === "CLOSED") return;
@@ -64,7 +64,7 @@ export class GatheredChanges {
 }
 
 /** Applies all requests that are based on `base`. Returns undefined if nothing changes. */
-function together(base: PartitionMap, all: readonly OwnersChanges[]): PartitionMap | undefined {
+function mergeChanges(base: PartitionMap, all: readonly OwnersChanges[]): PartitionMap | undefined {
   let next: PartitionMap | undefined;
   for (const asked of all) {
     if (!sameName(asked.base, base) && !mutants.gatherForAnyMap) continue;

@@ -16,7 +16,7 @@ afterEach(() => {
 });
 
 /** An assignment that this node owns, with the replica `b` as incoming owner. */
-const goes = { owner: "a", replicas: ["b"], incoming: "b" };
+const moving = { owner: "a", replicas: ["b"], incoming: "b" };
 
 async function sealed(partition = 0): Promise<void> {
   await until(() => node.events.includes(`seal ${partition}`), "it is being sealed");
@@ -31,7 +31,7 @@ describe("a partition that is handed over", () => {
     // Even with no replicas wanted, the incoming owner is a replica for a while.
     await node.publish({ 0: { incoming: "b" } });
     expect(node.taken()).toEqual(["fill 0 b"]);
-    expect(node.ownership.movesUnderWay).toBe(1);
+    expect(node.ownership.movesInProgress).toBe(1);
     await node.host.end("fill 0 b");
     await sealed();
     expect(node.assignment(0)).toMatchObject({ owner: "a", replicas: ["b"], incoming: "b" });
@@ -54,7 +54,7 @@ describe("a partition that is handed over", () => {
     expect(node.assignment(0)).toMatchObject({ incoming: "", wait: false });
     expect(node.taken()).toEqual(["release 0 done", "hand 0"]);
     expect(node.ownership.holds(0)).toBe(false);
-    expect(node.ownership.movesUnderWay).toBe(0);
+    expect(node.ownership.movesInProgress).toBe(0);
     // The partition is handed back, and the surplus replica is then dropped.
     await node.publish({ 0: { owner: "a", replicas: ["b"], came: "handover" } });
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
@@ -63,7 +63,7 @@ describe("a partition that is handed over", () => {
 
   test("is batched into one map with up to seven others, one target node at a time", async () => {
     node.host.manual.add("seal");
-    const assignments = Array.from({ length: 10 }, () => goes);
+    const assignments = Array.from({ length: 10 }, () => moving);
     await node.publish({ ...assignments, 10: { owner: "a", replicas: ["c"], incoming: "c" } });
     await sealed(7);
     await node.runtime.settle();
@@ -88,13 +88,13 @@ describe("a partition that is handed over", () => {
 
   test("moves even if a hook throws", async () => {
     node.release.push(() => Promise.reject(new Error("a hook's own trouble")));
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await until(() => node.assignment(0).owner === "b", "handed over");
   });
 
   test("isn't sealed until its dead replicas have been dropped", async () => {
     node.dead.add("c1");
-    await node.publish({ 0: { ...goes, replicas: ["b", "c"] } });
+    await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
     await until(() => node.assignment(0).owner === "b", "handed over");
     expect(node.taken().slice(-4)).toEqual(["activate 0", "backups 0 b1", "seal 0", "hand 0"]);
   });
@@ -106,7 +106,7 @@ describe("a partition that is handed over", () => {
   ])("stays for as long as its next owner is %s", async (_how, change) => {
     node.host.manual.add("fill");
     change();
-    await node.publish({ 0: { ...goes, wanted: ["b"] } });
+    await node.publish({ 0: { ...moving, wanted: ["b"] } });
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
     await node.runtime.advance(1_000);
     expect(node.assignment(0).owner).toBe("a");
@@ -119,7 +119,7 @@ describe("a move that is cancelled", () => {
   test("while the partition is sealed resumes serving without running a hook", async () => {
     node.noteHooks();
     node.host.manual.add("seal");
-    await node.publish({ 0: { ...goes, wanted: ["b"] } });
+    await node.publish({ 0: { ...moving, wanted: ["b"] } });
     await sealed();
     node.taken();
     await node.publish({ 0: { incoming: "" } });
@@ -133,7 +133,7 @@ describe("a move that is cancelled", () => {
 
   test("in favour of another node hands the partition to that node", async () => {
     node.host.manual.add("seal");
-    await node.publish({ 0: { ...goes, replicas: ["b", "c"] } });
+    await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
     await sealed();
     node.taken();
     await node.publish({ 0: { incoming: "c" } });
@@ -146,7 +146,7 @@ describe("a move that is cancelled", () => {
   test("while another partition of its batch is being sealed doesn't run onRelease", async () => {
     node.noteHooks();
     node.host.manual.add("seal");
-    await node.publish({ 0: { ...goes, wanted: ["b"] }, 1: goes });
+    await node.publish({ 0: { ...moving, wanted: ["b"] }, 1: moving });
     await sealed(1);
     await node.host.end("seal 0");
     node.taken();
@@ -162,7 +162,7 @@ describe("a move that is cancelled", () => {
     async (when) => {
       node.own.push((of) => void node.events.push(`own ${of.join()}`));
       const finish = node.slowHook("release");
-      await node.publish({ 0: { ...goes, wanted: ["b"] } });
+      await node.publish({ 0: { ...moving, wanted: ["b"] } });
       await until(() => node.events.includes("release 0"), "onRelease runs");
       // If the change is sent, it doesn't reach the store. Another map does.
       node.bucket.faults.push("lost");
@@ -187,7 +187,7 @@ describe("a move that is cancelled", () => {
 
   test("by a locally detected crash of the next owner resumes serving", async () => {
     node.host.manual.add("seal");
-    await node.publish({ 0: { ...goes, wanted: ["c"] } });
+    await node.publish({ 0: { ...moving, wanted: ["c"] } });
     await sealed();
     node.taken();
     node.dead.add("b1");
@@ -204,7 +204,7 @@ describe("a partition that can't be sealed", () => {
     ["takes too long", () => node.runtime.advance(1_001)],
   ])("because sealing %s is served meanwhile, and retried with back-off", async (_how, fail) => {
     node.host.manual.add("seal");
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await sealed();
     node.taken();
     await fail();
@@ -230,7 +230,7 @@ describe("a partition that can't be sealed", () => {
 describe("a handover whose map write is unanswered", () => {
   test("keeps the partition sealed until a map shows its owner", async () => {
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await until(() => node.bucket.writes >= 1, "it was sent");
     node.taken();
     node.dead.add("b1");
@@ -246,7 +246,7 @@ describe("a handover whose map write is unanswered", () => {
 
   test("completes without a second write if the first was stored", async () => {
     node.bucket.faults.push("stored-unanswered");
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await until(() => node.assignment(0).owner === "b", "handed over");
     await node.runtime.advance(1_000);
     expect(node.bucket.writes).toBe(1);
@@ -255,7 +255,7 @@ describe("a handover whose map write is unanswered", () => {
 
   test("is retried on the map that it conflicted with, and stays sealed throughout", async () => {
     node.bucket.faults.push("conflict", "lost");
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.taken();
     await node.publish({ 1: { owner: "c" } });
@@ -266,7 +266,7 @@ describe("a handover whose map write is unanswered", () => {
 
   test("resumes serving if its change was never sent because another publication hangs", async () => {
     node.host.manual.add("seal");
-    await node.publish({ 0: { ...goes, wanted: ["b"] }, 1: goes });
+    await node.publish({ 0: { ...moving, wanted: ["b"] }, 1: moving });
     await sealed(1);
     node.bucket.cutOff = true;
     // A publication by this node that is unrelated to ownership.
@@ -290,7 +290,7 @@ describe("a handover whose map write is unanswered", () => {
   test("unseals after a timeout with the unsealByTimer mutant", async () => {
     mutants.unsealByTimer = true;
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await until(() => node.bucket.writes === 1, "it was sent");
     await node.runtime.advance(301);
     expect(node.ownership.isActive(0)).toBe(true);
@@ -304,7 +304,7 @@ describe("after a handover whose map this node never saw", () => {
   async function unseen(assignment: Parameters<Owner["publish"]>[0][0]): Promise<string[]> {
     node.noteHooks();
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
-    await node.publish({ 0: { ...goes, replicas: ["b", "c"] } });
+    await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
@@ -332,7 +332,7 @@ describe("a handover during which this node", () => {
   test("is declared dead drops the partition and isn't retried", async () => {
     node.noteHooks();
     node.bucket.faults.push("lost");
-    await node.publish({ 0: goes, 1: { owner: "a" } });
+    await node.publish({ 0: moving, 1: { owner: "a" } });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.taken();
     node.ownership.loseAll(member("a", "a2"));
@@ -344,7 +344,7 @@ describe("a handover during which this node", () => {
 
   test("is marked dead in the map drops the partition", async () => {
     node.bucket.faults.push("lost", "lost");
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.taken();
     const promoted = { owner: "b", replicas: [], came: "promotion" } as const;
@@ -356,7 +356,7 @@ describe("a handover during which this node", () => {
     node.noteHooks();
     await node.publish({ 1: { owner: "a" } });
     node.bucket.cutOff = true;
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await until(() => node.bucket.writes === 1, "it was sent");
     await node.ownership.stop();
     expect(node.taken().filter((event) => event.startsWith("release"))).toEqual(["release 0", "release 1"]);
@@ -367,7 +367,7 @@ describe("a handover during which this node", () => {
   test("stops while sealing hands nothing over", async () => {
     node.noteHooks();
     node.host.manual.add("seal");
-    await node.publish({ 0: goes });
+    await node.publish({ 0: moving });
     await sealed();
     await node.ownership.stop();
     await node.host.end("seal 0");

@@ -40,9 +40,9 @@ export interface HandoversOptions {
   /** Publishes the handovers whose phase is `handing`. */
   publish(): void;
   /** Resumes serving after a handover was cancelled before `onRelease`. */
-  serveOn(ownershipEpoch: OwnershipEpoch): void;
+  resumeServing(ownershipEpoch: OwnershipEpoch): void;
   /** Runs `onOwn` again and then resumes serving, after a handover was cancelled once `onRelease` had run. */
-  reopen(ownershipEpoch: OwnershipEpoch): void;
+  reactivate(ownershipEpoch: OwnershipEpoch): void;
   /** Re-evaluates the partition's assignment. */
   review(ownershipEpoch: OwnershipEpoch): void;
 }
@@ -78,7 +78,7 @@ export class Handovers {
       // This node is still the owner in a newer map, so the change that it sent wasn't applied.
       if (handover.sentOn !== undefined && view.map.epoch > handover.sentOn) handover.sentOn = undefined;
       if (handover.sentOn !== undefined || handover.to.incarnation === to?.incarnation) return;
-      this.#callOff(ownershipEpoch);
+      this.#cancel(ownershipEpoch);
     }
     const begins =
       ownershipEpoch.state === "active" &&
@@ -182,7 +182,7 @@ export class Handovers {
     if (handing.length === 0 || this.#stopped) return;
     for (const step of handing) {
       step.handover.phase = "handing";
-      runtime.after(sealMsMax, () => this.#takeBack(step));
+      runtime.after(sealMsMax, () => this.#cancelIfUnsent(step));
     }
     publish();
     await Promise.all(handing.map(({ end }) => end));
@@ -201,11 +201,11 @@ export class Handovers {
    * Cancels a handover whose change still hasn't been sent to the store and may not be soon. Since nothing
    * was sent, it is safe to serve again.
    */
-  #takeBack(step: Step): void {
+  #cancelIfUnsent(step: Step): void {
     if (this.#stopped || !isCurrent(step)) return;
     if (step.handover.sentOn === undefined)
       this.#fail(step, new Error("the partition map can't be changed now"));
-    else this.#options.runtime.after(sealMsMax, () => this.#takeBack(step));
+    else this.#options.runtime.after(sealMsMax, () => this.#cancelIfUnsent(step));
   }
 
   #fail(step: Step, error: unknown): void {
@@ -227,16 +227,16 @@ export class Handovers {
       ownershipEpoch.pause = undefined;
       review(ownershipEpoch);
     });
-    this.#callOff(ownershipEpoch);
+    this.#cancel(ownershipEpoch);
     review(ownershipEpoch);
   }
 
-  #callOff(ownershipEpoch: OwnershipEpoch): void {
+  #cancel(ownershipEpoch: OwnershipEpoch): void {
     const { handover } = ownershipEpoch;
     if (handover !== undefined) this.#count(ownershipEpoch, handover, false);
     ownershipEpoch.handover = undefined;
-    if (ownershipEpoch.hooks === "released") this.#options.reopen(ownershipEpoch);
-    else this.#options.serveOn(ownershipEpoch);
+    if (ownershipEpoch.hooks === "released") this.#options.reactivate(ownershipEpoch);
+    else this.#options.resumeServing(ownershipEpoch);
     handover?.ended();
   }
 
@@ -255,7 +255,7 @@ export class Handovers {
   sent(ownershipEpoch: OwnershipEpoch): void {
     if (!mutants.unsealByTimer) return;
     this.#options.runtime.after(mutantUnsealMs, () => {
-      if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#options.serveOn(ownershipEpoch);
+      if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#options.resumeServing(ownershipEpoch);
     });
   }
 }

@@ -60,7 +60,7 @@ export interface OwnershipEpoch {
   /** The term and replicas last passed to the host, and the number of such updates. */
   term: number;
   replicas: readonly Member[];
-  timesTold: number;
+  replicaUpdates: number;
   /** `owned`: `onOwn` is running or has run. `released`: `onRelease` is running or has run. */
   hooks: "none" | "owned" | "released";
   /** By the target's id. */
@@ -88,7 +88,7 @@ export function newOwnershipEpoch(partition: number, since: number): OwnershipEp
     state: "opening",
     term: -1,
     replicas: [],
-    timesTold: 0,
+    replicaUpdates: 0,
     hooks: "none",
     syncs: new Map(),
     handover: undefined,

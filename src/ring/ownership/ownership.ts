@@ -74,7 +74,7 @@ export class Ownership {
   readonly #changes: OwnerChanges;
   #self: Member;
   #view: View;
-  #telling = false;
+  #isNotifyPending = false;
   #stopped = false;
 
   constructor(options: OwnershipOptions, self: Member, partitions: number) {
@@ -107,7 +107,7 @@ export class Ownership {
       onOwn: () => options.onOwn(),
       waitMs: (assignment) => options.waitMs(assignment),
       view: () => this.#view,
-      opened: (ownershipEpoch) => this.#opened(ownershipEpoch),
+      activated: (ownershipEpoch) => this.#activated(ownershipEpoch),
     });
     this.#syncs = new ReplicaSyncs({ runtime, log, host, counters, synced: () => this.#changes.wake() });
     this.#handovers = new Handovers({
@@ -123,8 +123,8 @@ export class Ownership {
         return assignment === undefined ? undefined : this.#view.successorOf(assignment);
       },
       publish: () => this.#changes.wake(),
-      serveOn: (ownershipEpoch) => this.#serveOn(ownershipEpoch),
-      reopen: (ownershipEpoch) => this.#activations.reopen(ownershipEpoch),
+      resumeServing: (ownershipEpoch) => this.#resumeServing(ownershipEpoch),
+      reactivate: (ownershipEpoch) => this.#activations.reactivate(ownershipEpoch),
       review: (ownershipEpoch) => {
         this.#review(ownershipEpoch);
         this.#startWork();
@@ -160,7 +160,7 @@ export class Ownership {
     return states;
   }
 
-  get movesUnderWay(): number {
+  get movesInProgress(): number {
     return this.#current().filter(({ assignment }) => assignment.incoming !== "").length;
   }
 
@@ -192,9 +192,9 @@ export class Ownership {
       const isOwner = isMember && assignment.owner === this.#self.id;
       const ownershipEpoch = this.#ownershipEpochs[partition];
       // A different `since` means that the partition left and came back in maps that this node didn't see.
-      const goesOn = isOwner && ownershipEpoch?.since === assignment.since;
-      if (ownershipEpoch !== undefined && !goesOn) this.#lose(ownershipEpoch, isMember, map);
-      if (goesOn) this.#review(ownershipEpoch!);
+      const isSameOwnership = isOwner && ownershipEpoch?.since === assignment.since;
+      if (ownershipEpoch !== undefined && !isSameOwnership) this.#lose(ownershipEpoch, isMember, map);
+      if (isSameOwnership) this.#review(ownershipEpoch!);
       else if (isOwner && !this.#options.hasLeft()) begun.push(this.#begin(partition, assignment));
     });
     for (const ownershipEpoch of begun) this.#activations.add(ownershipEpoch);
@@ -216,7 +216,7 @@ export class Ownership {
     for (const ownershipEpoch of this.#ownershipEpochs)
       if (ownershipEpoch !== undefined) this.#lose(ownershipEpoch, false, undefined);
     this.#view = new View(this.#options.mapStore.map, self, this.#options);
-    this.#tellChanged();
+    this.#notifyChanged();
   }
 
   /**
@@ -264,7 +264,7 @@ export class Ownership {
     if (assignment.term !== ownershipEpoch.term) {
       ownershipEpoch.replicas = this.#view.replicasOf(ownershipEpoch, assignment);
       ownershipEpoch.term = assignment.term;
-      ownershipEpoch.timesTold++;
+      ownershipEpoch.replicaUpdates++;
       this.#options.host?.setReplicas(ownershipEpoch.partition, assignment.term, ownershipEpoch.replicas);
     }
     this.#handovers.review(ownershipEpoch, assignment, this.#view);
@@ -278,22 +278,22 @@ export class Ownership {
     this.#handovers.start();
   }
 
-  #opened(ownershipEpoch: OwnershipEpoch): void {
-    if (ownershipEpoch.isKeptSealed) this.#serveOn(ownershipEpoch);
+  #activated(ownershipEpoch: OwnershipEpoch): void {
+    if (ownershipEpoch.isKeptSealed) this.#resumeServing(ownershipEpoch);
     else {
       ownershipEpoch.state = "active";
       this.#options.host?.activate(ownershipEpoch.partition);
-      this.#tellChanged();
+      this.#notifyChanged();
     }
     this.#review(ownershipEpoch);
     this.#startWork();
   }
 
-  #serveOn(ownershipEpoch: OwnershipEpoch): void {
+  #resumeServing(ownershipEpoch: OwnershipEpoch): void {
     ownershipEpoch.state = "active";
     ownershipEpoch.isKeptSealed = false;
     this.#options.host?.unseal(ownershipEpoch.partition);
-    this.#tellChanged();
+    this.#notifyChanged();
   }
 
   /**
@@ -311,7 +311,7 @@ export class Ownership {
     this.#handovers.endOwnershipEpoch(ownershipEpoch, handed);
     this.#syncs.endOwnershipEpoch(ownershipEpoch, map);
     this.#options.host?.release(partition, handed ? "handed" : isMember ? "taken" : "fenced");
-    this.#tellChanged();
+    this.#notifyChanged();
     if (!handed) {
       this.#options.log.debug(
         { event: "partition-taken", partition, state },
@@ -323,11 +323,11 @@ export class Ownership {
   }
 
   /** Coalesces the changes of one tick into one notification. */
-  #tellChanged(): void {
-    if (this.#telling) return;
-    this.#telling = true;
+  #notifyChanged(): void {
+    if (this.#isNotifyPending) return;
+    this.#isNotifyPending = true;
     microtask(() => {
-      this.#telling = false;
+      this.#isNotifyPending = false;
       if (!this.#stopped) this.#options.changed();
     });
   }

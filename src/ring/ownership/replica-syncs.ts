@@ -45,7 +45,7 @@ export class ReplicaSyncs {
       // A newer map shows whether the addition was applied.
       if (sync.sentOn !== undefined && view.map.epoch > sync.sentOn) sync.sentOn = undefined;
       if (assignment.replicas.includes(sync.to.id)) this.#end(sync);
-      else if (sync.sentOn === undefined && !view.isWanted(assignment, sync.to)) this.#callOff(sync);
+      else if (sync.sentOn === undefined && !view.isWanted(assignment, sync.to)) this.#cancel(sync);
     }
     let copies = view.stayingCopies(assignment);
     for (const to of view.missingOf(ownershipEpoch, assignment)) {
@@ -61,9 +61,9 @@ export class ReplicaSyncs {
    */
   endOwnershipEpoch(ownershipEpoch: OwnershipEpoch, map: PartitionMap | undefined): void {
     for (const sync of [...ownershipEpoch.syncs.values()]) {
-      if (sync.sentOn === undefined) this.#callOff(sync);
+      if (sync.sentOn === undefined) this.#cancel(sync);
       else if (map !== undefined && !holdsPartition(map, ownershipEpoch.partition, sync.to))
-        this.#callOff(sync);
+        this.#cancel(sync);
       else this.#end(sync);
     }
   }
@@ -156,7 +156,7 @@ export class ReplicaSyncs {
   }
 
   /** Cancels the sync, which invalidates the data that the target has received. */
-  #callOff(sync: ReplicaSync): void {
+  #cancel(sync: ReplicaSync): void {
     const { state, to } = sync;
     this.#end(sync);
     if (state === "running" || state === "filled")

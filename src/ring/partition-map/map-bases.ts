@@ -17,17 +17,17 @@ import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
 
 export const mapKey = "table";
 /** The feature level from which every member understands deltas. Below it, each map is written in full. */
-const changesLevel = 2;
+const deltaLevel = 2;
 const keysMax = 16;
 /** The maximum number of attempts to store a base when other nodes write the same key. */
-const keepsMax = 3;
+const storeAttemptsMax = 3;
 const ageMax = 12;
 /**
  * A larger delta should get a newer base. That costs the store one full map and saves every node the
  * accumulated delta. The trade-off is about the same for any cluster size, since each node has a few dozen
  * partitions.
  */
-const changeBytes = 1_024;
+const deltaBytesMax = 1_024;
 /** Rebasing is randomized so that concurrent publishers don't all write a new base. */
 const rebaseChance = 0.3;
 /** The number of recent maps kept, because another node may have made one of them a base. */
@@ -72,19 +72,19 @@ export class MapBases {
 
   /** Encodes `next`, the successor of the published map `present`, storing a new base first if necessary. */
   async encode(next: PartitionMap, present: PartitionMap): Promise<Uint8Array> {
-    if (featureLevelOf(next) < changesLevel || !this.#recent.includes(present)) return encodeMap(next);
+    if (featureLevelOf(next) < deltaLevel || !this.#recent.includes(present)) return encodeMap(next);
     // A map that adds members gets a fresh base, so that newcomers are sure to find it.
     const isSame = next.members.length <= present.members.length;
     const base = this.#baseOf.get(present);
     const mayStay = base !== undefined && isSame && next.epoch - base.epoch <= ageMax;
-    const value = mayStay ? this.#change(next, base) : undefined;
-    const isShort = value !== undefined && value.length <= changeBytes;
+    const value = mayStay ? this.#encodeDelta(next, base) : undefined;
+    const isShort = value !== undefined && value.length <= deltaBytesMax;
     if (value !== undefined && (isShort || this.#runtime.random() > rebaseChance)) return value;
-    if (await this.#keep(present, mayStay)) return this.#change(next, present);
+    if (await this.#storeBase(present, mayStay)) return this.#encodeDelta(next, present);
     return value ?? encodeMap(next);
   }
 
-  #change(next: PartitionMap, base: PartitionMap): Uint8Array {
+  #encodeDelta(next: PartitionMap, base: PartitionMap): Uint8Array {
     return encodeMap(next, base, this.#revisions.get(keyFor(base)));
   }
 
@@ -165,11 +165,11 @@ export class MapBases {
    * is still usable. A conflict then ends the attempt without a read, since the other writer may well have
    * stored the same base.
    */
-  async #keep(map: PartitionMap, canWait: boolean): Promise<boolean> {
+  async #storeBase(map: PartitionMap, canWait: boolean): Promise<boolean> {
     const key = keyFor(map);
     const value = encodeMap(map);
     try {
-      for (let attempts = 0; attempts < keepsMax; attempts++) {
+      for (let attempts = 0; attempts < storeAttemptsMax; attempts++) {
         const known = this.#revisions.get(key) ?? 0;
         const result =
           known === 0 ? await this.#bucket.create(key, value) : await this.#bucket.update(key, value, known);

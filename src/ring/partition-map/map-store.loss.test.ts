@@ -36,10 +36,10 @@ async function node(writer: string, history = "ours", before?: PartitionMap): Pr
   const mapStore = new MapStore({ bucket, partitions: 2, runtime, log: silentLog, writer, history });
   made.push(mapStore);
   const told: string[] = [];
-  mapStore.onLoss({ lost: () => void told.push("lost"), undone: () => void told.push("undone") });
+  mapStore.onLoss({ lost: () => void told.push("lost"), rolledBack: () => void told.push("undone") });
   mapStore.subscribe((map) => void told.push(String(map.epoch)));
   await mapStore.start();
-  if (before !== undefined) mapStore.recall(before);
+  if (before !== undefined) mapStore.adoptFromDisk(before);
   return { mapStore, bucket, told };
 }
 
@@ -292,7 +292,7 @@ test.each([0, 2])(
     await publish(a, later);
     const back = await node("b", "b's own", before);
     expect(back.mapStore.isRestoring).toBe(true);
-    await back.mapStore.look();
+    await back.mapStore.checkRestored();
     await back.mapStore.writeBack();
     expect(back.mapStore.isRestoring).toBe(false);
     for (const { mapStore } of [a, back]) expect(mapStore.map.epoch).toBe(3 + later);

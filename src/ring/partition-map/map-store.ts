@@ -18,7 +18,14 @@ import { addClaim } from "./claim.ts";
 import { MapBases, mapKey } from "./map-bases.ts";
 import { encodeMap } from "./map-wire.ts";
 import { announceNewerMap, decodeNewerMap, isAheadOf, type NewerMap, newerMapKey } from "./newer-map.ts";
-import { emptyMap, follows, isAnother, type PartitionMap, undoes, withHistory } from "./partition-map.ts";
+import {
+  emptyMap,
+  follows,
+  isDifferentCluster,
+  type PartitionMap,
+  rollsBack,
+  withHistory,
+} from "./partition-map.ts";
 import { decodeRecoveryRequest, type RecoveryRequest, recoveryKey } from "./recovery-request.ts";
 
 /** Delay between retries while the store doesn't answer or returns stale reads. */
@@ -47,7 +54,7 @@ export interface LossListener {
    */
   lost(why: string | undefined): void;
   /** The new map rolls back maps that this node has seen and may have acted on. */
-  undone(): void;
+  rolledBack(): void;
 }
 
 export class MapStore {
@@ -61,7 +68,7 @@ export class MapStore {
   #map: PartitionMap;
   #revision = 0;
   /** Incremented whenever the store loses its data, which invalidates earlier revisions. */
-  #life = 0;
+  #storeLosses = 0;
   /** Resolves when all maps received so far have been decoded, including fetching their bases. */
   #reading: Promise<void> = Promise.resolve();
   #attempts = 0;
@@ -73,14 +80,14 @@ export class MapStore {
   #restoration: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
   #restorations = 0;
   /** The map comes from this node's disk. The store may have one after all, if its first answer was stale. */
-  #isRecalled = false;
+  #isFromDisk = false;
   /**
    * A stored value that the restoration must overwrite, such as the map of a node that started on the empty
    * store.
    */
   #intruder = { revision: 0, epoch: 0 };
   /** The last revision that overwrote or deleted the map in an otherwise intact store; 0 if none did. */
-  #spoiltAt = 0;
+  #overwrittenAt = 0;
 
   constructor(options: MapStoreOptions) {
     this.#options = options;
@@ -110,7 +117,9 @@ export class MapStore {
    */
   get generation(): string {
     const { generation } = this.#options.bucket;
-    return this.#spoiltAt === 0 || generation === "" ? generation : `${generation}/${this.#spoiltAt}`;
+    return this.#overwrittenAt === 0 || generation === ""
+      ? generation
+      : `${generation}/${this.#overwrittenAt}`;
   }
 
   /** The listener is called in the tick in which this node learns of a newer map. */
@@ -147,20 +156,20 @@ export class MapStore {
   }
 
   /** Adopts the map from this node's disk because the store has none, and starts restoring it. */
-  recall(saved: PartitionMap): void {
-    this.#isRecalled = true;
+  adoptFromDisk(saved: PartitionMap): void {
+    this.#isFromDisk = true;
     this.#replace(saved);
     this.#beginRestoration(undefined);
   }
 
   /** The map that is being restored comes from this node's disk. */
-  get isRecalled(): boolean {
-    return this.#isRecalled;
+  get isFromDisk(): boolean {
+    return this.#isFromDisk;
   }
 
   /** Whether an operator has requested that the map from this node's disk be restored. */
   get isRecoveryRequested(): boolean {
-    return this.#isRecalled && this.recoveryRequest !== undefined;
+    return this.#isFromDisk && this.recoveryRequest !== undefined;
   }
 
   /** Defined while some node's data folder is known to be ahead of {@link map}. */
@@ -219,7 +228,7 @@ export class MapStore {
   }
 
   /** Reads the store to see whether another node has restored the map, because the watch may lag. */
-  async look(): Promise<void> {
+  async checkRestored(): Promise<void> {
     if (this.isRestoring && !this.#closed) await this.#catchUp(0);
   }
 
@@ -253,14 +262,14 @@ export class MapStore {
         "the coordination store did not confirm restoring the partition map",
       );
     }
-    await this.look();
+    await this.checkRestored();
   }
 
   /**
    * Adopts the stored map, for when no node is left that could restore the known one. Returns false if the
    * store has none.
    */
-  async giveWay(): Promise<boolean> {
+  async adoptStored(): Promise<boolean> {
     const entry = await this.#options.bucket.get(mapKey);
     const map = entry && (await this.#bases.read(entry.value, entry.revision));
     if (entry === undefined || map === undefined || typeof map === "string" || !this.isRestoring)
@@ -293,7 +302,7 @@ export class MapStore {
    * Adopts a peer's {@link published} map from the same store generation, as if the watch had delivered it.
    * Returns true if it was newer.
    */
-  overhear(value: Uint8Array, revision: number): boolean {
+  adoptFromPeer(value: Uint8Array, revision: number): boolean {
     const { epoch } = this.#map;
     if (!this.isRestoring && epoch > 0) this.#adopt(value, revision);
     return this.#map.epoch > epoch;
@@ -305,7 +314,7 @@ export class MapStore {
       while (this.#restoration !== undefined && !this.#closed) await this.#restoration.ended;
       if (this.#closed) throw new RingcacheError("CLOSED", "the ring was closed");
       const base = this.#revision;
-      const life = this.#life;
+      const life = this.#storeLosses;
       const next = change(this.#map);
       if (next === undefined) return;
       const history = this.#map.epoch > 0 ? this.#map.history : undefined;
@@ -314,7 +323,7 @@ export class MapStore {
       const value = await this.#bases.encode(map, this.#map);
       // The store may have lost its data meanwhile, in which case the same revision number means something
       // else.
-      if (life !== this.#life || base !== this.#revision || this.isRestoring) continue;
+      if (life !== this.#storeLosses || base !== this.#revision || this.isRestoring) continue;
       try {
         const result =
           base === 0
@@ -363,13 +372,13 @@ export class MapStore {
   }
 
   #lost(): void {
-    this.#life++;
+    this.#storeLosses++;
     this.recoveryRequest = undefined;
     this.#newerMap = undefined;
     this.#bases.forget();
     this.#revision = 0;
     this.#intruder = { revision: 0, epoch: 0 };
-    this.#spoiltAt = 0;
+    this.#overwrittenAt = 0;
     // A node that has seen no map has nothing to restore.
     if (this.#closed || this.#map.epoch === 0) return;
     this.#beginRestoration("the coordination store has lost its data");
@@ -379,7 +388,7 @@ export class MapStore {
    * Handles an invalid or outdated value under the map's key. No node publishes one, so it was written
    * externally, for example by hand.
    */
-  #spoilt(why: string, revision: number, epoch: number): void {
+  #handleOverwrite(why: string, revision: number, epoch: number): void {
     if (this.#map.epoch === 0) {
       // A node that knows the map will restore it. If there is none, the first map overwrites this revision.
       this.#revision = revision;
@@ -392,7 +401,7 @@ export class MapStore {
     }
     this.#revision = 0;
     this.#intruder = { revision, epoch };
-    this.#spoiltAt = revision;
+    this.#overwrittenAt = revision;
     this.#beginRestoration(`the coordination store no longer has the latest partition map: ${why}`);
   }
 
@@ -409,8 +418,8 @@ export class MapStore {
 
   #endRestoration(): void {
     this.#restorations++;
-    this.#isRecalled = false;
-    this.#spoiltAt = 0;
+    this.#isFromDisk = false;
+    this.#overwrittenAt = 0;
     this.#restoration?.end();
     this.#restoration = undefined;
   }
@@ -424,9 +433,9 @@ export class MapStore {
   }
 
   async #takeLater(found: Promise<PartitionMap | string | undefined>, revision: number): Promise<void> {
-    const life = this.#life;
+    const life = this.#storeLosses;
     const [map] = await Promise.all([found, this.#reading]);
-    if (map !== undefined && life === this.#life && this.#isNew(revision)) this.#take(map, revision);
+    if (map !== undefined && life === this.#storeLosses && this.#isNew(revision)) this.#take(map, revision);
   }
 
   #isNew(revision: number): boolean {
@@ -438,22 +447,22 @@ export class MapStore {
     const isMap = typeof found !== "string";
     const epoch = isMap ? found.epoch : 0;
     const known = this.#map;
-    const isBack = isMap && this.#restoration !== undefined && this.#isBack(found);
-    if (this.#restoration !== undefined && !isBack) {
+    const isRestored = isMap && this.#restoration !== undefined && this.#isRestored(found);
+    if (this.#restoration !== undefined && !isRestored) {
       // All nodes must agree on the revision in `generation`, and some may have seen only this one.
-      if (this.#spoiltAt > 0) this.#spoilt("it was overwritten again", revision, epoch);
+      if (this.#overwrittenAt > 0) this.#handleOverwrite("it was overwritten again", revision, epoch);
       else this.#intruder = { revision, epoch };
       return;
     }
-    if (!isMap || (epoch <= known.epoch && !isBack)) {
+    if (!isMap || (epoch <= known.epoch && !isRestored)) {
       const refused = { event: "table-refused", epoch, known: known.epoch, revision } as const;
       if (isMap) this.#options.log.error(refused, "rejected an outdated partition map");
-      this.#spoilt(isMap ? `it holds partition map ${epoch}` : found, revision, epoch);
+      this.#handleOverwrite(isMap ? `it holds partition map ${epoch}` : found, revision, epoch);
       return;
     }
     const map = found;
     if (this.#restoration !== undefined) this.#endRestoration();
-    if (isAnother(map.history, known.history)) {
+    if (isDifferentCluster(map.history, known.history)) {
       this.#options.log.error(
         { event: "platform-replaced", epoch: map.epoch },
         "this node started while the coordination store was empty: joining the restored cluster",
@@ -468,7 +477,7 @@ export class MapStore {
     this.#map = map;
     this.#bases.follow(map);
     // Report a rollback before any listener acts on the map.
-    if (undoes(map, previous)) this.#lossListener?.undone();
+    if (rollsBack(map, previous)) this.#lossListener?.rolledBack();
     for (const listener of [...this.#listeners]) listener(map, previous);
   }
 
@@ -476,10 +485,11 @@ export class MapStore {
    * Whether this map ends the restoration: it was restored by a node that knew the lost history, or was never
    * lost.
    */
-  #isBack(map: PartitionMap): boolean {
+  #isRestored(map: PartitionMap): boolean {
     const { epoch, history } = this.#map;
     const later = (map.history?.restoredFrom ?? 0) - (history?.restoredFrom ?? 0);
-    if (later === 0) return this.#isRecalled && map.epoch >= epoch && !isAnother(map.history, history);
+    if (later === 0)
+      return this.#isFromDisk && map.epoch >= epoch && !isDifferentCluster(map.history, history);
     return later > 0 && follows(map, this.#map);
   }
 

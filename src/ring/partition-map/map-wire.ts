@@ -8,7 +8,7 @@
  */
 import { type Assignment, type Member, namedIn, type PartitionMap, redisAddressOf } from "./partition-map.ts";
 
-const comings = ["empty", "handover", "promotion"] as const;
+const origins = ["empty", "handover", "promotion"] as const;
 const deaths: readonly unknown[] = ["", "gone", "silent"] satisfies Member["dead"][];
 
 type WireAssignment = [
@@ -54,7 +54,7 @@ export function encodeMap(map: PartitionMap, base?: PartitionMap, baseRevision?:
     assignment.replicas.map(at),
     assignment.term,
     assignment.since,
-    comings.indexOf(assignment.came),
+    origins.indexOf(assignment.came),
     assignment.wait ? 1 : 0,
     at(assignment.incoming),
     assignment.wanted.map(at),
@@ -179,8 +179,8 @@ function mapFrom(
 
 function assignmentFrom(wireAssignment: WireAssignment, id: (index: number) => string): Assignment {
   const [owner, replicas, term, since, came, wait, incoming, wanted] = wireAssignment;
-  const coming = comings[came];
-  if (coming === undefined || !Number.isSafeInteger(term) || !Number.isSafeInteger(since)) {
+  const origin = origins[came];
+  if (origin === undefined || !Number.isSafeInteger(term) || !Number.isSafeInteger(since)) {
     throw new Error("it has an invalid assignment");
   }
   return {
@@ -188,7 +188,7 @@ function assignmentFrom(wireAssignment: WireAssignment, id: (index: number) => s
     replicas: replicas.map(id),
     term,
     since,
-    came: coming,
+    came: origin,
     wait: wait === 1,
     incoming: id(incoming),
     wanted: wanted.map(id),

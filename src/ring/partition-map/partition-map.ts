@@ -104,22 +104,22 @@ export function withHistory({ id = "", restoredFrom }: { id: string | undefined;
 }
 
 /** Whether the two histories are known to belong to different clusters. */
-export function isAnother(a: History | undefined, b: History | undefined): boolean {
+export function isDifferentCluster(a: History | undefined, b: History | undefined): boolean {
   return a !== undefined && b !== undefined && a.id !== b.id;
 }
 
 /** Whether the map is later than `known` in the same history. */
 export function follows(map: PartitionMap, known: PartitionMap): boolean {
-  return map.epoch > known.epoch && !isAnother(map.history, known.history);
+  return map.epoch > known.epoch && !isDifferentCluster(map.history, known.history);
 }
 
 /**
  * Whether the map rolls back `known`: it belongs to another cluster, or was restored from an earlier epoch.
  */
-export function undoes(map: PartitionMap, known: PartitionMap): boolean {
+export function rollsBack(map: PartitionMap, known: PartitionMap): boolean {
   const from = map.history?.restoredFrom ?? 0;
   const isRestored = from !== (known.history?.restoredFrom ?? 0);
-  return isAnother(map.history, known.history) || (isRestored && known.epoch > from);
+  return isDifferentCluster(map.history, known.history) || (isRestored && known.epoch > from);
 }
 
 const emptyAssignment: Assignment = {

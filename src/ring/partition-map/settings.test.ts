@@ -91,7 +91,7 @@ describe("after the store has lost the settings", () => {
     const told: Settings[] = [];
     followSettings(bucket, theirs, silentLog, {
       changed: (settings) => void told.push(settings),
-      spoilt: () => {},
+      corrupted: () => {},
     });
     await runtime.settle();
     expect(told).toEqual([]);
@@ -113,7 +113,7 @@ describe("after the store has lost the settings", () => {
     const log = { ...silentLog, error: (fields: object) => void errors.push(fields) };
     followSettings(bucket, ours, log, {
       changed: () => errors.push({ event: "told" }),
-      spoilt: () => {},
+      corrupted: () => {},
     });
     while (!(await restoreSettings(bucket, { ...ours, partitions: 32 }, silentLog)));
     await runtime.settle();

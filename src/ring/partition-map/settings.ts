@@ -81,14 +81,14 @@ export interface SettingsListener {
    */
   changed(settings: Settings): void;
   /** The settings were deleted or overwritten with an unreadable value. See {@link restoreSettings}. */
-  spoilt(): void;
+  corrupted(): void;
 }
 
 export function followSettings(
   bucket: Bucket,
   settings: Settings,
   log: Log,
-  { changed, spoilt }: SettingsListener,
+  { changed, corrupted }: SettingsListener,
 ): Watch {
   let hasSeenLoss = false;
   let known = settings;
@@ -96,7 +96,7 @@ export function followSettings(
     change: ({ key, value }: Change) => {
       if (key !== settingsKey) return;
       if (value === undefined || !isReadable(value)) {
-        spoilt();
+        corrupted();
         return;
       }
       if (hasSeenLoss || sameSettings(value, known)) return;
@@ -133,9 +133,10 @@ interface StoredSettings {
 /** Throws if the value is malformed. For another format version, only `version` is validated. */
 function decode(value: Uint8Array): StoredSettings {
   const found = JSON.parse(Buffer.from(value).toString("utf8")) as StoredSettings;
-  const isOfNow = found.version === formatVersion;
+  const isCurrentFormat = found.version === formatVersion;
   const isWhole = Number.isInteger(found.partitions) && secretPattern.test(found.secret);
-  if (!Number.isInteger(found.version) || (isOfNow && !isWhole)) throw new Error("invalid settings record");
+  if (!Number.isInteger(found.version) || (isCurrentFormat && !isWhole))
+    throw new Error("invalid settings record");
   return found;
 }
 

@@ -5,7 +5,7 @@ import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { MapStore } from "./map-store.ts";
 import { emptyMap, featureLevelOf, type Member, type PartitionMap } from "./partition-map.ts";
-import { misfitOf, requireFit, Upgrade } from "./upgrade.ts";
+import { releaseMismatchOf, requireCompatible, Upgrade } from "./upgrade.ts";
 
 const minuteMs = 60_000;
 const before: About = { release: "1.0.0", protocols: [2, 3], level: 3 };
@@ -97,32 +97,34 @@ test("a client of an older release holds the feature level back", async () => {
   await runtime.advance(61 * minuteMs);
   expect([level(), await upgrade.finish()]).toEqual([3, 3]);
   clients = [];
-  upgrade.look();
+  upgrade.check();
   await runtime.advance(61 * minuteMs);
   expect(level()).toBe(4);
 });
 
 test("a client is refused while an older member could mistake it for a member", () => {
   const map = { ...emptyMap(1), members: [member("a", after)], featureLevel: 1 };
-  expect(() => requireFit(map, member("job", after), "client")).toThrow(/an older release/);
-  expect(() => requireFit(map, member("b", after), "member")).not.toThrow();
-  expect(() => requireFit({ ...map, featureLevel: 2 }, member("job", after), "client")).not.toThrow();
+  expect(() => requireCompatible(map, member("job", after), "client")).toThrow(/an older release/);
+  expect(() => requireCompatible(map, member("b", after), "member")).not.toThrow();
+  expect(() => requireCompatible({ ...map, featureLevel: 2 }, member("job", after), "client")).not.toThrow();
 });
 
 test("a node is incompatible if it lacks the cluster's feature level or shares no protocol with a member", () => {
   const map = (members: Member[], featureLevel: number): PartitionMap => {
     return { ...emptyMap(1), members, featureLevel };
   };
-  expect(misfitOf(map([member("a", before)], 3), member("b", after))).toBe("");
-  expect(misfitOf(map([member("a", after)], 3), member("b", before))).toBe("");
-  expect(misfitOf(map([member("a", after)], 4), member("b", before))).toBe(
+  expect(releaseMismatchOf(map([member("a", before)], 3), member("b", after))).toBe("");
+  expect(releaseMismatchOf(map([member("a", after)], 3), member("b", before))).toBe("");
+  expect(releaseMismatchOf(map([member("a", after)], 4), member("b", before))).toBe(
     "it runs ringcache 1.0.0, but the cluster requires ringcache 1.1.0 " +
       "(feature level 4, 1.0.0 supports 3): start that release",
   );
-  expect(misfitOf(map([member("a"), member("c", before)], 1), member("b", after))).toBe(
+  expect(releaseMismatchOf(map([member("a"), member("c", before)], 1), member("b", after))).toBe(
     "it runs ringcache 1.1.0, which has no protocol in common with ringcache 0.1.0 of a: " +
       "upgrade through an intermediate release",
   );
   // A dead member's protocols don't matter.
-  expect(misfitOf(map([member("a", undefined, { dead: "silent" })], 1), member("b", after))).toBe("");
+  expect(releaseMismatchOf(map([member("a", undefined, { dead: "silent" })], 1), member("b", after))).toBe(
+    "",
+  );
 });

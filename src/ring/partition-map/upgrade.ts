@@ -16,7 +16,7 @@ import { aboutOf, featureLevelOf, livingMembers, type Member, type PartitionMap 
 const clientsLevel = 2;
 const hourMs = 3_600_000;
 /** After the hour, how often a member rechecks whether it is the coordinator and must raise the level. */
-const lookAgainMs = 60_000;
+const recheckMs = 60_000;
 
 /** The highest level that all these members support. Dead members count, because they may return. */
 export function commonLevel(members: readonly Member[]): number {
@@ -24,7 +24,7 @@ export function commonLevel(members: readonly Member[]): number {
 }
 
 /** Sets a new cluster's feature level to the highest that its first members support. */
-export function begun(map: PartitionMap): PartitionMap {
+export function withInitialLevel(map: PartitionMap): PartitionMap {
   return { ...map, featureLevel: commonLevel(map.members) };
 }
 
@@ -41,7 +41,7 @@ function raised(map: PartitionMap, clients: readonly Member[]): PartitionMap | u
  * Why the node's release is incompatible with the cluster, as a sentence without a final period; empty if it
  * is compatible.
  */
-export function misfitOf(map: PartitionMap, node: Member): string {
+export function releaseMismatchOf(map: PartitionMap, node: Member): string {
   const about = aboutOf(node);
   const level = featureLevelOf(map);
   const names = (members: readonly Member[]): string =>
@@ -74,7 +74,7 @@ export function isCertified(map: PartitionMap, id: string): boolean {
 }
 
 /** Why the member's link protection is too weak for the cluster; empty if it isn't. */
-export function linkMisfitOf(map: PartitionMap, member: Member): string {
+export function linkMismatchOf(map: PartitionMap, member: Member): string {
   const isWeaker = aboutOf(member).links !== "certificate" && isCertified(map, member.id);
   return isWeaker
     ? "all members use certificates for the links between them. Start it with --peer-tls certificate"
@@ -82,11 +82,11 @@ export function linkMisfitOf(map: PartitionMap, member: Member): string {
 }
 
 /** Throws RELEASE_REFUSED; for a client also UPGRADE_INCOMPLETE. */
-export function requireFit(map: PartitionMap, self: Member, role: Role): void {
-  const misfit = misfitOf(map, self);
+export function requireCompatible(map: PartitionMap, self: Member, role: Role): void {
+  const misfit = releaseMismatchOf(map, self);
   if (misfit !== "")
     throw new RingcacheError("RELEASE_REFUSED", `${self.id} can't join the cluster: ${misfit}.`);
-  const linkMisfit = linkMisfitOf(map, self);
+  const linkMisfit = linkMismatchOf(map, self);
   if (linkMisfit !== "")
     throw new RingcacheError("JOIN_REFUSED", `${self.id} can't join the cluster: ${linkMisfit}.`);
   if (role === "member" || featureLevelOf(map) >= clientsLevel) return;
@@ -128,7 +128,7 @@ export class Upgrade {
 
   constructor(options: UpgradeOptions) {
     this.#options = options;
-    options.mapStore.subscribe(() => this.look());
+    options.mapStore.subscribe(() => this.check());
   }
 
   stop(): void {
@@ -152,7 +152,7 @@ export class Upgrade {
   }
 
   /** To be called whenever the clients have changed. */
-  look(): void {
+  check(): void {
     const { clients, mapStore } = this.#options;
     const level = raised(mapStore.map, clients())?.featureLevel ?? 0;
     if (level === this.#level) return;
@@ -163,7 +163,7 @@ export class Upgrade {
 
   #schedule(delayMs: number): void {
     this.#timer = this.#options.runtime.after(delayMs, () => {
-      this.#schedule(lookAgainMs);
+      this.#schedule(recheckMs);
       if (this.#options.coordinates()) this.finish().catch(() => undefined);
     });
   }

@@ -6,51 +6,54 @@ import type { Member } from "../partition-map/partition-map.ts";
 import { ownerShares } from "./shares.ts";
 
 /** The member index that means "none". */
-export const nobody = -1;
+export const noMember = -1;
 
 /**
  * The planner's working state: the live members and, per partition, the indexes of the members assigned to
  * it.
  */
-export interface Seats {
+export interface Layout {
   readonly members: readonly Member[];
-  /** The current owner; `nobody` if the partition must restart empty. */
+  /** The current owner; `noMember` if the partition must restart empty. */
   readonly owner: Int32Array;
-  /** The planned owner, never a leaving member; `nobody` while undecided. */
+  /** The planned owner, never a leaving member; `noMember` while undecided. */
   readonly target: Int32Array;
   /** The replicas, which could take over without a data transfer. */
   readonly replicas: (readonly number[])[];
   /** Partitions that are blocked on something else, and don't count towards any member's share. */
-  readonly apart: Uint8Array;
+  readonly excluded: Uint8Array;
 }
 
 /**
- * Gives every partition that isn't `apart` a target, unless all members are leaving. Counted by target, the
+ * Gives every partition that isn't `excluded` a target, unless all members are leaving. Counted by target, the
  * staying members then have their shares. As few partitions as possible change their existing target or
  * owner.
  */
-export function balance(seats: Seats, replicaCount: number): void {
-  const surplus = surplusOf(seats, replicaCount);
+export function balance(layout: Layout, replicaCount: number): void {
+  const surplus = surplusOf(layout, replicaCount);
   if (surplus === undefined) return;
-  takeBack(seats, surplus);
-  for (const underWay of [true, false]) giveToReplicas(seats, surplus, underWay);
-  for (const underWay of [true, false]) giveUp(seats, surplus, underWay);
-  assign(seats, surplus);
+  cancelMoves(layout, surplus);
+  for (const moving of [true, false]) giveToReplicas(layout, surplus, moving);
+  for (const moving of [true, false]) releaseSurplus(layout, surplus, moving);
+  assign(layout, surplus);
 }
 
 /**
  * Per member, the number of partitions that target it minus its share; undefined if no member stays. When
  * members tie for an extra partition, one that already has it wins, because any other choice costs a move.
  */
-function surplusOf({ members, owner, target, apart }: Seats, replicaCount: number): Int32Array | undefined {
+function surplusOf(
+  { members, owner, target, excluded }: Layout,
+  replicaCount: number,
+): Int32Array | undefined {
   if (members.every(({ leaving }) => leaving)) return undefined;
   const count = new Int32Array(members.length);
   const owned = new Int32Array(members.length);
   let size = 0;
   target.forEach((i, partition) => {
-    if (apart[partition] === 1) return;
+    if (excluded[partition] === 1) return;
     size++;
-    if (i === nobody) return;
+    if (i === noMember) return;
     count[i]!++;
     if (owner[partition] === i) owned[i]!++;
   });
@@ -62,17 +65,17 @@ function surplusOf({ members, owner, target, apart }: Seats, replicaCount: numbe
   return count.map((rows, i) => rows - shares[i]!);
 }
 
-function isUnderWay({ owner, target }: Seats, partition: number): boolean {
+function isMoving({ owner, target }: Layout, partition: number): boolean {
   return target[partition] !== owner[partition];
 }
 
 /** First cancels moves from an owner below its share to a member above its share, which saves a transfer. */
-function takeBack(seats: Seats, surplus: Int32Array): void {
-  const { owner, target } = seats;
+function cancelMoves(layout: Layout, surplus: Int32Array): void {
+  const { owner, target } = layout;
   for (let partition = 0; partition < target.length; partition++) {
     const from = target[partition]!;
     const back = owner[partition]!;
-    if (from === nobody || !isUnderWay(seats, partition) || surplus[from]! <= 0) continue;
+    if (from === noMember || !isMoving(layout, partition) || surplus[from]! <= 0) continue;
     if (surplus[back]! >= 0) continue;
     target[partition] = back;
     surplus[from]!--;
@@ -84,14 +87,14 @@ function takeBack(seats: Seats, surplus: Int32Array): void {
  * Next, gives surplus partitions to replicas that are below their share, which needs a handover but no
  * transfer.
  */
-function giveToReplicas(seats: Seats, surplus: Int32Array, underWay: boolean): void {
-  const { target, replicas } = seats;
+function giveToReplicas(layout: Layout, surplus: Int32Array, moving: boolean): void {
+  const { target, replicas } = layout;
   // Iterate from the end, so that a member's remaining partitions tend to form one range of slots.
   for (let partition = target.length - 1; partition >= 0; partition--) {
     const from = target[partition]!;
-    if (from === nobody || surplus[from]! <= 0 || isUnderWay(seats, partition) !== underWay) continue;
+    if (from === noMember || surplus[from]! <= 0 || isMoving(layout, partition) !== moving) continue;
     const to = replicaThatLacks(replicas[partition]!, surplus);
-    if (to === nobody) continue;
+    if (to === noMember) continue;
     target[partition] = to;
     surplus[from]!--;
     surplus[to]!++;
@@ -99,13 +102,13 @@ function giveToReplicas(seats: Seats, surplus: Int32Array, underWay: boolean): v
 }
 
 /** Clears the targets of the remaining surplus, for {@link assign} to distribute. */
-function giveUp(seats: Seats, surplus: Int32Array, underWay: boolean): void {
-  const { target } = seats;
+function releaseSurplus(layout: Layout, surplus: Int32Array, moving: boolean): void {
+  const { target } = layout;
   for (let partition = target.length - 1; partition >= 0; partition--) {
     const from = target[partition]!;
-    if (from === nobody || surplus[from]! <= 0 || isUnderWay(seats, partition) !== underWay) continue;
+    if (from === noMember || surplus[from]! <= 0 || isMoving(layout, partition) !== moving) continue;
     // The owner, unless it is `from`, has its share. Otherwise the move would have been cancelled above.
-    target[partition] = nobody;
+    target[partition] = noMember;
     surplus[from]!--;
   }
 }
@@ -114,17 +117,17 @@ function giveUp(seats: Seats, surplus: Int32Array, underWay: boolean): void {
  * Assigns the partitions without a target, preferring replicas. Their number equals the members' total
  * deficit.
  */
-function assign({ target, replicas, apart }: Seats, surplus: Int32Array): void {
+function assign({ target, replicas, excluded }: Layout, surplus: Int32Array): void {
   for (let partition = 0; partition < target.length; partition++) {
-    if (target[partition] !== nobody || apart[partition] === 1) continue;
+    if (target[partition] !== noMember || excluded[partition] === 1) continue;
     const to = replicaThatLacks(replicas[partition]!, surplus);
-    if (to === nobody) continue;
+    if (to === noMember) continue;
     target[partition] = to;
     surplus[to]!++;
   }
   let to = 0;
   for (let partition = 0; partition < target.length; partition++) {
-    if (target[partition] !== nobody || apart[partition] === 1) continue;
+    if (target[partition] !== noMember || excluded[partition] === 1) continue;
     while (surplus[to]! >= 0) to++;
     target[partition] = to;
     surplus[to]!++;
@@ -133,7 +136,7 @@ function assign({ target, replicas, apart }: Seats, surplus: Int32Array): void {
 
 /** The replica that is furthest below its share. A leaving member's surplus is 0, so it is never chosen. */
 function replicaThatLacks(replicas: readonly number[], surplus: Int32Array): number {
-  let best = nobody;
-  for (const i of replicas) if (surplus[i]! < (best === nobody ? 0 : surplus[best]!)) best = i;
+  let best = noMember;
+  for (const i of replicas) if (surplus[i]! < (best === noMember ? 0 : surplus[best]!)) best = i;
   return best;
 }

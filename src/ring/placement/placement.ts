@@ -21,16 +21,16 @@
  */
 
 import type { Member } from "../partition-map/partition-map.ts";
-import { nobody } from "./balance.ts";
+import { noMember } from "./balance.ts";
 import { domainsOf, hasNamedZones } from "./failure-domains.ts";
 import { Hosted } from "./hosted.ts";
 import type { Room } from "./room.ts";
 import { weightsOf } from "./shares.ts";
 
 /** After a receiver is found, how many more partitions are examined for a less loaded one. */
-const betterLooks = 8;
+const extraProbesMax = 8;
 /** How many of the partitions shared by two members are examined first. If that finds nothing, all are. */
-const firstLooks = 32;
+const firstProbesMax = 32;
 /**
  * Limit on comparisons per plan, about 50 ms of work. Only a large ring with very unequal zones reaches it.
  */
@@ -42,14 +42,14 @@ const Rank = { elsewhere: 0, sameMachine: 1, unreachable: 2 } as const;
 /** Members are identified by their index in `members`. The other arrays have one element per partition. */
 export interface PlacementInput {
   readonly members: readonly Member[];
-  /** The planned owner, never a leaving member. A partition with `nobody` gets no replicas. */
+  /** The planned owner, never a leaving member. A partition with `noMember` gets no replicas. */
   readonly target: Int32Array;
   /**
-   * The members that have the data and so need no transfer: the current owner, or `nobody`, and the replicas.
+   * The members that have the data and so need no transfer: the current owner, or `noMember`, and the replicas.
    */
   readonly owner: Int32Array;
   readonly replicas: readonly (readonly number[])[];
-  /** The replicas planned so far; `nobody` for one that is no longer eligible. */
+  /** The replicas planned so far; `noMember` for one that is no longer eligible. */
   readonly wanted: readonly (readonly number[])[];
   /**
    * Whether these two members can't replicate to each other; see `separations` in
@@ -61,20 +61,20 @@ export interface PlacementInput {
 }
 
 /**
- * Returns each partition's planned replicas, reusing the input's array where nothing changes. With `evens`,
+ * Returns each partition's planned replicas, reusing the input's array where nothing changes. With `rebalances`,
  * validly placed replicas may also be moved to balance the load.
  */
 export function place(
   input: PlacementInput,
   replicaCount: number,
-  evens = true,
+  rebalances = true,
 ): readonly (readonly number[])[] {
   const placement = new Placement(input, replicaCount);
-  placement.fill();
+  placement.placeMissing();
   if (input.room !== undefined) placement.replaceRefusers(input.room);
   // Repeat until a fresh search finds nothing, so that the next plan, which starts from this result, changes
   // nothing.
-  while (evens && placement.even());
+  while (rebalances && placement.rebalance());
   return placement.wanted;
 }
 
@@ -94,7 +94,7 @@ class Placement {
   readonly #load: Int32Array;
   readonly #weight: Float64Array;
   /**
-   * The current search tree: each member would replace `#from` at partition `#at`. `nobody` if it wasn't
+   * The current search tree: each member would replace `#from` at partition `#at`. `noMember` if it wasn't
    * reached.
    */
   readonly #from: Int32Array;
@@ -122,7 +122,7 @@ class Placement {
     for (const wanted of this.wanted) for (const i of wanted) this.#load[i]!++;
     const weights = weightsOf(members);
     this.#weight = weights ?? new Float64Array(count).fill(1);
-    if (weights !== undefined) for (const i of input.target) if (i !== nobody) this.#load[i]!++;
+    if (weights !== undefined) for (const i of input.target) if (i !== noMember) this.#load[i]!++;
   }
 
   #ratio(i: number): number {
@@ -144,7 +144,7 @@ class Placement {
     const staying = this.#staying;
     const mayHold = this.#mayHold;
     /** Per zone, the target for which it was last counted. */
-    const countedFor = new Int32Array(2 * count).fill(nobody);
+    const countedFor = new Int32Array(2 * count).fill(noMember);
     for (let target = 0; target < count; target++) {
       const own = zone[target];
       let holders = 0;
@@ -167,11 +167,11 @@ class Placement {
   }
 
   /** Assigns each missing replica to the least loaded eligible member. */
-  fill(): void {
+  placeMissing(): void {
     const { target } = this.#input;
     for (let partition = 0; partition < this.wanted.length; partition++) {
       const owner = target[partition]!;
-      if (owner === nobody || this.wanted[partition]!.length === this.#size[owner]) continue;
+      if (owner === noMember || this.wanted[partition]!.length === this.#size[owner]) continue;
       const wanted = [...this.wanted[partition]!];
       while (wanted.length < this.#size[owner]!) {
         const i = this.#leastLoaded(owner, wanted);
@@ -209,41 +209,41 @@ class Placement {
    * chain of exchanges (breadth-first, as in min-cost flow). Returns true if any was moved and the effort
    * limit wasn't reached.
    */
-  even(): boolean {
+  rebalance(): boolean {
     let hosted: Hosted | undefined;
     const stuck = this.#load.map((_, i) => (this.#staying[i] ? 0 : 1));
     let passed = false;
     for (;;) {
-      let start = nobody;
+      let start = noMember;
       let least = Number.POSITIVE_INFINITY;
       for (let i = 0; i < this.#count; i++) {
         if (!this.#staying[i]) continue;
         least = Math.min(least, this.#nextRatio(i));
-        if (stuck[i] === 0 && (start === nobody || this.#ratio(i) > this.#ratio(start))) start = i;
+        if (stuck[i] === 0 && (start === noMember || this.#ratio(i) > this.#ratio(start))) start = i;
       }
-      if (start === nobody || least >= this.#ratio(start)) return passed;
+      if (start === noMember || least >= this.#ratio(start)) return passed;
       hosted ??= this.#hosted();
-      let search = this.#search(start, least, hosted, firstLooks);
-      if (search.to === nobody) search = this.#search(start, least, hosted, Number.POSITIVE_INFINITY);
+      let search = this.#search(start, least, hosted, firstProbesMax);
+      if (search.to === noMember) search = this.#search(start, least, hosted, Number.POSITIVE_INFINITY);
       if (this.#effort > effortMax) return false;
       // The members reached can't shed a replica either, since their ratios are no higher than that of
       // `start`.
-      if (search.to === nobody) for (const i of search.reached) stuck[i] = 1;
-      else if (this.#pass(start, search.to, hosted)) passed = true;
+      if (search.to === noMember) for (const i of search.reached) stuck[i] = 1;
+      else if (this.#applyExchanges(start, search.to, hosted)) passed = true;
       else stuck[start] = 1;
     }
   }
 
   #isFit(partition: number, wanted: readonly number[]): boolean {
     const target = this.#input.target[partition]!;
-    if (target === nobody) return wanted.length === 0;
+    if (target === noMember) return wanted.length === 0;
     if (wanted.length !== this.#size[target]) return false;
     for (let at = 0; at < wanted.length; at++) {
       const i = wanted[at]!;
-      if (i === nobody || this.#mayHold[target * this.#count + i] === 0) return false;
+      if (i === noMember || this.#mayHold[target * this.#count + i] === 0) return false;
       if (wanted.indexOf(i) !== at) return false;
     }
-    return !this.#zonesMatter || this.#zonesIn(wanted, nobody) >= this.#spread[target]!;
+    return !this.#zonesMatter || this.#zonesIn(wanted, noMember) >= this.#spread[target]!;
   }
 
   /**
@@ -254,14 +254,14 @@ class Placement {
     const { target, owner, replicas } = this.#input;
     const to = target[partition]!;
     const kept: number[] = [];
-    if (to === nobody) return kept;
+    if (to === noMember) return kept;
     for (const newZonesOnly of [true, false]) {
-      if (!newZonesOnly && this.#zonesIn(kept, nobody) < this.#spread[to]!) break;
+      if (!newZonesOnly && this.#zonesIn(kept, noMember) < this.#spread[to]!) break;
       for (const some of [replicas[partition]!, [owner[partition]!], wanted]) {
         for (const i of some) {
           if (kept.length >= this.#size[to]!) break;
-          if (i === nobody || this.#mayHold[to * this.#count + i] === 0 || kept.includes(i)) continue;
-          if (!newZonesOnly || this.#isNewZone(i, kept, nobody)) kept.push(i);
+          if (i === noMember || this.#mayHold[to * this.#count + i] === 0 || kept.includes(i)) continue;
+          if (!newZonesOnly || this.#isNewZone(i, kept, noMember)) kept.push(i);
         }
       }
     }
@@ -269,13 +269,13 @@ class Placement {
   }
 
   #leastLoaded(target: number, wanted: readonly number[]): number {
-    const spreads = this.#zonesMatter && this.#zonesIn(wanted, nobody) < this.#spread[target]!;
+    const spreads = this.#zonesMatter && this.#zonesIn(wanted, noMember) < this.#spread[target]!;
     const base = target * this.#count;
-    let best = nobody;
+    let best = noMember;
     for (let i = 0; i < this.#count; i++) {
-      if (best !== nobody && this.#nextRatio(i) >= this.#nextRatio(best)) continue;
+      if (best !== noMember && this.#nextRatio(i) >= this.#nextRatio(best)) continue;
       if (this.#mayHold[base + i] === 0 || wanted.includes(i)) continue;
-      if (!spreads || this.#isNewZone(i, wanted, nobody)) best = i;
+      if (!spreads || this.#isNewZone(i, wanted, noMember)) best = i;
     }
     return best;
   }
@@ -327,17 +327,17 @@ class Placement {
     start: number,
     leastRatio: number,
     hosted: Hosted,
-    looks: number,
+    probesMax: number,
   ): { to: number; reached: number[] } {
-    this.#from.fill(nobody);
+    this.#from.fill(noMember);
     this.#from[start] = start;
     const reached = [start];
     // `reached` is the breadth-first queue, and grows during the loop.
     for (const from of reached) {
-      let to = nobody;
-      let left = betterLooks;
+      let to = noMember;
+      let left = extraProbesMax;
       for (const list of hosted.of(from)) {
-        for (let at = list.first; at < list.partitions.length && at - list.first < looks; at++) {
+        for (let at = list.first; at < list.partitions.length && at - list.first < probesMax; at++) {
           const partition = list.partitions[at]!;
           const wanted = this.wanted[partition]!;
           if (!wanted.includes(from)) {
@@ -345,18 +345,19 @@ class Placement {
             if (at === list.first) list.first++;
             continue;
           }
-          if (to !== nobody && left-- === 0) return { to, reached };
+          if (to !== noMember && left-- === 0) return { to, reached };
           this.#effort += this.#count;
-          if (this.#effort > effortMax) return { to: nobody, reached };
+          if (this.#effort > effortMax) return { to: noMember, reached };
           const { found, others } = this.#reach(partition, wanted, from, start, reached);
-          if (found !== nobody && (to === nobody || this.#nextRatio(found) < this.#nextRatio(to))) to = found;
-          if (to !== nobody && this.#nextRatio(to) === leastRatio) return { to, reached };
+          if (found !== noMember && (to === noMember || this.#nextRatio(found) < this.#nextRatio(to)))
+            to = found;
+          if (to !== noMember && this.#nextRatio(to) === leastRatio) return { to, reached };
           if (!others) break;
         }
       }
-      if (to !== nobody) return { to, reached };
+      if (to !== noMember) return { to, reached };
     }
-    return { to: nobody, reached };
+    return { to: noMember, reached };
   }
 
   /**
@@ -368,10 +369,10 @@ class Placement {
     const target = this.#input.target[partition]!;
     const needsNewZone = this.#needsNewZone(target, wanted, from);
     const base = target * this.#count;
-    let found = nobody;
+    let found = noMember;
     let others = false;
     for (let i = 0; i < this.#count; i++) {
-      if (this.#from[i] !== nobody || this.#mayHold[base + i] === 0) continue;
+      if (this.#from[i] !== noMember || this.#mayHold[base + i] === 0) continue;
       if (
         wanted.includes(i) ||
         !this.#accepts(i, partition) ||
@@ -383,13 +384,13 @@ class Placement {
       this.#from[i] = from;
       this.#at[i] = partition;
       reached.push(i);
-      if (this.#nextRatio(i) < (found === nobody ? this.#ratio(start) : this.#nextRatio(found))) found = i;
+      if (this.#nextRatio(i) < (found === noMember ? this.#ratio(start) : this.#nextRatio(found))) found = i;
     }
     return { found, others };
   }
 
   /** Applies the exchanges, from the end of the chain. Undoes them and returns false if they conflict. */
-  #pass(start: number, to: number, hosted: Hosted): boolean {
+  #applyExchanges(start: number, to: number, hosted: Hosted): boolean {
     const before: { partition: number; wanted: readonly number[]; to: number }[] = [];
     for (let i = to; i !== start; ) {
       const from = this.#from[i]!;

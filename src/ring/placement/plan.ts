@@ -14,8 +14,8 @@ import {
   type Member,
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
-import { begun } from "../partition-map/upgrade.ts";
-import { balance, nobody, type Seats } from "./balance.ts";
+import { withInitialLevel } from "../partition-map/upgrade.ts";
+import { balance, type Layout, noMember } from "./balance.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
 import { place } from "./placement.ts";
 import { resumersOf } from "./resumption.ts";
@@ -69,71 +69,71 @@ export function plan(
   options: PlanOptions,
 ): PartitionMap | undefined {
   const epoch = map.epoch + 1;
-  const cast = memberStatesOf(map, members, options.disks);
+  const states = memberStatesOf(map, members, options.disks);
   const fates = map.assignments.map((assignment, partition) =>
-    fateOf(assignment, partition, cast, options.paused),
+    fateOf(assignment, partition, states, options.paused),
   );
-  const seats = seat(map, cast, fates);
-  promote(map, fates, seats, cast);
+  const layout = layoutOf(map, states, fates);
+  promote(map, fates, layout, states);
   // During a restart grace period nothing is rebalanced and the absent node isn't replaced, unless some
   // partition has to move.
-  const away = [...cast.dead.values()].filter(
+  const away = [...states.dead.values()].filter(
     ({ incarnation }) => options.awaited?.has(incarnation) === true,
   );
   const isOpen = (target: number, partition: number): boolean =>
-    target === nobody && seats.apart[partition] === 0;
-  const rests = away.length > 0 && !seats.target.some(isOpen);
-  const places = [...cast.living, ...(rests ? away : [])];
-  const room = Room.of(places, seats);
-  const unbalanced = seats.target.slice();
-  if (!rests) balance(seats, options.replicaCount);
-  if (room !== undefined) redirectOwners(seats, unbalanced, room);
+    target === noMember && layout.excluded[partition] === 0;
+  const isInGracePeriod = away.length > 0 && !layout.target.some(isOpen);
+  const places = [...states.living, ...(isInGracePeriod ? away : [])];
+  const room = Room.of(places, layout);
+  const unbalanced = layout.target.slice();
+  if (!isInGracePeriod) balance(layout, options.replicaCount);
+  if (room !== undefined) redirectOwners(layout, unbalanced, room);
   const wantedBefore = map.assignments.map((assignment, partition) =>
-    wantedOf(assignment, seats.target[partition]!, places, cast, options.replicaCount),
+    wantedOf(assignment, layout.target[partition]!, places, states, options.replicaCount),
   );
-  const idOf = (i: number): string => (i === nobody ? "" : places[i]!.id);
+  const idOf = (i: number): string => (i === noMember ? "" : places[i]!.id);
   const { separated } = options;
   const areSeparated =
     separated === undefined || separated.size === 0
       ? undefined
       : (i: number, other: number): boolean => separated.get(idOf(i))?.has(idOf(other)) === true;
   const wanted = place(
-    { ...seats, members: places, wanted: wantedBefore, areSeparated, room },
+    { ...layout, members: places, wanted: wantedBefore, areSeparated, room },
     options.replicaCount,
-    !rests,
+    !isInGracePeriod,
   );
 
   const named = new Set<string>();
   let changed = false;
   const assignments = map.assignments.map((assignment, partition) => {
-    const target = idOf(seats.target[partition]!);
-    const owned = ownedAssignment(assignment, fates[partition]!, partition, seats, cast, epoch);
-    const isSame = !rests && wanted[partition] === wantedBefore[partition];
+    const target = idOf(layout.target[partition]!);
+    const owned = ownedAssignment(assignment, fates[partition]!, partition, layout, states, epoch);
+    const isSame = !isInGracePeriod && wanted[partition] === wantedBefore[partition];
     const next = aimedAssignment(owned, target, isSame ? assignment.wanted : wanted[partition]!.map(idOf));
     if (next !== assignment) changed = true;
     named.add(next.owner);
     for (const id of next.replicas) named.add(id);
-    if (rests) for (const id of next.wanted) named.add(id);
+    if (isInGracePeriod) for (const id of next.wanted) named.add(id);
     return next;
   });
-  const present = cast.all.filter((member) => member.dead === "" || named.has(member.id));
+  const present = states.all.filter((member) => member.dead === "" || named.has(member.id));
   if (!changed && sameMembers(map.members, present)) return undefined;
   const next: PartitionMap = { ...map, epoch, members: present, assignments, writer: "" };
-  return map.epoch === 0 ? begun(next) : next;
+  return map.epoch === 0 ? withInitialLevel(next) : next;
 }
 
 function fateOf(
   assignment: Assignment,
   partition: number,
-  cast: MemberStates,
+  states: MemberStates,
   paused: PlanOptions["paused"],
 ): Fate {
-  const { survivors, dead } = cast;
+  const { survivors, dead } = states;
   if (survivors.has(assignment.owner)) return "stays";
   if (assignment.owner === "") return "empty";
   if (assignment.replicas.some((id) => survivors.has(id)))
-    return areAllStopping(assignment, cast) ? "orphan" : "promoted";
-  if (resumersOf(assignment, partition, cast).length > 0) return "restored";
+    return areAllStopping(assignment, states) ? "orphan" : "promoted";
+  if (resumersOf(assignment, partition, states).length > 0) return "restored";
   const holders = holdersOf(assignment).flatMap((id) => dead.get(id) ?? []);
   if (holders.some(hasDisk)) return "awaited";
   // A silent owner may still be alive and serving under its replicas' peer leases, as long as they are all
@@ -150,35 +150,35 @@ function fateOf(
  */
 function areAllStopping(assignment: Assignment, { dead, living, survivors }: MemberStates): boolean {
   return holdersOf(assignment).every((id) => {
-    const member = dead.get(id) ?? living[survivors.get(id) ?? nobody];
+    const member = dead.get(id) ?? living[survivors.get(id) ?? noMember];
     return member !== undefined && isStopping(member);
   });
 }
 
 /**
- * The replicas planned so far, as indexes in `places`; `nobody` for one that is no longer eligible. A node
+ * The replicas planned so far, as indexes in `places`; `noMember` for one that is no longer eligible. A node
  * that is expected back keeps its partitions.
  */
 function wantedOf(
   assignment: Assignment,
   target: number,
   places: readonly Member[],
-  cast: MemberStates,
+  states: MemberStates,
   replicaCount: number,
 ): number[] {
-  const away = places.slice(cast.living.length);
+  const away = places.slice(states.living.length);
   const placeOf = (id: string): number => {
     const i = away.findIndex((member) => member.id === id);
     return i === -1
-      ? (cast.survivors.get(id) ?? cast.returned.get(id)?.index ?? nobody)
-      : cast.living.length + i;
+      ? (states.survivors.get(id) ?? states.returned.get(id)?.index ?? noMember)
+      : states.living.length + i;
   };
   const wanted = assignment.wanted.map(placeOf);
   if (away.length === 0) return wanted;
-  const stay = wanted.filter((i) => i !== nobody && i !== target);
+  const stay = wanted.filter((i) => i !== noMember && i !== target);
   const more = holdersOf(assignment)
     .map(placeOf)
-    .filter((i) => i >= cast.living.length && !stay.includes(i));
+    .filter((i) => i >= states.living.length && !stay.includes(i));
   const next = [...stay, ...more].slice(0, replicaCount);
   return next.length === wanted.length && next.every((i, at) => i === wanted[at]) ? wanted : next;
 }
@@ -187,41 +187,46 @@ function wantedOf(
  * Builds the planner's initial state: each partition's current owner and replicas, and the targets that are
  * still valid.
  */
-function seat(map: PartitionMap, cast: MemberStates, fates: readonly Fate[]): Seats {
-  const { living, survivors } = cast;
+function layoutOf(map: PartitionMap, states: MemberStates, fates: readonly Fate[]): Layout {
+  const { living, survivors } = states;
   const size = map.assignments.length;
-  const owner = new Int32Array(size).fill(nobody);
-  const target = new Int32Array(size).fill(nobody);
-  const stays = (i: number): boolean => i !== nobody && !living[i]!.leaving;
+  const owner = new Int32Array(size).fill(noMember);
+  const target = new Int32Array(size).fill(noMember);
+  const stays = (i: number): boolean => i !== noMember && !living[i]!.leaving;
   const replicas = map.assignments.map((assignment, partition) => {
     if (fates[partition] === "stays") {
       const present = survivors.get(assignment.owner)!;
-      const incoming = survivors.get(assignment.incoming) ?? nobody;
+      const incoming = survivors.get(assignment.incoming) ?? noMember;
       owner[partition] = present;
-      target[partition] = stays(incoming) ? incoming : stays(present) ? present : nobody;
+      target[partition] = stays(incoming) ? incoming : stays(present) ? present : noMember;
     }
     const fate = fates[partition];
-    if (fate === "restored") return resumersOf(assignment, partition, cast);
-    const candidates = indexesOf(assignment.replicas, cast);
+    if (fate === "restored") return resumersOf(assignment, partition, states);
+    const candidates = indexesOf(assignment.replicas, states);
     if (fate === "promoted") return candidates;
     // A node that has returned with its disk needs only a delta.
-    const back = [...cast.returned.values()].filter(
+    const back = [...states.returned.values()].filter(
       ({ index, positionOf }) => hasDisk(living[index]!) && positionOf(partition) !== undefined,
     );
     return [...candidates, ...back.map(({ index }) => index)];
   });
-  const apart = Uint8Array.from(fates, (fate) => (fate === "orphan" || fate === "awaited" ? 1 : 0));
-  return { members: living, owner, target, replicas, apart };
+  const excluded = Uint8Array.from(fates, (fate) => (fate === "orphan" || fate === "awaited" ? 1 : 0));
+  return { members: living, owner, target, replicas, excluded };
 }
 
 /**
  * Replaces each dead owner with a member that has all its data: the incoming owner if it is a replica,
  * otherwise the least loaded one, preferring members that aren't leaving.
  */
-function promote(map: PartitionMap, fates: readonly Fate[], seats: Seats, { survivors }: MemberStates): void {
-  const { members, owner, target, replicas } = seats;
+function promote(
+  map: PartitionMap,
+  fates: readonly Fate[],
+  layout: Layout,
+  { survivors }: MemberStates,
+): void {
+  const { members, owner, target, replicas } = layout;
   const load = new Int32Array(members.length);
-  for (const i of target) if (i !== nobody) load[i]!++;
+  for (const i of target) if (i !== noMember) load[i]!++;
   const weights = weightsOf(members);
   const nextRatio = (i: number): number => (load[i]! + 1) / (weights?.[i] ?? 1);
   fates.forEach((fate, partition) => {
@@ -231,12 +236,12 @@ function promote(map: PartitionMap, fates: readonly Fate[], seats: Seats, { surv
     const staying = candidates.filter((i) => !members[i]!.leaving);
     const among = staying.length > 0 ? staying : candidates;
     const least = among.reduce((best, i) => (nextRatio(i) < nextRatio(best) ? i : best));
-    const heir = incoming !== undefined && staying.includes(incoming) ? incoming : least;
-    owner[partition] = heir;
-    target[partition] = members[heir]!.leaving ? nobody : heir;
+    const successor = incoming !== undefined && staying.includes(incoming) ? incoming : least;
+    owner[partition] = successor;
+    target[partition] = members[successor]!.leaving ? noMember : successor;
     // The other disks are stale as soon as the restored owner accepts a write.
-    replicas[partition] = fate === "restored" ? [] : candidates.filter((i) => i !== heir);
-    load[heir]!++;
+    replicas[partition] = fate === "restored" ? [] : candidates.filter((i) => i !== successor);
+    load[successor]!++;
   });
 }
 
@@ -253,12 +258,12 @@ function ownedAssignment(
   assignment: Assignment,
   fate: Fate,
   partition: number,
-  seats: Seats,
-  cast: MemberStates,
+  layout: Layout,
+  states: MemberStates,
   epoch: number,
 ): Assignment {
-  const { living, survivors, dead } = cast;
-  const idOf = (i: number): string => (i === nobody ? "" : living[i]!.id);
+  const { living, survivors, dead } = states;
+  const idOf = (i: number): string => (i === noMember ? "" : living[i]!.id);
   const ownerIsSilent = dead.get(assignment.owner)?.dead === "silent";
   switch (fate) {
     case "orphan":
@@ -283,8 +288,8 @@ function ownedAssignment(
     }
     case "promoted":
     case "restored": {
-      const owner = idOf(seats.owner[partition]!);
-      const replicas = seats.replicas[partition]!.map(idOf);
+      const owner = idOf(layout.owner[partition]!);
+      const replicas = layout.replicas[partition]!.map(idOf);
       // If the dead owner's own takeover delay wasn't over, its predecessor may still be serving too.
       const isUncertain = (id: string): boolean => dead.get(id)?.dead === "silent";
       const wait =
@@ -292,7 +297,7 @@ function ownedAssignment(
       return { ...assignment, owner, replicas, term: epoch, since: epoch, came: "promotion", wait };
     }
     case "empty": {
-      const owner = idOf(seats.target[partition]!);
+      const owner = idOf(layout.target[partition]!);
       if (owner === assignment.owner && assignment.owner === "") return assignment;
       // A silent owner with replicas may still be serving under peer leases. One without can't be, since it
       // dropped them itself.

@@ -11,27 +11,27 @@ interface Candidate {
 }
 
 /** The joining nodes with the newest data, as indexes in {@link MemberStates.living}. */
-export function resumersOf(assignment: Assignment, partition: number, cast: MemberStates): number[] {
-  const named = assignedReplicas(assignment, partition, cast);
-  const others = replicasIn(cast.folders.values(), partition);
+export function resumersOf(assignment: Assignment, partition: number, states: MemberStates): number[] {
+  const named = assignedReplicas(assignment, partition, states);
+  const others = replicasIn(states.folders.values(), partition);
   if (mutants.ignorePositions) return named.map(({ node }) => node.index);
   if (mutants.promoteStaleDisk && named.length === 0) return others.map(({ node }) => node.index);
-  return newest([...named, ...others.filter(competes(assignment, named, cast))]).map(
+  return newest([...named, ...others.filter(competes(assignment, named, states))]).map(
     ({ node }) => node.index,
   );
 }
 
 /** Whether some partition would resume, or restart empty, while a disk that may be newer hasn't reported. */
-export function lacksReports(map: PartitionMap, cast: MemberStates): boolean {
-  if (cast.returned.size === 0 && cast.folders.size === 0) return false;
+export function lacksReports(map: PartitionMap, states: MemberStates): boolean {
+  if (states.returned.size === 0 && states.folders.size === 0) return false;
   return map.assignments.some((assignment, partition) => {
-    if (holdersOf(assignment).some((id) => cast.survivors.has(id)) || hasOnlyPaused(assignment, cast))
+    if (holdersOf(assignment).some((id) => states.survivors.has(id)) || hasOnlyPaused(assignment, states))
       return false;
-    const [best] = newest(assignedReplicas(assignment, partition, cast));
-    if (awaitsDisk(assignment, cast))
-      return best !== undefined || replicasIn(cast.folders.values(), partition).length > 0;
+    const [best] = newest(assignedReplicas(assignment, partition, states));
+    if (awaitsDisk(assignment, states))
+      return best !== undefined || replicasIn(states.folders.values(), partition).length > 0;
     if (best !== undefined) return predates(best.position, assignment);
-    return isRecovered(assignment, cast);
+    return isRecovered(assignment, states);
   });
 }
 
@@ -54,16 +54,16 @@ function assignedReplicas(
 function competes(
   assignment: Assignment,
   named: Candidate[],
-  cast: MemberStates,
+  states: MemberStates,
 ): (other: Candidate) => boolean {
   const [best] = newest(named);
   const isComparable = ({ epoch }: Position): boolean => epoch !== 0 && epoch <= assignment.since;
-  if (hasOnlyPaused(assignment, cast)) return () => false;
+  if (hasOnlyPaused(assignment, states)) return () => false;
   if (best !== undefined) {
     return ({ position }) =>
       [position, best.position].every(isComparable) && comparePositions(position, best.position) > 0;
   }
-  return () => isRecovered(assignment, cast) && !awaitsDisk(assignment, cast);
+  return () => isRecovered(assignment, states) && !awaitsDisk(assignment, states);
 }
 
 /** A holder that only paused has every acknowledged write. */

@@ -3,17 +3,17 @@
  * hint: the receiver decides. If no member has room, an assignment stays, so that the missing replica remains visible.
  */
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
-import { nobody, type Seats } from "./balance.ts";
+import { type Layout, noMember } from "./balance.ts";
 
 /** A member that has refused this many partitions is full. Fewer may only be unusually large. */
 const fullFromRefusals = 8;
 
 export class Room {
   readonly #refused: readonly ReadonlySet<number>[];
-  readonly #holders: Pick<Seats, "owner" | "replicas">;
+  readonly #holders: Pick<Layout, "owner" | "replicas">;
 
   /** Undefined if no member has refused anything. */
-  static of(members: readonly Member[], holders: Pick<Seats, "owner" | "replicas">): Room | undefined {
+  static of(members: readonly Member[], holders: Pick<Layout, "owner" | "replicas">): Room | undefined {
     const refused = members.map((member) => {
       const partitions = aboutOf(member).refused;
       return new Set<number>(Array.isArray(partitions) ? partitions : []);
@@ -21,7 +21,7 @@ export class Room {
     return refused.some(({ size }) => size > 0) ? new Room(refused, holders) : undefined;
   }
 
-  private constructor(refused: readonly ReadonlySet<number>[], holders: Pick<Seats, "owner" | "replicas">) {
+  private constructor(refused: readonly ReadonlySet<number>[], holders: Pick<Layout, "owner" | "replicas">) {
     this.#refused = refused;
     this.#holders = holders;
   }
@@ -45,14 +45,14 @@ export class Room {
 }
 
 /** Changes the targets that lack room. `before`: the targets before they were balanced. */
-export function redirectOwners(seats: Seats, before: Int32Array, room: Room): void {
-  const { members, owner, target, replicas } = seats;
+export function redirectOwners(layout: Layout, before: Int32Array, room: Room): void {
+  const { members, owner, target, replicas } = layout;
   const staying = members.flatMap(({ leaving }, i) => (leaving ? [] : [i]));
   target.forEach((to, partition) => {
-    if (to === nobody || owner[partition] === nobody) return;
+    if (to === noMember || owner[partition] === noMember) return;
     const was = before[partition]!;
     if (to !== was && room.accepts(to, partition)) return;
-    if (was !== nobody && !room.refuses(was, partition)) {
+    if (was !== noMember && !room.refuses(was, partition)) {
       target[partition] = was;
       return;
     }

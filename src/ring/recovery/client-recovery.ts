@@ -13,7 +13,7 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import { livingMembers } from "../partition-map/partition-map.ts";
 import { followSettings, readSettings, type Settings } from "../partition-map/settings.ts";
 
-const lookEveryMs = 250;
+const pollMs = 250;
 
 export interface ClientRecoveryOptions {
   readonly bucket: Bucket;
@@ -34,10 +34,10 @@ export class ClientRecovery {
   constructor(options: ClientRecoveryOptions) {
     this.#options = options;
     const { bucket, log, peers, settings, mapStore } = options;
-    mapStore.onLoss({ lost: () => void this.#wait(), undone() {} });
+    mapStore.onLoss({ lost: () => void this.#wait(), rolledBack() {} });
     const watch = followSettings(bucket, settings, log, {
       changed: ({ secret }) => peers.setSecret(secret),
-      spoilt() {},
+      corrupted() {},
     });
     this.#stopWatch = () => watch.stop();
   }
@@ -62,23 +62,24 @@ export class ClientRecovery {
       `the coordination store has lost partition map ${epoch}: waiting for the members to restore it`,
     );
     while (mapStore.isRestoring && !this.#stopped) {
-      await sleep(runtime, lookEveryMs);
-      if (mapStore.isRestoring && !this.#stopped && this.#isLeftAlone()) await this.#followOthers();
+      await sleep(runtime, pollMs);
+      if (mapStore.isRestoring && !this.#stopped && this.#areAllMembersUnreachable())
+        await this.#followNewCluster();
     }
     this.#isWaiting = false;
   }
 
-  #isLeftAlone(): boolean {
+  #areAllMembersUnreachable(): boolean {
     const { heartbeats, mapStore } = this.#options;
     const unreachable = new Set(heartbeats.unreachable());
     return livingMembers(mapStore.map).every(({ id }) => unreachable.has(id));
   }
 
-  async #followOthers(): Promise<void> {
+  async #followNewCluster(): Promise<void> {
     const { bucket, log, peers, settings, mapStore } = this.#options;
     try {
       const found = await readSettings(bucket, bucket.name, settings.partitions);
-      if (found === undefined || !(await mapStore.giveWay())) return;
+      if (found === undefined || !(await mapStore.adoptStored())) return;
       peers.setSecret(found.secret);
       const { epoch } = mapStore.map;
       const message = `no member of the previous cluster remains: using partition map ${epoch} of the new cluster`;

@@ -92,7 +92,7 @@ async function publish({ mapStore }: Node): Promise<void> {
 }
 
 async function interval(): Promise<void> {
-  for (const { exchange } of nodes) exchange.look();
+  for (const { exchange } of nodes) exchange.poll();
   await runtime.advance(intervalMs);
 }
 

@@ -39,7 +39,7 @@ export class MapExchange {
   }
 
   /** To be called every `intervalMs`. */
-  look(): void {
+  poll(): void {
     if (this.#options.isCutOff()) this.#ask();
   }
 
@@ -59,7 +59,7 @@ export class MapExchange {
           this.#asked.delete(incarnation);
           if (answer.length <= revisionBytes || mapStore.generation !== generation) return;
           const revision = answer.readUIntBE(0, revisionBytes);
-          if (!mapStore.overhear(answer.subarray(revisionBytes), revision)) return;
+          if (!mapStore.adoptFromPeer(answer.subarray(revisionBytes), revision)) return;
           const message = `received partition map ${mapStore.map.epoch} from ${id} while the coordination store is unreachable`;
           log.info({ event: "table-overheard", epoch: mapStore.map.epoch, from: id }, message);
         },

@@ -29,7 +29,7 @@ import { StrayMembers } from "./stray-members.ts";
 
 const askTimeoutMsMax = 1_000;
 const retryMs = 50;
-const complainMs = 10_000;
+const logEveryMs = 10_000;
 /** After `ringcache recover --cluster`, a restarted minority waits this many leases for the other disks. */
 const requestedWaitLeases = 10;
 
@@ -55,7 +55,7 @@ export interface MapRestorerOptions {
 export class MapRestorer {
   readonly #options: MapRestorerOptions;
   /** Incarnations that are confirmed not to know a newer map. */
-  readonly #heard = new Set<string>();
+  readonly #confirmed = new Set<string>();
   /** Incarnations whose latest answer was that they know of no loss and hold their lease. */
   readonly #leased = new Set<string>();
   readonly #strays: StrayMembers;
@@ -70,7 +70,7 @@ export class MapRestorer {
    * only the very latest maps.
    */
   #wasCurrent = false;
-  #complainedAtMs = Number.NEGATIVE_INFINITY;
+  #loggedAtMs = Number.NEGATIVE_INFINITY;
   #running = false;
   #stopped = false;
   #watch: Watch | undefined;
@@ -85,7 +85,7 @@ export class MapRestorer {
     peers.handle(PeerKind.lastMap, (request) => this.#answer(request));
     mapStore.onLoss({
       lost: (why) => this.#begin(why),
-      undone: () => {
+      rolledBack: () => {
         const message = "the restored partition map conflicts with this node's state: rejoining";
         log.error({ event: "table-undone" }, message);
         void membership.isolate();
@@ -100,7 +100,7 @@ export class MapRestorer {
         this.#settings = found;
         peers.setSecret(found.secret);
       },
-      spoilt: () => void this.#putSettingsBack(),
+      corrupted: () => void this.#putSettingsBack(),
     });
   }
 
@@ -131,7 +131,7 @@ export class MapRestorer {
     this.#wasCurrent = membership.leaseHolds && (this.#wasCurrent || !this.#running);
     this.#generation = mapStore.generation;
     this.#sinceMs = runtime.monotonicMs();
-    this.#heard.clear();
+    this.#confirmed.clear();
     this.#leased.clear();
     this.#strays.reset();
     this.#waitsFor = "";
@@ -155,11 +155,11 @@ export class MapRestorer {
   async #run(): Promise<void> {
     const { bucket, log, runtime, mapStore } = this.#options;
     while (mapStore.isRestoring && !this.#stopped) {
-      await mapStore.look();
+      await mapStore.checkRestored();
       if (!mapStore.isRestoring) return;
       const isReady = await restoreSettings(bucket, this.#settings, log);
       await this.#askOthers();
-      void this.#strays.look(this.#missing());
+      void this.#strays.check(this.#missing());
       if (isReady && this.#mayWriteBack()) await mapStore.writeBack();
       if (mapStore.isRestoring) await sleep(runtime, retryMs * (1 + runtime.random()));
     }
@@ -179,28 +179,29 @@ export class MapRestorer {
   }
 
   #missing(): Member[] {
-    return this.#others().filter((member) => !this.#heard.has(member.incarnation));
+    return this.#others().filter((member) => !this.#confirmed.has(member.incarnation));
   }
 
   async #askOthers(): Promise<void> {
     const { membership } = this.#options;
     const generation = this.#generation;
     for (const { incarnation, lastMap } of membership.reports())
-      if (lastMap?.generation === generation && this.#isOldNews(lastMap)) this.#heard.add(incarnation);
-    for (const member of this.#others()) if (this.#isBack(member)) this.#heard.add(member.incarnation);
+      if (lastMap?.generation === generation && this.#isNotNewer(lastMap)) this.#confirmed.add(incarnation);
+    for (const member of this.#others()) if (this.#isBack(member)) this.#confirmed.add(member.incarnation);
     const asked = this.#missing();
     const answers = await Promise.all(
-      asked.map(async (member) => this.#knowsNothing(member) || (await this.#ask(member))),
+      asked.map(async (member) => this.#hasEnded(member) || (await this.#ask(member))),
     );
     if (generation !== this.#generation) return;
-    for (const [index, { incarnation }] of asked.entries()) if (answers[index]) this.#heard.add(incarnation);
+    for (const [index, { incarnation }] of asked.entries())
+      if (answers[index]) this.#confirmed.add(incarnation);
   }
 
   /**
    * Whether the member's process has ended, so that it can't know a newer map. During an operator's recovery
    * all processes have ended, and their disks are awaited instead.
    */
-  #knowsNothing(member: Member): boolean {
+  #hasEnded(member: Member): boolean {
     const { isDead, membership, mapStore } = this.#options;
     if ((mapStore.isRecoveryRequested && hasDisk(member)) || this.#strays.includes(member)) return false;
     return isDead(member) || membership.isGone(member);
@@ -209,12 +210,12 @@ export class MapRestorer {
   /** Whether the member has rejoined with its data, and reports no newer map. */
   #isBack(member: Member): boolean {
     return this.#options.membership.reports().some(({ id, disk, lastMap }) => {
-      const isOldNews = lastMap?.generation === this.#generation && this.#isOldNews(lastMap);
-      return id === member.id && isOldNews && returnOf(member, disk) !== undefined;
+      const isNotNewer = lastMap?.generation === this.#generation && this.#isNotNewer(lastMap);
+      return id === member.id && isNotNewer && returnOf(member, disk) !== undefined;
     });
   }
 
-  #isOldNews({ epoch }: LastMap): boolean {
+  #isNotNewer({ epoch }: LastMap): boolean {
     return epoch <= this.#options.mapStore.map.epoch;
   }
 
@@ -260,8 +261,8 @@ export class MapRestorer {
     // Leave the restoration to a live member with a newer map. The epochs of nodes that founded their own
     // cluster aren't comparable.
     const ahead = membership.reports().find(({ lastMap, seenAtMs }) => {
-      const isOfNow = lastMap?.generation === this.#generation && nowMs - seenAtMs < waitMs;
-      return isOfNow && !this.#isForeign(lastMap) && lastMap.epoch > mapStore.map.epoch;
+      const isFresh = lastMap?.generation === this.#generation && nowMs - seenAtMs < waitMs;
+      return isFresh && !this.#isForeign(lastMap) && lastMap.epoch > mapStore.map.epoch;
     });
     if (ahead !== undefined) {
       if (nowMs - this.#sinceMs >= waitMs)
@@ -273,13 +274,13 @@ export class MapRestorer {
     if (nowMs - this.#sinceMs < waitMs || !this.#strays.isKnown) return false;
     const strays = missing.filter((member) => this.#strays.includes(member));
     if (strays.length > 0) {
-      this.#complain(strays, this.#describeStrays(strays));
+      this.#logBlocked(strays, this.#describeStrays(strays));
       return false;
     }
-    if (this.#wasCurrent || this.#isMainPart(this.#others().length + 1, missing)) return true;
+    if (this.#wasCurrent || this.#hasQuorum(this.#others().length + 1, missing)) return true;
     if (mapStore.isRecoveryRequested && nowMs - this.#sinceMs >= requestedWaitLeases * leaseMs) return true;
     const remedy = mapStore.isRecoveryRequested ? "" : `. Start those nodes. ${this.#lastResort}`;
-    this.#complain(
+    this.#logBlocked(
       missing,
       `most members are unresponsive, and ${namesOf(missing)} may have a newer one${remedy}`,
     );
@@ -290,7 +291,7 @@ export class MapRestorer {
    * The quorum for a node whose lease had lapsed, so that the cluster may have continued without it: a
    * majority of the members, or half including the oldest.
    */
-  #isMainPart(members: number, missing: readonly Member[]): boolean {
+  #hasQuorum(members: number, missing: readonly Member[]): boolean {
     const present = members - missing.length;
     if (present !== missing.length) return present > missing.length;
     const oldest = this.#options.mapStore.map.members.find(({ dead }) => dead === "");
@@ -311,12 +312,12 @@ export class MapRestorer {
     return `If they are lost, stop all nodes, run \`${command}\` with the store's address, and start them again`;
   }
 
-  #complain(awaited: readonly Member[], why: string): void {
+  #logBlocked(awaited: readonly Member[], why: string): void {
     const { log, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
     const text = `the coordination store has no partition map, and this node can't restore its own: ${why}`;
-    if (text === this.#waitsFor && nowMs - this.#complainedAtMs < complainMs) return;
-    this.#complainedAtMs = nowMs;
+    if (text === this.#waitsFor && nowMs - this.#loggedAtMs < logEveryMs) return;
+    this.#loggedAtMs = nowMs;
     this.#waitsFor = text;
     log.error({ event: "restore-waits", missing: namesOf(awaited) }, text);
   }

@@ -3,7 +3,7 @@
  * restart or fencing.
  */
 import { type DiskReport, diskReport, type RingDisk } from "../partition-map/disks.ts";
-import { featureLevelOf, isAnother, type PartitionMap } from "../partition-map/partition-map.ts";
+import { featureLevelOf, isDifferentCluster, type PartitionMap } from "../partition-map/partition-map.ts";
 import { encodePositions, type Position, recoveryLevel } from "../partition-map/position.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
 
@@ -38,7 +38,7 @@ export class ReplicaOffer {
 
   #folder(map: PartitionMap, request: RecoveryRequest | undefined): Pick<DiskReport, "folder"> {
     const saved = this.#disk?.map;
-    if (saved === undefined || isAnother(saved.history, map.history)) return {};
+    if (saved === undefined || isDifferentCluster(saved.history, map.history)) return {};
     if (featureLevelOf(map) < recoveryLevel || this.#incarnations.length > 0) return {};
     const isRecovered = request !== undefined && request.replaces === request.cluster;
     return { folder: { recoveredEpoch: isRecovered ? request.epoch : 0 } };

@@ -4,7 +4,7 @@ import {
   type Assignment,
   aboutOf,
   holds,
-  isAnother,
+  isDifferentCluster,
   memberOf,
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
@@ -37,7 +37,7 @@ export function decideStart({ node, saved, map, request, hasWaited }: StartFacts
     return { action: own === undefined ? "join" : "restore" };
   }
   if (saved === undefined || own === undefined) return { action: "join" };
-  if (isAnother(map.history, own.history)) {
+  if (isDifferentCluster(map.history, own.history)) {
     return request?.replaces === own.history?.id
       ? { action: "join" }
       : { action: "refuse", reason: "other-cluster" };

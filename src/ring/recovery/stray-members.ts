@@ -11,7 +11,7 @@ import { hasDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 
-const looksPerLease = 6;
+const checksPerLease = 6;
 
 export interface StrayMembersOptions {
   readonly bucket: Bucket;
@@ -30,8 +30,8 @@ export class StrayMembers {
   #answeringSinceMs = new Map<string, number>();
   /** Ids of members with a disk that have run elsewhere. The store keeps them across restarts of this node. */
   #awaited = new Set<string>();
-  #lookedAtMs = Number.NEGATIVE_INFINITY;
-  #isLooking = false;
+  #checkedAtMs = Number.NEGATIVE_INFINITY;
+  #isChecking = false;
   /** False until the store has answered, because it may name awaited members. */
   isKnown = false;
 
@@ -42,7 +42,7 @@ export class StrayMembers {
   reset(): void {
     this.#answeringSinceMs.clear();
     this.#awaited.clear();
-    this.#lookedAtMs = Number.NEGATIVE_INFINITY;
+    this.#checkedAtMs = Number.NEGATIVE_INFINITY;
     this.isKnown = false;
   }
 
@@ -60,15 +60,16 @@ export class StrayMembers {
   }
 
   /** Probes `missing`, the members that haven't reported their partition map to this node. */
-  async look(missing: readonly Member[]): Promise<void> {
+  async check(missing: readonly Member[]): Promise<void> {
     const { leaseMs, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
-    if (missing.length === 0 || this.#isLooking || nowMs - this.#lookedAtMs < leaseMs / looksPerLease) return;
-    this.#lookedAtMs = nowMs;
-    this.#isLooking = true;
+    if (missing.length === 0 || this.#isChecking || nowMs - this.#checkedAtMs < leaseMs / checksPerLease)
+      return;
+    this.#checkedAtMs = nowMs;
+    this.#isChecking = true;
     await this.#probe(missing, nowMs);
     await this.#shareAwaited();
-    this.#isLooking = false;
+    this.#isChecking = false;
   }
 
   async #probe(missing: readonly Member[], nowMs: number): Promise<void> {
@@ -79,7 +80,7 @@ export class StrayMembers {
       answering.map(({ id }) => [id, this.#answeringSinceMs.get(id) ?? nowMs]),
     );
     // A running cluster's members need a moment to notice that their store was emptied.
-    const graceMs = mapStore.isRecalled ? 0 : leaseMs;
+    const graceMs = mapStore.isFromDisk ? 0 : leaseMs;
     for (const member of answering)
       if (hasDisk(member) && nowMs - this.#answeringSinceMs.get(member.id)! > graceMs)
         this.#awaited.add(member.id);
@@ -99,17 +100,17 @@ export class StrayMembers {
 
   async #answers(member: Member): Promise<boolean> {
     const { holdsLease, leaseMs, membership, peers, mapStore } = this.#options;
-    const found = await peers.identify(member, leaseMs / looksPerLease);
+    const found = await peers.identify(member, leaseMs / checksPerLease);
     const isHere = ({ id, host, port }: Member): boolean =>
       id === member.id || (host === member.host && port === member.port);
     // Records from before the loss are still known, at revision 0.
     const { view } = membership;
     if (view.living().some((one) => isHere(one) && view.get(one.id)!.revision > 0)) return false;
     // A member that has merely failed to notice the loss can't renew its lease.
-    if (found === "alive") return mapStore.isRecalled || holdsLease(member);
+    if (found === "alive") return mapStore.isFromDisk || holdsLease(member);
     // The process may be a proxy, or a node that waits for this recovery.
     if (mapStore.isRecoveryRequested) return false;
     // A node that starts on an empty store makes a new secret.
-    return found === "replaced" || (found === "rejected" && mapStore.isRecalled);
+    return found === "replaced" || (found === "rejected" && mapStore.isFromDisk);
   }
 }
