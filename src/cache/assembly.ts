@@ -85,12 +85,12 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
   const { startup = new Startup({ runtime, log, timeoutMs: config.startTimeoutMs }) } = options;
   let persistence: Persistence | undefined;
   /** Writes that may depend on the failed disk wait until the cluster knows that this node is diskless. */
-  const forsakeDisk = (): void =>
-    void parts.current?.router.ring.withoutDisk().then(() => persistence?.forsake());
+  const abandonDisk = (): void =>
+    void parts.current?.router.ring.withoutDisk().then(() => persistence?.abandonDisk());
   try {
     if (options.data !== undefined) {
       const failed = (error: unknown): void => {
-        forsakeDisk();
+        abandonDisk();
         options.data!.failed(error);
       };
       const saved = await startup.untimed(readSavedState(options.data.disk, config));
@@ -121,7 +121,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         const readers = new Readers({
           ring: joining,
           runtime,
-          used: (keys) => usedAt(partitions, joining, keys),
+          used: (keys) => markUsed(partitions, joining, keys),
         });
         const { namespaces = new Namespaces() } = options;
         const isEventual = options.near === "eventual";
@@ -202,7 +202,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           fileWarnings: () => options.fileWarnings?.() ?? [],
         };
         // The disk may have failed before the ring existed to announce it.
-        if (persistence?.isOn === false) runtime.soon(forsakeDisk);
+        if (persistence?.isOn === false) runtime.soon(abandonDisk);
         return host;
       },
     });
@@ -240,7 +240,7 @@ function certificateWatchOf({
 }
 
 /** Marks keys as used, for eviction, after readers have served them from their near caches. */
-function usedAt(partitions: Partitions, ring: Ring, keys: readonly Buffer[]): void {
+function markUsed(partitions: Partitions, ring: Ring, keys: readonly Buffer[]): void {
   for (const bytes of keys) {
     const store = partitions.find(ring.partitionFor(bytes))?.data.store;
     const key = keyOf(bytes);

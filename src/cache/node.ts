@@ -40,7 +40,7 @@ import { Batch } from "./routing/batch.ts";
 import { ClientAnswer } from "./routing/client-answer.ts";
 import { InFlight } from "./routing/in-flight.ts";
 import { libraryCaller, unordered } from "./routing/key-order.ts";
-import { OwnReads } from "./routing/own-reads.ts";
+import { LocalReads } from "./routing/local-reads.ts";
 import { RuntimeConfig } from "./runtime-config.ts";
 import { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
@@ -206,8 +206,8 @@ export class CacheNode implements CacheService {
   }
 
   /** For library reads that can be served locally. */
-  ownReads(): OwnReads {
-    return new OwnReads(this.#parts.router);
+  ownReads(): LocalReads {
+    return new LocalReads(this.#parts.router);
   }
 
   serveScripts(setup: ScriptSetup): void {
@@ -348,9 +348,9 @@ export class CacheNode implements CacheService {
     const { near, persistence } = this.#parts;
     const earlier = this.#inFlight;
     this.#inFlight = new InFlight();
-    if (earlier.count > 0) await this.#briefly(earlier.idle(), this.#config.requestDeadlineMs);
+    if (earlier.count > 0) await this.#waitAtMost(earlier.idle(), this.#config.requestDeadlineMs);
     if (this.#closed) return;
-    if (!this.transactions.isIdle) await this.#briefly(this.transactions.finished());
+    if (!this.transactions.isIdle) await this.#waitAtMost(this.transactions.finished());
     // Close the near cache before leaving: a new owner sends no invalidations to a node that isn't in the
     // map.
     near?.close();
@@ -385,7 +385,7 @@ export class CacheNode implements CacheService {
     const { host, partitions, router } = this.#parts;
     router.replicas?.close();
     const drainLocks = (): Promise<void> =>
-      this.#briefly(Promise.all([...partitions.all()].map((owned) => owned.drainLocks())));
+      this.#waitAtMost(Promise.all([...partitions.all()].map((owned) => owned.drainLocks())));
     await this.ring.withdraw(drainLocks, async () => {
       const committed = Promise.all(
         [...partitions.all()].map((owned) => owned.until(() => owned.isCommitted)),
@@ -397,7 +397,7 @@ export class CacheNode implements CacheService {
     });
   }
 
-  async #briefly(work: Promise<unknown>, waitMs = commitWaitMs): Promise<void> {
+  async #waitAtMost(work: Promise<unknown>, waitMs = commitWaitMs): Promise<void> {
     await keptAlive(this.#runtime, settledWithin(this.#runtime, work, waitMs));
   }
 
@@ -410,7 +410,7 @@ export class CacheNode implements CacheService {
       return `This node's disk has not completed a write or sync for ${stalledMs / 1_000} s.`;
     const archiving = this.#parts.persistence?.archivingCount ?? 0;
     if (archiving > 0) return `This node is still moving ${archiving} partitions to its attic.`;
-    return this.#readiness.obstacle;
+    return this.#readiness.notReadyReason;
   }
 
   #scheduleReview(): Timer {

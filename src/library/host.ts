@@ -7,7 +7,7 @@ import { keptAlive, type Runtime } from "../base/runtime.ts";
 import type { Request } from "../cache/keyspace/operation.ts";
 import type { CacheNode } from "../cache/node.ts";
 import type { Done } from "../cache/protocol/answers.ts";
-import type { OwnReads } from "../cache/routing/own-reads.ts";
+import type { LocalReads } from "../cache/routing/local-reads.ts";
 import type { Span } from "../storage/span.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
@@ -50,7 +50,7 @@ export class Host {
   readonly closed: Promise<void>;
   /** Undefined once the node has joined. The next three fields are undefined until then. */
   joining: BackgroundJoin<HostParts> | undefined;
-  ownReads: OwnReads | undefined;
+  ownReads: LocalReads | undefined;
   /** Undefined if the near cache is disabled. */
   near: NearCache | undefined;
   spans: Spans | undefined;

@@ -3,7 +3,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { type AtomicBatch, Code, type Operation, operation } from "../cache/keyspace/operation.ts";
 import { clearOf } from "../cache/operations/databases.ts";
-import { everywhere } from "../cache/routing/everywhere.ts";
+import { runOnAllPartitions } from "../cache/routing/all-partitions.ts";
 import { requireOptions } from "../config/options.ts";
 import { Invalidation } from "../storage/invalidations.ts";
 import type { CallOptions } from "./options/calls.ts";
@@ -51,5 +51,5 @@ export async function clear(scope: Scope<unknown>, call: CallOptions = {}): Prom
 
 function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
   const run = (request: AtomicBatch): Promise<void> => scope.run(request, () => undefined, call);
-  return everywhere(scope.host.node.partitionCount, part, run);
+  return runOnAllPartitions(scope.host.node.partitionCount, part, run);
 }

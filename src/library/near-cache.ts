@@ -31,12 +31,12 @@ const lifeShare = 0.98;
 const usesPerIdle = 8;
 
 /** The state captured before a read is sent, so that invalidations during the read apply to its result. */
-export interface Question extends Omit<EntryValidity, "place"> {
+export interface Question extends Omit<EntryValidity, "bucket"> {
   readonly askedAtMs: number;
   /** See `NearNeighbours.orderOf`. */
   readonly order: number;
   /** Set if this node's replica tracks the key. Otherwise the owner assigns it. */
-  readonly place: number | undefined;
+  readonly bucket: number | undefined;
 }
 
 /** The entries of one namespace and serializer. It is registered only while it has entries, so dropped namespaces leave nothing behind. */
@@ -57,8 +57,8 @@ function overheadBytesOf({ prefix }: Group<unknown>): number {
 class NearEntry<V> implements EntryValidity {
   readonly source: Source;
   readonly partition: number;
-  readonly place: number;
-  readonly askedAt: number;
+  readonly bucket: number;
+  readonly requestedAt: number;
   readonly order: number;
   readonly name: string;
   readonly group: Group<V>;
@@ -79,8 +79,8 @@ class NearEntry<V> implements EntryValidity {
   constructor(
     name: string,
     group: Group<V>,
-    { source, partition, askedAt, askedAtMs, order, place: replicaPlace }: Question,
-    { place = replicaPlace, ttlMs, ageMs = 0, idleMs }: Found,
+    { source, partition, requestedAt, askedAtMs, order, bucket: replicaPlace }: Question,
+    { place: bucket = replicaPlace, ttlMs, ageMs = 0, idleMs }: Found,
     value: V,
     plain: Buffer,
   ) {
@@ -88,8 +88,8 @@ class NearEntry<V> implements EntryValidity {
     const lifeMs = Math.min(ttlMs === 0 ? Infinity : ttlMs, idleMs === 0 ? Infinity : idleMs / usesPerIdle);
     this.source = source;
     this.partition = partition;
-    this.place = place!;
-    this.askedAt = askedAt;
+    this.bucket = bucket!;
+    this.requestedAt = requestedAt;
     this.order = order;
     this.name = name;
     this.group = group;
@@ -243,11 +243,12 @@ export class NearValues<V> {
     if (entry === undefined) return undefined;
     const nowMs = atMs ?? this.#runtime.monotonicMs();
     const reader = this.#reader;
-    if (nowMs >= entry.endsAtMs || !reader.holds(entry, nowMs)) {
+    if (nowMs >= entry.endsAtMs || !reader.isValid(entry, nowMs)) {
       if (reader.isOverwritten(entry)) this.#near.admission.invalidated(this.#prefix, name, entry.hits);
       else if (nowMs >= entry.endsAtMs) this.#near.admission.ended(entry.hits);
       // An entry whose lease has lapsed is kept, because the lease may still be renewed.
-      if (nowMs >= entry.endsAtMs || reader.isVoid(entry)) this.#near.remove(entry as NearEntry<unknown>);
+      if (nowMs >= entry.endsAtMs || reader.isInvalidated(entry))
+        this.#near.remove(entry as NearEntry<unknown>);
       return undefined;
     }
     if (eager !== undefined && entry.isOld(nowMs, eager)) return undefined;
@@ -259,7 +260,7 @@ export class NearValues<V> {
     const { source } = entry;
     if (entry.toldIn !== source.renewals) {
       entry.toldIn = source.renewals;
-      reader.uses(source, this.#prefix + name, nowMs);
+      reader.recordHit(source, this.#prefix + name, nowMs);
     }
     return entry.bytes === undefined ? entry.value : this.#codec.decode(spanOf(entry.bytes), name);
   }
@@ -276,7 +277,9 @@ export class NearValues<V> {
     const tracked = isRead ? reader.neighbours?.trackAtReplica(partition, key, askedAtMs) : undefined;
     const source = tracked?.source ?? reader.sourceOf(partition);
     const order = reader.neighbours?.orderOf(key) ?? 0;
-    return source && { order, source, partition, place: tracked?.place, askedAt: reader.now, askedAtMs };
+    return (
+      source && { order, source, partition, bucket: tracked?.bucket, requestedAt: reader.now, askedAtMs }
+    );
   }
 
   /**
@@ -290,10 +293,10 @@ export class NearValues<V> {
 
   #keep(name: string, question: Question, found: Found, plain: Buffer): V {
     const value = this.#codec.decode(spanOf(plain), name);
-    if ((found.place ?? question.place) === undefined) return value;
+    if ((found.place ?? question.bucket) === undefined) return value;
     const before = this.#group?.entries.get(name);
     if (before !== undefined) this.#near.remove(before as NearEntry<unknown>);
-    const asked = mutants.keepOvertakenEntry ? { ...question, askedAt: this.#near.reader.now } : question;
+    const asked = mutants.keepOvertakenEntry ? { ...question, requestedAt: this.#near.reader.now } : question;
     const group = this.#group ?? { prefix: this.#prefix, entries: new Map(), registry: this.#registry };
     this.#near.add(new NearEntry(name, group, asked, found, value, plain) as NearEntry<unknown>);
     return value;

@@ -6,7 +6,7 @@
 import { Code, getOf, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
 import { type Found, foundOf } from "../cache/operations/types/entries.ts";
-import { elsewhere } from "../cache/routing/own-reads.ts";
+import { notLocal } from "../cache/routing/local-reads.ts";
 import { Flag } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
 import { keySpan, requireKey } from "./encoding/keys.ts";
@@ -36,8 +36,8 @@ export function read<V>(
   if (isAdmitted || eager !== undefined || codec.compressAboveBytes !== undefined) {
     return readEntry(scope, name, isAdmitted, call, eager, waitMs);
   }
-  const own = call === undefined ? scope.readOwn(name) : elsewhere;
-  if (own !== elsewhere) return own;
+  const own = call === undefined ? scope.readOwn(name) : notLocal;
+  if (own !== notLocal) return own;
   const request = getOf(keySpan(scope.prefix + requireKey(name)));
   return scope.run(
     request,
@@ -59,7 +59,7 @@ function readEntry<V>(
   const key = scope.key(name);
   const question = isNear ? scope.near!.ask(key, true) : undefined;
   const request: Operation =
-    question === undefined || question.place !== undefined
+    question === undefined || question.bucket !== undefined
       ? ofKey(Code.find, key)
       : operation(Code.nearFind, [key], { numbers: [question.source.session] });
   const decode = (result: Result): Read<V> => {

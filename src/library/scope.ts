@@ -15,7 +15,7 @@ import {
 import { mayChange } from "../cache/operations/execute.ts";
 import { hasMore, type Put, putOf } from "../cache/operations/types/entries.ts";
 import { blockingMsOf } from "../cache/operations/types/loads.ts";
-import { elsewhere } from "../cache/routing/own-reads.ts";
+import { notLocal } from "../cache/routing/local-reads.ts";
 import { spanOf } from "../storage/span.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import type { Codec, Encoded } from "./encoding/codec.ts";
@@ -103,11 +103,11 @@ export class Scope<V> {
     return isBehind ? undefined : near.find(key, eager);
   }
 
-  /** Like `OwnReads.read`. Throws KEY_MISSING and KEY_INVALID. */
-  readOwn(key: string): V | undefined | typeof elsewhere {
+  /** Like `LocalReads.read`. Throws KEY_MISSING and KEY_INVALID. */
+  readOwn(key: string): V | undefined | typeof notLocal {
     requireKey(key);
     const { codec, host, prefix } = this;
-    if (host.ownReads === undefined) return elsewhere;
+    if (host.ownReads === undefined) return notLocal;
     return host.ownReads.read(prefix + key, (value) => codec.decode(value, key));
   }
 

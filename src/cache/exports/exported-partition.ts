@@ -23,17 +23,17 @@ const entriesAtOnce = 256;
 const freedPerStep = 4_096;
 
 /** A partition's metadata in a backup file. */
-export interface ExportedAbout {
+export interface ExportMetadata {
   /** The LSN of the last write that the export contains. */
   readonly lsn: number;
   readonly entries: number;
   /** How far the partition's expiry clock is ahead of the clock of the process that made the backup. */
   readonly clockOffsetMs: number;
   /** Only in an attic, from 0.4.0. */
-  readonly attic?: AtticAbout;
+  readonly attic?: AtticMetadata;
 }
 
-export interface AtticAbout {
+export interface AtticMetadata {
   readonly origin: Origin;
   /** The node whose disk held the data. `partitions` is the cluster's partition count. */
   readonly node: string;
@@ -53,7 +53,7 @@ export class ExportedPartition {
     this.#store = new PartitionStore({ memory, seed: seedOf(runtime.randomBytes(seedBytes)) });
   }
 
-  get about(): ExportedAbout {
+  get about(): ExportMetadata {
     const { size, fragments } = this.#store;
     return { lsn: this.#lsn, entries: size - fragments, clockOffsetMs: this.#offsetMs };
   }

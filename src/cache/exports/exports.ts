@@ -22,7 +22,7 @@ interface ExportRequest {
   readonly id?: string;
 }
 
-interface UnderWay {
+interface ActiveExport {
   readonly read: PartitionExport;
   timer: Timer;
 }
@@ -31,7 +31,7 @@ export class Exports {
   readonly #ring: Ring;
   readonly #runtime: Runtime;
   readonly #partitions: Partitions;
-  readonly #underWay = new Map<string, UnderWay>();
+  readonly #active = new Map<string, ActiveExport>();
 
   constructor(ring: Ring, runtime: Runtime, partitions: Partitions) {
     this.#ring = ring;
@@ -52,21 +52,20 @@ export class Exports {
   }
 
   async #next({ partition, id }: ExportRequest): Promise<Chunk> {
-    if (id !== undefined) return await this.#goOn(id);
+    if (id !== undefined) return await this.#continueExport(id);
     const owned = this.#partitions.find(partition);
     if (owned === undefined || !this.#ring.serves(partition)) return failed("its owner has changed");
-    if (this.#underWay.size >= exportsMax)
-      return failed(`its owner is already running ${exportsMax} exports`);
+    if (this.#active.size >= exportsMax) return failed(`its owner is already running ${exportsMax} exports`);
     const begun = this.#runtime.randomBytes(idBytes).toString("hex");
-    this.#underWay.set(begun, { read: new PartitionExport(owned), timer: this.#endLater(begun) });
+    this.#active.set(begun, { read: new PartitionExport(owned), timer: this.#startIdleTimer(begun) });
     const { config, featureLevel, map } = this.#ring;
     const nowMs = this.#runtime.wallMs() + owned.data.clockOffsetMs;
     const begin = { platform: config.platform, partitions: map.assignments.length, nowMs, featureLevel };
-    return { ...(await this.#goOn(begun)), begin };
+    return { ...(await this.#continueExport(begun)), begin };
   }
 
-  async #goOn(id: string): Promise<Chunk> {
-    const found = this.#underWay.get(id);
+  async #continueExport(id: string): Promise<Chunk> {
+    const found = this.#active.get(id);
     if (found === undefined) return failed("its owner has changed, or the export was idle for too long");
     found.timer.cancel();
     const { read } = found;
@@ -75,7 +74,7 @@ export class Exports {
       const chunk = { id, ...read.next() };
       const { end } = chunk;
       if (end === undefined) {
-        found.timer = this.#endLater(id);
+        found.timer = this.#startIdleTimer(id);
         return chunk;
       }
       this.#end(id);
@@ -86,15 +85,15 @@ export class Exports {
     return failed(read.failure || "its owner has changed");
   }
 
-  #endLater(id: string): Timer {
+  #startIdleTimer(id: string): Timer {
     return this.#runtime.after(idleMs, () => this.#end(id));
   }
 
   #end(id: string): void {
-    const found = this.#underWay.get(id);
+    const found = this.#active.get(id);
     if (found === undefined) return;
     found.timer.cancel();
-    this.#underWay.delete(id);
+    this.#active.delete(id);
     found.read.owned.unfollow(found.read);
   }
 }

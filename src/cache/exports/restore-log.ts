@@ -5,14 +5,14 @@
 
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { restoreLogKey } from "../operations/types/restore-log.ts";
-import type { AtticAbout } from "./exported-partition.ts";
+import type { AtticMetadata } from "./exported-partition.ts";
 import { replicationIdOf } from "./origin.ts";
 
 const format = 1;
 /** Beyond this limit, the oldest attic copy is dropped from the log. */
 const copiesMax = 64;
 
-export interface AtticCopy extends AtticAbout {
+export interface AtticCopy extends AtticMetadata {
   /** When it was moved to the attic. With its node, this identifies the file. */
   readonly atMs: number;
 }

@@ -120,7 +120,7 @@ test("a replica removed from the map is kept until its owner confirms, because t
   const replica = Object.assign(
     new Replica({ ...data, history: undefined }, since, member("b").incarnation, 1),
     {
-      whole: true,
+      isComplete: true,
     },
   );
   const other = new CacheHost({

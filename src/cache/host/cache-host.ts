@@ -19,7 +19,7 @@ import type { ScriptRunner } from "../keyspace/keyspace.ts";
 import type { Readers } from "../near/readers.ts";
 import { OwnedPartition, type OwnerHost } from "../partition/owned-partition.ts";
 import { ancestryOf, discard } from "../partition/partition.ts";
-import { callOff, type Partitions } from "../partition/partitions.ts";
+import { ownershipLostError, type Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
 import { readLeaseLevel } from "../replication/granted-read-lease.ts";
@@ -134,7 +134,7 @@ export class CacheHost implements PartitionHost {
       const owned = partitions.find(partition);
       if (owned !== undefined) return { data: owned.data, committedLsn: owned.committedLsn };
       const replica = this.#replicas.get(partition);
-      return replica?.whole === true ? { data: replica, committedLsn: replica.committedLsn } : undefined;
+      return replica?.isComplete === true ? { data: replica, committedLsn: replica.committedLsn } : undefined;
     });
     this.#pressure = new MemoryPressure({
       peers: ring.peers,
@@ -164,11 +164,11 @@ export class CacheHost implements PartitionHost {
     ring.peers.handle(PeerKind.handoff, (request) => {
       this.traffic.receivedBytes += request.payload.length;
       this.#replicas.serveTransfer(request);
-      this.#pressure.noticed();
+      this.#pressure.check();
     });
     ring.peers.handle(PeerKind.replica, (request) => {
       this.#replicas.serveWrites(request);
-      this.#pressure.noticed();
+      this.#pressure.check();
     });
   }
 
@@ -192,9 +192,9 @@ export class CacheHost implements PartitionHost {
    */
   replicaStats(): { complete: number; filling: number; entries: number; sizeBytes: number } {
     const held = { complete: 0, filling: 0, entries: 0, sizeBytes: 0 };
-    for (const [, { whole, store }] of this.#replicas.entries()) {
+    for (const [, { isComplete, store }] of this.#replicas.entries()) {
       held.sizeBytes += store.allocatedBytes;
-      if (!whole) held.filling++;
+      if (!isComplete) held.filling++;
       else {
         held.complete++;
         held.entries += store.size - store.fragments;
@@ -214,7 +214,7 @@ export class CacheHost implements PartitionHost {
       return { since, lsn: data.lsn, digest: () => data.store.digest() };
     }
     const replica = this.#replicas.get(partition);
-    if (replica?.whole !== true || replica.isOfBefore) return undefined;
+    if (replica?.isComplete !== true || replica.isRetained) return undefined;
     return { since: replica.since, lsn: replica.lsn, digest: () => replica.store.digest() };
   }
 
@@ -301,13 +301,13 @@ export class CacheHost implements PartitionHost {
     // In a handover, the previous owner has already invalidated the near caches.
     const isHandedOver = ring.map.assignments[partition]!.came === "handover";
     const read = isHandedOver ? undefined : readers.begin(partition);
-    if (!(await owned.until(() => owned.isCommitted))) throw callOff(partition);
+    if (!(await owned.until(() => owned.isCommitted))) throw ownershipLostError(partition);
     await Promise.all([read, saver?.archiving(partition)]);
   }
 
   /** Starts evicting if the new limit requires it. */
   memoryLimitChanged(): void {
-    this.#pressure.noticed();
+    this.#pressure.check();
   }
 
   activate(partition: number): void {
@@ -315,7 +315,7 @@ export class CacheHost implements PartitionHost {
     owned.serving = true;
     owned.tail = [];
     // The disk may have held more than fits in memory.
-    this.#pressure.noticed();
+    this.#pressure.check();
     this.#options.feeds?.activated(owned);
     this.#options.wake(partition);
   }
@@ -333,7 +333,7 @@ export class CacheHost implements PartitionHost {
     try {
       if (stores.eviction === "none" || owned.data.store.exemptBytes > 0) await reserve(transfer);
       await readers.introductions.introduceAllTo(to);
-      if (stream.closed) throw callOff(partition);
+      if (stream.closed) throw ownershipLostError(partition);
       await syncReplica(transfer);
     } catch (error) {
       owned.unfollow(stream);
@@ -357,7 +357,7 @@ export class CacheHost implements PartitionHost {
   async seal(partition: number): Promise<void> {
     const owned = this.#options.partitions.present(partition);
     owned.serving = false;
-    if (!(await owned.until(() => owned.isCommitted))) throw callOff(partition);
+    if (!(await owned.until(() => owned.isCommitted))) throw ownershipLostError(partition);
     if (!mutants.handBeforeReaders) await owned.readers?.dropped();
   }
 
@@ -462,7 +462,12 @@ export class CacheHost implements PartitionHost {
     let link = this.#links.get(to.incarnation);
     if (link === undefined) {
       const { ring, runtime, saver } = this.#options;
-      link = new ReplicaLink({ peers: ring.peers, runtime, to, isKept: saver && (() => saver.isKept()) });
+      link = new ReplicaLink({
+        peers: ring.peers,
+        runtime,
+        to,
+        isPersisted: saver && (() => saver.isPersisted()),
+      });
       this.#links.set(to.incarnation, link);
     }
     const stream = new ReplicaStream(owned, ++this.#sessions, to, link);

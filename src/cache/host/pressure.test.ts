@@ -327,7 +327,7 @@ describe("eviction from a node's own partitions", () => {
         data.store.set(Buffer.from(`k${i}`), Buffer.alloc(valueBytes), 0);
     }
     expect(a.usedBytes).toBeGreaterThan(1.4 * limitBytes);
-    a.pressure.noticed();
+    a.pressure.check();
     await network.runtime.advance(500);
     expect(a.usedBytes).toBeLessThanOrEqual(shortFromBytes);
     expect(a.usedBytes).toBeGreaterThan(0.85 * limitBytes);
@@ -372,7 +372,7 @@ describe("a node under pressure that holds replicas", () => {
     b.fill(own, 150_000);
     for (let i = 0; i < 80; i++) {
       for (const one of owned) for (let j = 0; j < 3; j++) a.add(one);
-      b.pressure.noticed();
+      b.pressure.check();
       await network.runtime.advance(5);
       expect(b.usedBytes).toBeLessThan(limitBytes + 100_000);
     }
@@ -396,7 +396,7 @@ describe("a node under pressure that holds replicas", () => {
     c.fill(c.own(1, b), 350_000);
     while (!b.stores.memory.isShort) c.add(c.partitions.get(1));
     const tooMuchBytes = (): number => b.usedBytes - shortFromBytes;
-    b.pressure.noticed();
+    b.pressure.check();
     await network.runtime.advance(25);
     for (let i = 0; i < 50; i++) b.add(own);
     b.asked.length = 0;
@@ -422,13 +422,13 @@ describe("a node under pressure that holds replicas", () => {
     a.replicas.push({ store: lost, owner: undefined });
     for (let i = 0; !a.stores.memory.isShort; i++)
       lost.set(Buffer.from(`k${i}`), Buffer.alloc(valueBytes), 0);
-    a.pressure.noticed();
+    a.pressure.check();
     await network.runtime.advance(100);
     expect(a.asked).toEqual([]);
     const { timers } = network.runtime;
     a.pressure.close();
     expect(network.runtime.timers).toBe(timers - 1);
-    a.pressure.noticed();
+    a.pressure.check();
     expect(network.runtime.timers).toBe(timers - 1);
   });
 });
@@ -458,7 +458,7 @@ describe("with eviction off", () => {
     const owned = a.own(0, b);
     const elsewhere = a.own(1);
     while (b.stores.memory.excessBytes <= 0) a.add(owned);
-    b.pressure.noticed();
+    b.pressure.check();
     await network.runtime.advance(25);
     expect(b.asked).toEqual([{ to: "a", isFull: true, sizeBytes: expect.any(Number) }]);
     expect(a.add(owned)).toBe("MEMORY_FULL");
@@ -480,7 +480,7 @@ describe("with eviction off", () => {
     const owned = a.own(0, b);
     for (let round = 0; round < 200; round++) {
       for (let i = 0; i < 20; i++) expect(a.add(owned)).toBe("OK");
-      b.pressure.noticed();
+      b.pressure.check();
       await network.runtime.advance(25);
       expect(b.usedBytes).toBeLessThan(1.1 * limitBytes);
     }
@@ -496,7 +496,7 @@ describe("with eviction off", () => {
       a.fill(replicated, limitBytes / 20);
       const full = b.own(1);
       while (b.add(full) === "OK");
-      b.pressure.noticed();
+      b.pressure.check();
       await network.runtime.advance(25);
       expect(a.add(replicated)).toBe("MEMORY_FULL");
       expect([replicated.evicted, full.evicted]).toEqual([0, 0]);
@@ -532,7 +532,7 @@ test("a full disk refuses only writes that add data to partitions that its node 
   const [shared, alone, own] = [a.own(0, b), a.own(1), b.own(2)];
   for (const owned of [shared, alone, own]) expect(set(owned, "k")).toBe("OK");
   b.isDiskFull = true;
-  b.pressure.noticed();
+  b.pressure.check();
   // Writes are refused for as long as the disk is full.
   for (let i = 0; i < 5; i++) {
     await network.runtime.advance(1_000);

@@ -28,16 +28,16 @@ const candidatesPerTick = 2_000;
  * Eviction candidates examined per write. More are examined for a large write, or if the limit is already
  * exceeded.
  */
-const looksPerWrite = 4;
-const bytesPerLook = 64;
-const looksPerWriteMax = 512;
+const candidatesPerWrite = 4;
+const bytesPerCandidate = 64;
+const candidatesPerWriteMax = 512;
 /** The approximate overhead of an entry, excluding its key and value. */
 const entryBytes = 32;
 /**
  * The largest partition is chosen again after this many candidates, or once it has shrunk by
  * `sharePerChoice`.
  */
-const looksPerChoice = 256;
+const candidatesPerChoice = 256;
 const sharePerChoice = 1 / 8;
 /**
  * An owner (including this node) must evict once its partitions use more than this fraction of an even share
@@ -75,12 +75,12 @@ export class MemoryPressure {
   /** The partition last evicted from to relieve this node's own memory. */
   #choice: Choice | undefined;
   /** Whether this node's own partitions use enough of its memory that they must evict. */
-  #gives = true;
+  #mustEvictOwn = true;
   /**
    * By incarnation: the bytes that a peer has asked this node to evict and, below, until when its memory
    * counts as full.
    */
-  readonly #asked = new Map<string, number>();
+  readonly #requestedBytes = new Map<string, number>();
   readonly #fullUntilMs = new Map<string, number>();
   /** The same for its disk. */
   readonly #diskFullUntilMs = new Map<string, number>();
@@ -94,7 +94,7 @@ export class MemoryPressure {
     this.#options = options;
     options.peers.handle(PeerKind.pressure, (request) => {
       const { from, payload } = request;
-      if (payload.length === requestBytes) this.#heard(from, payload[0]!, payload.readUIntBE(1, 6));
+      if (payload.length === requestBytes) this.#onRequest(from, payload[0]!, payload.readUIntBE(1, 6));
       request.reply(noBytes);
     });
   }
@@ -108,25 +108,25 @@ export class MemoryPressure {
   written(sizeBytes: number): void {
     const { memory, eviction } = this.#options.stores;
     if (!memory.isShort) return;
-    if (eviction !== "none" && this.#gives) {
+    if (eviction !== "none" && this.#mustEvictOwn) {
       const factor = memory.excessBytes > 0 ? 4 : 1;
-      const looks = (looksPerWrite + Math.ceil(sizeBytes / bytesPerLook)) * factor;
-      this.#evict(Math.min(looks, looksPerWriteMax), (sizeBytes + entryBytes) * factor, undefined);
+      const candidates = (candidatesPerWrite + Math.ceil(sizeBytes / bytesPerCandidate)) * factor;
+      this.#evict(Math.min(candidates, candidatesPerWriteMax), (sizeBytes + entryBytes) * factor, undefined);
     }
-    this.noticed();
+    this.check();
   }
 
   /**
    * Called when usage may have grown, such as after a replicated write. Under pressure, schedules eviction
    * and requests to the owners.
    */
-  noticed(): void {
-    if (this.#timer !== undefined || this.#closed || !this.#hasToTell()) return;
+  check(): void {
+    if (this.#timer !== undefined || this.#closed || !this.#isUnderPressure()) return;
     this.#timer = this.#options.runtime.after(reliefEveryMs, () => {
       this.#timer = undefined;
-      this.#tellLimits();
-      this.#work();
-      this.noticed();
+      this.#reportLimits();
+      this.#freeMemory();
+      this.check();
     });
   }
 
@@ -152,7 +152,7 @@ export class MemoryPressure {
     return stores.exemptBytesMax - stores.memory.exemptBytes;
   }
 
-  #hasToTell(): boolean {
+  #isUnderPressure(): boolean {
     const { isDiskFull, stores } = this.#options;
     return stores.memory.isShort || isDiskFull() || this.#isExemptFull();
   }
@@ -163,23 +163,23 @@ export class MemoryPressure {
   }
 
   /** Notifies the owners of this node's replicas if its disk or exempt share is full. */
-  #tellLimits(): void {
+  #reportLimits(): void {
     const { isDiskFull, featureLevel, runtime } = this.#options;
-    if (isDiskFull()) this.#tellOwners(Full.disk);
+    if (isDiskFull()) this.#notifyOwners(Full.disk);
     if (!this.#isExemptFull() || featureLevel() < exemptLevel) return;
     const nowMs = runtime.monotonicMs();
     if (nowMs < this.#exemptNoticeAtMs) return;
     this.#exemptNoticeAtMs = nowMs + exemptNoticeEveryMs;
-    this.#tellOwners(Full.exempt);
+    this.#notifyOwners(Full.exempt);
   }
 
-  #tellOwners(full: number): void {
+  #notifyOwners(full: number): void {
     const owners = new Set([...this.#options.replicas()].map(({ owner }) => owner?.incarnation ?? ""));
-    for (const incarnation of owners) this.#ask(incarnation, 0, full);
+    for (const incarnation of owners) this.#sendRequest(incarnation, 0, full);
   }
 
   /** Evicts locally, and asks the owners of this node's replicas to evict their share. */
-  #work(): void {
+  #freeMemory(): void {
     const { stores, partitions, replicas } = this.#options;
     const { memory } = stores;
     const tooMuchBytes = memory.costBytes - memory.shortFromBytes;
@@ -201,18 +201,18 @@ export class MemoryPressure {
       one.overBytes = Math.max(one.bytes - evenShare * evenBytes * one.count, 0);
       allOver += one.overBytes;
     }
-    this.#gives = (held.get("")?.overBytes ?? 0) > 0;
+    this.#mustEvictOwn = (held.get("")?.overBytes ?? 0) > 0;
     const isFull = memory.excessBytes > 0;
     for (const [incarnation, { overBytes }] of held) {
       const askedBytes = allOver > 0 ? Math.ceil((tooMuchBytes * overBytes) / allOver) : 0;
       if (incarnation === "") this.#evict(candidatesPerTick, askedBytes, undefined);
       else if (askedBytes > 0 || (isFull && !evicts))
-        this.#ask(incarnation, askedBytes, isFull ? Full.memory : 0);
+        this.#sendRequest(incarnation, askedBytes, isFull ? Full.memory : 0);
     }
   }
 
   /** `full` is a combination of {@link Full} flags. */
-  #ask(incarnation: string, sizeBytes: number, full: number): void {
+  #sendRequest(incarnation: string, sizeBytes: number, full: number): void {
     const { peers, member } = this.#options;
     const to = member(incarnation);
     if (to === undefined) return;
@@ -223,9 +223,9 @@ export class MemoryPressure {
     peers.requestPromise(to, PeerKind.pressure, request, fullForMs).catch(() => {});
   }
 
-  #heard(from: PeerIdentity, full: number, sizeBytes: number): void {
-    if ((full & Full.disk) !== 0) this.#note(this.#diskFullUntilMs, from, true);
-    else if ((full & Full.exempt) !== 0) this.#note(this.#exemptFullUntilMs, from, true);
+  #onRequest(from: PeerIdentity, full: number, sizeBytes: number): void {
+    if ((full & Full.disk) !== 0) this.#recordFull(this.#diskFullUntilMs, from, true);
+    else if ((full & Full.exempt) !== 0) this.#recordFull(this.#exemptFullUntilMs, from, true);
     else this.#relieve(from, sizeBytes, (full & Full.memory) !== 0);
   }
 
@@ -233,46 +233,46 @@ export class MemoryPressure {
     // If the peer is full and evicting here won't help, writes that replicate to it must be refused, whatever
     // this node's policy is.
     if (this.#options.stores.eviction === "none" || sizeBytes === 0) {
-      this.#note(this.#fullUntilMs, from, isFull);
+      this.#recordFull(this.#fullUntilMs, from, isFull);
       return;
     }
     // Replace the previous request instead of adding to it: the new figure includes evictions that haven't
     // reached the peer yet.
-    this.#asked.set(from.incarnation, sizeBytes);
+    this.#requestedBytes.set(from.incarnation, sizeBytes);
     if (this.#working) return;
     this.#working = true;
-    this.#goOn();
+    this.#serveRequests();
   }
 
-  #note(fullUntilMs: Map<string, number>, { incarnation }: PeerIdentity, isFull: boolean): void {
+  #recordFull(fullUntilMs: Map<string, number>, { incarnation }: PeerIdentity, isFull: boolean): void {
     const nowMs = this.#options.runtime.monotonicMs();
     for (const [other, untilMs] of fullUntilMs) if (untilMs <= nowMs) fullUntilMs.delete(other);
     if (isFull) fullUntilMs.set(incarnation, nowMs + fullForMs);
   }
 
   /** Does one tick's worth of eviction for each requesting peer, and repeats until all requests are met. */
-  #goOn(): void {
-    for (const [incarnation, sizeBytes] of this.#asked) {
+  #serveRequests(): void {
+    for (const [incarnation, sizeBytes] of this.#requestedBytes) {
       const freedBytes = this.#evict(candidatesPerTick, sizeBytes, incarnation);
-      if (freedBytes === 0 || freedBytes >= sizeBytes) this.#asked.delete(incarnation);
-      else this.#asked.set(incarnation, sizeBytes - freedBytes);
+      if (freedBytes === 0 || freedBytes >= sizeBytes) this.#requestedBytes.delete(incarnation);
+      else this.#requestedBytes.set(incarnation, sizeBytes - freedBytes);
     }
-    if (this.#asked.size === 0 || this.#closed) this.#working = false;
-    else this.#options.runtime.after(1, () => this.#goOn());
+    if (this.#requestedBytes.size === 0 || this.#closed) this.#working = false;
+    else this.#options.runtime.after(1, () => this.#serveRequests());
   }
 
   /**
-   * Examines up to `looks` entries of the largest partitions, until `sizeBytes` are evicted. With
+   * Examines up to `candidates` entries of the largest partitions, until `sizeBytes` are evicted. With
    * `incarnation`, only partitions with a replica on that node qualify. Returns the bytes freed.
    */
-  #evict(looks: number, sizeBytes: number, incarnation: string | undefined): number {
+  #evict(candidates: number, sizeBytes: number, incarnation: string | undefined): number {
     const nowMs = this.#options.runtime.wallMs();
     let freedBytes = 0;
     let choice = incarnation === undefined ? this.#choice : undefined;
     // Partitions whose next entry was locked.
     let skipped: OwnedPartition[] | undefined;
-    for (let left = looks; left > 0 && freedBytes < sizeBytes; left--) {
-      if (choice === undefined || isOver(choice)) choice = this.#choose(incarnation, skipped);
+    for (let left = candidates; left > 0 && freedBytes < sizeBytes; left--) {
+      if (choice === undefined || isExhausted(choice)) choice = this.#choose(incarnation, skipped);
       if (choice === undefined) break;
       const { store } = choice.owned.data;
       const before = store.liveBytes;
@@ -284,7 +284,7 @@ export class MemoryPressure {
         continue;
       }
       freedBytes += before - store.liveBytes;
-      choice.looksLeft--;
+      choice.candidatesLeft--;
     }
     if (incarnation === undefined) this.#choice = choice;
     return freedBytes;
@@ -294,7 +294,7 @@ export class MemoryPressure {
     const owned = this.#largest(incarnation, skipped);
     if (owned === undefined) return undefined;
     const { evictableBytes } = owned.data.store;
-    return { owned, looksLeft: looksPerChoice, untilBytes: evictableBytes * (1 - sharePerChoice) };
+    return { owned, candidatesLeft: candidatesPerChoice, untilBytes: evictableBytes * (1 - sharePerChoice) };
   }
 
   #largest(incarnation: string | undefined, skipped?: readonly OwnedPartition[]): OwnedPartition | undefined {
@@ -302,7 +302,7 @@ export class MemoryPressure {
     let most = 0;
     for (const owned of this.#options.partitions.all()) {
       const { evictableBytes } = owned.data.store;
-      if (evictableBytes <= most || !mayGive(owned) || skipped?.includes(owned) === true) continue;
+      if (evictableBytes <= most || !mayEvict(owned) || skipped?.includes(owned) === true) continue;
       const isThere =
         incarnation === undefined || owned.streams.some(({ to }) => to.incarnation === incarnation);
       if (!isThere) continue;
@@ -325,17 +325,17 @@ function isAnyFull(
 }
 
 /**
- * The partition to evict from, until its evictable entries shrink to `untilBytes` or `looksLeft` reaches
+ * The partition to evict from, until its evictable entries shrink to `untilBytes` or `candidatesLeft` reaches
  * zero.
  */
 interface Choice {
   readonly owned: OwnedPartition;
   readonly untilBytes: number;
-  looksLeft: number;
+  candidatesLeft: number;
 }
 
-function isOver({ owned, looksLeft, untilBytes }: Choice): boolean {
-  return looksLeft <= 0 || owned.data.store.evictableBytes <= untilBytes || !mayGive(owned);
+function isExhausted({ owned, candidatesLeft, untilBytes }: Choice): boolean {
+  return candidatesLeft <= 0 || owned.data.store.evictableBytes <= untilBytes || !mayEvict(owned);
 }
 
 /** The memory that one owner's partitions use on this node. */
@@ -373,6 +373,6 @@ function evenBytesOf(held: ReadonlyMap<string, Held>, costBytes: number): number
  * Evictions are writes, so they pause while a partition is sealed or activating, or while its replicas are
  * lagging.
  */
-function mayGive(owned: OwnedPartition): boolean {
+function mayEvict(owned: OwnedPartition): boolean {
   return owned.serving && !owned.isCongested && owned.data.store.size > 0;
 }

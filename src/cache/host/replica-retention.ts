@@ -32,7 +32,7 @@ export class ReplicaRetention {
   retained(): Map<number, Position> {
     const positions = new Map<number, Position>();
     for (const [partition, replica] of this.#options.replicas.entries()) {
-      if (replica.isOfBefore) positions.set(partition, positionOf(replica));
+      if (replica.isRetained) positions.set(partition, positionOf(replica));
     }
     return positions;
   }
@@ -44,7 +44,7 @@ export class ReplicaRetention {
   fenced(): void {
     const { replicas } = this.#options;
     for (const [partition, replica] of replicas.entries()) {
-      if (!replica.whole || mutants.forgetWhenFenced) replicas.delete(partition);
+      if (!replica.isComplete || mutants.forgetWhenFenced) replicas.delete(partition);
       else replicas.replace(partition, retainedReplicaOf(replica, replica.committedLsn));
     }
   }
@@ -64,9 +64,9 @@ export class ReplicaRetention {
     // The owner may have dropped this replica, or synced it after this map was published: maps can arrive
     // late.
     if (assignment.since === replica.since) void this.#askOwner(partition, replica);
-    else if (!hasDisk || !replica.whole) replicas.delete(partition);
+    else if (!hasDisk || !replica.isComplete) replicas.delete(partition);
     else {
-      const retained = replica.isOfBefore ? replica : retainedReplicaOf(replica, replica.committedLsn);
+      const retained = replica.isRetained ? replica : retainedReplicaOf(replica, replica.committedLsn);
       replicas.replace(partition, retained);
       void this.#askOwner(partition, retained);
     }
@@ -84,7 +84,7 @@ export class ReplicaRetention {
       const assignment = ring.map.assignments[partition]!;
       const owner = memberOf(ring.map, assignment.owner);
       if (owner?.dead !== "" || namedIn(assignment, ring.nodeId)) break;
-      if (replica.isOfBefore) await this.#removeByAncestry(partition, replica, owner);
+      if (replica.isRetained) await this.#removeByAncestry(partition, replica, owner);
       else await this.#removeIfUnneeded(partition, replica, owner);
       if (replicas.get(partition) === replica) await sleep(runtime, askEveryMs);
     }

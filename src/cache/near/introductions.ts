@@ -26,7 +26,7 @@ interface Introduced {
   readonly to: Set<string>;
   /** The epoch of the latest map whose members all know of the client. */
   epoch: number;
-  isUnderWay: boolean;
+  isInProgress: boolean;
 }
 
 export interface IntroductionsOptions {
@@ -65,16 +65,16 @@ export class Introductions {
     if (introduced === undefined) {
       this.#prune();
       if (this.#own.size >= clientsMax) return false;
-      introduced = { client, to: new Set([incarnation]), epoch: -1, isUnderWay: false };
+      introduced = { client, to: new Set([incarnation]), epoch: -1, isInProgress: false };
       this.#own.set(client.incarnation, introduced);
     }
     if (introduced.epoch === map.epoch) return true;
     const missing = livingMembers(map).filter((member) => !introduced.to.has(member.incarnation));
     if (missing.length === 0) introduced.epoch = map.epoch;
-    else if (!introduced.isUnderWay) {
-      introduced.isUnderWay = true;
+    else if (!introduced.isInProgress) {
+      introduced.isInProgress = true;
       const told = Promise.allSettled(missing.map((member) => this.#introduce([introduced], member)));
-      void told.then(() => (introduced.isUnderWay = false));
+      void told.then(() => (introduced.isInProgress = false));
     }
     return missing.length === 0;
   }
@@ -86,7 +86,7 @@ export class Introductions {
   }
 
   /** Records clients that another owner has introduced. */
-  met(clients: readonly PeerAddress[]): void {
+  addIntroduced(clients: readonly PeerAddress[]): void {
     if (this.#others.size + clients.length > clientsMax) this.#prune();
     for (const client of clients) this.#others.set(client.incarnation, client);
   }

@@ -15,14 +15,14 @@ import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { NamespaceCounts, Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
-import { decodeRenewal, encodeRenewRequest, everyPlace, partsOfPlace, Renewal } from "./near-wire.ts";
+import { allBuckets, decodeRenewal, encodeRenewRequest, Renewal, splitBucketId } from "./near-wire.ts";
 import type { LocalReader } from "./readers.ts";
 
 const nearLevel = 2;
 /** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
 /** Buckets whose IDs are equal modulo this number are invalidated together. */
-const numbersMax = 65_536;
+const trackedBucketsMax = 65_536;
 const never = Number.NEGATIVE_INFINITY;
 const usedKeysMax = 256;
 /** Longer keys are not reported to the owner as used. */
@@ -61,9 +61,9 @@ export interface EntryValidity {
   readonly source: Source;
   readonly partition: number;
   /** The key's bucket ID, from `placeOf`. */
-  readonly place: number;
+  readonly bucket: number;
   /** The value of {@link NearReader.now} just before the entry was requested. */
-  readonly askedAt: number;
+  readonly requestedAt: number;
 }
 
 export interface NearReaderOptions {
@@ -87,7 +87,7 @@ export interface NearNeighbours {
     partition: number,
     key: Buffer,
     nowMs: number,
-  ): Pick<EntryValidity, "source" | "place"> | undefined;
+  ): Pick<EntryValidity, "source" | "bucket"> | undefined;
   /** Identifies the key for {@link hasEarlier}. */
   orderOf(key: Buffer): number;
   /** Whether the library has an unfinished operation on the key, which a read must not overtake. */
@@ -105,7 +105,7 @@ export class NearReader implements LocalReader {
   #own: Source;
   /** A logical clock that advances with every invalidation. */
   #now = 1;
-  readonly #droppedAt = new Float64Array(numbersMax);
+  readonly #droppedAt = new Float64Array(trackedBucketsMax);
   readonly #partitionsDroppedAt: Float64Array;
   #callbackMs = 0;
   readonly #forgetCallback = (): void => {
@@ -182,46 +182,46 @@ export class NearReader implements LocalReader {
 
   /**
    * Whether the entry equals the owner's value. `nowMs` is the monotonic time of the current tick. An entry
-   * for which {@link isVoid} is true never becomes valid again.
+   * for which {@link isInvalidated} is true never becomes valid again.
    */
-  holds(entry: EntryValidity, nowMs: number): boolean {
-    return (nowMs < entry.source.leaseEndsAtMs || mutants.nearWithoutLease) && !this.isVoid(entry);
+  isValid(entry: EntryValidity, nowMs: number): boolean {
+    return (nowMs < entry.source.leaseEndsAtMs || mutants.nearWithoutLease) && !this.isInvalidated(entry);
   }
 
   /**
    * Whether the entry's session has ended, or an invalidation that may cover it has arrived since it was
    * requested.
    */
-  isVoid(entry: EntryValidity): boolean {
+  isInvalidated(entry: EntryValidity): boolean {
     return (
       this.isOverwritten(entry) ||
-      entry.askedAt < this.#partitionsDroppedAt[entry.partition]! ||
+      entry.requestedAt < this.#partitionsDroppedAt[entry.partition]! ||
       entry.source.isOver
     );
   }
 
   /** Whether the entry's key, or another key in its bucket, was written since the entry was requested. */
-  isOverwritten({ place, askedAt }: EntryValidity): boolean {
-    return askedAt < this.#droppedAt[place % numbersMax]!;
+  isOverwritten({ bucket, requestedAt }: EntryValidity): boolean {
+    return requestedAt < this.#droppedAt[bucket % trackedBucketsMax]!;
   }
 
   /** Records a near-cache hit, which is reported to the owner with the next renewal. */
-  uses(source: Source, key: string, nowMs: number): void {
+  recordHit(source: Source, key: string, nowMs: number): void {
     source.usedAtMs = nowMs;
     if (source.used.length < usedKeysMax && key.length <= usedKeyCharsMax) source.used.push(key);
   }
 
-  drop(place: number): void {
-    this.dropPlaces([place]);
+  drop(bucket: number): void {
+    this.dropBuckets([bucket]);
   }
 
-  dropPlaces(places: readonly number[]): void {
+  dropBuckets(buckets: readonly number[]): void {
     const now = ++this.#now;
-    this.invalidations += places.length;
-    for (const place of places) {
-      const parts = partsOfPlace(place);
-      if (parts.place === everyPlace) this.#partitionsDroppedAt[parts.partition] = now;
-      else this.#droppedAt[place % numbersMax] = now;
+    this.invalidations += buckets.length;
+    for (const bucket of buckets) {
+      const parts = splitBucketId(bucket);
+      if (parts.bucket === allBuckets) this.#partitionsDroppedAt[parts.partition] = now;
+      else this.#droppedAt[bucket % trackedBucketsMax] = now;
     }
   }
 

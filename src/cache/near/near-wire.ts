@@ -3,9 +3,9 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 
 /** The number of hash buckets in which a partition's reads are tracked. */
-export const placesPerPartition = 4_096;
+export const bucketsPerPartition = 4_096;
 /** A special bucket number that means the whole partition. */
-export const everyPlace: number = placesPerPartition;
+export const allBuckets: number = bucketsPerPartition;
 
 export const NearMessage = { renew: 1, drop: 2, ownershipEpoch: 3, introduce: 4 } as const;
 
@@ -70,15 +70,15 @@ export function decodeRenewal(bytes: Buffer): number {
   return bytes.readInt16BE(0);
 }
 
-/** Combines a partition and one of its buckets, or {@link everyPlace}, into a bucket ID. */
-export function placeOf(partition: number, place: number): number {
-  return partition * (placesPerPartition + 1) + place;
+/** Combines a partition and one of its buckets, or {@link allBuckets}, into a bucket ID. */
+export function bucketIdOf(partition: number, bucket: number): number {
+  return partition * (bucketsPerPartition + 1) + bucket;
 }
 
-/** The inverse of {@link placeOf}. */
-export function partsOfPlace(place: number): { partition: number; place: number } {
-  const within = place % (placesPerPartition + 1);
-  return { partition: (place - within) / (placesPerPartition + 1), place: within };
+/** The inverse of {@link bucketIdOf}. */
+export function splitBucketId(bucket: number): { partition: number; bucket: number } {
+  const within = bucket % (bucketsPerPartition + 1);
+  return { partition: (bucket - within) / (bucketsPerPartition + 1), bucket: within };
 }
 
 /**

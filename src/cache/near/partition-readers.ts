@@ -11,17 +11,17 @@ import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { Gate, GatedAnswer } from "./gate.ts";
-import { everyPlace, placeOf, placesPerPartition } from "./near-wire.ts";
+import { allBuckets, bucketIdOf, bucketsPerPartition } from "./near-wire.ts";
 import type { ReaderSession } from "./reader-session.ts";
 
 export interface PartitionReadersOptions {
   readonly partition: number;
   session(id: number): ReaderSession | undefined;
   /**
-   * Reserves memory for one more reader's bucket bitmap, or returns false. {@link freePlaces} releases it.
+   * Reserves memory for one more reader's bucket bitmap, or returns false. {@link releaseBitmap} releases it.
    */
-  takePlaces(): boolean;
-  freePlaces(): void;
+  reserveBitmap(): boolean;
+  releaseBitmap(): void;
   hash(key: Key): number;
   /** Called when a reply has to wait for readers. */
   waits(): void;
@@ -48,7 +48,7 @@ export class PartitionReaders {
   }
 
   /** Whether a reader holds entries, or an invalidation is still pending. */
-  get isRead(): boolean {
+  get hasReaders(): boolean {
     return this.#wasRead && (this.#readers.size > 0 || this.#gates.size > 0);
   }
 
@@ -63,18 +63,18 @@ export class PartitionReaders {
    * may not cache it.
    */
   register(id: number, key: Key): number {
-    const { session: find, takePlaces, partition } = this.#options;
+    const { session: find, reserveBitmap, partition } = this.#options;
     const session = find(id);
     if (session === undefined) return -1;
     if (!this.#readers.has(session)) {
-      this.#readers.set(session, takePlaces() ? new Uint32Array(placesPerPartition / 32) : undefined);
+      this.#readers.set(session, reserveBitmap() ? new Uint32Array(bucketsPerPartition / 32) : undefined);
       this.#wasRead = true;
       session.knownTo.add(this);
     }
-    const place = this.#placeOf(key);
-    const places = this.#readers.get(session);
-    if (places !== undefined) places[place >>> 5]! |= 1 << (place & 31);
-    return placeOf(partition, place);
+    const bucket = this.#bucketOf(key);
+    const buckets = this.#readers.get(session);
+    if (buckets !== undefined) buckets[bucket >>> 5]! |= 1 << (bucket & 31);
+    return bucketIdOf(partition, bucket);
   }
 
   /**
@@ -82,21 +82,21 @@ export class PartitionReaders {
    * wait for the acknowledgements.
    */
   changed(effects: readonly Effect[], lsn: number): boolean {
-    if (!this.isRead) return false;
+    if (!this.hasReaders) return false;
     this.#lsn = lsn;
     let isAwaited = false;
     for (const { key } of effects) {
       if (isReserved(key)) continue;
-      const place = key.length === 0 ? everyPlace : this.#placeOf(key);
-      if (place === everyPlace) this.dropAll();
-      else this.#drop(place);
-      isAwaited ||= this.#isClosed(place);
+      const bucket = key.length === 0 ? allBuckets : this.#bucketOf(key);
+      if (bucket === allBuckets) this.dropAll();
+      else this.#drop(bucket);
+      isAwaited ||= this.#isClosed(bucket);
     }
     return isAwaited;
   }
 
   forget(session: ReaderSession): void {
-    if (this.#readers.get(session) !== undefined) this.#options.freePlaces();
+    if (this.#readers.get(session) !== undefined) this.#options.releaseBitmap();
     this.#readers.delete(session);
     session.knownTo.delete(this);
   }
@@ -124,9 +124,9 @@ export class PartitionReaders {
     if (request?.code !== atomicBatchCode && request?.keys.length === 1 && this.isClean(request.keys[0]!))
       return answer;
     const keys = request === undefined ? [] : partsOf(request).flatMap((part) => part.keys);
-    const places =
-      keys.length === 0 ? [...this.#gates.keys()] : [everyPlace, ...keys.map((key) => this.#placeOf(key))];
-    const gates = [...new Set(places)].flatMap((place) => this.#gates.get(place) ?? []);
+    const buckets =
+      keys.length === 0 ? [...this.#gates.keys()] : [allBuckets, ...keys.map((key) => this.#bucketOf(key))];
+    const gates = [...new Set(buckets)].flatMap((bucket) => this.#gates.get(bucket) ?? []);
     if (gates.length === 0) return answer;
     this.#options.waits();
     return new GatedAnswer(answer, gates, this);
@@ -134,40 +134,40 @@ export class PartitionReaders {
 
   /** Whether no near cache can hold an outdated value of the key. */
   isClean(key: Key): boolean {
-    return !this.#wasRead || this.#gates.size === 0 || !this.#isClosed(this.#placeOf(key));
+    return !this.#wasRead || this.#gates.size === 0 || !this.#isClosed(this.#bucketOf(key));
   }
 
-  #placeOf(key: Key): number {
-    return (this.#options.hash(key) >>> 0) % placesPerPartition;
+  #bucketOf(key: Key): number {
+    return (this.#options.hash(key) >>> 0) % bucketsPerPartition;
   }
 
-  #isClosed(place: number): boolean {
-    return this.#gates.has(place) || this.#gates.has(everyPlace);
+  #isClosed(bucket: number): boolean {
+    return this.#gates.has(bucket) || this.#gates.has(allBuckets);
   }
 
-  #drop(place: number): void {
-    const [word, bit] = [place >>> 5, 1 << (place & 31)];
-    for (const [session, places] of this.#readers) {
-      if (places === undefined) this.#dropAllOf(session);
-      else if ((places[word]! & bit) !== 0) {
-        places[word]! &= ~bit;
-        this.#tell(session, place);
+  #drop(bucket: number): void {
+    const [word, bit] = [bucket >>> 5, 1 << (bucket & 31)];
+    for (const [session, buckets] of this.#readers) {
+      if (buckets === undefined) this.#dropAllOf(session);
+      else if ((buckets[word]! & bit) !== 0) {
+        buckets[word]! &= ~bit;
+        this.#invalidate(session, bucket);
       }
     }
   }
 
   #dropAllOf(session: ReaderSession): void {
     this.forget(session);
-    if (!session.isOver) this.#tell(session, everyPlace);
+    if (!session.isOver) this.#invalidate(session, allBuckets);
   }
 
-  #tell(session: ReaderSession, place: number): void {
-    let gate = this.#gates.get(place);
+  #invalidate(session: ReaderSession, bucket: number): void {
+    let gate = this.#gates.get(bucket);
     if (gate === undefined) {
-      gate = new Gate(() => this.#gates.delete(place), this.#lsn);
-      this.#gates.set(place, gate);
+      gate = new Gate(() => this.#gates.delete(bucket), this.#lsn);
+      this.#gates.set(bucket, gate);
     }
-    session.drop(placeOf(this.#options.partition, place), gate);
-    if (gate.isOpen) this.#gates.delete(place);
+    session.drop(bucketIdOf(this.#options.partition, bucket), gate);
+    if (gate.isOpen) this.#gates.delete(bucket);
   }
 }

@@ -17,7 +17,7 @@ export interface ReaderSession {
    * Invalidates a bucket. Keeps the gate closed until the reader acknowledges, unless writes don't wait for
    * this reader.
    */
-  drop(place: number, gate: Gate): void;
+  drop(bucket: number, gate: Gate): void;
 }
 
 export interface RemoteSessionOptions {
@@ -25,7 +25,7 @@ export interface RemoteSessionOptions {
   /** Writes don't wait for this reader. */
   readonly isEventual: boolean;
   /** Sends invalidations to the reader, and resolves when it has acknowledged them. */
-  tell(places: readonly number[]): Promise<unknown>;
+  sendInvalidations(buckets: readonly number[]): Promise<unknown>;
   /** `isLost` means that the reader's lease expired with invalidations still unacknowledged. */
   ended(isLost: boolean): void;
 }
@@ -42,7 +42,7 @@ export class RemoteSession implements ReaderSession {
   readonly #options: RemoteSessionOptions;
   /** When the reader's latest lease has certainly expired, allowing for clock drift. */
   #leaseEndsAtMs: number;
-  #places: number[] = [];
+  #buckets: number[] = [];
   #gates: Gate[] = [];
   /** In the order in which they were sent. */
   readonly #unconfirmed = new Set<Notice>();
@@ -72,14 +72,14 @@ export class RemoteSession implements ReaderSession {
     return true;
   }
 
-  drop(place: number, gate: Gate): void {
+  drop(bucket: number, gate: Gate): void {
     const { isEventual } = this.#options;
     if (!isEventual) {
       gate.add();
       this.#gates.push(gate);
     }
-    this.#places.push(place);
-    if (this.#places.length === 1) microtask(() => this.#send());
+    this.#buckets.push(bucket);
+    if (this.#buckets.length === 1) microtask(() => this.#send());
   }
 
   end(isLost = false): void {
@@ -97,17 +97,17 @@ export class RemoteSession implements ReaderSession {
   /** Sends all invalidations of one tick in one message. */
   #send(): void {
     if (this.#isOver) return;
-    const { runtime, tell } = this.#options;
+    const { runtime, sendInvalidations } = this.#options;
     const notice = { sentAtMs: runtime.monotonicMs(), gates: this.#gates };
-    const places = this.#places;
-    this.#places = [];
+    const buckets = this.#buckets;
+    this.#buckets = [];
     this.#gates = [];
     this.#unconfirmed.add(notice);
     // The invalidation may not have arrived, so the gates stay closed until the lease expires.
     const failed = (): void => {
       if (mutants.lostIsDropped) this.#confirmed(notice);
     };
-    tell(places).then(() => this.#confirmed(notice), failed);
+    sendInvalidations(buckets).then(() => this.#confirmed(notice), failed);
     this.#timer ??= this.#watch();
   }
 

@@ -33,7 +33,7 @@ import { type ReaderSession, RemoteSession } from "./reader-session.ts";
  * The limit on bucket bitmaps: one per reader and partition, 512 bytes each. For a reader without one, any
  * write invalidates the whole partition.
  */
-const placesMax = 16_384;
+const bitmapsMax = 16_384;
 const sessionsMax = 4_096;
 const reviewEveryMs = 5_000;
 
@@ -42,7 +42,7 @@ export interface LocalReader extends ReaderSession {
   /** The session ID for reads of this node's own partitions. */
   readonly ownSession: number;
   /** See `placeOf`. */
-  dropPlaces(places: readonly number[]): void;
+  dropBuckets(buckets: readonly number[]): void;
   dropPartitions(partitions: readonly number[]): void;
 }
 
@@ -64,8 +64,8 @@ export class Readers {
   readonly introductions: Introductions;
   readonly #sessions = new Map<number, { readonly of: PeerAddress; readonly session: RemoteSession }>();
   /** The partitions that this node began to own in this tick. */
-  #begun: { readonly partitions: number[]; readonly told: Promise<void> } | undefined;
-  #places = 0;
+  #begun: { readonly partitions: number[]; readonly invalidated: Promise<void> } | undefined;
+  #bitmaps = 0;
   #waits = 0;
   #lost = 0;
   #review: Timer | undefined;
@@ -81,8 +81,8 @@ export class Readers {
       partition,
       hash: (key) => store.hash(key),
       session: (id) => this.#sessionOf(id),
-      takePlaces: () => this.#places < placesMax && ++this.#places > 0,
-      freePlaces: () => this.#places--,
+      reserveBitmap: () => this.#bitmaps < bitmapsMax && ++this.#bitmaps > 0,
+      releaseBitmap: () => this.#bitmaps--,
       waits: () => this.#waits++,
     });
   }
@@ -96,16 +96,16 @@ export class Readers {
     if (mutants.ignoreReaders) return Promise.resolve();
     if (this.#begun === undefined) {
       const partitions: number[] = [];
-      const told = new Promise<void>((resolve) => {
+      const invalidated = new Promise<void>((resolve) => {
         this.#options.runtime.soon(() => {
           this.#begun = undefined;
           void this.#dropEverywhere(partitions).then(resolve);
         });
       });
-      this.#begun = { partitions, told };
+      this.#begun = { partitions, invalidated };
     }
     this.#begun.partitions.push(partition);
-    return this.#begun.told;
+    return this.#begun.invalidated;
   }
 
   read(): Pick<NearReading, "readers" | "waits" | "lostReaders"> {
@@ -154,9 +154,9 @@ export class Readers {
       return;
     }
     const { local } = this;
-    if (kind === NearMessage.drop) local?.dropPlaces(decodeDrops(payload));
+    if (kind === NearMessage.drop) local?.dropBuckets(decodeDrops(payload));
     else if (kind === NearMessage.ownershipEpoch) local?.dropPartitions(decodeDrops(payload));
-    else if (kind === NearMessage.introduce) this.introductions.met(decodeIntroduction(payload));
+    else if (kind === NearMessage.introduce) this.introductions.addIntroduced(decodeIntroduction(payload));
     else throw new RingcacheError("METHOD_UNKNOWN", `unknown near-cache message type ${kind}`);
     request.reply(nothing);
   }
@@ -193,11 +193,11 @@ export class Readers {
     const session = new RemoteSession({
       runtime,
       isEventual,
-      tell: (places) =>
+      sendInvalidations: (buckets) =>
         ring.peers.requestPromise(
           member,
           PeerKind.near,
-          encodeDrops(NearMessage.drop, places),
+          encodeDrops(NearMessage.drop, buckets),
           2 * readLeaseMs,
         ),
       ended: (isLost) => {

@@ -43,7 +43,7 @@ export class LargeAnswers {
   }
 
   /** Frees the router's large results with a sequence number below `oldest`. */
-  told(origin: string, oldest: number): void {
+  forgetBefore(origin: string, oldest: number): void {
     if (this.sizeBytes === 0) return;
     for (const holder of this.#holders) holder.forgetBefore(origin, oldest);
   }
@@ -160,7 +160,7 @@ export class DedupRecords {
     this.#count(known.set(sequence, found) ?? false, -1);
     this.#count(found, 1);
     if (oldest > known.oldest || known.size > dedupRecordsMax) this.#forget(known, oldest);
-    this.#answers.told(origin, oldest);
+    this.#answers.forgetBefore(origin, oldest);
   }
 
   /** Drops the router's records with a sequence number below `oldest`. */

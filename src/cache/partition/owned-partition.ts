@@ -92,7 +92,7 @@ export class OwnedPartition implements StreamOwner {
   readonly #host: OwnerHost;
   readonly #space: Keyspace;
   readonly #lazyFree: LazyFree;
-  readonly #arrivals: LoadWaiters;
+  readonly #loadWaiters: LoadWaiters;
   readonly #progress = new Progress();
   readonly #uncommitted = new Uncommitted();
   #followers: readonly Follower[] = [];
@@ -117,7 +117,7 @@ export class OwnedPartition implements StreamOwner {
     this.#committedLsn = data.lsn;
     this.#space = new Keyspace(data.store, data.born ?? since, since, readers);
     this.#space.host = host;
-    this.#arrivals = new LoadWaiters(this.#space, (answer, result) =>
+    this.#loadWaiters = new LoadWaiters(this.#space, (answer, result) =>
       this.#answer(answer, result, this.#committedLsn < data.lsn, undefined),
     );
     this.locks = new SlotLocks({
@@ -187,7 +187,7 @@ export class OwnedPartition implements StreamOwner {
     return (
       this.#followers.length > 0 ||
       this.data.history !== undefined ||
-      this.readers?.isRead === true ||
+      this.readers?.hasReaders === true ||
       !this.#space.absent.isEmpty
     );
   }
@@ -245,7 +245,7 @@ export class OwnedPartition implements StreamOwner {
     isAdmitted = false,
   ): boolean {
     const { data } = this;
-    if (this.sweeps?.isResting === true) this.sweeps.wake();
+    if (this.sweeps?.isSleeping === true) this.sweeps.wake();
     if (this.locks.blocks(request)) return this.#refuse(answer, "OVERLOADED");
     const locking = lockOperationOf(request);
     if (locking !== undefined && partsOf(request).length === 1)
@@ -352,7 +352,7 @@ export class OwnedPartition implements StreamOwner {
       return true;
     }
     if (space.awaited !== undefined) {
-      this.#arrivals.wait(request, answer);
+      this.#loadWaiters.wait(request, answer);
       return false;
     }
     const hasChanged = space.changes > 0;
@@ -394,10 +394,10 @@ export class OwnedPartition implements StreamOwner {
   /** Ends a request. If it completed a load, the waiting callers get the value, even if it wasn't stored. */
   #end(completions: Keyspace["completedLoads"]): void {
     const space = this.#space;
-    if (completions.length > 0) for (const one of completions) this.#arrivals.complete(one);
+    if (completions.length > 0) for (const one of completions) this.#loadWaiters.complete(one);
     space.end();
     const { freed } = space.loads;
-    if (freed.length > 0) this.#arrivals.free(freed);
+    if (freed.length > 0) this.#loadWaiters.free(freed);
   }
 
   /**
@@ -433,10 +433,10 @@ export class OwnedPartition implements StreamOwner {
    */
   sweep(wallMs: number, limit: number): number {
     const nowMs = wallMs + this.data.clockOffsetMs;
-    const looked = this.data.store.sweep(this.locks.expirableUntil(nowMs), limit, (key) =>
+    const examined = this.data.store.sweep(this.locks.expirableUntil(nowMs), limit, (key) =>
       this.#removed(key, "expiry"),
     );
-    return looked || this.#lazyFree.step(nowMs, limit);
+    return examined || this.#lazyFree.step(nowMs, limit);
   }
 
   /**
@@ -463,13 +463,13 @@ export class OwnedPartition implements StreamOwner {
 
   /** Cancels the loads of nodes that have left the cluster, and lets their locks expire early. */
   reviewLoads(isMember: (incarnation: string) => boolean): void {
-    this.#arrivals.review(isMember);
+    this.#loadWaiters.review(isMember);
     this.locks.review(isMember);
   }
 
   /** Fails the replies whose deadline has passed. Their writes continue to replicate. */
   expire(nowMs: number): void {
-    this.#arrivals.expire(nowMs);
+    this.#loadWaiters.expire(nowMs);
     this.locks.expire(nowMs);
     this.#space.absent.expire(nowMs);
     if (this.waiting === 0) return;
@@ -492,8 +492,8 @@ export class OwnedPartition implements StreamOwner {
    * Calls back once all writes so far are committed and near caches are invalidated. Never calls back if the
    * partition closes first.
    */
-  whenKnown(told: () => void): void {
-    const answer = { waits: () => Number.POSITIVE_INFINITY, done: told, failed: () => {} };
+  whenVisible(callback: () => void): void {
+    const answer = { waits: () => Number.POSITIVE_INFINITY, done: callback, failed: () => {} };
     this.#answer(answer, null, this.#committedLsn < this.data.lsn, undefined);
   }
 
@@ -521,7 +521,7 @@ export class OwnedPartition implements StreamOwner {
     this.#closed = true;
     this.serving = false;
     if (!mutants.handBeforeReaders) this.readers?.dropAll();
-    this.#arrivals.close();
+    this.#loadWaiters.close();
     this.locks.close();
     // Take the waiting replies first: a closed stream is no longer required, which must not cause them to be
     // acknowledged.

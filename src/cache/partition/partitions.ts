@@ -29,7 +29,7 @@ export interface PartitionTotals {
   readonly lost: number;
 }
 
-export function callOff(partition: number): RingcacheError {
+export function ownershipLostError(partition: number): RingcacheError {
   return new RingcacheError("CLOSED", `this node no longer owns partition ${partition}`);
 }
 
@@ -69,7 +69,7 @@ export class Partitions {
   /** Like {@link get}, but throws CLOSED. For callers that may have lost the partition meanwhile. */
   present(partition: number): OwnedPartition {
     const found = this.#partitions[partition];
-    if (found === undefined) throw callOff(partition);
+    if (found === undefined) throw ownershipLostError(partition);
     return found;
   }
 

@@ -1,6 +1,6 @@
 /** A condition variable for waiting until a partition reaches some state. */
 export class Progress {
-  readonly #looks = new Set<() => void>();
+  readonly #checks = new Set<() => void>();
   #isOver = false;
 
   /**
@@ -11,17 +11,17 @@ export class Progress {
     if (this.#isOver) return Promise.resolve(false);
     if (holds()) return Promise.resolve(true);
     return new Promise((resolve) => {
-      const look = (): void => {
+      const check = (): void => {
         if (!this.#isOver && !holds()) return;
-        this.#looks.delete(look);
+        this.#checks.delete(check);
         resolve(!this.#isOver);
       };
-      this.#looks.add(look);
+      this.#checks.add(check);
     });
   }
 
   step(): void {
-    if (this.#looks.size > 0) for (const look of [...this.#looks]) look();
+    if (this.#checks.size > 0) for (const check of [...this.#checks]) check();
   }
 
   end(): void {

@@ -9,7 +9,7 @@ const sweepEveryMs = 50;
 /** The interval while more entries are due than one tick can remove. */
 const sweepAgainMs = 2;
 /** Sleeps are bounded, because the wall clock may jump forward. */
-const restMsMax = 1_000;
+const sleepMsMax = 1_000;
 /** Limits on the entries examined and the time spent in one tick. */
 const sweepEntriesMax = 10_000;
 const sweepMs = 1;
@@ -18,7 +18,7 @@ const sweepEntriesAtOnce = 256;
 
 export class Sweeps {
   /** While true, a request must call {@link wake} before it executes. */
-  isResting = false;
+  isSleeping = false;
   readonly #runtime: Runtime;
   readonly #partitions: readonly (OwnedPartition | undefined)[];
   #at = 0;
@@ -41,7 +41,7 @@ export class Sweeps {
   }
 
   #schedule(delayMs: number): Timer {
-    this.isResting = delayMs > sweepEveryMs;
+    this.isSleeping = delayMs > sweepEveryMs;
     return this.#runtime.after(delayMs, () => this.#sweep());
   }
 
@@ -62,20 +62,20 @@ export class Sweeps {
       // Removals are writes, so they pause while a partition is sealed or activating, or while its replicas
       // are lagging.
       while (owned?.serving === true && !owned.isCongested && !isBehind) {
-        const looked = owned.sweep(nowMs, sweepEntriesAtOnce);
-        if (looked === 0) break;
-        left -= looked;
+        const examined = owned.sweep(nowMs, sweepEntriesAtOnce);
+        if (examined === 0) break;
+        left -= examined;
         isBehind = left <= 0 || this.#runtime.monotonicMs() - startMs >= sweepMs;
       }
       if (!isBehind) this.#at = (this.#at + 1) % this.#partitions.length;
     }
     this.#expire();
-    this.#timer = this.#schedule(isBehind ? sweepAgainMs : this.#restMs(nowMs));
+    this.#timer = this.#schedule(isBehind ? sweepAgainMs : this.#sleepMs(nowMs));
   }
 
   /** The delay until the next work is due. */
-  #restMs(nowMs: number): number {
-    let dueAtMs = nowMs + untilNext(this.#runtime, restMsMax);
+  #sleepMs(nowMs: number): number {
+    let dueAtMs = nowMs + untilNext(this.#runtime, sleepMsMax);
     for (const owned of this.#partitions) {
       if (owned !== undefined) dueAtMs = Math.min(dueAtMs, owned.dueAtMs);
     }

@@ -15,24 +15,24 @@ const searchedMax = 64;
 /** The size limit of the pool of reusable queue items. */
 const spareMax = 2_048;
 
-class Place {
+class QueueItem {
   lsn = 0;
   hash = noHash;
   /** Undefined if no reply is waiting. */
   answer: Answer | undefined;
   result: Result = null;
   deadlineAtMs = 0;
-  next: Place | undefined;
+  next: QueueItem | undefined;
 }
 
 /** Shared by all partitions, so that the next one is likely in the CPU cache. */
-const spare: Place[] = [];
+const spare: QueueItem[] = [];
 
 export class Uncommitted {
   /** The number of queued writes and replies. */
   waiting = 0;
-  #first: Place | undefined;
-  #last: Place | undefined;
+  #first: QueueItem | undefined;
+  #last: QueueItem | undefined;
   /** By hash, the last LSN. It exists only once a long queue has been searched. */
   #index: Map<number, number> | undefined;
 
@@ -49,21 +49,21 @@ export class Uncommitted {
       this.#index ??= this.#newIndex();
       return this.#index.has(hash) || this.#index.has(anyHash);
     }
-    for (let place = this.#first; place !== undefined; place = place.next) {
-      if (place.hash === hash || place.hash === anyHash) return true;
+    for (let item = this.#first; item !== undefined; item = item.next) {
+      if (item.hash === hash || item.hash === anyHash) return true;
     }
     return false;
   }
 
   /** Queues a write to a key with this hash. LSNs must not decrease. */
   add(lsn: number, hash: number): void {
-    const place = spare.pop() ?? new Place();
-    place.lsn = lsn;
-    place.hash = hash;
-    place.next = undefined;
-    if (this.#last === undefined) this.#first = place;
-    else this.#last.next = place;
-    this.#last = place;
+    const item = spare.pop() ?? new QueueItem();
+    item.lsn = lsn;
+    item.hash = hash;
+    item.next = undefined;
+    if (this.#last === undefined) this.#first = item;
+    else this.#last.next = item;
+    this.#last = item;
     this.waiting++;
     this.#index?.set(hash, lsn);
   }
@@ -82,9 +82,9 @@ export class Uncommitted {
 
   /** Marks the writes up to `lsn` as committed, and delivers their waiting replies in order. */
   commit(lsn: number): void {
-    for (let place = this.#first; place !== undefined && place.lsn <= lsn; place = this.#first) {
-      const { answer, result } = place;
-      this.#removeFirst(place);
+    for (let item = this.#first; item !== undefined && item.lsn <= lsn; item = this.#first) {
+      const { answer, result } = item;
+      this.#removeFirst(item);
       answer?.done(result);
     }
   }
@@ -92,10 +92,10 @@ export class Uncommitted {
   /** Fails the replies whose deadline has passed. Their writes stay queued until they commit. */
   expire(nowMs: number, error: () => RingcacheError): void {
     const late: Answer[] = [];
-    for (let place = this.#first; place !== undefined; place = place.next) {
-      if (place.answer === undefined || place.deadlineAtMs > nowMs) continue;
-      late.push(place.answer);
-      place.answer = undefined;
+    for (let item = this.#first; item !== undefined; item = item.next) {
+      if (item.answer === undefined || item.deadlineAtMs > nowMs) continue;
+      late.push(item.answer);
+      item.answer = undefined;
     }
     for (const answer of late) answer.failed(error());
   }
@@ -103,29 +103,29 @@ export class Uncommitted {
   /** Empties the queue and returns the replies that were waiting. */
   clear(): Answer[] {
     const waiting: Answer[] = [];
-    for (let place = this.#first; place !== undefined; place = this.#first) {
-      if (place.answer !== undefined) waiting.push(place.answer);
-      this.#removeFirst(place);
+    for (let item = this.#first; item !== undefined; item = this.#first) {
+      if (item.answer !== undefined) waiting.push(item.answer);
+      this.#removeFirst(item);
     }
     return waiting;
   }
 
-  #removeFirst(place: Place): void {
-    this.#first = place.next;
+  #removeFirst(item: QueueItem): void {
+    this.#first = item.next;
     if (--this.waiting === 0) {
       this.#last = undefined;
       this.#index = undefined;
     }
-    if (this.#index?.get(place.hash) === place.lsn) this.#index.delete(place.hash);
-    place.answer = undefined;
-    place.result = null;
-    place.next = undefined;
-    if (spare.length < spareMax) spare.push(place);
+    if (this.#index?.get(item.hash) === item.lsn) this.#index.delete(item.hash);
+    item.answer = undefined;
+    item.result = null;
+    item.next = undefined;
+    if (spare.length < spareMax) spare.push(item);
   }
 
   #newIndex(): Map<number, number> {
     const index = new Map<number, number>();
-    for (let place = this.#first; place !== undefined; place = place.next) index.set(place.hash, place.lsn);
+    for (let item = this.#first; item !== undefined; item = item.next) index.set(item.hash, item.lsn);
     return index;
   }
 }

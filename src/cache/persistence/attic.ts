@@ -11,7 +11,7 @@ import { atticFolder } from "../../disk/checkpoints.ts";
 import { type Disk, type DiskFile, isFullError, listIfPresent } from "../../disk/disk.ts";
 import { type JournalFile, journalPath } from "../../disk/journal-reader.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { type ExportedAbout, freeInvalidated, imagesOf } from "../exports/exported-partition.ts";
+import { type ExportMetadata, freeInvalidated, imagesOf } from "../exports/exported-partition.ts";
 import { originOf } from "../exports/origin.ts";
 import { positionOf } from "../partition/partition.ts";
 import type { Replica } from "../sync/replica.ts";
@@ -179,7 +179,7 @@ export class Attic {
     for (const [partition, replica] of replicas) {
       const { store, lsn, clockOffsetMs, committedLsn } = replica;
       const attic = { origin: originOf(replica, committedLsn), node, partitions, isPartial };
-      const about: ExportedAbout = { lsn, entries: store.size - store.fragments, clockOffsetMs, attic };
+      const about: ExportMetadata = { lsn, entries: store.size - store.fragments, clockOffsetMs, attic };
       await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), imagesOf(store));
     }
     await writer.end();

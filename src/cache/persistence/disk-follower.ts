@@ -22,7 +22,7 @@ export class DiskFollower implements Follower {
 
   /** A write is nearly always journaled within its own tick, so replies rarely have to wait for the disk. */
   get required(): boolean {
-    return !this.#isClosed && (this.#persistence.isSlow || this.acked < this.#written);
+    return !this.#isClosed && (this.#persistence.syncsEveryWrite || this.acked < this.#written);
   }
 
   get isCongested(): boolean {

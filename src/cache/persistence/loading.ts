@@ -4,7 +4,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { ReadProgress } from "../../disk/recovery.ts";
 import type { Log } from "../../telemetry/log.ts";
 
-const tellEveryMs = 5_000;
+const logEveryMs = 5_000;
 
 export interface LoadProgress extends ReadProgress {
   /** The number of entries loaded so far. */
@@ -28,7 +28,7 @@ export class Loading {
   constructor(options: LoadingOptions) {
     this.#options = options;
     this.#fromMs = options.runtime.monotonicMs();
-    this.#timer = this.#tellLater();
+    this.#timer = this.#scheduleLog();
   }
 
   get progress(): LoadProgress {
@@ -61,9 +61,9 @@ export class Loading {
     return this.#options.runtime.monotonicMs() - this.#fromMs;
   }
 
-  #tellLater(): Timer {
-    return this.#options.runtime.after(tellEveryMs, () => {
-      this.#timer = this.#tellLater();
+  #scheduleLog(): Timer {
+    return this.#options.runtime.after(logEveryMs, () => {
+      this.#timer = this.#scheduleLog();
       const { progress } = this;
       const percent = percentOf(progress);
       const secondsLeft = Math.round((progress.leftMs ?? 0) / 1_000);

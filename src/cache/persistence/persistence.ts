@@ -24,15 +24,15 @@ import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import { discard, type Partition } from "../partition/partition.ts";
 import type { Stores } from "../partition/stores.ts";
-import { type OneWrite, putWrite, type WritePlace, writeSizeBytes } from "../protocol/write-wire.ts";
+import { type OneWrite, putWrite, type WritePosition, writeSizeBytes } from "../protocol/write-wire.ts";
 import type { Replica } from "../sync/replica.ts";
-import type { Found, Saver } from "../sync/saver.ts";
+import type { LocalPartition, Saver } from "../sync/saver.ts";
 import { Attic } from "./attic.ts";
 import { AtticQueue } from "./attic-queue.ts";
 import { DiskFollower } from "./disk-follower.ts";
 import { Loading, type LoadProgress } from "./loading.ts";
 import { describeSalvage } from "./salvage.ts";
-import { encodeAbout, SavedPartitions } from "./saved-partitions.ts";
+import { encodeMetadata, SavedPartitions } from "./saved-partitions.ts";
 import { readSavedState } from "./saved-state.ts";
 
 const chunkBytes = 64 * 1024;
@@ -90,7 +90,7 @@ export class Persistence implements Saver {
    * Finds a partition's complete data for a checkpoint. Until the ring exists, that is the data loaded from
    * disk.
    */
-  #find = (partition: number): Found | undefined => {
+  #find = (partition: number): LocalPartition | undefined => {
     const replica = this.replicas.get(partition);
     return replica && { data: replica, committedLsn: replica.committedLsn };
   };
@@ -257,7 +257,7 @@ export class Persistence implements Saver {
     if (this.#unsaved !== undefined) this.saveMap(this.#unsaved);
   }
 
-  serve(find: (partition: number) => Found | undefined): void {
+  serve(find: (partition: number) => LocalPartition | undefined): void {
     this.#find = find;
   }
 
@@ -280,7 +280,7 @@ export class Persistence implements Saver {
    * Releases the held waiters, once the cluster no longer relies on the failed disk. The node continues in
    * memory only.
    */
-  forsake(): void {
+  abandonDisk(): void {
     const unsafe = this.#unsafe ?? [];
     this.#unsafe = undefined;
     for (const [waiter, number] of unsafe) waiter.confirmed(number);
@@ -300,7 +300,7 @@ export class Persistence implements Saver {
   }
 
   /** Whether each write must wait for an fsync. */
-  get isSlow(): boolean {
+  get syncsEveryWrite(): boolean {
     return this.isOn && this.#options.fsync === "always";
   }
 
@@ -315,12 +315,12 @@ export class Persistence implements Saver {
     journal.add(
       FrameKind.note,
       owned.partition,
-      encodeAbout({ data: owned.data, committedLsn: owned.committedLsn }, this.#featureLevel),
+      encodeMetadata({ data: owned.data, committedLsn: owned.committedLsn }, this.#featureLevel),
     );
     owned.follow(new DiskFollower(this, owned, owned.data.lsn));
   }
 
-  write(place: WritePlace, write: OneWrite, waiter: JournalWaiter, number: number): boolean {
+  write(place: WritePosition, write: OneWrite, waiter: JournalWaiter, number: number): boolean {
     if (!this.isOn) return this.#isSafe(waiter, number);
     const { journal } = this.#folder;
     const at = journal.room(writeSizeBytes(write));
@@ -337,7 +337,7 @@ export class Persistence implements Saver {
     return this.#isClosed || this.#folder.journal.flush();
   }
 
-  isKept(): boolean {
+  isPersisted(): boolean {
     return (this.flush() && this.#unsafe === undefined) || mutants.answerUnsaved;
   }
 
@@ -356,9 +356,9 @@ export class Persistence implements Saver {
     });
   }
 
-  note(partition: number, found: Found): void {
+  note(partition: number, found: LocalPartition): void {
     if (!this.isOn || this.#featureLevel < recoveryLevel) return;
-    this.#folder.journal.add(FrameKind.note, partition, encodeAbout(found, this.#featureLevel));
+    this.#folder.journal.add(FrameKind.note, partition, encodeMetadata(found, this.#featureLevel));
   }
 
   archive(partition: number, replica: Replica): void {
@@ -381,7 +381,7 @@ export class Persistence implements Saver {
   content(partition: number): CheckpointContent | undefined {
     const replica = this.#atticQueue.pending.get(partition)?.replica;
     const found = replica ? { data: replica, committedLsn: replica.committedLsn } : this.#find(partition);
-    return found && { about: encodeAbout(found, this.#featureLevel), chunks: chunksOf(found.data) };
+    return found && { about: encodeMetadata(found, this.#featureLevel), chunks: chunksOf(found.data) };
   }
 
   /** Resolves when all writes are synced to the disk, unless the disk fails. */

@@ -12,11 +12,11 @@ import type { Stores } from "../partition/stores.ts";
 import { readWrites } from "../protocol/write-wire.ts";
 import { applyWrite } from "../sync/apply.ts";
 import { Replica } from "../sync/replica.ts";
-import type { Found } from "../sync/saver.ts";
+import type { LocalPartition } from "../sync/saver.ts";
 import { Salvage } from "./salvage.ts";
 
 /** The partition metadata at the start of a checkpoint. */
-interface About {
+interface PartitionMetadata {
   readonly lsn: number;
   readonly clockOffsetMs: number;
   readonly entries: number;
@@ -33,14 +33,14 @@ interface About {
 }
 
 /** See `ancestryOfSeed`. */
-function ancestryIn({ lineage: replicationId, seed, ancestors = [] }: About): Ancestry {
+function ancestryIn({ lineage: replicationId, seed, ancestors = [] }: PartitionMetadata): Ancestry {
   return { replicationId: replicationId || seed, ancestors: ancestors.map(ancestorFromWire) };
 }
 
-export function encodeAbout({ data, committedLsn }: Found, featureLevel: number): Buffer {
+export function encodeMetadata({ data, committedLsn }: LocalPartition, featureLevel: number): Buffer {
   const { store, lsn, clockOffsetMs, history } = data;
   const seed = encodeSeed(store.seed).toString("hex");
-  const about: About = {
+  const about: PartitionMetadata = {
     lsn,
     entries: store.size,
     clockOffsetMs,
@@ -78,7 +78,7 @@ export class SavedPartitions implements PartitionLoader {
 
   begin(partition: number, about: Buffer | undefined): void {
     this.drop(partition);
-    const known = about === undefined ? undefined : (JSON.parse(about.toString("utf8")) as About);
+    const known = about === undefined ? undefined : (JSON.parse(about.toString("utf8")) as PartitionMetadata);
     const store = this.#stores.create(known && seedOf(Buffer.from(known.seed, "hex")));
     store.reserve(known?.entries ?? 0);
     store.invalidations.apply(Buffer.from(known?.invalidations ?? "", "base64"));
@@ -91,8 +91,8 @@ export class SavedPartitions implements PartitionLoader {
       0,
       known?.settled,
     );
-    replica.whole = true;
-    replica.isOfBefore = true;
+    replica.isComplete = true;
+    replica.isRetained = true;
     replica.lsn = lsn;
     replica.epoch = known?.epoch ?? 0;
     replica.clockOffsetMs = known?.clockOffsetMs ?? 0;
@@ -150,7 +150,7 @@ export class SavedPartitions implements PartitionLoader {
     const replica = this.replicas.get(partition)!;
     if (replica.lsn === 0 && replica.store.size === 0) this.begin(partition, bytes);
     else {
-      const about = JSON.parse(bytes.toString("utf8")) as About;
+      const about = JSON.parse(bytes.toString("utf8")) as PartitionMetadata;
       replica.history = new History(ancestryIn(about), replica.history!.removals);
       replica.epoch = about.epoch ?? 0;
     }

@@ -2,7 +2,7 @@
  * The wire format of frames. A frame holds a node's requests for one owner in one tick. Integers are
  * big-endian.
  *
- *     frame      u48 epoch, u48 oldest (see `Sending`), records
+ *     frame      u48 epoch, u48 oldest (see `RequestHeader`), records
  *     record     u8 {@link Has}, u16 partition, u32 milliseconds left, u48 sequence;
  *                if present: u16 index of the record that it follows, trace context, origin;
  *                then an operation, or u8 0, u16 count and the operations of an atomic batch

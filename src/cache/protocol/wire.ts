@@ -83,10 +83,10 @@ const fieldHeaderBytes = 2;
 /** Flags for the optional fields between the key and the value. */
 const Has = { expected: 1, trace: 2, origin: 4 } as const;
 
-/** The feature level from which every member honours {@link Sending.origin}. */
+/** The feature level from which every member honours {@link RequestHeader.origin}. */
 export const originLevel = 3;
 
-export interface Sending {
+export interface RequestHeader {
   readonly partition: number;
   /** The epoch of the sender's map. A receiver with an older map waits until it has caught up. */
   readonly epoch: number;
@@ -105,7 +105,7 @@ export interface Sending {
   readonly origin?: string | undefined;
 }
 
-export interface SentRequest extends Sending {
+export interface SentRequest extends RequestHeader {
   readonly request: Request;
   /** In a frame: the index of a request that must be executed first. */
   readonly after?: number | undefined;
@@ -128,7 +128,7 @@ function putSpan(frame: Buffer, at: number, { bytes, from, to }: Span): void {
   copyBytes(bytes, from, to, frame, at);
 }
 
-export function encodeRequest(request: Request, sending: Sending): Buffer {
+export function encodeRequest(request: Request, sending: RequestHeader): Buffer {
   const { trace, origin } = sending;
   const form = formOf(request);
   const key = request.keys[0] ?? nothing;
@@ -350,7 +350,7 @@ function resultsOf(request: Request, result: Result): Result {
 }
 
 /** Whether an encoded request or reply is in the shared buffer, which the next message overwrites. */
-export function isUsedAgain(message: Buffer): boolean {
+export function isInScratchBuffer(message: Buffer): boolean {
   return message.buffer === scratch.buffer;
 }
 

@@ -41,7 +41,7 @@ const visibleFlag = 0x20;
 export interface DedupRecord {
   /** The router's incarnation: 1 to 254 characters of Latin-1. */
   readonly origin: string;
-  /** See `Sending`. */
+  /** See `RequestHeader`. */
   readonly sequence: number;
   readonly oldest: number;
   /** See `SentRequest`. It stays on the owner. */
@@ -71,7 +71,7 @@ export interface Write {
 }
 
 /** A write's stream, partition and position. */
-export type WritePlace = Readonly<Pick<Write, "session" | "partition" | "lsn" | "committedLsn">>;
+export type WritePosition = Readonly<Pick<Write, "session" | "partition" | "lsn" | "committedLsn">>;
 
 /**
  * The reason for an owner-initiated write. `use` extends the idle deadlines of used entries, and `tidying`
@@ -106,7 +106,7 @@ export function writeSizeBytes({ key, value, dedupRecord }: OneWrite): number {
 export function putWrite(
   bytes: Buffer,
   at: number,
-  place: WritePlace,
+  place: WritePosition,
   write: OneWrite,
   originBefore: string,
   isVisible = false,
@@ -199,11 +199,11 @@ export const Refusal = {
   gap: 2,
 } as const;
 
-export const allTaken: Buffer = Buffer.alloc(0);
+export const allAccepted: Buffer = Buffer.alloc(0);
 
 /** u32 session and u8 {@link Refusal} for each refused stream. All other streams were accepted in full. */
 export function encodeRefusals(refusals: ReadonlyMap<number, number>): Buffer {
-  if (refusals.size === 0) return allTaken;
+  if (refusals.size === 0) return allAccepted;
   const answer = Buffer.allocUnsafe(5 * refusals.size);
   let at = 0;
   for (const [session, refusal] of refusals) {

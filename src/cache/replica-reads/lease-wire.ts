@@ -17,12 +17,12 @@ import {
 } from "../../storage/big-endian.ts";
 
 /** A replica, named by the session of its sync. */
-export interface Held {
+export interface ReplicaRef {
   readonly partition: number;
   readonly session: number;
 }
 
-export interface Watermark extends Held {
+export interface Watermark extends ReplicaRef {
   readonly visible: number;
 }
 
@@ -31,19 +31,19 @@ export interface PartitionLease extends Watermark {
   readonly nowMs: number;
 }
 
-const heldBytes = 6;
+const replicaRefBytes = 6;
 const watermarkBytes = 12;
 const partitionLeaseBytes = 20;
 export const hintBytes = 6;
 
-export function encodeLeaseRequest(replicas: readonly Held[]): Buffer {
-  const bytes = Buffer.allocUnsafe(heldBytes * replicas.length);
-  for (const [i, held] of replicas.entries()) putHeld(bytes, heldBytes * i, held);
+export function encodeLeaseRequest(replicas: readonly ReplicaRef[]): Buffer {
+  const bytes = Buffer.allocUnsafe(replicaRefBytes * replicas.length);
+  for (const [i, held] of replicas.entries()) putReplicaRef(bytes, replicaRefBytes * i, held);
   return bytes;
 }
 
-export function decodeLeaseRequest(bytes: Buffer): Held[] {
-  return each(bytes, 0, heldBytes, (at) => ({
+export function decodeLeaseRequest(bytes: Buffer): ReplicaRef[] {
+  return each(bytes, 0, replicaRefBytes, (at) => ({
     partition: uint16At(bytes, at),
     session: uint32At(bytes, at + 2),
   }));
@@ -85,19 +85,19 @@ export function readHints(bytes: Buffer, visit: (partition: number, hash: number
     visit(uint16At(bytes, at), int32At(bytes, at + 2));
 }
 
-function putHeld(bytes: Buffer, at: number, { partition, session }: Held): number {
+function putReplicaRef(bytes: Buffer, at: number, { partition, session }: ReplicaRef): number {
   return putUint32(bytes, putUint16(bytes, at, partition), session);
 }
 
 function putWatermark(bytes: Buffer, at: number, watermark: Watermark): number {
-  return putUint48(bytes, putHeld(bytes, at, watermark), watermark.visible);
+  return putUint48(bytes, putReplicaRef(bytes, at, watermark), watermark.visible);
 }
 
 function watermarkAt(bytes: Buffer, at: number): Watermark {
   return {
     partition: uint16At(bytes, at),
     session: uint32At(bytes, at + 2),
-    visible: uint48At(bytes, at + heldBytes),
+    visible: uint48At(bytes, at + replicaRefBytes),
   };
 }
 

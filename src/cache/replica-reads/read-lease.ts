@@ -13,7 +13,7 @@ import type { Key } from "../../storage/span.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import type { Request } from "../keyspace/operation.ts";
 import { type EntryValidity, type NearReader, Source } from "../near/near-reader.ts";
-import { everyPlace, placeOf, placesPerPartition } from "../near/near-wire.ts";
+import { allBuckets, bucketIdOf, bucketsPerPartition } from "../near/near-wire.ts";
 import { execute } from "../operations/execute.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Answer } from "../protocol/answers.ts";
@@ -52,7 +52,7 @@ export class ReadLease implements ReplicaReads {
   #allDirtyLsn: number;
   #visible = -1;
   /** One bit for each bucket that the near cache has read. */
-  #nearPlaces: Uint32Array | undefined;
+  #nearBuckets: Uint32Array | undefined;
   /** The partition's time in the last lease reply and, below, the monotonic time of the request. */
   #grantedWallMs = 0;
   #askedAtMs = 0;
@@ -86,23 +86,23 @@ export class ReadLease implements ReplicaReads {
     this.#visible = Math.max(this.#visible, visible);
   }
 
-  holds(nowMs: number): boolean {
+  isValid(nowMs: number): boolean {
     return nowMs < this.source.leaseEndsAtMs || (mutants.readWithoutLease && !this.source.isOver);
   }
 
   written(key: Key, lsn: number, isVisible: boolean): void {
     if (key.length === 0) {
       if (!isVisible) this.#allDirtyLsn = lsn;
-      if (this.#nearPlaces !== undefined) this.#near!.drop(placeOf(this.#partition, everyPlace));
+      if (this.#nearBuckets !== undefined) this.#near!.drop(bucketIdOf(this.#partition, allBuckets));
       return;
     }
     const hash = this.replica.store.hash(key);
     if (!isVisible) this.#dirtyLsns[hash & (dirtyBuckets - 1)] = lsn;
-    const place = (hash >>> 0) % placesPerPartition;
-    const bit = 1 << (place & 31);
-    if (this.#nearPlaces === undefined || (this.#nearPlaces[place >>> 5]! & bit) === 0) return;
-    this.#nearPlaces[place >>> 5]! &= ~bit;
-    this.#near!.drop(placeOf(this.#partition, place));
+    const bucket = (hash >>> 0) % bucketsPerPartition;
+    const bit = 1 << (bucket & 31);
+    if (this.#nearBuckets === undefined || (this.#nearBuckets[bucket >>> 5]! & bit) === 0) return;
+    this.#nearBuckets[bucket >>> 5]! &= ~bit;
+    this.#near!.drop(bucketIdOf(this.#partition, bucket));
   }
 
   end(): void {
@@ -142,15 +142,15 @@ export class ReadLease implements ReplicaReads {
    * Invalidates the key in the near cache when its next write arrives. Every write passes through here before it commits,
    * so that also covers a value that the owner returns because the key is dirty.
    */
-  track(key: Key): Pick<EntryValidity, "source" | "place"> | undefined {
+  track(key: Key): Pick<EntryValidity, "source" | "bucket"> | undefined {
     const { store } = this.replica;
     const hash = store.hash(key);
     const ref = store.access.locate(hash, key);
     // Only the owner can extend an idle timeout for near hits.
     if (ref !== 0 && store.access.isSliding(ref)) return undefined;
-    const place = (hash >>> 0) % placesPerPartition;
-    this.#nearPlaces ??= new Uint32Array(placesPerPartition / 32);
-    this.#nearPlaces[place >>> 5]! |= 1 << (place & 31);
-    return { source: this.source, place: placeOf(this.#partition, place) };
+    const bucket = (hash >>> 0) % bucketsPerPartition;
+    this.#nearBuckets ??= new Uint32Array(bucketsPerPartition / 32);
+    this.#nearBuckets[bucket >>> 5]! |= 1 << (bucket & 31);
+    return { source: this.source, bucket: bucketIdOf(this.#partition, bucket) };
   }
 }

@@ -13,7 +13,7 @@ import type { Partitions } from "../partition/partitions.ts";
 import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
 import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import type { Replicas } from "../sync/replicas.ts";
-import { decodeLeaseReply, decodeWatermarks, encodeLeaseRequest, type Held } from "./lease-wire.ts";
+import { decodeLeaseReply, decodeWatermarks, encodeLeaseRequest, type ReplicaRef } from "./lease-wire.ts";
 import { ReadHints } from "./read-hints.ts";
 import { type Lessor, ReadLease } from "./read-lease.ts";
 
@@ -56,7 +56,7 @@ export class ReplicaReader {
   /** Returns the partition's lease if it is valid. Otherwise requests one, if this node has a replica. */
   leaseFor(partition: number, nowMs: number): ReadLease | undefined {
     const lease = this.#leases[partition];
-    if (lease?.holds(nowMs) === true && this.#options.ring.state === "open") {
+    if (lease?.isValid(nowMs) === true && this.#options.ring.state === "open") {
       lease.lessor.isUsed = true;
       return lease;
     }
@@ -78,7 +78,7 @@ export class ReplicaReader {
   #ownerOf(partition: number): string | undefined {
     const { replicas, ring } = this.#options;
     const replica = replicas.get(partition);
-    const isUsable = replica?.whole === true && replica.from !== "" && replica.born !== undefined;
+    const isUsable = replica?.isComplete === true && replica.from !== "" && replica.born !== undefined;
     return isUsable && !this.#isClosed && ring.featureLevel >= readLeaseLevel ? replica.from : undefined;
   }
 
@@ -110,7 +110,7 @@ export class ReplicaReader {
       for (const [partition, lease] of this.#leases.entries()) {
         if (lease === undefined) continue;
         this.#reportNearHits(partition, lease);
-        if (lease.holds(nowMs)) holding.add(lease.lessor);
+        if (lease.isValid(nowMs)) holding.add(lease.lessor);
         if (lease.source.isOver) this.#leases[partition] = undefined;
       }
       for (const lessor of this.#lessors.values()) {
@@ -152,7 +152,7 @@ export class ReplicaReader {
   }
 
   /** Returns the replica's lease, creating it if necessary. Undefined if the replica is gone. */
-  #open(owner: PeerIdentity, held: Held): ReadLease | undefined {
+  #open(owner: PeerIdentity, held: ReplicaRef): ReadLease | undefined {
     const { near, partitions, replicas } = this.#options;
     const { partition } = held;
     const replica = replicas.get(partition);
@@ -170,7 +170,7 @@ export class ReplicaReader {
     return lease;
   }
 
-  #leaseOf({ incarnation }: PeerIdentity, { partition, session }: Held): ReadLease | undefined {
+  #leaseOf({ incarnation }: PeerIdentity, { partition, session }: ReplicaRef): ReadLease | undefined {
     const lease = this.#leases[partition];
     return lease?.source.isOver === false &&
       lease.replica.from === incarnation &&

@@ -51,10 +51,10 @@ export interface ReplicaLinkOptions {
   readonly runtime: Runtime;
   readonly to: PeerAddress;
   /**
-   * See {@link Saver.isKept}. Checked before sending, because the replica may reply to clients as soon as it
+   * See {@link Saver.isPersisted}. Checked before sending, because the replica may reply to clients as soon as it
    * receives a write.
    */
-  readonly isKept?: (() => boolean) | undefined;
+  readonly isPersisted?: (() => boolean) | undefined;
 }
 
 interface Batch {
@@ -96,7 +96,7 @@ export class ReplicaLink {
   readonly syncWindow: SyncWindow;
   readonly #peers: Peers;
   readonly #runtime: Runtime;
-  readonly #isKept: () => boolean;
+  readonly #isPersisted: () => boolean;
   readonly #spare: Buffer[] = [];
   /** Closed batches that are not acknowledged yet, in order. */
   #batches: Batch[] = [];
@@ -114,8 +114,8 @@ export class ReplicaLink {
   #resend: Timer | undefined;
   #closed = false;
 
-  constructor({ peers, runtime, to, isKept = () => true }: ReplicaLinkOptions) {
-    this.#isKept = isKept;
+  constructor({ peers, runtime, to, isPersisted = () => true }: ReplicaLinkOptions) {
+    this.#isPersisted = isPersisted;
     this.#peers = peers;
     this.#runtime = runtime;
     this.syncWindow = new SyncWindow(runtime);
@@ -205,7 +205,7 @@ export class ReplicaLink {
     const refusals = decodeRefusals(answer);
     for (const refusal of refusals.values()) {
       if (refusal !== Refusal.gap) continue;
-      this.#again();
+      this.#resendAll();
       return;
     }
     this.#failures = 0;
@@ -218,13 +218,13 @@ export class ReplicaLink {
   }
 
   failed(): void {
-    if (!this.#closed) this.#again();
+    if (!this.#closed) this.#resendAll();
   }
 
   #pump(): void {
     if (this.#resend !== undefined || this.#sent === this.#batches.length) return;
-    if (!this.#isKept()) {
-      this.#again();
+    if (!this.#isPersisted()) {
+      this.#resendAll();
       return;
     }
     while (this.#sent < this.#batches.length) {
@@ -254,7 +254,7 @@ export class ReplicaLink {
   }
 
   /** Resends all unacknowledged batches, with exponential backoff. */
-  #again(): void {
+  #resendAll(): void {
     this.#attempt++;
     for (const batch of this.#batches) batch.attempt = this.#attempt;
     this.#sent = 0;

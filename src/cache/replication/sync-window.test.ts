@@ -10,7 +10,7 @@ class Clock {
 }
 
 /**
- * Simulates syncs that always have more to send. The receiver has a round-trip time of `wayMs`, and processes
+ * Simulates syncs that always have more to send. The receiver has a round-trip time of `roundTripMs`, and processes
  * one message per `workMs`.
  */
 class Node {
@@ -19,11 +19,11 @@ class Node {
   readonly #answers: { readonly atMs: number; readonly left: (isAnswered: boolean) => void }[] = [];
   answered = 0;
   isOver = false;
-  readonly wayMs: number;
+  readonly roundTripMs: number;
   readonly workMs: number;
 
-  constructor(wayMs: number, workMs: number) {
-    this.wayMs = wayMs;
+  constructor(roundTripMs: number, workMs: number) {
+    this.roundTripMs = roundTripMs;
     this.workMs = workMs;
   }
 
@@ -37,7 +37,7 @@ class Node {
       this.window.leave(this.isOver);
       if (this.isOver) return;
       const freeMs = (this.#answers.at(-1)?.atMs ?? 0) + this.workMs;
-      const atMs = Math.max(this.clock.nowMs + this.wayMs + this.workMs, freeMs);
+      const atMs = Math.max(this.clock.nowMs + this.roundTripMs + this.workMs, freeMs);
       this.#answers.push({ atMs, left: this.window.sent(chunkBytes) });
     }
   }

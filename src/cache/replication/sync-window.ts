@@ -11,9 +11,9 @@ const windowBytesMax = 8 * 1024 * 1024;
 /** Queueing time allowed on top of the round trip, so that the receiver always has the next chunk ready. */
 const queuedMs = 2;
 /** The factor by which the throughput estimate decays with each reply. */
-const forgetting = 0.99;
+const decayFactor = 0.99;
 /** The decay factor while replies are late, which means that a queue has formed. */
-const forgettingWhenLate = 0.8;
+const decayFactorWhenLate = 0.8;
 
 export class SyncWindow {
   readonly #runtime: Runtime;
@@ -86,7 +86,7 @@ export class SyncWindow {
     if (sizeBytes < chunkBytes / 2) return;
     // Allow two round trips, or the window could never grow to discover a higher throughput.
     const targetMs = 2 * this.#shortestMs + queuedMs;
-    const kept = tookMs > targetMs ? forgettingWhenLate : forgetting;
+    const kept = tookMs > targetMs ? decayFactorWhenLate : decayFactor;
     this.#bytesPerMs = Math.max(bytesPerMs, this.#bytesPerMs * kept);
     const wantedBytes = this.#bytesPerMs * targetMs;
     this.#sizeBytes = Math.min(Math.max(wantedBytes, 2 * chunkBytes), windowBytesMax);

@@ -8,10 +8,10 @@ import { livingMembers, type PartitionMap } from "../../ring/partition-map/parti
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { collectWarnings, type Health, type HealthAnswer } from "./cluster-warnings.ts";
-import { logHappenings } from "./event-lines.ts";
+import { logClusterEvents } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
 import { LocalEvents } from "./local-events.ts";
-import { countFew, type Happening, mapEvents, strengthEvents } from "./map-events.ts";
+import { countUnderReplicated, mapEvents, type NewEvent, redundancyEvents } from "./map-events.ts";
 import { clientReport, mapChange, mapReport } from "./map-report.ts";
 import { type NamespaceReport, namespaceReport, type UsageAnswer } from "./namespace-report.ts";
 import { nodesOf, poll } from "./poll.ts";
@@ -71,7 +71,7 @@ interface SampleAnswer extends UsageAnswer, HealthAnswer {
 }
 
 /** The polling state of another node. */
-interface Other {
+interface PolledNode {
   sample: NodeSample | undefined;
   /** The ID of the last event received from that node. */
   last: number;
@@ -111,9 +111,9 @@ export class ClusterView {
   readonly #sampler: Sampler;
   readonly #watchers = new Set<ClusterWatcher>();
   /** By incarnation. */
-  readonly #others = new Map<string, Other>();
+  readonly #others = new Map<string, PolledNode>();
   /** The number of under-replicated partitions. */
-  #few = 0;
+  #underReplicated = 0;
   /** Whether the client list has changed since it was last sent to the watchers. */
   #areClientsNew = false;
   #coordinator = "";
@@ -137,7 +137,7 @@ export class ClusterView {
     ring.on("clients", () => {
       this.#areClientsNew = true;
     });
-    ring.on("fenced", () => this.#happened([{ kind: "fenced", node: ring.nodeId }], true));
+    ring.on("fenced", () => this.#recordEvents([{ kind: "fenced", node: ring.nodeId }], true));
     ring.handle<SampleRequest, SampleAnswer>(sampleMethod, (request) => this.#answer(request));
     ring.handle<undefined, readonly ClusterEvent[]>(eventsMethod, () => this.#log.events);
   }
@@ -232,16 +232,16 @@ export class ClusterView {
   #mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const { ring, backups } = this.#options;
     this.#noteAddresses(map);
-    const few = countFew(map, previous, this.#few);
+    const underReplicated = countUnderReplicated(map, previous, this.#underReplicated);
     // The first map that a node sees of an existing cluster is not a change, so it produces no events.
     const isFirst = previous.epoch === 0 && map.epoch > 1;
     // With too few nodes or zones no replica counts as missing, but nothing has been restored either.
-    const strength = strengthEvents(few, this.#few).filter(
+    const strength = redundancyEvents(underReplicated, this.#underReplicated).filter(
       ({ kind }) =>
         kind !== "restored" || map.assignments.every((assignment) => assignment.replicas.length >= backups),
     );
     const events = isFirst ? [] : [...mapEvents(map, previous), ...strength];
-    this.#few = few;
+    this.#underReplicated = underReplicated;
     const known = new Set(map.members.map(({ incarnation }) => incarnation));
     for (const incarnation of this.#others.keys())
       if (!known.has(incarnation)) this.#others.delete(incarnation);
@@ -249,7 +249,7 @@ export class ClusterView {
       const change = mapChange(map, previous, ring.coordinator, ring.inside().about);
       for (const watcher of this.#watchers) watcher.changed(change);
     }
-    this.#happened(events, false);
+    this.#recordEvents(events, false);
   }
 
   #noteAddresses({ members }: PartitionMap): void {
@@ -265,10 +265,14 @@ export class ClusterView {
   }
 
   /** Records events. `isLocal` marks those that only this node knows, which it reports when it is polled. */
-  #happened(happenings: readonly Happening[], isLocal: boolean, atMs = this.#options.runtime.wallMs()): void {
+  #recordEvents(
+    happenings: readonly NewEvent[],
+    isLocal: boolean,
+    atMs = this.#options.runtime.wallMs(),
+  ): void {
     if (happenings.length === 0) return;
     const { log, ring } = this.#options;
-    logHappenings(log, ring.nodeId, ring.coordinator === ring.nodeId, happenings);
+    logClusterEvents(log, ring.nodeId, ring.coordinator === ring.nodeId, happenings);
     if (isLocal) this.#local.add(happenings, atMs);
     const events = this.#log.add(happenings, atMs);
     for (const watcher of this.#watchers) watcher.happened(events);
@@ -277,10 +281,10 @@ export class ClusterView {
   #sampled(sample: NodeSample): void {
     const { coordinator } = this.#options.ring;
     if (coordinator !== this.#coordinator && coordinator !== "") {
-      this.#happened([{ kind: "coordinator", node: coordinator }], false);
+      this.#recordEvents([{ kind: "coordinator", node: coordinator }], false);
       this.#coordinator = coordinator;
     }
-    this.#happened(this.#local.noticed(sample), true);
+    this.#recordEvents(this.#local.eventsOf(sample), true);
   }
 
   #schedule(): Timer {
@@ -289,14 +293,14 @@ export class ClusterView {
       if (++this.#ticks % warningsEverySamples === 0) void this.warnings();
       void this.#askAll(false).then(() => {
         if (this.#closed) return;
-        if (this.#areClientsNew) this.#tellClients();
+        if (this.#areClientsNew) this.#publishClients();
         const samples = this.#samples();
         for (const watcher of this.#watchers) watcher.sampled(samples);
       });
     });
   }
 
-  #tellClients(): void {
+  #publishClients(): void {
     this.#areClientsNew = false;
     const clients = this.#options.ring.clients.map(clientReport);
     for (const watcher of this.#watchers) watcher.clientsChanged(clients);
@@ -346,7 +350,7 @@ export class ClusterView {
   /** Another node's event keeps its original time, because it may be fetched hours later. */
   #adopt(event: ClusterEvent): void {
     if (this.#log.events.some((seen) => isSame(seen, event) && seen.at_ms === event.at_ms)) return;
-    this.#happened([withoutId(event)], false, Math.min(event.at_ms, this.#options.runtime.wallMs()));
+    this.#recordEvents([withoutId(event)], false, Math.min(event.at_ms, this.#options.runtime.wallMs()));
   }
 
   #answer({ since, history, usage, standing: health }: SampleRequest): SampleAnswer {
@@ -363,11 +367,11 @@ export class ClusterView {
   /** Fetches the events from before this node joined, once, from the oldest member. */
   #seed(): Promise<void> {
     // Seeding renumbers the events, which existing watchers would mistake for different events.
-    if (this.#watchers.size === 0) this.#seeded ??= this.#askForPast();
+    if (this.#watchers.size === 0) this.#seeded ??= this.#fetchPastEvents();
     return this.#seeded ?? Promise.resolve();
   }
 
-  async #askForPast(): Promise<void> {
+  async #fetchPastEvents(): Promise<void> {
     const { ring } = this.#options;
     const oldest = livingMembers(ring.map)[0];
     if (oldest === undefined || oldest.id === ring.nodeId) return;
@@ -385,7 +389,7 @@ export class ClusterView {
   }
 }
 
-function withoutId({ id: _, at_ms: __, ...happening }: ClusterEvent): Happening {
+function withoutId({ id: _, at_ms: __, ...happening }: ClusterEvent): NewEvent {
   return happening;
 }
 

@@ -1,20 +1,20 @@
 import { expect, test } from "vitest";
 import type { Log } from "../../telemetry/log.ts";
-import { logHappenings } from "./event-lines.ts";
-import type { Happening } from "./map-events.ts";
+import { logClusterEvents } from "./event-lines.ts";
+import type { NewEvent } from "./map-events.ts";
 
-function logged(self: string, coordinates: boolean, happenings: readonly Happening[]): string[] {
+function logged(self: string, coordinates: boolean, happenings: readonly NewEvent[]): string[] {
   const lines: string[] = [];
   const write =
     (level: string) =>
     (fields: object, message: string): void =>
       void lines.push(`${level} ${JSON.stringify(fields)} ${message}`);
   const log: Log = { debug: write("debug"), info: write("info"), warn: write("warn"), error: write("error") };
-  logHappenings(log, self, coordinates, happenings);
+  logClusterEvents(log, self, coordinates, happenings);
   return lines;
 }
 
-const all: readonly Happening[] = [
+const all: readonly NewEvent[] = [
   { kind: "joined", node: "a" },
   { kind: "handed-over", node: "a", from: "b", partitions: 8 },
   { kind: "handed-over", node: "c", from: "a", partitions: 1 },

@@ -1,13 +1,13 @@
 /** Logs the cluster events that concern this node and are not logged elsewhere. */
 import type { Log } from "../../telemetry/log.ts";
-import type { Happening } from "./map-events.ts";
+import type { NewEvent } from "./map-events.ts";
 
-/** `coordinates` is true on the coordinator, which also logs the cluster-wide events. */
-export function logHappenings(
+/** `isCoordinator` is true on the coordinator, which also logs the cluster-wide events. */
+export function logClusterEvents(
   log: Log,
   self: string,
-  coordinates: boolean,
-  happenings: readonly Happening[],
+  isCoordinator: boolean,
+  happenings: readonly NewEvent[],
 ): void {
   for (const { kind, node, from = "", partitions = 0 } of happenings) {
     const isOwn = node === self;
@@ -19,9 +19,9 @@ export function logHappenings(
       log.warn({ event: "partitions-promoted", partitions, from }, message);
     } else if (kind === "recovered" && isOwn) {
       log.info({ event: "partitions-recovered", partitions }, `${counted(partitions)} restored from disk`);
-    } else if (kind === "degraded" && coordinates) {
+    } else if (kind === "degraded" && isCoordinator) {
       log.info({ event: "copies-missing", partitions }, `${counted(partitions)} with too few replicas`);
-    } else if (kind === "restored" && coordinates) {
+    } else if (kind === "restored" && isCoordinator) {
       log.info({ event: "copies-complete" }, "all partitions are fully replicated again");
     } else if (kind === "evicting" && isOwn) {
       log.info({ event: "evicting" }, "memory limit reached: evicting entries");

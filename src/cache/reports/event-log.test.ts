@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { EventLog } from "./event-log.ts";
-import type { Happening } from "./map-events.ts";
+import type { NewEvent } from "./map-events.ts";
 
 test("consecutive moves merge into one event with the same ID, but a much later move is a new event", () => {
   const log = new EventLog();
@@ -17,7 +17,7 @@ test("consecutive moves merge into one event with the same ID, but a much later 
 
 test("moves merge into one event only if they share their source or their destination", () => {
   const log = new EventLog();
-  const move = (from: string, node: string): Happening => ({
+  const move = (from: string, node: string): NewEvent => ({
     kind: "handed-over",
     node,
     from,

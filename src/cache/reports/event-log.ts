@@ -3,13 +3,13 @@
  * its partitions to several nodes or receives them from several.
  */
 
-import type { Happening } from "./map-events.ts";
+import type { NewEvent } from "./map-events.ts";
 import type { ClusterEvent } from "./report.ts";
 
 /** Older events are dropped. */
 const eventsMax = 200;
 /** A similar move within this time is merged into the earlier event. */
-const goesOnMs = 10_000;
+const mergeWithinMs = 10_000;
 /** How many recent events are searched for one to merge into, since several nodes may hand over at once. */
 const recentMax = 16;
 
@@ -26,8 +26,8 @@ export class EventLog {
   #ids = 0;
 
   /** Returns the events to send to watchers: new ones, and earlier ones that were updated by a merge. */
-  add(happenings: readonly Happening[], atMs: number): readonly ClusterEvent[] {
-    return happenings.map((happening) => this.#goOn(happening, atMs) ?? this.#append(happening, atMs));
+  add(happenings: readonly NewEvent[], atMs: number): readonly ClusterEvent[] {
+    return happenings.map((happening) => this.#merge(happening, atMs) ?? this.#append(happening, atMs));
   }
 
   /** Oldest first. */
@@ -55,7 +55,7 @@ export class EventLog {
     this.#events.splice(this.#events.findLastIndex(({ at_ms }) => at_ms <= event.at_ms) + 1, 0, event);
   }
 
-  #append(happening: Happening, atMs: number): ClusterEvent {
+  #append(happening: NewEvent, atMs: number): ClusterEvent {
     const event = { id: ++this.#ids, at_ms: Math.round(atMs), ...happening };
     this.#insert(event);
     const { node, from } = happening;
@@ -64,14 +64,14 @@ export class EventLog {
     return event;
   }
 
-  #goOn(happening: Happening, atMs: number): ClusterEvent | undefined {
+  #merge(happening: NewEvent, atMs: number): ClusterEvent | undefined {
     const { kind, node, from, partitions } = happening;
     if (partitions === undefined || from === undefined) return undefined;
     for (let i = this.#events.length - 1; i >= Math.max(this.#events.length - recentMax, 0); i--) {
       const event = this.#events[i]!;
-      if (atMs - event.at_ms > goesOnMs) break;
+      if (atMs - event.at_ms > mergeWithinMs) break;
       const sides = this.#sides.get(event.id);
-      if (event.kind !== kind || sides === undefined || !belongs(sides, node, from)) continue;
+      if (event.kind !== kind || sides === undefined || !canMerge(sides, node, from)) continue;
       sides.nodes.add(node);
       sides.from.add(from);
       const grown: ClusterEvent = {
@@ -90,7 +90,7 @@ export class EventLog {
 }
 
 /** Whether a move shares the event's only source or its only destination. */
-function belongs({ nodes, from }: Sides, node: string, giver: string): boolean {
+function canMerge({ nodes, from }: Sides, node: string, giver: string): boolean {
   const sameGiver = from.size === 1 && from.has(giver);
   const sameTaker = nodes.size === 1 && nodes.has(node);
   return sameGiver || sameTaker;

@@ -1,6 +1,6 @@
 /** Events that only this node can observe. Other nodes get them by polling. */
 import { EventLog } from "./event-log.ts";
-import type { Happening } from "./map-events.ts";
+import type { NewEvent } from "./map-events.ts";
 import type { ClusterEvent, NodeSample } from "./report.ts";
 
 /** Eviction counts as ended after this many seconds without one. */
@@ -17,7 +17,7 @@ export class LocalEvents {
     this.#node = node;
   }
 
-  add(happenings: readonly Happening[], atMs: number): void {
+  add(happenings: readonly NewEvent[], atMs: number): void {
     this.#log.add(happenings, atMs);
   }
 
@@ -26,8 +26,8 @@ export class LocalEvents {
   }
 
   /** Returns the events for conditions that began or ended with this sample. */
-  noticed(sample: NodeSample): Happening[] {
-    const happenings: Happening[] = [];
+  eventsOf(sample: NodeSample): NewEvent[] {
+    const happenings: NewEvent[] = [];
     const node = this.#node;
     this.#calm = sample.evicted_per_second > 0 ? 0 : this.#calm + 1;
     if (!this.#isEvicting && this.#calm === 0) {

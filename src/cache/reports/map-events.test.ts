@@ -6,7 +6,7 @@ import {
   type Member,
   type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
-import { countFew, mapEvents, strengthEvents } from "./map-events.ts";
+import { countUnderReplicated, mapEvents, redundancyEvents } from "./map-events.ts";
 import { mapChange, mapReport } from "./map-report.ts";
 import type { MapReport } from "./report.ts";
 
@@ -51,8 +51,8 @@ test("the incremental count of under-replicated partitions equals a full recount
           (at) => assignments[String(at)] ?? known.assignments[at] ?? assignment("a", [], 1),
         );
         const then = map(known.epoch + 1, [...members], next);
-        few = countFew(then, known, few);
-        expect(few).toBe(countFew(then, emptyMap(4), 0));
+        few = countUnderReplicated(then, known, few);
+        expect(few).toBe(countUnderReplicated(then, emptyMap(4), 0));
         known = then;
       }
     }),
@@ -108,12 +108,12 @@ describe("events derived from a partition map", () => {
   });
 
   test("report when replication becomes degraded and when it is restored", () => {
-    expect([strengthEvents(3, 0), strengthEvents(2, 3), strengthEvents(0, 2), strengthEvents(0, 0)]).toEqual([
-      [{ kind: "degraded", node: "", partitions: 3 }],
-      [],
-      [{ kind: "restored", node: "" }],
-      [],
-    ]);
+    expect([
+      redundancyEvents(3, 0),
+      redundancyEvents(2, 3),
+      redundancyEvents(0, 2),
+      redundancyEvents(0, 0),
+    ]).toEqual([[{ kind: "degraded", node: "", partitions: 3 }], [], [{ kind: "restored", node: "" }], []]);
   });
 });
 

@@ -9,9 +9,9 @@ import {
 import type { ClusterEvent } from "./report.ts";
 
 /** An event before it is numbered. */
-export type Happening = Omit<ClusterEvent, "id" | "at_ms">;
+export type NewEvent = Omit<ClusterEvent, "id" | "at_ms">;
 
-export function mapEvents(map: PartitionMap, previous: PartitionMap): Happening[] {
+export function mapEvents(map: PartitionMap, previous: PartitionMap): NewEvent[] {
   return [...memberEvents(map, previous), ...partitionEvents(map, previous)];
 }
 
@@ -19,16 +19,19 @@ export function mapEvents(map: PartitionMap, previous: PartitionMap): Happening[
  * Counts the under-replicated partitions. `before` is the count for the map `previous`. Every node calls this
  * for every map, so it examines only the changed partitions when possible.
  */
-export function countFew(map: PartitionMap, previous: PartitionMap, before: number): number {
+export function countUnderReplicated(map: PartitionMap, previous: PartitionMap, before: number): number {
   const living = new Set<string>();
   for (const { id, dead } of map.members) if (dead === "") living.add(id);
-  const isFew = ({ owner, replicas, wanted }: Assignment): boolean => {
+  const isUnderReplicated = ({ owner, replicas, wanted }: Assignment): boolean => {
     let copies = living.has(owner) ? 1 : 0;
     for (const id of replicas) if (living.has(id)) copies++;
     return copies < 1 + wanted.length;
   };
   const count = (assignments: readonly Assignment[]): number =>
-    assignments.reduce((few, assignment) => few + (isFew(assignment) ? 1 : 0), 0);
+    assignments.reduce(
+      (underReplicated, assignment) => underReplicated + (isUnderReplicated(assignment) ? 1 : 0),
+      0,
+    );
   if (membersDiffer(map, previous)) return count(map.assignments);
   const changed = changedPartitions(map, previous);
   const assignmentsIn = ({ assignments }: PartitionMap): Assignment[] =>
@@ -40,12 +43,13 @@ export function countFew(map: PartitionMap, previous: PartitionMap, before: numb
  * Derives `degraded` and `restored` events from the number of under-replicated partitions in the new and the
  * previous map.
  */
-export function strengthEvents(few: number, fewBefore: number): Happening[] {
-  if (few > 0 && fewBefore === 0) return [{ kind: "degraded", node: "", partitions: few }];
-  return few === 0 && fewBefore > 0 ? [{ kind: "restored", node: "" }] : [];
+export function redundancyEvents(underReplicated: number, underReplicatedBefore: number): NewEvent[] {
+  if (underReplicated > 0 && underReplicatedBefore === 0)
+    return [{ kind: "degraded", node: "", partitions: underReplicated }];
+  return underReplicated === 0 && underReplicatedBefore > 0 ? [{ kind: "restored", node: "" }] : [];
 }
 
-function memberEvents(map: PartitionMap, previous: PartitionMap): Happening[] {
+function memberEvents(map: PartitionMap, previous: PartitionMap): NewEvent[] {
   if (!membersDiffer(map, previous)) return [];
   const before = new Map(previous.members.map((member) => [member.incarnation, member]));
   const now = new Set(map.members.map(({ incarnation }) => incarnation));
@@ -61,13 +65,13 @@ function memberEvents(map: PartitionMap, previous: PartitionMap): Happening[] {
 }
 
 /** Returns no event if the member was already dead, because that has been reported. */
-function departure({ id, dead, leaving }: Member): Happening[] {
+function departure({ id, dead, leaving }: Member): NewEvent[] {
   if (dead !== "") return [];
   return [leaving ? { kind: "left", node: id } : { kind: "died", node: id, reason: "gone" }];
 }
 
-function partitionEvents(map: PartitionMap, previous: PartitionMap): Happening[] {
-  const moves = new Map<string, Happening & { partitions: number }>();
+function partitionEvents(map: PartitionMap, previous: PartitionMap): NewEvent[] {
+  const moves = new Map<string, NewEvent & { partitions: number }>();
   const before = new Map(previous.members.map(({ id, incarnation }) => [id, incarnation]));
   // A member that is new in the map can have a partition's data only from its disk.
   const newcomers = new Set(

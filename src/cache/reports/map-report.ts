@@ -15,10 +15,14 @@ import {
 import type { AssignmentReport, ClientReport, MapChange, MapReport, MemberReport } from "./report.ts";
 
 /** Returns a member's self-description. `Ring.inside` has more of it than the map does. */
-export type Telling = (member: Member) => About;
+export type DescribeMember = (member: Member) => About;
 
-export function mapReport(map: PartitionMap, coordinator: string, about: Telling = aboutOf): MapReport {
-  const at = placesOf(map);
+export function mapReport(
+  map: PartitionMap,
+  coordinator: string,
+  about: DescribeMember = aboutOf,
+): MapReport {
+  const at = memberIndexesOf(map);
   const incoming: Record<string, number> = {};
   const wanted: Record<string, number[]> = {};
   map.assignments.forEach((assignment, partition) => {
@@ -46,9 +50,9 @@ export function mapChange(
   map: PartitionMap,
   previous: PartitionMap,
   coordinator: string,
-  about: Telling = aboutOf,
+  about: DescribeMember = aboutOf,
 ): MapChange {
-  const at = placesOf(map);
+  const at = memberIndexesOf(map);
   const assignments: AssignmentReport[] = [];
   for (const partition of changedPartitions(map, previous)) {
     const assignment = map.assignments[partition]!;
@@ -68,7 +72,7 @@ export function mapChange(
   return { epoch, previous: previous.epoch, ...cluster, members, rows: assignments };
 }
 
-export function memberReport(member: Member, about: Telling): MemberReport {
+export function memberReport(member: Member, about: DescribeMember): MemberReport {
   const { id, http, zone, leaving, dead } = member;
   const { release, level, disk } = about(member);
   const known = { release, feature_level: level, ...(disk !== undefined && { disk: true as const }) };
@@ -80,7 +84,7 @@ export function clientReport(client: Member): ClientReport {
   return { id: client.id, http: client.http, release, feature_level: level };
 }
 
-function placesOf(map: PartitionMap): (id: string) => number {
+function memberIndexesOf(map: PartitionMap): (id: string) => number {
   const places = new Map(map.members.map(({ id }, i) => [id, i]));
   return (id) => places.get(id) ?? -1;
 }

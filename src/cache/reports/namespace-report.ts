@@ -1,5 +1,5 @@
 /** The use of each namespace, summed over all members and clients. */
-import { others } from "../../telemetry/metrics/namespaces.ts";
+import { otherNamespaces } from "../../telemetry/metrics/namespaces.ts";
 import { figuresOf, type NamespaceUsage } from "./namespace-rates.ts";
 import type { Poll } from "./poll.ts";
 import type { NamespaceSample, NodeSample } from "./report.ts";
@@ -29,7 +29,7 @@ export function namespaceReport({ answers, missing }: Poll<UsageAnswer>): Namesp
   );
   const busiestFirst = summed(all).sort((a, b) => b.total.reads - a.total.reads);
   const bounded = summed(
-    busiestFirst.map((usage, i) => (i < listedMax ? usage : { ...usage, namespace: others })),
+    busiestFirst.map((usage, i) => (i < listedMax ? usage : { ...usage, namespace: otherNamespaces })),
   );
   return {
     namespaces: bounded.sort((a, b) => (a.namespace < b.namespace ? -1 : 1)),

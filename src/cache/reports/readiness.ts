@@ -46,8 +46,8 @@ export class Readiness {
       this.#resolveFirst = resolve;
     });
     if (options.ring.isClient) this.#resolveFirst();
-    options.ring.on("map", () => this.#look());
-    this.#look();
+    options.ring.on("map", () => this.#check());
+    this.#check();
   }
 
   get isComplete(): boolean {
@@ -56,7 +56,7 @@ export class Readiness {
   }
 
   /** Why this node isn't ready, or undefined if it is. */
-  get obstacle(): string | undefined {
+  get notReadyReason(): string | undefined {
     if (this.isComplete) return undefined;
     const { map } = this.#options.ring;
     if (this.#hasTimedOut)
@@ -68,7 +68,7 @@ export class Readiness {
     this.#timer?.cancel();
   }
 
-  #look(): void {
+  #check(): void {
     const { ring, runtime, timeoutMs, log } = this.#options;
     const { incarnation, map } = ring;
     if (this.isComplete || memberOf(map, ring.nodeId)?.incarnation !== incarnation) return;

@@ -15,9 +15,9 @@ export const sampleEveryMs = 1_000;
 const firstAfterMs = 200;
 /** Three minutes. */
 const samplesMax = 180;
-/** After this many samples without an operation, only one in {@link restSamples} is taken. */
+/** After this many samples without an operation, only one in {@link idleIntervalSamples} is taken. */
 const quietSamplesMin = 10;
-const restSamples = 5;
+const idleIntervalSamples = 5;
 
 /** Counters and gauges. */
 export interface Measures extends Counted {
@@ -72,7 +72,7 @@ export class Sampler {
 
   /** A sample from the last second. Undefined right after startup. */
   latest(): NodeSample | undefined {
-    if (this.#isResting && this.#ageSamples >= 0.75) this.#sample();
+    if (this.#isIdle && this.#ageSamples >= 0.75) this.#sample();
     return this.#samples.at(-1);
   }
 
@@ -144,11 +144,13 @@ export class Sampler {
     const { runtime } = this.#options;
     return runtime.after(delayMs, () => {
       this.#sample();
-      this.#timer = this.#schedule(untilNext(runtime, this.#everyMs * (this.#isResting ? restSamples : 1)));
+      this.#timer = this.#schedule(
+        untilNext(runtime, this.#everyMs * (this.#isIdle ? idleIntervalSamples : 1)),
+      );
     });
   }
 
-  get #isResting(): boolean {
+  get #isIdle(): boolean {
     return this.#quietSamples >= quietSamplesMin;
   }
 
@@ -158,7 +160,7 @@ export class Sampler {
 
   #sample(): void {
     // The sample averages the time since the previous one, so it also represents the skipped samples.
-    const count = this.#isResting ? Math.min(Math.max(Math.round(this.#ageSamples), 1), samplesMax) : 1;
+    const count = this.#isIdle ? Math.min(Math.max(Math.round(this.#ageSamples), 1), samplesMax) : 1;
     const sample = this.take();
     for (let i = 0; i < count; i++) this.#samples.push(sample);
     this.#samples.splice(0, this.#samples.length - samplesMax);

@@ -9,7 +9,7 @@ import {
   type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
 import type { RingStats } from "../../ring/ring-options.ts";
-import { clientReport, memberReport, type Telling } from "./map-report.ts";
+import { clientReport, type DescribeMember, memberReport } from "./map-report.ts";
 import type { StatsReport, StatusReport } from "./report.ts";
 
 /** This node's current data size, and its counters since startup. */
@@ -76,7 +76,7 @@ export interface StatusSources {
   readonly coordination: string;
   readonly warnings: readonly string[];
   readonly clients?: readonly Member[];
-  readonly about?: Telling;
+  readonly about?: DescribeMember;
 }
 
 export function statusReport({

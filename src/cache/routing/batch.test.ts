@@ -45,7 +45,7 @@ afterEach(() => partition.close());
 
 function set(): void {
   batch.add(Code.set, Buffer.concat([key, value]), 0, key.length);
-  batch.giveValue(key.length, key.length + value.length);
+  batch.setValue(key.length, key.length + value.length);
 }
 
 test("a batched write, and a read of its key, are answered only once the replica has the write", () => {

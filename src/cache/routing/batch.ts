@@ -110,21 +110,21 @@ export class Batch {
   }
 
   /** Like {@link add}, for any single-key operation. */
-  addWhole(operation: Operation): void {
+  addOperation(operation: Operation): void {
     const { bytes, from, to } = operation.keys[0]!;
     this.#whole[this.count] = operation;
     this.add(operation.code, bytes, from, to);
   }
 
   /** Sets the value of the last added operation, as a range of the same buffer as its key. */
-  giveValue(from: number, to: number): void {
+  setValue(from: number, to: number): void {
     const i = this.count - 1;
     this.#valueFrom[i] = from;
     this.#valueTo[i] = to;
   }
 
   /** Sets the second value of the last added operation. */
-  giveSecond(from: number, to: number): void {
+  setSecondValue(from: number, to: number): void {
     const i = this.count - 1;
     this.#secondFrom[i] = from;
     this.#secondTo[i] = to;

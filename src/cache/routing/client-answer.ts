@@ -72,7 +72,7 @@ export class ClientAnswer implements Answer {
   }
 
   /** The operation won't end in this tick. Returns its deadline, on the monotonic clock. */
-  takes(path: Path): number {
+  defer(path: Path): number {
     this.#path = path;
     this.#fromMs = this.#context.runtime.monotonicMs();
     return this.#fromMs + this.deadlineMs;
@@ -80,7 +80,7 @@ export class ClientAnswer implements Answer {
 
   waits(streams: readonly AwaitedReplica[]): number {
     this.span?.replicates(streams);
-    return this.takes(Path.replicated);
+    return this.defer(Path.replicated);
   }
 
   /** `node` is set if another node executed the operation. */
@@ -109,7 +109,7 @@ export class ClientAnswer implements Answer {
     const via = this.#via;
     if (counters === undefined) return;
     if (via === undefined) {
-      if (error === undefined) counters.carriedOut(this.#kind);
+      if (error === undefined) counters.executedForPeer(this.#kind);
       return;
     }
     if (error === undefined) counters.answered(via, this.#kind);

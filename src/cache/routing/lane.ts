@@ -26,7 +26,13 @@ import {
   readResults,
   recordBytesMax,
 } from "../protocol/frame-wire.ts";
-import { AnswerCode, decodeAnswer, encodeRequest, epochOfRefusal, isUsedAgain } from "../protocol/wire.ts";
+import {
+  AnswerCode,
+  decodeAnswer,
+  encodeRequest,
+  epochOfRefusal,
+  isInScratchBuffer,
+} from "../protocol/wire.ts";
 import type { UnansweredWrites } from "./unanswered-writes.ts";
 
 /** How much longer than its operations a call may take: the owner answers `late` by itself. */
@@ -212,7 +218,7 @@ export class Lane {
       message,
       leftMs + callGraceMs,
       handler,
-      !isUsedAgain(message),
+      !isInScratchBuffer(message),
     );
   }
 }

@@ -12,7 +12,13 @@ import {
   refusalBytes,
   resultHeaderBytes,
 } from "../protocol/frame-wire.ts";
-import { AnswerCode, decodeRequest, encodeAnswer, encodeRefusal, isUsedAgain } from "../protocol/wire.ts";
+import {
+  AnswerCode,
+  decodeRequest,
+  encodeAnswer,
+  encodeRefusal,
+  isInScratchBuffer,
+} from "../protocol/wire.ts";
 import type { RoutingContext } from "./routing-context.ts";
 import { type Responder, serveRequests } from "./served-request.ts";
 
@@ -134,7 +140,7 @@ class CommandResponder implements Responder {
       return;
     }
     const answer = encodeAnswer(request, result);
-    this.message.reply(answer, !isUsedAgain(answer));
+    this.message.reply(answer, !isInScratchBuffer(answer));
   }
 
   refused(_index: number, code: number, epoch: number): void {

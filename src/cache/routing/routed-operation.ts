@@ -103,7 +103,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     this.partition = partition;
     this.isWrite = mayChange(request);
     this.hash = hash;
-    this.deadlineAtMs = client.takes(Path.routed);
+    this.deadlineAtMs = client.defer(Path.routed);
     this.#firstDeadlineAtMs = this.deadlineAtMs;
     this.trace = client.span?.context;
     this.recordBytes = recordSizeBytes(this.request, this.trace);

@@ -56,7 +56,7 @@ export class Router implements RoutingContext {
   #lanesByPartition: (Lane | undefined)[] = [];
   #map: PartitionMap | undefined;
   /** Members may be of an older release, which doesn't know all operations. */
-  #isBehind = false;
+  #mayHaveOlderMembers = false;
 
   /**
    * `counters` and `traces` are undefined if counting or tracing is off. For `waitingBytesMax`, see
@@ -79,7 +79,7 @@ export class Router implements RoutingContext {
     this.deadlines = new Deadlines(runtime);
     this.extension = new DeadlineExtension(runtime, ring.config.requestDeadlineMs);
     ring.on("map", () => {
-      this.#isBehind = ring.featureLevel < operationsLevelMax;
+      this.#mayHaveOlderMembers = ring.featureLevel < operationsLevelMax;
       this.room.wakeAll();
     });
     ring.on("lease", () => this.room.wakeAll());
@@ -103,7 +103,7 @@ export class Router implements RoutingContext {
   execute(given: Request, partition: number, client: ClientAnswer, caller: Caller): void {
     const request = this.ring.featureLevel < exemptLevel ? withoutExemptions(given) : given;
     // Refuse regardless of the current owner, because the key may move to an older node.
-    if (this.#isBehind && levelOf(request) > this.ring.featureLevel) {
+    if (this.#mayHaveOlderMembers && levelOf(request) > this.ring.featureLevel) {
       client.failed(new RingcacheError("UPGRADE_INCOMPLETE", notYet));
       return;
     }

@@ -170,7 +170,7 @@ class ServedRequest implements Waiter, Answer {
       origin = this.#responder.message.from.incarnation,
     } = this.#sent;
     const dedupRecord = sequence === 0 ? undefined : { origin, sequence, oldest, keepsResult };
-    counters?.carriedOut(kindOf(request));
+    counters?.executedForPeer(kindOf(request));
     this.isExecuted = true;
     partitions.get(this.partition).submit(request, this, wallMs, dedupRecord);
   }

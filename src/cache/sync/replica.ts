@@ -33,12 +33,12 @@ export class Replica implements Partition {
   session: number;
   checksum = 0;
   /** Whether the replica is complete up to {@link lsn}. */
-  whole = false;
+  isComplete = false;
   /**
    * Whether the replica was retained from the disk or an earlier incarnation, and follows no owner. It can be
    * the base of a delta sync, or the data that the partition resumes from.
    */
-  isOfBefore = false;
+  isRetained = false;
   history: History | undefined;
   /** Whether the replica is on this node's disk. Also true if there is no disk. */
   isSaved = false;
@@ -100,7 +100,7 @@ export class Replica implements Partition {
 export function retainedReplicaOf(data: Partition, committedLsn: number): Replica {
   const replica = new Replica(data, 0, "", 0, committedLsn);
   const { lsn, epoch = 0, born, clockOffsetMs } = data;
-  return Object.assign(replica, { lsn, epoch, born, clockOffsetMs, whole: true, isOfBefore: true });
+  return Object.assign(replica, { lsn, epoch, born, clockOffsetMs, isComplete: true, isRetained: true });
 }
 
 /** Turns a former owner's data into a replica. */
@@ -111,22 +111,22 @@ export function formerOwnerReplicaOf(data: Partition, since: number): Replica {
     epoch: since,
     clockOffsetMs: data.clockOffsetMs,
     born: data.born,
-    whole: true,
+    isComplete: true,
   });
 }
 
 /**
- * The data that a new owner starts with: its replica, or an empty partition. `isKept` means that the node has
+ * The data that a new owner starts with: its replica, or an empty partition. `hasDisk` means that the node has
  * a disk.
  */
 export function dataToOwn(
   replica: Replica | undefined,
   since: number,
   stores: Pick<Stores, "create" | "answers" | "history">,
-  isKept: boolean,
+  hasDisk: boolean,
 ): Partition {
   if (replica === undefined) {
-    const history = isKept ? stores.history(0) : undefined;
+    const history = hasDisk ? stores.history(0) : undefined;
     const dedupRecords = new DedupRecords(stores.answers);
     return {
       store: stores.create(),
@@ -140,7 +140,7 @@ export function dataToOwn(
   }
   // Without a disk, a retained replica comes from a holder that only paused, so it has every acknowledged
   // write.
-  if (replica.isOfBefore && isKept) {
+  if (replica.isRetained && hasDisk) {
     // Data from a disk may lack acknowledged writes, whose LSNs will be reused.
     replica.born = since;
     const { committedLsn } = replica;

@@ -117,15 +117,15 @@ class Saving implements JournalWaiter {
   /** Called after the last {@link add}. */
   start(): void {
     this.#isStarted = true;
-    this.#look();
+    this.#check();
   }
 
   confirmed(number: number): void {
     this.#saved = Math.max(this.#saved, number);
-    if (this.#isStarted) this.#look();
+    if (this.#isStarted) this.#check();
   }
 
-  #look(): void {
+  #check(): void {
     if (this.#saved === this.#added) this.#done();
   }
 }
@@ -185,7 +185,7 @@ export class Replicas {
     const replica = this.#replicas.get(partition);
     // An empty replica counts if it has had writes: they deleted keys that an older replica may still have.
     if (
-      replica?.whole &&
+      replica?.isComplete &&
       (replica.store.size > 0 || replica.lsn > 0) &&
       !(successor && supersedes(successor, positionOf(replica)))
     ) {
@@ -214,9 +214,9 @@ export class Replicas {
    */
   take(partition: number): Replica | undefined {
     const replica = this.#replicas.get(partition);
-    if (replica?.whole === false) discard(replica);
+    if (replica?.isComplete === false) discard(replica);
     this.#set(partition, undefined);
-    return replica?.whole === true ? replica : undefined;
+    return replica?.isComplete === true ? replica : undefined;
   }
 
   serveTransfer(request: IncomingRequest): void {
@@ -244,7 +244,7 @@ export class Replicas {
       for (const { sequence, answer } of completed) this.#options.completed(sequence, answer);
     });
     const taken = (replica: Replica, write: Write, answer: WriteAnswer): void => {
-      if (saver !== undefined && replica.whole) saving.add(saver, write);
+      if (saver !== undefined && replica.isComplete) saving.add(saver, write);
       const { completes, dedupRecord } = write;
       if (completes && dedupRecord?.origin === this.#options.self()) {
         completed.push({ sequence: dedupRecord.sequence, answer });
@@ -297,7 +297,7 @@ export class Replicas {
     if (lsn !== replica.lsn + 1 && !mutants.acceptOlderTerm) return Refusal.gap;
     // A new owner writes only after it has repaired this replica.
     this.#matched(partition, replica);
-    const answer = applyWrite(replica, write, replica.whole);
+    const answer = applyWrite(replica, write, replica.isComplete);
     if (answer === undefined) {
       // The write's effect can't be guessed, so the replica must be synced again.
       const error = `a write to partition ${partition} comes from a newer release or changes a missing entry`;
@@ -331,9 +331,9 @@ export class Replicas {
     if (isOlder || this.#options.refuses(partition)) return no;
     if (step === TransferStage.reserve)
       return this.#options.room?.admits(partition, decodeSize(body)) === false ? noRoom : yes;
-    if (step === TransferStage.begin) return this.#beginAnew(message, from, replica);
+    if (step === TransferStage.begin) return this.#beginFullSync(message, from, replica);
     if (step === TransferStage.offer) return this.#offer(partition, decodeAncestry(body));
-    if (step === TransferStage.beginAgain) return this.#beginAgain(message, from, replica);
+    if (step === TransferStage.beginDelta) return this.#beginDeltaSync(message, from, replica);
     if (replica === undefined || replica.from !== from || replica.session !== session) return no;
     return this.#continue(message, replica);
   }
@@ -343,12 +343,12 @@ export class Replicas {
     const { room } = this.#options;
     switch (step) {
       case TransferStage.records:
-        if (replica.whole) return no;
+        if (replica.isComplete) return no;
         replica.checksum = crc32(body, replica.checksum);
         applyRecordsTo(replica, body);
         return yes;
       case TransferStage.image:
-        if (replica.whole) return no;
+        if (replica.isComplete) return no;
         replica.checksum = crc32(body, replica.checksum);
         replica.store.apply(body);
         if (room?.mayContinue(partition) !== false) return yes;
@@ -359,11 +359,11 @@ export class Replicas {
         replica.commit(committedLsn);
         replica.born = born;
         this.#setClock(replica);
-        replica.whole =
+        replica.isComplete =
           replica.lsn === lsn && replica.store.size === entries && replica.checksum === checksum;
         room?.completed(partition);
-        if (replica.whole) this.#save(partition, replica);
-        return replica.whole ? yes : no;
+        if (replica.isComplete) this.#save(partition, replica);
+        return replica.isComplete ? yes : no;
       }
       case TransferStage.matched:
         this.#matched(partition, replica);
@@ -380,7 +380,7 @@ export class Replicas {
     }
   }
 
-  #beginAnew(message: TransferMessage, from: string, replica: Replica | undefined): Buffer {
+  #beginFullSync(message: TransferMessage, from: string, replica: Replica | undefined): Buffer {
     const { partition, session, body } = message;
     // An owner's session numbers increase, so this is a late message from an ended session on a broken link.
     if (replica?.from === from && replica.session > session) return no;
@@ -400,9 +400,9 @@ export class Replicas {
   }
 
   /** Starts a delta sync, which updates the retained replica in place. */
-  #beginAgain(message: TransferMessage, from: string, replica: Replica | undefined): Buffer {
+  #beginDeltaSync(message: TransferMessage, from: string, replica: Replica | undefined): Buffer {
     const begin = decodeBegin(message.body);
-    if (replica?.isOfBefore !== true || replica.history === undefined) return no;
+    if (replica?.isRetained !== true || replica.history === undefined) return no;
     const ancestry = this.#offered.get(message.partition);
     if (ancestry === undefined || ancestry.replicationId !== begin.replicationId) return no;
     // The replica adopts its owner's replication ID. The sync undoes any local writes that the owner lacks.
@@ -450,7 +450,7 @@ export class Replicas {
     const archived = this.preserve(partition, ancestry);
     if (archived !== undefined) return archived.then(() => Buffer.from([Position.none]));
     const replica = this.#replicas.get(partition);
-    if (replica?.isOfBefore !== true) return Buffer.from([Position.none]);
+    if (replica?.isRetained !== true) return Buffer.from([Position.none]);
     const { history, committedLsn } = replica;
     const common = history && commonWrite(ancestry, { replicationId: history.replicationId, committedLsn });
     const keys = common === undefined ? undefined : changedAfter(replica, common);
@@ -496,7 +496,7 @@ export class Replicas {
     if (isOlder) return Buffer.from([Position.stale]);
     if (this.#options.refuses(partition)) return Buffer.from([Position.later]);
     const replica = this.#replicas.get(partition);
-    if (replica?.whole !== true) return Buffer.from([Position.none]);
+    if (replica?.isComplete !== true) return Buffer.from([Position.none]);
     if (replica.from === from && replica.session > session) return Buffer.from([Position.stale]);
     replica.endReads();
     replica.from = from;

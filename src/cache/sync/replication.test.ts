@@ -424,7 +424,7 @@ describe("replication of a partition", () => {
     const syncing = owner.syncReplica(c.member).then(() => {
       synced = true;
     });
-    while (c.replica?.whole !== true) await tick();
+    while (c.replica?.isComplete !== true) await tick();
     for (let i = 0; i < 20; i++) await tick();
     expect([synced, contents(b.replica!)]).toEqual([false, ["k=v@0"]]);
     network.cutFrom = "";
@@ -438,7 +438,7 @@ describe("replication of a partition", () => {
     const owner = new Owner(network, "a", 1);
     const stream = owner.stream(node.member);
     const synced = syncReplica({ peers: owner.peers, runtime, owned: owner.owned, stream, ...shared() });
-    while (node.replica?.whole !== true) await tick();
+    while (node.replica?.isComplete !== true) await tick();
     // The final reply is still in flight. Until it arrives, writes don't wait for this replica.
     expect(stream.required).toBe(false);
     const held: (() => void)[] = [];
@@ -522,7 +522,7 @@ describe("replication of a partition", () => {
     expect(begin(1)).toEqual(no);
     const final = { step: TransferStage.final, partition, since: 1, session: 1, body: Buffer.alloc(16) };
     expect(node.serve("a", PeerKind.handoff, encodeMessage(final))).toEqual(no);
-    expect(node.replica!.whole).toBe(false);
+    expect(node.replica!.isComplete).toBe(false);
   });
 });
 
@@ -563,7 +563,7 @@ test("a delta sync makes a restarted node's replica identical, whatever was writ
         // Simulate loading the replica from disk.
         const replica = node.replicas.take(partition)!;
         owner.drop(stream);
-        node.replicas.keep(partition, Object.assign(replica, { isOfBefore: true }));
+        node.replicas.keep(partition, Object.assign(replica, { isRetained: true }));
         await play(meanwhile);
         network.bytes = 0;
         const synced = owner.syncReplica(member);

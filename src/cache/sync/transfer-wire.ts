@@ -48,7 +48,7 @@ export const TransferStage = {
    */
   offer: 10,
   /** Like `begin`, but starts a delta sync: the retained replica stays, and the changes follow as records. */
-  beginAgain: 11,
+  beginDelta: 11,
   /** Level 3. Asks the owner for {@link encodeAncestry}; it answers `no` unless it serves the partition. */
   ancestry: 12,
   /** Level 3. After `resume`: the replica equals the new owner's data, and adopts its epoch. */

@@ -48,7 +48,7 @@ const resumeTimeoutMs = 1_000;
 const retryMs = 10;
 const changedAtOnce = 4_096;
 /** The interval for polling whether a member has saved the replica to its disk. */
-const savedAgainMs = 20;
+const savedPollMs = 20;
 
 /** Counts the traffic of replica syncs. */
 export class SyncTraffic {
@@ -118,7 +118,7 @@ async function runSync(options: TransferOptions): Promise<void> {
     entries: store.size,
     replicationId: history?.replicationId,
   });
-  snapshot.send(removed === undefined ? TransferStage.begin : TransferStage.beginAgain, begin);
+  snapshot.send(removed === undefined ? TransferStage.begin : TransferStage.beginDelta, begin);
   // From this tick on, every write is also sent to the member, after the messages sent before it.
   stream.startAt(owned.data.lsn);
   for (const encoded of dedupRecords.encode()) snapshot.dedupRecords(encoded);
@@ -197,7 +197,7 @@ async function saved({ peers, owned, stream, runtime }: TransferOptions): Promis
   const { session, to } = stream;
   const question = encodeMessage({ step: TransferStage.saved, partition, since, session, body: noBytes });
   while (!(await peers.requestPromise(to, PeerKind.handoff, question, messageTimeoutMs)).equals(yes)) {
-    await sleep(runtime, savedAgainMs);
+    await sleep(runtime, savedPollMs);
     if (stream.closed || stream.broken) throw new RingcacheError("CLOSED", "the replica sync was cancelled");
   }
 }
@@ -262,16 +262,16 @@ class Snapshot {
       if (bytes.length <= spareBytesMax) this.#spare.push(bytes);
     };
     this.#send(writeHeader(message, this.#headerOf(TransferStage.image)), answered);
-    await this.#rest();
+    await this.#throttle();
   }
 
   async records(): Promise<void> {
     this.flush();
-    await this.#rest();
+    await this.#throttle();
   }
 
   /** Yields to requests, and lets the receiver catch up. */
-  async #rest(): Promise<void> {
+  async #throttle(): Promise<void> {
     const { pace, stream } = this.#options;
     pace.worked(this.#fromMs);
     await stream.link.syncWindow.enter();

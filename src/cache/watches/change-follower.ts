@@ -26,7 +26,7 @@ export interface ChangeFollowerOptions {
   watchedKeys(): Iterable<Key>;
   /** Whether any watcher wants keyspace events. */
   wantsEvents(): boolean;
-  tell(changes: readonly Change[]): void;
+  publish(changes: readonly Change[]): void;
 }
 
 export class ChangeFollower implements Follower {
@@ -68,11 +68,11 @@ export class ChangeFollower implements Follower {
 
   #flush(): void {
     if (this.#isClosed) return;
-    const { owned, tell } = this.#options;
+    const { owned, publish } = this.#options;
     const due = this.#pending;
     this.#pending = [];
-    owned.whenKnown(() => {
-      tell(due);
+    owned.whenVisible(() => {
+      publish(due);
       this.#isWaiting = this.#pending.length > 0;
       if (this.#isWaiting) this.#flush();
     });
@@ -87,7 +87,7 @@ export class ChangeFollower implements Follower {
     if (!this.#options.isWatched(name)) return;
     this.#ended.delete(name);
     if (kind === EffectKind.touch) {
-      if (this.#fate(key) === ChangeKind.expire) this.#add(ChangeKind.expire, name);
+      if (this.#invalidationKindOf(key) === ChangeKind.expire) this.#add(ChangeKind.expire, name);
     } else if (kind !== EffectKind.delete) this.#add(ChangeKind.set, name);
     else if (cause === "expiry") this.#add(ChangeKind.expire, name);
     else this.#add(cause === "eviction" ? ChangeKind.evict : ChangeKind.delete, name);
@@ -115,7 +115,7 @@ export class ChangeFollower implements Follower {
     const before = this.#ended;
     this.#ended = new Map();
     for (const key of this.#options.watchedKeys()) {
-      const fate = this.#fate(key);
+      const fate = this.#invalidationKindOf(key);
       if (fate === undefined) continue;
       const name = key.latin1;
       this.#ended.set(name, fate);
@@ -127,7 +127,7 @@ export class ChangeFollower implements Follower {
    * Whether an entry from before the current write is now deleted or stale. Undefined if it is fresh or
    * missing.
    */
-  #fate(key: Key): ChangeKind | undefined {
+  #invalidationKindOf(key: Key): ChangeKind | undefined {
     const { data } = this.#options.owned;
     const { access } = data.store;
     const ref = access.refOf(data.store.hash(key), key);

@@ -11,42 +11,42 @@ import {
 } from "./change.ts";
 
 /** The total size of all feeds of a node. */
-export interface Held {
+export interface FeedMemory {
   sizeBytes: number;
 }
 
 export class Feed {
   readonly filter: Filter;
   /** The time of the last poll, on the monotonic clock. */
-  askedAtMs: number;
-  readonly #held: Held;
+  polledAtMs: number;
+  readonly #held: FeedMemory;
   #changes: Change[] = [];
   #sizeBytes = 0;
   /** The sequence number of the first buffered change. */
   #from = 1;
-  #asked: ((answer: FeedAnswer) => void) | undefined;
+  #pendingReply: ((answer: FeedAnswer) => void) | undefined;
 
-  constructor(filter: Filter, nowMs: number, held: Held) {
+  constructor(filter: Filter, nowMs: number, held: FeedMemory) {
     this.filter = filter;
-    this.askedAtMs = nowMs;
+    this.polledAtMs = nowMs;
     this.#held = held;
   }
 
   /** Whether a poll is waiting for its reply. */
-  get isAsked(): boolean {
-    return this.#asked !== undefined;
+  get hasPendingPoll(): boolean {
+    return this.#pendingReply !== undefined;
   }
 
   /**
    * Acknowledges the changes up to number `after`, and replies with the later ones as soon as there are any.
    */
-  ask(after: number, nowMs: number, told: (answer: FeedAnswer) => void): void {
+  poll(after: number, nowMs: number, reply: (answer: FeedAnswer) => void): void {
     // End any earlier poll: the watcher may be polling again because its link broke.
     this.answer();
-    this.askedAtMs = nowMs;
+    this.polledAtMs = nowMs;
     const known = Math.min(Math.max(after + 1 - this.#from, 0), this.#changes.length);
     this.#take(known);
-    this.#asked = told;
+    this.#pendingReply = reply;
     if (this.#changes.length > 0) this.answer();
   }
 
@@ -63,8 +63,8 @@ export class Feed {
 
   /** Replies to the waiting poll, if any, with the buffered changes. */
   answer(state: FeedAnswer["state"] = "open"): void {
-    const asked = this.#asked;
-    this.#asked = undefined;
+    const asked = this.#pendingReply;
+    this.#pendingReply = undefined;
     asked?.({ state, from: this.#from, changes: [...this.#changes] });
     if (mutants.sentIsHeard && asked !== undefined) this.#take(this.#changes.length);
   }

@@ -53,7 +53,7 @@ function ask(
   filter: Filter = { prefix: "" },
 ): { told?: string[]; answer?: FeedAnswer } {
   const asked: { told?: string[]; answer?: FeedAnswer } = {};
-  feeds.ask({ id: "w", step, filter, after }, (answer) => {
+  feeds.handle({ id: "w", step, filter, after }, (answer) => {
     asked.answer = answer;
     const names = Object.keys(ChangeKind);
     asked.told = answer.changes.map(({ kind, name }) => `${names[kind]} ${name}`.trim());

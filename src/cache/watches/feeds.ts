@@ -23,7 +23,7 @@ import {
   holdMs,
 } from "./change.ts";
 import { ChangeFollower } from "./change-follower.ts";
-import { Feed, type Held } from "./feed.ts";
+import { Feed, type FeedMemory } from "./feed.ts";
 
 const feedsMax = 4_096;
 const reviewEveryMs = 1_000;
@@ -52,7 +52,7 @@ export class Feeds {
   readonly #byKey = new Map<string, Watched>();
   readonly #byPrefix = new Map<string, Set<Feed>>();
   readonly #followers = new Map<OwnedPartition, ChangeFollower>();
-  readonly #held: Held = { sizeBytes: 0 };
+  readonly #held: FeedMemory = { sizeBytes: 0 };
   /** The number of feeds that want keyspace events. */
   #withEvents = 0;
   #review: Timer | undefined;
@@ -74,25 +74,25 @@ export class Feeds {
   activated(owned: OwnedPartition): void {
     if (this.#byId.size === 0) return;
     this.#follow(owned);
-    if (!mutants.takeOverSilently) this.#tell([gapOf(owned)]);
+    if (!mutants.takeOverSilently) this.#publish([gapOf(owned)]);
   }
 
   /** Handles a request from a local or remote watcher. */
-  ask({ id, step, filter, after }: FeedRequest, told: (answer: FeedAnswer) => void): void {
+  handle({ id, step, filter, after }: FeedRequest, reply: (answer: FeedAnswer) => void): void {
     const nowMs = this.#options.runtime.monotonicMs();
     const known = this.#byId.get(id);
     if (step === "end") {
       this.#end(id);
-      told({ state: "over", from: 0, changes: [] });
-    } else if (step === "go on" && known !== undefined) known.ask(after, nowMs, told);
-    else if (step === "go on" || this.#isClosed) told({ state: "over", from: 0, changes: [] });
+      reply({ state: "over", from: 0, changes: [] });
+    } else if (step === "go on" && known !== undefined) known.poll(after, nowMs, reply);
+    else if (step === "go on" || this.#isClosed) reply({ state: "over", from: 0, changes: [] });
     else if (known === undefined && this.#byId.size >= feedsMax)
-      told({ state: "full", from: 0, changes: [] });
+      reply({ state: "full", from: 0, changes: [] });
     else {
       if (known === undefined) this.#begin(id, new Feed(filter, nowMs, this.#held));
       const serving = [...this.#options.partitions.all()].filter((owned) => owned.serving);
-      const gaps = serving.map(gapOf).filter((gap) => this.#isAbout(filter, gap.partition));
-      told({ state: "open", from: 0, changes: gaps });
+      const gaps = serving.map(gapOf).filter((gap) => this.#covers(filter, gap.partition));
+      reply({ state: "open", from: 0, changes: gaps });
     }
   }
 
@@ -103,7 +103,7 @@ export class Feeds {
   }
 
   #serve(request: IncomingRequest): void {
-    this.ask(decodeFeedRequest(request.payload), (answer) => request.reply(encodeFeed(answer)));
+    this.handle(decodeFeedRequest(request.payload), (answer) => request.reply(encodeFeed(answer)));
   }
 
   #begin(id: string, feed: Feed): void {
@@ -150,7 +150,7 @@ export class Feeds {
           partition === owned.partition ? [key] : [],
         ),
       wantsEvents: () => this.#withEvents > 0,
-      tell: (changes) => this.#tell(changes),
+      publish: (changes) => this.#publish(changes),
     });
     this.#followers.set(owned, follower);
     owned.follow(follower);
@@ -160,7 +160,7 @@ export class Feeds {
     for (const [prefix, feeds] of this.#byPrefix) if (name.startsWith(prefix)) yield feeds;
   }
 
-  #tell(changes: readonly Change[]): void {
+  #publish(changes: readonly Change[]): void {
     const told = new Set<Feed>();
     for (const change of changes) {
       for (const feed of this.#feedsOf(change)) {
@@ -175,7 +175,7 @@ export class Feeds {
 
   *#feedsOf({ kind, name, partition }: Change): Generator<Feed> {
     if (kind === ChangeKind.gap) {
-      for (const feed of this.#byId.values()) if (this.#isAbout(feed.filter, partition)) yield feed;
+      for (const feed of this.#byId.values()) if (this.#covers(feed.filter, partition)) yield feed;
     } else if (kind === ChangeKind.deleteTag || kind === ChangeKind.expireTag) {
       for (const feeds of this.#byPrefix.values()) yield* feeds;
     } else if (kind === ChangeKind.clear) {
@@ -187,7 +187,7 @@ export class Feeds {
     }
   }
 
-  #isAbout({ key }: Filter, partition: number): boolean {
+  #covers({ key }: Filter, partition: number): boolean {
     return key === undefined || this.#byKey.get(key)?.partition === partition;
   }
 
@@ -196,8 +196,8 @@ export class Feeds {
     return runtime.after(reviewEveryMs, () => {
       const nowMs = runtime.monotonicMs();
       for (const [id, feed] of [...this.#byId]) {
-        if (feed.isAsked && nowMs - feed.askedAtMs >= holdMs) feed.answer();
-        else if (!feed.isAsked && nowMs - feed.askedAtMs >= idleMsMax) this.#end(id);
+        if (feed.hasPendingPoll && nowMs - feed.polledAtMs >= holdMs) feed.answer();
+        else if (!feed.hasPendingPoll && nowMs - feed.polledAtMs >= idleMsMax) this.#end(id);
       }
       for (const owned of this.#followers.keys()) {
         if (partitions.find(owned.partition) !== owned) this.#followers.delete(owned);

@@ -61,7 +61,7 @@ export class Watcher {
   readonly #ownershipEpochs = new Map<number, number>();
   #changes: Change[] = [];
   #wake: () => void = () => {};
-  #isTorn = true;
+  #hasPendingGap = true;
   #gapAtMs = Number.NEGATIVE_INFINITY;
   #gapTimer: Timer | undefined;
   #error: RingcacheError | undefined;
@@ -91,7 +91,7 @@ export class Watcher {
         this.close();
         throw this.#error;
       }
-      await this.#turn();
+      await this.#nextWake();
     }
     return undefined;
   }
@@ -107,7 +107,7 @@ export class Watcher {
   }
 
   /** Resolves when changes have arrived or been consumed, or the watcher has failed or closed. */
-  #turn(): Promise<void> {
+  #nextWake(): Promise<void> {
     return new Promise((resolve) => {
       const before = this.#wake;
       this.#wake = () => {
@@ -134,14 +134,14 @@ export class Watcher {
       this.#sources.set(member.incarnation, source);
       void this.#listen(source);
     }
-    this.#mend();
+    this.#reportGap();
   }
 
   async #listen(source: Source): Promise<void> {
     const isWanted = (): boolean => this.#sources.get(source.member.incarnation) === source;
     while (isWanted()) {
       if (this.#changes.length >= waitingMax) {
-        await this.#turn();
+        await this.#nextWake();
         continue;
       }
       let answer: FeedAnswer | undefined;
@@ -151,7 +151,7 @@ export class Watcher {
         // Retry. If the owner is alive, it buffers the changes meanwhile.
       }
       if (!isWanted()) return;
-      if (answer?.state === "open") this.#heard(source, answer);
+      if (answer?.state === "open") this.#receive(source, answer);
       else {
         if (answer?.state === "full") this.#fail(source.member);
         if (answer !== undefined) Object.assign(source, { id: this.#newId(), isOpen: false, after: 0 });
@@ -160,9 +160,9 @@ export class Watcher {
     }
   }
 
-  #heard(source: Source, { from, changes }: FeedAnswer): void {
+  #receive(source: Source, { from, changes }: FeedAnswer): void {
     const isFirst = !source.isOpen;
-    let isTorn = isFirst;
+    let hasGap = isFirst;
     source.isOpen = true;
     changes.forEach((change, i) => {
       if (!isFirst && from + i <= source.after) return;
@@ -170,35 +170,35 @@ export class Watcher {
       // This change was in flight when a new owner took over, and that owner's changes are newer.
       if (since < (this.#ownershipEpochs.get(partition) ?? 0)) return;
       this.#ownershipEpochs.set(partition, since);
-      if (kind === ChangeKind.gap) isTorn = true;
+      if (kind === ChangeKind.gap) hasGap = true;
       else this.#changes.push(change);
     });
     if (!isFirst) source.after = Math.max(source.after, from + changes.length - 1);
-    if (isTorn) this.#tear();
+    if (hasGap) this.#markGap();
     this.#wake();
   }
 
-  #tear(): void {
-    this.#isTorn = true;
-    this.#mend();
+  #markGap(): void {
+    this.#hasPendingGap = true;
+    this.#reportGap();
   }
 
   /** Reports a pending gap once all feeds are open, so that nothing after the gap is missed. */
-  #mend(): void {
+  #reportGap(): void {
     const { runtime } = this.#options;
     const sources = [...this.#sources.values()];
     const isWhole = sources.length > 0 && sources.every(({ isOpen }) => isOpen);
-    if (!this.#isTorn || !isWhole || this.#gapTimer !== undefined || this.#isClosed) return;
+    if (!this.#hasPendingGap || !isWhole || this.#gapTimer !== undefined || this.#isClosed) return;
     const nowMs = runtime.monotonicMs();
     const waitMs = this.#gapAtMs + gapEveryMs - nowMs;
     if (waitMs > 0) {
       this.#gapTimer = runtime.after(waitMs, () => {
         this.#gapTimer = undefined;
-        this.#mend();
+        this.#reportGap();
       });
       return;
     }
-    this.#isTorn = false;
+    this.#hasPendingGap = false;
     this.#gapAtMs = nowMs;
     this.#changes.push({ kind: ChangeKind.gap, name: "", partition: 0, since: 0 });
     this.#wake();
@@ -214,7 +214,7 @@ export class Watcher {
     const request = { id, step, filter, after };
     return new Promise((resolve, reject) => {
       if (member.id === ring.nodeId) {
-        feeds.ask(request, resolve);
+        feeds.handle(request, resolve);
         return;
       }
       const reply = (payload: Buffer): void => resolve(decodeFeedAnswer(payload));

@@ -1,7 +1,7 @@
 /** Turns the images of backup files into units that contain only whole keys, each key once. */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { ExportedAbout } from "../../cache/exports/exported-partition.ts";
+import type { ExportMetadata } from "../../cache/exports/exported-partition.ts";
 import { type BackupEntry, SplitCollection } from "../../cache/exports/split-collection.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
 import type { BackupVisitor } from "../../disk/backup-file.ts";
@@ -13,7 +13,7 @@ import { PartitionStore } from "../../storage/partition-store.ts";
 /** The entries of one image, or a collection that is too large for one write. */
 export type RestoreUnit = readonly BackupEntry[] | SplitCollection;
 
-export interface SavedPartition extends ExportedAbout {
+export interface SavedPartition extends ExportMetadata {
   readonly partition: number;
   readonly atMs: number;
 }
@@ -53,7 +53,7 @@ export function unitVisitor(filter: KeyFilter, sink: UnitSink): BackupVisitor {
   };
   return {
     partition({ about, partition, atMs }) {
-      saved = { ...(JSON.parse(about.toString("utf8")) as ExportedAbout), partition, atMs };
+      saved = { ...(JSON.parse(about.toString("utf8")) as ExportMetadata), partition, atMs };
     },
     image(image) {
       const accepted: BackupEntry[] = [];

@@ -1,6 +1,6 @@
 import { messageOf } from "../../base/errors.ts";
 import { keepAlive } from "../../base/runtime.ts";
-import type { ExportedAbout } from "../../cache/exports/exported-partition.ts";
+import type { ExportMetadata } from "../../cache/exports/exported-partition.ts";
 import { type BackupAbout, BackupReader } from "../../disk/backup-file.ts";
 import { type Attic, type AtticFile, listAttic } from "../client/attic.ts";
 import { type Source, withSource } from "../client/backup-files.ts";
@@ -113,7 +113,7 @@ async function read(source: Source, { runtime, terminal }: ClientContext): Promi
       about = found;
     },
     partition: (header) => {
-      entries.push((JSON.parse(header.about.toString("utf8")) as ExportedAbout).entries);
+      entries.push((JSON.parse(header.about.toString("utf8")) as ExportMetadata).entries);
     },
   });
   try {

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { type AtomicBatch, Code, operation } from "../../cache/keyspace/operation.ts";
-import { everywhere } from "../../cache/routing/everywhere.ts";
+import { runOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
@@ -35,7 +35,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
   });
 }
 
-/** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link everywhere}. */
+/** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link runOnAllPartitions}. */
 async function invalidateBy({ service }: EntryContext, body: JsonFields): Promise<void> {
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
@@ -50,7 +50,7 @@ async function invalidateBy({ service }: EntryContext, body: JsonFields): Promis
     new Promise((resolve, reject) => {
       service.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
     });
-  await everywhere(service.partitionCount, part, run);
+  await runOnAllPartitions(service.partitionCount, part, run);
 }
 
 function modeOf(body: JsonFields): string {

@@ -191,8 +191,8 @@ export class RequestBatch {
     const first = batch.count;
     for (let arg = 1; arg < argc; arg += step) {
       batch.add(code, buffer, parser.from(arg), parser.to(arg), number);
-      if (values > 0) batch.giveValue(parser.from(arg + toValue), parser.to(arg + toValue));
-      if (values > 1) batch.giveSecond(parser.from(arg + 2), parser.to(arg + 2));
+      if (values > 0) batch.setValue(parser.from(arg + toValue), parser.to(arg + toValue));
+      if (values > 1) batch.setSecondValue(parser.from(arg + 2), parser.to(arg + 2));
     }
     return this.#add(connection, fast, first, parser.requestBytes, parser);
   }
@@ -206,7 +206,7 @@ export class RequestBatch {
     if (isPlain && connection.database !== 0) key.of(storedKey(connection.database, key.buffer));
     const operation = isPlain ? command.operation(key, parser) : undefined;
     if (operation === undefined) return this.plan(connection, parser.args());
-    this.#batch.addWhole(operation);
+    this.#batch.addOperation(operation);
     return this.#add(connection, command, this.#batch.count - 1, parser.requestBytes, parser);
   }
 
@@ -242,7 +242,7 @@ export class RequestBatch {
     if (typeof plan !== "object" || plan.after !== undefined || plan.operations.length !== 1) return Taken.no;
     const operation = plan.operations.at(0)!;
     if (operation.keys.length !== 1 || plan.reply === "values" || plan.mayEscalate === true) return Taken.no;
-    this.#batch.addWhole(operation);
+    this.#batch.addOperation(operation);
     const sizeBytes = args.reduce((sum, { length }) => sum + length, 0);
     return this.#add(connection, new Planned(spec, args, plan), this.#batch.count - 1, sizeBytes);
   }

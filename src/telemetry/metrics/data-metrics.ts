@@ -1,6 +1,6 @@
 /** Metrics for operations and stored data. */
 import { each, type Metric, one } from "./metric.ts";
-import { namespacesMax, others } from "./namespaces.ts";
+import { namespacesMax, otherNamespaces } from "./namespaces.ts";
 import { apis, operationKinds, outcomes, paths, sampleShare } from "./operations.ts";
 
 export const operationMetrics: readonly Metric[] = [
@@ -89,7 +89,7 @@ export const namespaceMetrics: readonly Metric[] = [
   {
     name: "ringcache_namespace_reads_total",
     type: "counter",
-    help: `Library reads in this process, by namespace. "" is the root cache; "${others}" groups all namespaces after the first ${namespacesMax}.`,
+    help: `Library reads in this process, by namespace. "" is the root cache; "${otherNamespaces}" groups all namespaces after the first ${namespacesMax}.`,
     labels: ["namespace", "outcome"],
     advice:
       "A low share of `hit` means that the TTL is too short or keys are rarely reused. Many `stale` reads indicate a slow or failing factory.",

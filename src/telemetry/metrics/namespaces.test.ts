@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { Namespaces, namespacesMax, others } from "./namespaces.ts";
+import { Namespaces, namespacesMax, otherNamespaces } from "./namespaces.ts";
 
 test("namespaces are counted individually up to the limit, and together beyond it", () => {
   const namespaces = new Namespaces();
@@ -11,7 +11,7 @@ test("namespaces are counted individually up to the limit, and together beyond i
   expect([read[0], read[2], read.at(-1)]).toMatchObject([
     { namespace: "", hits: 1, misses: 0 },
     { namespace: "tenant 1", hits: 0, misses: 1 },
-    { namespace: others, hits: 1, misses: 2 * namespacesMax + 1 },
+    { namespace: otherNamespaces, hits: 1, misses: 2 * namespacesMax + 1 },
   ]);
 });
 

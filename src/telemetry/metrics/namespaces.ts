@@ -5,7 +5,7 @@
 
 /** Running totals. */
 export interface NamespaceReading {
-  /** Empty for the root cache. {@link others} combines the namespaces that are not tracked individually. */
+  /** Empty for the root cache. {@link otherNamespaces} combines the namespaces that are not tracked individually. */
   readonly namespace: string;
   /** Reads that found a fresh value. Below: those that got a stale value, and those that found none. */
   readonly hits: number;
@@ -45,10 +45,10 @@ export class NamespaceCounts implements NamespaceReading {
   }
 }
 
-/** Further namespaces are counted together as {@link others}. */
+/** Further namespaces are counted together as {@link otherNamespaces}. */
 export const namespacesMax = 64;
 const nameCharsMax = 64;
-export const others = "*";
+export const otherNamespaces = "*";
 
 /** The namespace counters of one node. */
 export class Namespaces {
@@ -58,7 +58,7 @@ export class Namespaces {
     const known = this.#counts.get(name);
     if (known !== undefined) return known;
     const hasRoom = this.#counts.size < namespacesMax && name.length <= nameCharsMax;
-    if (!hasRoom && name !== others) return this.of(others);
+    if (!hasRoom && name !== otherNamespaces) return this.of(otherNamespaces);
     const counts = new NamespaceCounts(name);
     this.#counts.set(name, counts);
     return counts;

@@ -121,7 +121,7 @@ export class OperationCounters {
   }
 
   /** Counts an operation executed here for another node's client. */
-  carriedOut(kind: number): void {
+  executedForPeer(kind: number): void {
     this.#forPeers[kind]!++;
   }
 

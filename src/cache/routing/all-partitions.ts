@@ -8,7 +8,7 @@ const partitionsShownMax = 10;
  * Executes the operation on each partition through `run`. If any partition fails, rejects with the first
  * error's code, and the operation may not have taken effect there. It must therefore be safe to repeat.
  */
-export async function everywhere(
+export async function runOnAllPartitions(
   partitions: number,
   part: Operation,
   run: (request: AtomicBatch) => Promise<unknown>,

@@ -14,12 +14,12 @@ import { ClientAnswer } from "./client-answer.ts";
 import type { Router } from "./router.ts";
 
 /** Returned instead of a value if the key isn't local or the read would have to wait. */
-export const elsewhere: unique symbol = Symbol("elsewhere");
+export const notLocal: unique symbol = Symbol("elsewhere");
 
 /** Longer keys are read through the router. */
 const keyCharsMax = 1_024;
 
-export class OwnReads implements Listener {
+export class LocalReads implements Listener {
   readonly #router: Router;
   readonly #answer: ClientAnswer;
   readonly #bytes = Buffer.allocUnsafeSlow(3 * keyCharsMax);
@@ -36,22 +36,22 @@ export class OwnReads implements Listener {
   }
 
   /**
-   * Returns the decoded value, undefined if the key is missing, or {@link elsewhere}. Rethrows errors from
+   * Returns the decoded value, undefined if the key is missing, or {@link notLocal}. Rethrows errors from
    * `decode`.
    */
-  read<V>(name: string, decode: (value: Span) => V): V | undefined | typeof elsewhere {
+  read<V>(name: string, decode: (value: Span) => V): V | undefined | typeof notLocal {
     // A nested read from inside a decoder also goes through the router.
-    if (this.#decode !== undefined || name.length > keyCharsMax) return elsewhere;
+    if (this.#decode !== undefined || name.length > keyCharsMax) return notLocal;
     const key = this.#key.of(this.#bytes, 0, writeText(name, this.#bytes, 0));
     const router = this.#router;
     const { ring, partitions, runtime } = router;
     const partition = partitionOf(slotOf(key.bytes, 0, key.to), ring.config.partitions);
     const owned = ring.serves(partition) ? partitions.find(partition) : undefined;
-    if (router.hasEarlier(partition, key) && !mutants.replicaReadOvertakes) return elsewhere;
+    if (router.hasEarlier(partition, key) && !mutants.replicaReadOvertakes) return notLocal;
     const lease = owned === undefined ? router.replicas?.find(this.#get, partition) : undefined;
-    if (lease === undefined && owned?.isClean(key) !== true) return elsewhere;
+    if (lease === undefined && owned?.isClean(key) !== true) return notLocal;
     this.#decode = decode;
-    this.#value = elsewhere;
+    this.#value = notLocal;
     const answer = this.#answer.begin(this.#get, partition, this, 0);
     if (lease === undefined) owned!.submit(this.#get, answer, runtime.wallMs());
     else lease.submit(this.#get, answer);
@@ -59,7 +59,7 @@ export class OwnReads implements Listener {
     this.#decode = undefined;
     this.#value = undefined;
     if (this.#thrown !== undefined) this.#throw(this.#thrown.what);
-    return value as V | undefined | typeof elsewhere;
+    return value as V | undefined | typeof notLocal;
   }
 
   done(_number: number, result: Result): void {

@@ -4,13 +4,13 @@ import { a } from "../../../tests/support/owner.ts";
 import { ServedPartition } from "../../../tests/support/served-partition.ts";
 import type { Span } from "../../storage/span.ts";
 import { setOf } from "../keyspace/operation.ts";
-import { elsewhere, OwnReads } from "./own-reads.ts";
+import { LocalReads, notLocal } from "./local-reads.ts";
 
 const text = (value: Span): string => value.text;
 
 let serves: boolean;
 let partition: ServedPartition;
-let reads: OwnReads;
+let reads: LocalReads;
 
 beforeEach(() => {
   serves = true;
@@ -22,7 +22,7 @@ beforeEach(() => {
     relay: { handle: () => {} },
   };
   partition = new ServedPartition(ring);
-  reads = new OwnReads(partition.router);
+  reads = new LocalReads(partition.router);
 });
 afterEach(() => partition.close());
 
@@ -42,10 +42,10 @@ test("a local read is synchronous for existing, missing, long and non-ASCII keys
 test("a local read falls back if this node doesn't serve the key or the disk hasn't accepted the write", () => {
   set("k", "v");
   partition.router.save = () => false;
-  expect(reads.read("k", text)).toBe(elsewhere);
+  expect(reads.read("k", text)).toBe(notLocal);
   partition.router.save = () => true;
   serves = false;
-  expect(reads.read("k", text)).toBe(elsewhere);
+  expect(reads.read("k", text)).toBe(notLocal);
   serves = true;
   expect(reads.read("k", text)).toBe("v");
 });
@@ -53,7 +53,7 @@ test("a local read falls back if this node doesn't serve the key or the disk has
 test("a local read doesn't return a value that a replica still lacks", () => {
   const replica = partition.addReplica();
   set("k", "v");
-  expect([reads.read("k", text), reads.read("other", text)]).toEqual([elsewhere, undefined]);
+  expect([reads.read("k", text), reads.read("other", text)]).toEqual([notLocal, undefined]);
   replica.confirmed(partition.owned.data.lsn);
   expect(reads.read("k", text)).toBe("v");
 });
@@ -61,7 +61,7 @@ test("a local read doesn't return a value that a replica still lacks", () => {
 test("a decoder may throw, and its nested reads fall back to the router", () => {
   set("k", "v");
   const nested = (value: Span): unknown[] => [reads.read("other", text), value.text];
-  expect(reads.read("k", nested)).toEqual([elsewhere, "v"]);
+  expect(reads.read("k", nested)).toEqual([notLocal, "v"]);
   const internalError = new TypeError("no such thing");
   const throwing = (): never => {
     throw internalError;
