@@ -17,7 +17,7 @@ export const partsFolder = "parts";
 export const atticFolder = "attic";
 /** The journal's target size relative to all checkpoints. A lower value increases write amplification. */
 const journalShare = 0.75;
-const lookEveryMs = 1_000;
+const checkEveryMs = 1_000;
 
 export interface Chunk {
   readonly kind: "dedupRecords" | "image";
@@ -87,7 +87,7 @@ export class Checkpoints {
    * Partitions whose checkpoints are obsolete and await removal, mapped to their next `from`. Until then, the
    * journal must keep the frame that makes them obsolete.
    */
-  readonly #void = new Map<number, number>();
+  readonly #obsolete = new Map<number, number>();
   /** Partitions with a requested checkpoint, and the callbacks to notify. */
   readonly #requested = new Map<number, ((isThere: boolean) => void)[]>();
   /** The partition being checkpointed; undefined if there is none or it was dropped meanwhile. */
@@ -98,14 +98,14 @@ export class Checkpoints {
 
   constructor(options: CheckpointsOptions) {
     this.#options = options;
-    this.#timer = options.runtime.after(lookEveryMs, () => this.#look());
+    this.#timer = options.runtime.after(checkEveryMs, () => this.#check());
   }
 
   /** Records that the partition is on this disk from now on, starting empty. */
   begin(partition: number): void {
     const isThere = this.#has(partition);
     const position = this.#options.journal.add(FrameKind.begun, partition, noBytes);
-    this.#tell(partition, false);
+    this.#resolveRequests(partition, false);
     this.#options.times[partition] = this.#options.runtime.wallMs();
     if (isThere) this.#replaceLater(partition, position);
     else this.#options.from[partition] = position;
@@ -132,7 +132,7 @@ export class Checkpoints {
 
   /** Discards the partition's data on disk. */
   drop(partition: number): void {
-    this.#tell(partition, false);
+    this.#resolveRequests(partition, false);
     if (!this.#has(partition)) return;
     if (!mutants.dropUnjournaled) this.#options.journal.add(FrameKind.dropped, partition, noBytes);
     this.#replaceLater(partition, -1);
@@ -163,23 +163,25 @@ export class Checkpoints {
    * been renamed.
    */
   #has(partition: number): boolean {
-    return this.#options.from[partition] !== -1 || this.#current === partition || this.#void.has(partition);
+    return (
+      this.#options.from[partition] !== -1 || this.#current === partition || this.#obsolete.has(partition)
+    );
   }
 
   #replaceLater(partition: number, from: number): void {
     if (this.#current === partition) this.#current = undefined;
-    this.#void.set(partition, from);
+    this.#obsolete.set(partition, from);
     this.#wake();
   }
 
-  #tell(partition: number, isThere: boolean): void {
+  #resolveRequests(partition: number, isThere: boolean): void {
     const asked = this.#requested.get(partition) ?? [];
     this.#requested.delete(partition);
     for (const resolve of asked) resolve(isThere);
   }
 
-  #look(): void {
-    this.#timer = this.#options.runtime.after(lookEveryMs, () => this.#look());
+  #check(): void {
+    this.#timer = this.#options.runtime.after(checkEveryMs, () => this.#check());
     this.#wake();
   }
 
@@ -194,7 +196,7 @@ export class Checkpoints {
     try {
       for (;;) {
         await files.release(this.#needed());
-        while (this.#void.size > 0) await this.#remove();
+        while (this.#obsolete.size > 0) await this.#remove();
         const partition = this.#isClosed ? undefined : this.#next();
         if (partition === undefined) break;
         await this.#write(partition);
@@ -208,12 +210,12 @@ export class Checkpoints {
 
   async #remove(): Promise<void> {
     const { disk, from, incomplete, sizes } = this.#options;
-    const removed = [...this.#void];
+    const removed = [...this.#obsolete];
     for (const [partition] of removed) await disk.remove(checkpointPath(partition));
     await disk.syncFolder(partsFolder);
     for (const [partition, position] of removed) {
-      if (this.#void.get(partition) !== position) continue;
-      this.#void.delete(partition);
+      if (this.#obsolete.get(partition) !== position) continue;
+      this.#obsolete.delete(partition);
       from[partition] = position;
       incomplete.delete(partition);
       sizes.delete(partition);
@@ -230,7 +232,7 @@ export class Checkpoints {
       const writer = new CheckpointWriter(file, mark);
       const from = journal.boundary();
       const atMs = runtime.wallMs();
-      if (!(await this.#fill(writer, partition, from, atMs))) return;
+      if (!(await this.#writeContent(writer, partition, from, atMs))) return;
       const isChanged = lastFrames[partition]! >= from;
       await writer.end(journal.boundary(), isChanged);
       // The images may contain writes that aren't yet durable in the journal.
@@ -247,7 +249,12 @@ export class Checkpoints {
   }
 
   /** Returns false if the partition is no longer on this node. */
-  async #fill(writer: CheckpointWriter, partition: number, from: number, atMs: number): Promise<boolean> {
+  async #writeContent(
+    writer: CheckpointWriter,
+    partition: number,
+    from: number,
+    atMs: number,
+  ): Promise<boolean> {
     const { content, runtime } = this.#options;
     if (this.#current !== partition) return false;
     const found = content(partition);
@@ -276,7 +283,7 @@ export class Checkpoints {
     times[partition] = written.atMs;
     incomplete.delete(partition);
     sizes.set(partition, written.sizeBytes);
-    this.#tell(partition, true);
+    this.#resolveRequests(partition, true);
   }
 
   /** The partition whose checkpoint is due. */

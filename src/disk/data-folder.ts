@@ -219,7 +219,7 @@ async function openParts(
   const { files: before, journalEnd } = await recovery.read();
   const { from, lastFrames, times, sizes, partitions } = recovery;
   const reserve = new Reserve(disk, runtime, journalBytesMin / 2);
-  void reserve.fill();
+  void reserve.create();
   const syncsWrites = fsync === "always";
   const files = new JournalFiles({
     disk,

@@ -7,7 +7,7 @@ import type { Disk } from "./disk.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalFiles } from "./journal-files.ts";
 
-const lookEveryMs = 1_000;
+const checkEveryMs = 1_000;
 /** This is enough, because writes soon block behind a hung sync. */
 const marksMax = 100;
 
@@ -34,13 +34,13 @@ export class DiskWatch {
   readonly #marks: { readonly position: number; atMs: number }[] = [];
   /** Everything written before this time is durable. */
   #durableMs: number;
-  #isAsking = false;
+  #isRefreshing = false;
   #timer: Timer;
 
   constructor(options: DiskWatchOptions) {
     this.#options = options;
     this.#durableMs = options.runtime.monotonicMs();
-    this.#timer = this.#look();
+    this.#timer = this.#check();
   }
 
   /** The age of the oldest write that isn't durable, to within a second; 0 if all are. */
@@ -59,7 +59,7 @@ export class DiskWatch {
     return files.written + journal.waitingBytes;
   }
 
-  #look(): Timer {
+  #check(): Timer {
     const { runtime } = this.#options;
     const mark = { position: this.#end, atMs: runtime.monotonicMs() };
     const last = this.#marks.at(-1);
@@ -67,15 +67,15 @@ export class DiskWatch {
     else if (this.#marks.length < marksMax) this.#marks.push(mark);
     this.#forget();
     this.#noteStall();
-    if (!this.#isAsking) void this.#ask();
-    return runtime.after(lookEveryMs, () => {
-      this.#timer = this.#look();
+    if (!this.#isRefreshing) void this.#refreshFreeBytes();
+    return runtime.after(checkEveryMs, () => {
+      this.#timer = this.#check();
     });
   }
 
   #noteStall(): void {
     const [oldest] = this.#options.files.pending;
-    this.stalledMs = oldest !== undefined && oldest === this.#oldest ? this.stalledMs + lookEveryMs : 0;
+    this.stalledMs = oldest !== undefined && oldest === this.#oldest ? this.stalledMs + checkEveryMs : 0;
     this.#oldest = oldest;
     if (this.stalledMs > 0) this.#options.stalled?.();
   }
@@ -86,10 +86,10 @@ export class DiskWatch {
     }
   }
 
-  async #ask(): Promise<void> {
-    this.#isAsking = true;
+  async #refreshFreeBytes(): Promise<void> {
+    this.#isRefreshing = true;
     // Keep the last value if the query fails.
     this.freeBytes = await this.#options.disk.freeBytes().catch(() => this.freeBytes);
-    this.#isAsking = false;
+    this.#isRefreshing = false;
   }
 }

@@ -24,7 +24,7 @@ test("frames are read back as they were written, each at a multiple of 8", () =>
   for (let at = 0; at < bytes.length; ) {
     const frame = frameAt(bytes, at, bytes.length, mark)!;
     expect(follows(chain, frame)).toBe(true);
-    expect(frame).toMatchObject({ position: 800 + at, durable: 40, goesOn: false, isRest: false });
+    expect(frame).toMatchObject({ position: 800 + at, durable: 40, continues: false, isContinuation: false });
     bodies.push(`${frame.kind}:${frame.body}`);
     expect(frame.sizeBytes % 8).toBe(0);
     at += frame.sizeBytes;

@@ -40,11 +40,11 @@ export const bodyBytesMax: number = frameBytesMax - headerBytes;
 
 const kindMask = 0x3f;
 /**
- * Flags in the kind byte. `goesOn`: the body continues in the next frame. `isRest`: it continues the previous
+ * Flags in the kind byte. `continues`: the body continues in the next frame. `isContinuation`: it continues the previous
  * frame's body.
  */
-export const goesOn = 0x40;
-export const isRest = 0x80;
+export const continues = 0x40;
+export const isContinuation = 0x80;
 
 /** The position and previous checksum that the next frame must have. */
 export interface Chain {
@@ -56,8 +56,8 @@ export interface Chain {
 export interface Frame {
   /** A {@link FrameKind}. */
   readonly kind: number;
-  readonly goesOn: boolean;
-  readonly isRest: boolean;
+  readonly continues: boolean;
+  readonly isContinuation: boolean;
   readonly position: number;
   /** Everything before this position was durable when the frame was written. */
   readonly durable: number;
@@ -84,8 +84,8 @@ export function frameAt(bytes: Buffer, at: number, end: number, mark: number): F
   const kind = bytes[at + 12]!;
   return {
     kind: kind & kindMask,
-    goesOn: (kind & goesOn) !== 0,
-    isRest: (kind & isRest) !== 0,
+    continues: (kind & continues) !== 0,
+    isContinuation: (kind & isContinuation) !== 0,
     position: bytes.readDoubleBE(at + 16),
     durable: bytes.readDoubleBE(at + 24),
     checksum,
@@ -183,7 +183,7 @@ export async function putBody(
     const part = body.subarray(from, from + bodyBytesMax);
     if (!slab.hasRoom(part.length)) await write();
     const isLast = from + part.length === body.length;
-    slab.open(kind | (from === 0 ? 0 : isRest) | (isLast ? 0 : goesOn));
+    slab.open(kind | (from === 0 ? 0 : isContinuation) | (isLast ? 0 : continues));
     slab.bytes.set(part, slab.end);
     slab.end += part.length;
     from += part.length;
@@ -202,17 +202,17 @@ export class BodyReader {
   }
 
   add(frame: Frame): void {
-    if (!frame.isRest) {
+    if (!frame.isContinuation) {
       this.#parts = [];
       this.#position = frame.position;
-      if (!frame.goesOn) {
+      if (!frame.continues) {
         this.#visit(frame.kind, frame.position, frame.body);
         return;
       }
       // Otherwise, skip a continuation whose first frame is missing.
     } else if (this.#parts.length === 0) return;
     this.#parts.push(Buffer.from(frame.body));
-    if (frame.goesOn) return;
+    if (frame.continues) return;
     const body = Buffer.concat(this.#parts);
     this.#parts = [];
     this.#visit(frame.kind, this.#position, body);

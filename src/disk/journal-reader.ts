@@ -113,7 +113,7 @@ export class JournalReader {
       visitor.lost(chain.position, durable);
       chain.position = durable;
     }
-    await this.#writeAgain(Math.max(durable, this.#durable));
+    await this.#rewriteUnsynced(Math.max(durable, this.#durable));
     let leftBytes = -place.at;
     for (const { sizeBytes } of files.slice(place.index)) leftBytes += sizeBytes;
     return { end: chain, next: 8 * Math.ceil((chain.position + leftBytes) / 8) };
@@ -194,7 +194,7 @@ export class JournalReader {
    * Rewrites and syncs the tail that may not be durable, because everything read is relied on from now on. A
    * sync alone isn't enough: after a failed sync, the kernel marks the unwritten pages as clean.
    */
-  async #writeAgain(durable: number): Promise<void> {
+  async #rewriteUnsynced(durable: number): Promise<void> {
     const { disk, files } = this.#options;
     for (const { number, start, end } of files) {
       if (end <= durable) continue;

@@ -128,7 +128,7 @@ export class Journal {
       return false;
     }
     this.#slab.end = end;
-    if (this.#isPrompt()) {
+    if (this.#canWriteNow()) {
       this.#isPromised = true;
       return true;
     }
@@ -158,7 +158,7 @@ export class Journal {
    * rest. Returns false if the disk rejected them; no reply that depends on them may then be sent.
    */
   flush(): boolean {
-    if (this.#isPromised || this.#isPrompt()) this.#writeNow();
+    if (this.#isPromised || this.#canWriteNow()) this.#writeNow();
     else if (this.#slab.end > 0 || this.#queue.length > 0) void this.#write();
     return !this.#isBroken;
   }
@@ -205,14 +205,14 @@ export class Journal {
   }
 
   /** Whether a write made now can reach the kernel before this tick's replies are sent. */
-  #isPrompt(): boolean {
+  #canWriteNow(): boolean {
     return (
       this.#failure === undefined &&
       this.#options.fsync !== "always" &&
       this.#batch === undefined &&
       !this.#sync.isLate &&
       this.#queue.length === 0 &&
-      this.#options.reserve.isThere
+      this.#options.reserve.exists
     );
   }
 
@@ -237,7 +237,7 @@ export class Journal {
   /** Writes or queues the current slab, leaving an empty one. */
   #rotate(): void {
     if (this.#slab.end === 0) return;
-    if (this.#isPromised || this.#isPrompt()) this.#writeNow();
+    if (this.#isPromised || this.#canWriteNow()) this.#writeNow();
     else this.#enqueueSlab();
   }
 

@@ -7,11 +7,11 @@ import type { Disk } from "./disk.ts";
 
 const path = "reserve";
 const chunkBytesMax = 1024 * 1024;
-const lookEveryMs = 1_000;
+const retryEveryMs = 1_000;
 
 export class Reserve {
   /** Whether the reserve exists, so that a write will succeed even if the disk is full. */
-  isThere = false;
+  exists = false;
   /** The disk is full: nothing may be added. */
   isFull = false;
   readonly #disk: Disk;
@@ -26,15 +26,15 @@ export class Reserve {
   }
 
   /** Creates the reserve, retrying until there is space. */
-  async fill(): Promise<void> {
+  async create(): Promise<void> {
     try {
-      this.isThere = await this.#make();
+      this.exists = await this.#make();
     } catch {
       // A partial reserve would only waste space.
       await this.#disk.remove(path).catch(() => {});
     }
-    this.isFull = !this.isThere;
-    if (this.isFull) this.#timer = this.#runtime.after(lookEveryMs, () => void this.fill());
+    this.isFull = !this.exists;
+    if (this.isFull) this.#timer = this.#runtime.after(retryEveryMs, () => void this.create());
   }
 
   /**
@@ -43,9 +43,9 @@ export class Reserve {
    */
   release(): boolean {
     this.isFull = true;
-    if (!this.isThere) return false;
-    this.isThere = false;
-    this.#timer = this.#runtime.after(lookEveryMs, () => void this.fill());
+    if (!this.exists) return false;
+    this.exists = false;
+    this.#timer = this.#runtime.after(retryEveryMs, () => void this.create());
     this.#disk.removeNow(path);
     return true;
   }

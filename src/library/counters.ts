@@ -2,7 +2,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
-import { hasMore, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
+import { hasMetadata, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
 import { ExpireFlag } from "../cache/operations/types/keys.ts";
 import { deltaOf } from "../cache/operations/types/strings.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
@@ -93,7 +93,7 @@ export async function rateLimit(
 /** The operations that add to a counter, and create it with `put` if need be. The sum is the result at index `at`. */
 function addition(key: Buffer, by: number, put: Put): { parts: Operation[]; at: number } {
   const { expiry = 0 } = put;
-  const create = hasMore(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
+  const create = hasMetadata(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
   const add = operation(Code.add, [key], deltaOf(BigInt(by)));
   const expire = operation(Code.expire, [key], { numbers: [expiry], flags: ExpireFlag.ifNone });
   return { parts: expiry === 0 ? [...create, add] : [...create, add, expire], at: create.length };

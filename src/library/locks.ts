@@ -13,7 +13,7 @@ import {
   type Version,
   wasRemoved,
 } from "../cache/operations/types/entries.ts";
-import { waitWhileThere } from "../cache/operations/types/loads.ts";
+import { waitUntilRemoved } from "../cache/operations/types/loads.ts";
 import { requireOptions } from "../config/options.ts";
 import { Flag } from "../storage/extension.ts";
 import { versionText } from "./encoding/versions.ts";
@@ -97,7 +97,7 @@ async function whileHeld(
   const { runtime } = scope.host;
   const call = { timeout: `${Math.ceil(waitMs) + pauseMs}ms`, ...(signal && { signal }) } as const;
   try {
-    await scope.run(waitWhileThere(key, Math.ceil(waitMs)), () => undefined, call);
+    await scope.run(waitUntilRemoved(key, Math.ceil(waitMs)), () => undefined, call);
   } catch {
     await sleep(runtime, Math.min(waitMs, pauseMs * (0.5 + runtime.random())));
   }

@@ -13,7 +13,7 @@ import {
   wrongTypeError,
 } from "../cache/keyspace/result.ts";
 import { mayChange } from "../cache/operations/execute.ts";
-import { hasMore, type Put, putOf } from "../cache/operations/types/entries.ts";
+import { hasMetadata, type Put, putOf } from "../cache/operations/types/entries.ts";
 import { blockingMsOf } from "../cache/operations/types/loads.ts";
 import { notLocal } from "../cache/routing/local-reads.ts";
 import { spanOf } from "../storage/span.ts";
@@ -195,7 +195,7 @@ export class Scope<V> {
  */
 function storing(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
   const { expiry = 0, if: condition } = put;
-  if (flags === 0 && !hasMore(put)) {
+  if (flags === 0 && !hasMetadata(put)) {
     if (condition === undefined) return setOf(key, bytes, expiry);
     if (typeof condition === "object" && "value" in condition) {
       const values = condition.value === undefined ? [bytes] : [bytes, condition.value];

@@ -21,8 +21,8 @@ import {
   abandonOf,
   failureCauseLevel,
   forcedLoadLevel,
-  type Load,
   type Loaded,
+  type LoadRequest,
   loadedOf,
   loadOf,
 } from "../cache/operations/types/loads.ts";
@@ -87,7 +87,7 @@ export class SharedLoads {
       lifeMs,
       waitMs: 0,
       eager,
-      isPatient: false,
+      waitsForLoad: false,
       reader,
     });
     this.#asked.set(name, answer);
@@ -111,7 +111,7 @@ export class SharedLoads {
       lifeMs,
       waitMs: 0,
       eager: 0,
-      isPatient: false,
+      waitsForLoad: false,
       isForced: true,
     });
   }
@@ -188,11 +188,11 @@ export class SharedLoads {
     return this.#host.breaker.guard(key, removed);
   }
 
-  /** Reports the factory's failure to the owner. For `restMs`, see {@link Abandonment}. */
-  fail(key: Buffer, token: Token, error: RingcacheError, restMs: number): Promise<void> {
+  /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */
+  fail(key: Buffer, token: Token, error: RingcacheError, backoffMs: number): Promise<void> {
     const mayPassCause = error.cause !== undefined && this.#host.node.ring.featureLevel >= failureCauseLevel;
     const cause = mayPassCause ? encodeThrown(error.cause) : undefined;
-    return this.abandon(key, token, { outcome: "failed", message: error.message, cause, restMs });
+    return this.abandon(key, token, { outcome: "failed", message: error.message, cause, backoffMs });
   }
 
   abandon(key: Buffer, token: Token, abandonment: Abandonment): Promise<void> {
@@ -200,7 +200,7 @@ export class SharedLoads {
   }
 
   async #await(key: Buffer): Promise<Outcome> {
-    const waiting = { call: ++this.#calls, lifeMs: 0, waitMs, eager: 0, isPatient: true };
+    const waiting = { call: ++this.#calls, lifeMs: 0, waitMs, eager: 0, waitsForLoad: true };
     const { status, found, message, cause } = await this.#load(key, waiting, { timeout: waitSeconds });
     switch (status) {
       case Status.hit:
@@ -220,7 +220,7 @@ export class SharedLoads {
     }
   }
 
-  #load(key: Buffer, load: Omit<Load, "holder">, call?: CallOptions): Promise<Loaded> {
+  #load(key: Buffer, load: Omit<LoadRequest, "holder">, call?: CallOptions): Promise<Loaded> {
     const request = loadOf(key, { ...load, holder: this.#host.node.ring.incarnation });
     const loadedAs = (result: Result): Loaded => {
       const { found, ...loaded } = loadedOf(result);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { clientAddress, formatEnd, isExposed, isOfThisMachine } from "./addresses.ts";
+import { clientAddress, formatEnd, isExposed, isLocalClient } from "./addresses.ts";
 
 test.each([
   ["127.0.0.1", true],
@@ -12,7 +12,7 @@ test.each([
   // The client is gone already.
   [undefined, false],
 ])("a client at %s counts as local: %s", (remoteAddress, isLocal) => {
-  expect(isOfThisMachine({ remoteAddress })).toBe(isLocal);
+  expect(isLocalClient({ remoteAddress })).toBe(isLocal);
 });
 
 test("a server counts as exposed unless it listens on a loopback address", () => {

@@ -26,7 +26,7 @@ export function isLoopback(address: string): boolean {
  * protected mode. Only loopback addresses count, because with container port forwarding, remote clients may
  * appear to come from the container's own address.
  */
-export function isOfThisMachine({ remoteAddress = "" }: Ends): boolean {
+export function isLocalClient({ remoteAddress = "" }: Ends): boolean {
   return isLoopback(remoteAddress);
 }
 

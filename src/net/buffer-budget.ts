@@ -21,7 +21,7 @@ export interface BufferHolder {
 
 /** Holders below this size needn't report, and don't count against the budget. */
 export const unreportedBytesMax: number = 16 * 1024;
-const tellEveryMs = 10_000;
+const logEveryMs = 10_000;
 
 /** Enough for the largest request and the largest reply. */
 export const buffersBytesMin: number = 32 * 1024 * 1024;
@@ -64,8 +64,8 @@ export class BufferBudget {
   readonly #reports = new Map<BufferHolder, Report>();
   readonly #queues = new Set<BufferHolder>();
   #sumBytes = 0;
-  #toldMs = Number.NEGATIVE_INFINITY;
-  #untold = 0;
+  #loggedAtMs = Number.NEGATIVE_INFINITY;
+  #unlogged = 0;
 
   constructor({ sizeBytesMax, runtime, log }: BufferBudgetOptions) {
     this.sizeBytesMax = sizeBytesMax;
@@ -178,17 +178,17 @@ export class BufferBudget {
     const bytes = this.#reports.get(holder)!.bytes;
     this.gone(holder);
     this.closed++;
-    this.#untold++;
+    this.#unlogged++;
     if (!this.isFreeing) this.#runtime.soon(this.#freed);
     this.isFreeing = true;
     holder.closeForMemory!();
     const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - this.#toldMs < tellEveryMs) return;
+    if (nowMs - this.#loggedAtMs < logEveryMs) return;
     this.#log.warn(
-      { event: "buffers-full", closed: this.#untold, bytes, maxBuffersBytes: this.sizeBytesMax },
+      { event: "buffers-full", closed: this.#unlogged, bytes, maxBuffersBytes: this.sizeBytesMax },
       `client buffers exceed --max-buffers (${Math.round(this.sizeBytesMax / 1024 ** 2)} MB): disconnected the largest client`,
     );
-    this.#toldMs = nowMs;
-    this.#untold = 0;
+    this.#loggedAtMs = nowMs;
+    this.#unlogged = 0;
   }
 }

@@ -7,7 +7,7 @@ import { systemRuntime } from "../base/runtime.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
 import { ClientListener } from "./client-listener.ts";
 
-interface TestGuest {
+interface TestConnection {
   readonly name: string;
   silent: boolean;
   idle: boolean;
@@ -15,7 +15,7 @@ interface TestGuest {
   destroy(): void;
 }
 
-function guest(name: string, { silent = false, idle = false } = {}): TestGuest {
+function connection(name: string, { silent = false, idle = false } = {}): TestConnection {
   return {
     ...{ name, silent, idle, destroyed: false },
     destroy() {
@@ -27,51 +27,51 @@ function guest(name: string, { silent = false, idle = false } = {}): TestGuest {
 function newListener(connectionsMax: number) {
   const runtime = new ManualRuntime();
   const refused: string[] = [];
-  const told: unknown[] = [];
-  const log: Log = { ...silentLog, warn: (fields) => void told.push(fields) };
-  const guests = new ClientListener<TestGuest>({
+  const logged: unknown[] = [];
+  const log: Log = { ...silentLog, warn: (fields) => void logged.push(fields) };
+  const listener = new ClientListener<TestConnection>({
     ...{ api: "http", who: "HTTP", connectionsMax, runtime, log, closeTimeoutMs: 0, closeGraceMs: 0 },
     receivedBytes: ({ silent }) => (silent ? 0 : 1),
     isIdle: ({ idle }) => idle,
     isBusy: ({ idle }) => !idle,
     refuse: ({ name }) => void refused.push(name),
   });
-  return { runtime, refused, told, guests };
+  return { runtime, refused, logged, listener };
 }
 
 test("a full server refuses the oldest silent connection, then an idle one, then the new one", () => {
-  const { guests, refused } = newListener(4);
-  const early = guest("early", { silent: true });
-  guests.enter(early);
-  guests.enter(guest("silent 1", { silent: true }));
-  guests.enter(guest("silent 2", { silent: true }));
-  guests.enter(guest("idle", { idle: true }));
+  const { listener, refused } = newListener(4);
+  const early = connection("early", { silent: true });
+  listener.enter(early);
+  listener.enter(connection("silent 1", { silent: true }));
+  listener.enter(connection("silent 2", { silent: true }));
+  listener.enter(connection("idle", { idle: true }));
   early.silent = false;
-  for (const name of ["a", "b", "c", "d"]) guests.enter(guest(name));
+  for (const name of ["a", "b", "c", "d"]) listener.enter(connection(name));
   expect(refused).toEqual(["silent 1", "silent 2", "idle", "d"]);
 });
 
 test("an idle connection is found however many busy ones are older", () => {
-  const { guests, refused } = newListener(100);
-  for (let i = 0; i < 99; i++) guests.enter(guest(`busy ${i}`));
-  guests.enter(guest("idle", { idle: true }));
-  for (let i = 0; i < 10 && !refused.includes("idle"); i++) guests.enter(guest(`new ${i}`));
+  const { listener, refused } = newListener(100);
+  for (let i = 0; i < 99; i++) listener.enter(connection(`busy ${i}`));
+  listener.enter(connection("idle", { idle: true }));
+  for (let i = 0; i < 10 && !refused.includes("idle"); i++) listener.enter(connection(`new ${i}`));
   expect(refused).toContain("idle");
 });
 
 test("a closed connection frees its slot", () => {
-  const { guests, refused } = newListener(1);
-  const first = guest("first");
-  guests.enter(first);
-  guests.left(first);
-  guests.enter(guest("second"));
+  const { listener, refused } = newListener(1);
+  const first = connection("first");
+  listener.enter(first);
+  listener.left(first);
+  listener.enter(connection("second"));
   expect(refused).toEqual([]);
 });
 
 test("when too many refused connections linger, the oldest are closed immediately", () => {
-  const { guests, refused } = newListener(8);
-  const many = Array.from({ length: 20 }, (_, i) => guest(`g${i}`, { silent: true }));
-  for (const each of many) guests.enter(each);
+  const { listener, refused } = newListener(8);
+  const many = Array.from({ length: 20 }, (_, i) => connection(`g${i}`, { silent: true }));
+  for (const each of many) listener.enter(each);
   expect(refused).toHaveLength(12);
   expect(many.filter(({ destroyed }) => destroyed).map(({ name }) => name)).toEqual(
     many.slice(0, 10).map(({ name }) => name),
@@ -79,13 +79,13 @@ test("when too many refused connections linger, the oldest are closed immediatel
 });
 
 test("refused connections are logged at most once a minute, with their count", async () => {
-  const { guests, told, runtime } = newListener(1);
-  for (let i = 0; i < 10; i++) guests.enter(guest(`g${i}`));
-  expect(told).toEqual([{ event: "door-full", door: "http", connectionsMax: 1, refused: 1 }]);
+  const { listener, logged, runtime } = newListener(1);
+  for (let i = 0; i < 10; i++) listener.enter(connection(`g${i}`));
+  expect(logged).toEqual([{ event: "door-full", door: "http", connectionsMax: 1, refused: 1 }]);
   await runtime.advance(60_000);
-  guests.enter(guest("late"));
-  expect(told).toHaveLength(2);
-  expect(told[1]).toMatchObject({ refused: 9 });
+  listener.enter(connection("late"));
+  expect(logged).toHaveLength(2);
+  expect(logged[1]).toMatchObject({ refused: 9 });
 });
 
 /**

@@ -16,8 +16,8 @@ import { listenOn, type PortServer } from "./listening.ts";
 const leavingShare = 1 / 4;
 const leavingMost = 64;
 /** How many connections are examined to find an idle one. */
-const looksMax = 16;
-const tellEveryMs = 60_000;
+const idleProbesMax = 16;
+const logEveryMs = 60_000;
 /** How often a draining server checks its connections. */
 const sweepMs = 20;
 
@@ -49,7 +49,7 @@ export class ClientListener<C extends { destroy(): void }> {
   readonly #leavingMax: number;
   readonly #servers: PortServer[] = [];
   /** Admitted connections. Each of these sets is ordered oldest first. */
-  readonly #inside = new Set<C>();
+  readonly #admitted = new Set<C>();
   /** Admitted connections that had sent nothing when last checked. */
   readonly #silent = new Set<C>();
   /** Refused connections that are still open. */
@@ -57,8 +57,8 @@ export class ClientListener<C extends { destroy(): void }> {
   /** The total number of accepted connections. */
   #accepted = 0;
   /** The number of refusals already logged. */
-  #told = 0;
-  #toldMs = Number.NEGATIVE_INFINITY;
+  #logged = 0;
+  #loggedAtMs = Number.NEGATIVE_INFINITY;
   #drained: Promise<void> | undefined;
 
   constructor(options: ClientListenerOptions<C>) {
@@ -68,7 +68,7 @@ export class ClientListener<C extends { destroy(): void }> {
 
   /** All open connections. */
   *connections(): Iterable<C> {
-    yield* this.#inside;
+    yield* this.#admitted;
     yield* this.#leaving;
   }
 
@@ -95,18 +95,18 @@ export class ClientListener<C extends { destroy(): void }> {
    */
   enter(connection: C): void {
     this.#accepted++;
-    if (this.#inside.size >= this.#options.connectionsMax) {
+    if (this.#admitted.size >= this.#options.connectionsMax) {
       const leaving = this.#oldestSilent() ?? this.#anyIdle() ?? connection;
       this.#refuse(leaving);
       if (leaving === connection) return;
     }
-    this.#inside.add(connection);
+    this.#admitted.add(connection);
     this.#silent.add(connection);
   }
 
   /** Call when a connection has closed. */
   left(connection: C): void {
-    this.#inside.delete(connection);
+    this.#admitted.delete(connection);
     this.#silent.delete(connection);
     this.#leaving.delete(connection);
   }
@@ -120,13 +120,13 @@ export class ClientListener<C extends { destroy(): void }> {
   }
 
   #anyIdle(): C | undefined {
-    let looks = 0;
-    for (const connection of this.#inside) {
+    let probes = 0;
+    for (const connection of this.#admitted) {
       if (this.#options.isIdle(connection)) return connection;
-      if (++looks === looksMax) return undefined;
+      if (++probes === idleProbesMax) return undefined;
       // Move it to the end, so that the next search examines other connections.
-      this.#inside.delete(connection);
-      this.#inside.add(connection);
+      this.#admitted.delete(connection);
+      this.#admitted.add(connection);
     }
     return undefined;
   }
@@ -140,20 +140,20 @@ export class ClientListener<C extends { destroy(): void }> {
       this.#leaving.delete(oldest!);
       oldest!.destroy();
     }
-    this.#tell();
+    this.#logRefusal();
   }
 
-  #tell(): void {
+  #logRefusal(): void {
     const { api, connectionsMax, runtime, log } = this.#options;
     this.refused++;
     const nowMs = runtime.monotonicMs();
-    if (nowMs - this.#toldMs < tellEveryMs) return;
+    if (nowMs - this.#loggedAtMs < logEveryMs) return;
     log.warn(
-      { event: "door-full", door: api, connectionsMax, refused: this.refused - this.#told },
+      { event: "door-full", door: api, connectionsMax, refused: this.refused - this.#logged },
       `the ${api === "http" ? "HTTP" : "Redis"} server reached its limit of ${connectionsMax} connections; new ones are refused`,
     );
-    this.#toldMs = nowMs;
-    this.#told = this.refused;
+    this.#loggedAtMs = nowMs;
+    this.#logged = this.refused;
   }
 
   /**

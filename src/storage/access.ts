@@ -143,7 +143,7 @@ export class Access {
   }
 
   /** Whether the entry is gone even for readers that accept stale values. */
-  isOver(ref: number, nowMs: number): boolean {
+  isGone(ref: number, nowMs: number): boolean {
     if (isExpiredAt(this.segments.bytesOf(ref), this.segments.placeOf(ref), nowMs)) return true;
     return this.invalidations.last !== 0 && this.verdict(ref) === Verdict.over;
   }
@@ -156,7 +156,7 @@ export class Access {
     const extension = length === 0 ? undefined : this.segments.valueOf(ref, length);
     const tags = extension === undefined ? noTags : tagsAt(extension, 0);
     const isFragment = (this.flagsOf(ref) & Flag.fragment) !== 0;
-    const verdict = this.invalidations.judge(version, this.segments.keyOf(ref), tags, isFragment);
+    const verdict = this.invalidations.verdictOf(version, this.segments.keyOf(ref), tags, isFragment);
     const isKept = extension !== undefined && staleMsAt(extension, 0) > 0;
     return verdict === Verdict.stale && !isKept ? Verdict.over : verdict;
   }
@@ -190,7 +190,7 @@ export class Access {
   #isHidden(ref: number, nowMs: number): boolean {
     const flags = this.flagsOf(ref);
     if ((flags & Flag.nothing) !== 0) return true;
-    return ((flags & Flag.length) !== 0 && this.isStale(ref, nowMs)) || this.isOver(ref, nowMs);
+    return ((flags & Flag.length) !== 0 && this.isStale(ref, nowMs)) || this.isGone(ref, nowMs);
   }
 
   /** Records an access, for the eviction policy. */

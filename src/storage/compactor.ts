@@ -24,7 +24,7 @@ export class Compactor {
    * in age order.
    */
   readonly #targets: (Segment | undefined)[] = [];
-  #looked = 0;
+  #sampleCursor = 0;
 
   constructor(entries: Entries) {
     this.#entries = entries;
@@ -32,15 +32,15 @@ export class Compactor {
 
   /** Visits up to `limit` records if compaction is needed. Returns how many it visited. */
   step(limit: number): number {
-    let looked = 0;
-    while (looked < limit) {
+    let visited = 0;
+    while (visited < limit) {
       const victim = this.#victim ?? this.#choose();
       if (victim === undefined) break;
       if (victim.queue === Queue.free || this.#at >= victim.usedBytes) {
         this.#victim = undefined;
         continue;
       }
-      looked++;
+      visited++;
       const { bytes } = victim;
       const at = this.#at;
       const sizeBytes = recordBytesAt(bytes, at);
@@ -51,7 +51,7 @@ export class Compactor {
       const target = this.#target(victim, queue, sizeBytes);
       this.#entries.move(segments.refAt(victim.number, at), queue, bytes[at]! & Mark.frequency, target);
     }
-    return looked;
+    return visited;
   }
 
   #target(victim: Segment, queue: LogQueue, sizeBytes: number): Segment {
@@ -78,8 +78,8 @@ export class Compactor {
     let most = 0;
     let victim: Segment | undefined;
     for (let i = Math.min(comparedMax, segments.count); i > 0; i--) {
-      this.#looked = (this.#looked + 1) % segments.count;
-      const segment = segments.at(this.#looked);
+      this.#sampleCursor = (this.#sampleCursor + 1) % segments.count;
+      const segment = segments.at(this.#sampleCursor);
       if (segment === undefined || segment.queue === Queue.own) continue;
       const queue = segment.queue as LogQueue;
       // The youngest are still being written to.

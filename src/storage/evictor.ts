@@ -86,8 +86,8 @@ export class Evictor {
     isPinned?: (key: Buffer) => boolean,
   ): number {
     if (this.#policy === "none") return 0;
-    let looked = 0;
-    for (; looked < limit; looked++) {
+    let visited = 0;
+    for (; visited < limit; visited++) {
       const queue = this.#next();
       const { oldest } = this.#entries.segments.list(queue);
       if (oldest === undefined) break;
@@ -101,9 +101,9 @@ export class Evictor {
       if ((oldest.bytes[at]! & Mark.dead) !== 0) continue;
       // Requeuing copies the entry, and all others may be pinned too.
       if (isPinned !== undefined && this.#requeueIf(isPinned, oldest, at)) break;
-      this.#judge(oldest, at, queue, nowMs, evicted);
+      this.#evictOrRequeue(oldest, at, queue, nowMs, evicted);
     }
-    return looked;
+    return visited;
   }
 
   clear(): void {
@@ -133,7 +133,7 @@ export class Evictor {
     return true;
   }
 
-  #judge(
+  #evictOrRequeue(
     { bytes, number }: Segment,
     at: number,
     queue: Walked,

@@ -25,6 +25,6 @@ export function freeBuffer(bytes: Buffer): void {
  * Whether the buffer is worth freeing and spans its whole `ArrayBuffer`, apart from a header of up to 16
  * bytes.
  */
-export function isAlone(bytes: Buffer): boolean {
+export function ownsItsMemory(bytes: Buffer): boolean {
   return bytes.length >= freedBytesMin && bytes.buffer.byteLength - bytes.length <= 16;
 }

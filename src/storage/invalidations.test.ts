@@ -36,7 +36,8 @@ test("an invalidation affects all matching earlier entries and no later ones", (
       }
       const other = new Invalidations();
       other.replace(all.encode());
-      for (const one of [all, other]) expect(one.judge(version, bytes(key), tags.map(bytes))).toBe(wanted);
+      for (const one of [all, other])
+        expect(one.verdictOf(version, bytes(key), tags.map(bytes))).toBe(wanted);
       expect(other.digest()).toBe(all.digest());
     }),
   );
@@ -46,9 +47,9 @@ test("too many tag invalidations widen to all tags, and stay until explicitly dr
   const all = new Invalidations();
   for (let i = 1; i <= invalidationsMax + 5; i++) all.add(deleteTag, `${i}`, i);
   for (const tag of ["1", "never named"]) {
-    expect(all.judge(invalidationsMax, bytes("k"), [bytes(tag)])).toBe(Verdict.over);
+    expect(all.verdictOf(invalidationsMax, bytes("k"), [bytes(tag)])).toBe(Verdict.over);
   }
-  expect(all.judge(1, bytes("k"), [])).toBe(Verdict.alive);
+  expect(all.verdictOf(1, bytes("k"), [])).toBe(Verdict.alive);
   all.add(forget, "", invalidationsMax + 5);
   expect([all.last, all.encode().length]).toEqual([0, 0]);
 });

@@ -76,7 +76,7 @@ export class Invalidations {
   }
 
   /** The state of an entry that was stored at LSN `version`. */
-  judge(version: number, key: Buffer, tags: Iterable<Buffer>, isFragment = false): Verdict {
+  verdictOf(version: number, key: Buffer, tags: Iterable<Buffer>, isFragment = false): Verdict {
     if (version >= this.last) return Verdict.alive;
     for (const [prefix, lsn] of this.#rows.get(Invalidation.clear)!) {
       if (version < lsn && key.length >= prefix.length && startsWith(key, prefix)) return Verdict.over;

@@ -224,7 +224,7 @@ export class PartitionStore {
    */
   valueLength(key: Buffer, nowMs: number): number {
     const ref = this.access.refOf(this.#entries.hash(key), keySpan.of(key));
-    if (ref === 0 || this.access.isOver(ref, nowMs)) return 0;
+    if (ref === 0 || this.access.isGone(ref, nowMs)) return 0;
     const { segments } = this.#entries;
     const length = valueLengthAt(segments.bytesOf(ref), segments.placeOf(ref));
     const flags = this.access.flagsOf(ref);
@@ -359,9 +359,9 @@ export class PartitionStore {
    * and 0 if nothing is due. An entry is due at most 250 ms after it expires.
    */
   sweep(nowMs: number, limit: number, expired: (key: Buffer) => void): number {
-    const looked = this.#sweeper.step(nowMs, limit, expired);
-    if (looked > 0) this.#compactor.step(limit);
-    return looked;
+    const visited = this.#sweeper.step(nowMs, limit, expired);
+    if (visited > 0) this.#compactor.step(limit);
+    return visited;
   }
 
   /**
@@ -404,12 +404,12 @@ export class PartitionStore {
     const { index, segments } = this.#entries;
     const found = { hash: [] as number[], ref: [] as number[] };
     const next = index.range(cursor, limit, found);
-    let goesOn = true;
+    let shouldContinue = true;
     for (const [i, ref] of found.ref.entries()) {
-      if (!goesOn && found.hash[i] !== found.hash[i - 1]) return found.hash[i]!;
+      if (!shouldContinue && found.hash[i] !== found.hash[i - 1]) return found.hash[i]!;
       if (database !== undefined && this.#entries.databaseAt(ref) !== database) continue;
       if (this.access.isExpired(ref, nowMs) || (this.access.flagsOf(ref) & Flag.fragment) !== 0) continue;
-      goesOn = visit(segments.keyOf(ref), this.access.entry(ref)) !== false && goesOn;
+      shouldContinue = visit(segments.keyOf(ref), this.access.entry(ref)) !== false && shouldContinue;
     }
     return next;
   }

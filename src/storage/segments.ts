@@ -255,7 +255,7 @@ export class Segments {
     if (expiresAtMs !== 0) this.due(segment, expiresAtMs);
     this.#lists[old.queue as LogQueue].ownBytes += length - before;
     for (const number of numbers.slice(kept)) this.#free(this.#segments[number]!);
-    this.#die(old, at, recordBytesAt(bytes, at));
+    this.#markDead(old, at, recordBytesAt(bytes, at));
     return this.refAt(segment.number, to);
   }
 
@@ -283,7 +283,7 @@ export class Segments {
       this.#lists[from.queue as LogQueue].ownBytes -= contentBytes;
       this.#lists[to.queue as LogQueue].ownBytes += contentBytes;
     }
-    this.#die(from, at, sizeBytes);
+    this.#markDead(from, at, sizeBytes);
     return this.refAt(to.number, place);
   }
 
@@ -303,7 +303,7 @@ export class Segments {
       const count = ownSegmentsAt(bytes, at);
       for (let i = 0; i < count; i++) this.#free(this.#segments[ownSegmentAt(bytes, at, i)]!);
     }
-    this.#die(segment, at, recordBytesAt(bytes, at));
+    this.#markDead(segment, at, recordBytesAt(bytes, at));
   }
 
   /** Copies an image into a new youngest segment of the queue. None of its records may be large. */
@@ -374,7 +374,7 @@ export class Segments {
     this.#lists[segment.queue as LogQueue].usedBytes += sizeBytes;
   }
 
-  #die(segment: Segment, at: number, sizeBytes: number): void {
+  #markDead(segment: Segment, at: number, sizeBytes: number): void {
     segment.bytes[at] = segment.bytes[at]! | Mark.dead;
     segment.deadBytes += sizeBytes;
     const list = this.#lists[segment.queue as LogQueue];

@@ -19,26 +19,26 @@ export class Sweeper {
   step(nowMs: number, limit: number, expired: (key: Buffer) => void): number {
     const { segments } = this.#entries;
     if (nowMs < segments.dueMs) return 0;
-    let looked = 0;
+    let visited = 0;
     for (let left = segments.count; left > 0; left--) {
-      if (looked >= limit) return looked;
+      if (visited >= limit) return visited;
       this.#number = (this.#number + 1) % segments.count;
       const segment = segments.at(this.#number);
-      if (segment !== undefined && segment.dueMs <= nowMs) looked += this.#sweep(segment, nowMs, expired);
+      if (segment !== undefined && segment.dueMs <= nowMs) visited += this.#sweep(segment, nowMs, expired);
     }
     segments.dueMs = Number.POSITIVE_INFINITY;
     for (const segment of segments.all()) segments.due(segment, segment.dueMs);
-    return looked;
+    return visited;
   }
 
   #sweep(segment: Segment, nowMs: number, expired: (key: Buffer) => void): number {
     const { segments } = this.#entries;
     const { bytes, usedBytes } = segment;
-    let looked = 0;
+    let visited = 0;
     let dueMs = Number.POSITIVE_INFINITY;
     let sizeBytes: number;
     for (let at = 0; at < usedBytes; at += sizeBytes) {
-      looked++;
+      visited++;
       sizeBytes = recordBytesAt(bytes, at);
       const marks = bytes[at]!;
       if ((marks & (Mark.dead | Mark.expires)) !== Mark.expires) continue;
@@ -50,10 +50,10 @@ export class Sweeper {
       const ref = segments.refAt(segment.number, at);
       expired(segments.keyOf(ref));
       this.#entries.remove(ref);
-      if (segment.queue === Queue.free) return looked;
+      if (segment.queue === Queue.free) return visited;
     }
     segment.dueMs = Math.max(dueMs, nowMs + sweepSlackMs);
     if (dueMs === Number.POSITIVE_INFINITY) segment.dueMs = dueMs;
-    return looked;
+    return visited;
   }
 }

@@ -9,34 +9,34 @@ import type { Attempt } from "./failures.ts";
 const checksMax = 2;
 const waitingMax = 100;
 
-interface Asker {
+interface Requester {
   readonly attempt: Pick<Attempt, "nth">;
   /** Whether the client has disconnected. */
   isGone(): boolean;
 }
 
-interface Waiting extends Asker {
+interface Waiting extends Requester {
   next(): void;
   refused(error: RingcacheError): void;
 }
 
 export class Checks {
-  #underWay = 0;
+  #inFlight = 0;
   #waiting: Waiting[] = [];
 
   /** Throws the errors of `check`, OVERLOADED, or CLOSED if the client has disconnected. */
-  async run(asker: Asker, check: () => Promise<boolean>): Promise<boolean> {
-    if (this.#underWay >= checksMax) {
-      await new Promise<void>((next, refused) => this.#wait({ ...asker, next, refused }));
-    } else this.#underWay++;
+  async run(requester: Requester, check: () => Promise<boolean>): Promise<boolean> {
+    if (this.#inFlight >= checksMax) {
+      await new Promise<void>((next, refused) => this.#wait({ ...requester, next, refused }));
+    } else this.#inFlight++;
     try {
       // An attacker may disconnect without waiting, and those checks must not delay other clients.
-      if (asker.isGone()) throw gone();
+      if (requester.isGone()) throw gone();
       return await check();
     } finally {
       // Hand the slot to the next waiter.
       const next = this.#inOrder().shift();
-      if (next === undefined) this.#underWay--;
+      if (next === undefined) this.#inFlight--;
       else next.next();
     }
   }

@@ -24,7 +24,7 @@ interface Attempts {
   failedAtMs: number;
   /** Attempts since the last correct password. */
   tries: number;
-  underWay: number;
+  inFlight: number;
   waiting: Waiting[];
 }
 
@@ -55,13 +55,13 @@ export class Failures {
   async attempt(address: string, name: string): Promise<Attempt> {
     const attempts = this.#attemptsOf(networkOf(address));
     const nth = ++attempts.tries;
-    if (attempts.underWay >= atOnce(attempts)) {
+    if (attempts.inFlight >= concurrencyOf(attempts)) {
       // A finishing attempt hands its slot to this one.
       await new Promise<void>((next, refused) => {
         attempts.waiting.push({ name, next, refused });
         refuseSome(attempts);
       });
-    } else attempts.underWay++;
+    } else attempts.inFlight++;
     const waitMs = attempts.failedAtMs + pauseMs - this.#runtime.monotonicMs();
     if (isSlowed(attempts) && waitMs > 0) {
       await new Promise<void>((resolve) => void this.#runtime.after(waitMs, resolve));
@@ -75,9 +75,9 @@ export class Failures {
       attempts.failures++;
       attempts.failedAtMs = this.#runtime.monotonicMs();
     }
-    attempts.underWay--;
-    while (attempts.underWay < atOnce(attempts) && attempts.waiting.length > 0) {
-      attempts.underWay++;
+    attempts.inFlight--;
+    while (attempts.inFlight < concurrencyOf(attempts) && attempts.waiting.length > 0) {
+      attempts.inFlight++;
       attempts.waiting.shift()!.next();
     }
     refuseSome(attempts);
@@ -89,10 +89,10 @@ export class Failures {
       failures: 0,
       failedAtMs: 0,
       tries: 0,
-      underWay: 0,
+      inFlight: 0,
       waiting: [],
     };
-    if (attempts.underWay === 0 && nowMs - attempts.failedAtMs > forgottenMs) attempts.failures = 0;
+    if (attempts.inFlight === 0 && nowMs - attempts.failedAtMs > forgottenMs) attempts.failures = 0;
     this.#byAddress.delete(network);
     this.#byAddress.set(network, attempts);
     if (this.#byAddress.size > addressesMax) this.#byAddress.delete(this.#byAddress.keys().next().value!);
@@ -119,7 +119,7 @@ function fairly(waiting: readonly Waiting[]): Waiting[] {
   return turns.sort((a, b) => a.turn - b.turn).map(({ one }) => one);
 }
 
-function atOnce({ failures }: Attempts): number {
+function concurrencyOf({ failures }: Attempts): number {
   return Math.max(freeFailures - failures, 1);
 }
 

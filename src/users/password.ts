@@ -24,7 +24,7 @@ export async function hashOf(password: Buffer): Promise<string> {
   return `$scrypt$ln=${cost.ln},r=${cost.r},p=${cost.p}$${unpadded(salt)}$${unpadded(key)}`;
 }
 
-/** Whether the text is a valid hash for {@link isHashed}, with a cost within bounds. */
+/** Whether the text is a valid hash for {@link matchesHash}, with a cost within bounds. */
 export function isHash(text: string): boolean {
   const [, ln = 0, r = 0, p = 0] = (form.exec(text) ?? []).map(Number);
   const blocks = 2 ** ln * r;
@@ -32,7 +32,7 @@ export function isHash(text: string): boolean {
 }
 
 /** Whether the password matches the hash. */
-export async function isHashed(password: Buffer, hash: string): Promise<boolean> {
+export async function matchesHash(password: Buffer, hash: string): Promise<boolean> {
   const [, ln, r, p, salt = "", key = ""] = form.exec(hash) ?? [];
   const given = await derive(password, Buffer.from(salt, "base64"), {
     ln: Number(ln),

@@ -90,7 +90,7 @@ export class SignOuts {
     return new Promise((resolve, reject) => {
       bucket.watch({
         change: ({ key, value, revision }) => {
-          if (key.startsWith(prefix)) this.#saw(key, value, revision);
+          if (key.startsWith(prefix)) this.#applyRecord(key, value, revision);
         },
         current: () => resolve(true),
         lost: () => {
@@ -117,7 +117,7 @@ export class SignOuts {
     for (const listener of this.#listeners) listener();
   }
 
-  #saw(key: string, value: Uint8Array | undefined, revision: number): void {
+  #applyRecord(key: string, value: Uint8Array | undefined, revision: number): void {
     const group = this.#groupOf(key);
     if (revision <= group.revision) return;
     const words = Buffer.from(value ?? []).toString("latin1");
@@ -148,8 +148,8 @@ export class SignOuts {
         const { revision } = group;
         const result =
           revision === 0 ? await bucket.create(key, value) : await bucket.update(key, value, revision);
-        if (result.written) this.#saw(key, value, result.revision);
-        else await this.#lookAgain(bucket, key, attempt);
+        if (result.written) this.#applyRecord(key, value, result.revision);
+        else await this.#reread(bucket, key, attempt);
       }
     } catch (error) {
       if (error instanceof RingcacheError && error.code === "CLOSED") throw error;
@@ -166,12 +166,12 @@ export class SignOuts {
   }
 
   /** Backs off and rereads the record after a conflict with another node. */
-  async #lookAgain(bucket: Bucket, key: string, attempt: number): Promise<void> {
+  async #reread(bucket: Bucket, key: string, attempt: number): Promise<void> {
     if (attempt === attemptsMax)
       throw new RingcacheError("COORDINATION_TIMEOUT", "Too many concurrent logouts.");
     await sleep(this.#runtime, this.#runtime.random() * attempt * pauseMs);
     const entry = await bucket.get(key);
-    if (entry !== undefined) this.#saw(key, entry.value, entry.revision);
+    if (entry !== undefined) this.#applyRecord(key, entry.value, entry.revision);
   }
 }
 

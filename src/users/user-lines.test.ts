@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { hashOf, isHashed } from "./password.ts";
+import { hashOf, matchesHash } from "./password.ts";
 import { userLine, usersOf } from "./user-lines.ts";
 
 const hash = await hashOf(Buffer.from("secret"));
@@ -40,5 +40,5 @@ test.each([
 test("hashing a password again gives a different hash that still verifies", async () => {
   const other = await hashOf(Buffer.from("secret"));
   expect(other).not.toBe(hash);
-  expect(await isHashed(Buffer.from("secret"), other)).toBe(true);
+  expect(await matchesHash(Buffer.from("secret"), other)).toBe(true);
 });

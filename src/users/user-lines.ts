@@ -3,7 +3,7 @@
  * starts a key pattern and `&` a channel pattern. Empty lines and lines that start with `#` are ignored.
  */
 import { RingcacheError } from "../base/errors.ts";
-import { isHash, isHashed } from "./password.ts";
+import { isHash, matchesHash } from "./password.ts";
 import { type Role, roles } from "./role.ts";
 import { isPattern, patternsMax, type Rights, User } from "./user.ts";
 
@@ -57,7 +57,7 @@ function userOf(line: string): User | string {
     (mark === "~" ? keys : channels).push(pattern);
   }
   if (keys.length > patternsMax || channels.length > patternsMax) return `more than ${patternsMax} patterns`;
-  return new User(name, { role, keys, channels }, line, (password) => isHashed(password, hash));
+  return new User(name, { role, keys, channels }, line, (password) => matchesHash(password, hash));
 }
 
 function isRole(text: string): text is Role {

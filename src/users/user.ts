@@ -71,14 +71,14 @@ export class User {
   }
 
   /** Whether the user may publish or subscribe to the channel. */
-  mayHear(channel: Buffer): boolean {
+  mayUseChannel(channel: Buffer): boolean {
     if (this.hasAllChannels) return true;
     this.#channels ??= matchesOf(this.rights.channels);
     return this.#channels(channel);
   }
 
   /** As in Redis, a pattern subscription must equal one of the user's own patterns. */
-  mayHearAll(pattern: Buffer): boolean {
+  mayUseChannelPattern(pattern: Buffer): boolean {
     return this.hasAllChannels || this.rights.channels.includes(pattern.toString("latin1"));
   }
 }

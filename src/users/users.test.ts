@@ -2,10 +2,10 @@ import { beforeEach, expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
 import { type Rights, User } from "./user.ts";
-import { type From, Users } from "./users.ts";
+import { type LoginOrigin, Users } from "./users.ts";
 
 const rights: Rights = { role: "read", keys: ["*"], channels: [] };
-const from: From = { api: "redis", address: "10.0.0.1" };
+const from: LoginOrigin = { api: "redis", address: "10.0.0.1" };
 
 let runtime: ManualRuntime;
 let checks: string[];

@@ -5,7 +5,7 @@ import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 import { Checks } from "./checks.ts";
 import { Failures } from "./failures.ts";
-import { hashOf, isHashed } from "./password.ts";
+import { hashOf, matchesHash } from "./password.ts";
 import { SignOuts } from "./sign-outs.ts";
 import type { User } from "./user.ts";
 
@@ -19,7 +19,7 @@ export interface Credentials {
 }
 
 /** The origin of a login attempt. */
-export interface From {
+export interface LoginOrigin {
   readonly api: "http" | "redis";
   readonly address: string;
   /** Whether the client has disconnected. */
@@ -29,7 +29,7 @@ export interface From {
 interface Check {
   readonly result: Promise<User>;
   /** The clients waiting for the result. */
-  readonly asked: From[];
+  readonly waiters: LoginOrigin[];
 }
 
 export class Users {
@@ -40,12 +40,12 @@ export class Users {
   #users: ReadonlyMap<string, User>;
   /** Verified credentials, keyed by {@link #nameOf}. */
   readonly #remembered = new Map<string, User>();
-  readonly #underWay = new Map<string, Check>();
+  readonly #inFlight = new Map<string, Check>();
   /** The HMAC key for cached credentials, so that passwords don't stay in this process's memory. */
   readonly #secret = randomBytes(32);
   readonly #checks = new Checks();
   /** A dummy hash that is checked for unknown users. */
-  #nobody: Promise<string> | undefined;
+  #dummyHash: Promise<string> | undefined;
   readonly #listeners = new Set<() => void>();
   #minuteMs = Number.NEGATIVE_INFINITY;
   #lines = 0;
@@ -104,30 +104,30 @@ export class Users {
   }
 
   /** Throws UNAUTHORIZED, TOO_MANY_FAILURES and OVERLOADED. */
-  async signIn(credentials: Credentials, from: From): Promise<User> {
+  async signIn(credentials: Credentials, from: LoginOrigin): Promise<User> {
     const name = this.#nameOf(credentials);
     const remembered = this.#remembered.get(name);
     if (remembered !== undefined) return remembered;
     // Identical attempts share one check, because applications open many connections at once.
-    const underWay = this.#underWay.get(name);
-    if (underWay !== undefined) {
-      underWay.asked.push(from);
-      return await underWay.result;
+    const inFlight = this.#inFlight.get(name);
+    if (inFlight !== undefined) {
+      inFlight.waiters.push(from);
+      return await inFlight.result;
     }
-    const asked = [from];
-    const isGone = (): boolean => asked.every((one) => one.isGone?.() === true);
+    const waiters = [from];
+    const isGone = (): boolean => waiters.every((one) => one.isGone?.() === true);
     const result = this.#check(credentials, from, isGone, name);
-    this.#underWay.set(name, { result, asked });
+    this.#inFlight.set(name, { result, waiters });
     try {
       return await result;
     } finally {
-      this.#underWay.delete(name);
+      this.#inFlight.delete(name);
     }
   }
 
   async #check(
     { name, password }: Credentials,
-    from: From,
+    from: LoginOrigin,
     isGone: () => boolean,
     remembered: string,
   ): Promise<User> {
@@ -142,7 +142,7 @@ export class Users {
     }
     // The user may have changed during the check.
     if (user === undefined || !isRight || !this.has(user)) {
-      if (!isRight) this.#tell(from, user);
+      if (!isRight) this.#logFailure(from, user);
       throw wrongPassword();
     }
     this.#remembered.set(remembered, user);
@@ -153,13 +153,13 @@ export class Users {
   async #isPassword(user: User | undefined, password: Buffer): Promise<boolean> {
     if (user !== undefined) return await user.isPassword(password);
     // Take the same time for unknown users, so that timing doesn't reveal which names exist.
-    this.#nobody ??= hashOf(randomBytes(16));
-    await isHashed(password, await this.#nobody);
+    this.#dummyHash ??= hashOf(randomBytes(16));
+    await matchesHash(password, await this.#dummyHash);
     return false;
   }
 
   /** Logs a failed login. An unknown user name is omitted, because it might be a password. */
-  #tell({ api, address }: From, user: User | undefined): void {
+  #logFailure({ api, address }: LoginOrigin, user: User | undefined): void {
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs - this.#minuteMs >= 60_000) {
       this.#minuteMs = nowMs;

@@ -6,12 +6,12 @@
 import { CheckpointReader, CheckpointWriter } from "../../src/disk/checkpoint-file.ts";
 import {
   type Chain,
+  continues,
   FrameKind,
   FrameSlab,
   frameAt,
-  goesOn,
   headerBytes,
-  isRest,
+  isContinuation,
 } from "../../src/disk/frames.ts";
 import { JournalReader, type JournalVisitor, journalPath } from "../../src/disk/journal-reader.ts";
 import { Random } from "../simulation/random.ts";
@@ -23,7 +23,7 @@ const inputsPerJournal = 200;
  * The share of inputs that are also tested with a restart. Doing it for all would double the time and rarely
  * find more.
  */
-const goOnShare = 0.25;
+const restartShare = 0.25;
 interface Body {
   readonly from: number;
   readonly end: number;
@@ -102,7 +102,7 @@ export class DiskFuzzer {
     const result = await read(files);
     check(written, result);
     if (!isMoved) checkEnd(files, result.end.position);
-    if (this.#random.chance(goOnShare)) await this.#goOn(files, result);
+    if (this.#random.chance(restartShare)) await this.#checkRestart(files, result);
     this.seen.bodies += result.found.length;
     this.seen.gaps += result.lost.length;
     if (result.found.length === written.bodies.size) this.seen.whole++;
@@ -133,7 +133,7 @@ export class DiskFuzzer {
    * Simulates a restart that appends to the journal. The next read must find the same frames plus the new
    * ones.
    */
-  async #goOn(files: readonly Buffer[], { end, next, found, lost }: Result): Promise<void> {
+  async #checkRestart(files: readonly Buffer[], { end, next, found, lost }: Result): Promise<void> {
     const slab = this.#slab;
     slab.clear();
     slab.open(FrameKind.opened);
@@ -165,7 +165,7 @@ function writeJournal(random: Random): Written {
       const frames = random.chance(0.2) ? random.integer(2, 3) : 1;
       for (let i = 1; i <= frames; i++) {
         const slab = new FrameSlab(256);
-        slab.open(FrameKind.writes | (i > 1 ? isRest : 0) | (i < frames ? goesOn : 0));
+        slab.open(FrameKind.writes | (i > 1 ? isContinuation : 0) | (i < frames ? continues : 0));
         const part = `${from}:${i}`.padEnd(random.integer(0, 60), "x");
         slab.end += slab.bytes.write(part, slab.end, "latin1");
         text += part;

@@ -83,7 +83,7 @@ export class JournalBench {
     });
     const journalEnd = await reader.read(durable);
     this.reserve = new Reserve(process, this.runtime, 4096);
-    await this.reserve.fill();
+    await this.reserve.create();
     const { runtime, reserve } = this;
     this.files = new JournalFiles({
       disk: process,

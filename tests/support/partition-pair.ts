@@ -8,8 +8,8 @@ import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
 import {
   atomicBatchOf,
   Code,
-  type Given,
   type Operation,
+  type OperationArguments,
   operation,
 } from "../../src/cache/keyspace/operation.ts";
 import { decodeResult, putResult, type Result, resultSizeBytes } from "../../src/cache/keyspace/result.ts";
@@ -74,7 +74,7 @@ export class PartitionPair {
     return plain(decodeResult(answer)) as Plain[];
   }
 
-  one(code: Code, keys: string[], given: Given = {}): Plain {
+  one(code: Code, keys: string[], given: OperationArguments = {}): Plain {
     return this.run(operation(code, keys.map(bytes), given))[0]!;
   }
 

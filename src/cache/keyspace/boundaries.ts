@@ -11,12 +11,12 @@ const other = new Span();
 export interface Boundary {
   /** All members with a lower score are before the boundary. */
   readonly score?: number;
-  isBehind(member: Members): boolean;
+  isAfter(member: Members): boolean;
   /**
    * True if all members with this score or a higher one are after the boundary, false if all with this score
    * or a lower one are before it, and undefined if the member's name decides.
    */
-  isBehindScore(score: number): boolean | undefined;
+  isScoreAfter(score: number): boolean | undefined;
 }
 
 /** The boundary just before or just after the members with this score. */
@@ -41,11 +41,11 @@ class ScoreBoundary implements Boundary {
     this.#name = name;
   }
 
-  isBehind({ score, bytes, nameFrom, nameTo }: Members): boolean {
-    return this.isBehindScore(score) ?? compareNames(other.of(bytes, nameFrom, nameTo), this.#name!) >= 0;
+  isAfter({ score, bytes, nameFrom, nameTo }: Members): boolean {
+    return this.isScoreAfter(score) ?? compareNames(other.of(bytes, nameFrom, nameTo), this.#name!) >= 0;
   }
 
-  isBehindScore(score: number): boolean | undefined {
+  isScoreAfter(score: number): boolean | undefined {
     return score === this.score ? this.#isInFront : score > this.score;
   }
 }

@@ -11,7 +11,7 @@ export const EffectKind = {
   set: 1,
   delete: 2,
   /**
-   * Changes the expiry. The value is empty, or {@link again} if an earlier effect of the same write changed
+   * Changes the expiry. The value is empty, or {@link alreadyChanged} if an earlier effect of the same write changed
    * the entry.
    */
   touch: 3,
@@ -32,7 +32,7 @@ export const EffectKind = {
   invalidate: 7,
 } as const;
 
-export const again: Span = spanOf(Buffer.of(1));
+export const alreadyChanged: Span = spanOf(Buffer.of(1));
 
 /** The lowest feature level at which followers may be sent a patch instead of the whole value. */
 export const patchLevel = 2;

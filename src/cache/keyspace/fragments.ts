@@ -90,7 +90,7 @@ export function fragmentsOf(head: Head): number {
 }
 
 /** The first fragment number used for tree nodes. */
-export const nodesFrom = 65_536;
+export const firstNodeNumber = 65_536;
 const headBytes = idBytes + 25;
 
 export function newId(version: number, number: number): Buffer {

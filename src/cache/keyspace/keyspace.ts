@@ -18,7 +18,7 @@ import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Key, keyOf, Span, spanOf } from "../../storage/span.ts";
 import { AbsentKeys } from "./absent-keys.ts";
 import {
-  again,
+  alreadyChanged,
   type Effect,
   EffectKind,
   type Patch,
@@ -247,14 +247,14 @@ export class Keyspace {
   has(key: Key): boolean {
     const { access } = this.store;
     const ref = access.refOf(this.hash(key), key);
-    return ref !== 0 && !access.isOver(ref, this.nowMs);
+    return ref !== 0 && !access.isGone(ref, this.nowMs);
   }
 
   /** Like {@link peek}, but also returns stale entries and negative ones (cached misses). */
   peekAny(key: Key): Entry | undefined {
     const { access } = this.store;
     const ref = access.refOf(this.hash(key), key);
-    if (ref === 0 || access.isOver(ref, this.nowMs)) return undefined;
+    if (ref === 0 || access.isGone(ref, this.nowMs)) return undefined;
     return new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
   }
 
@@ -262,14 +262,14 @@ export class Keyspace {
   find(key: Key): Entry | undefined {
     const { access } = this.store;
     const ref = access.refOf(this.hash(key), key);
-    if (ref === 0 || access.isOver(ref, this.nowMs)) {
+    if (ref === 0 || access.isGone(ref, this.nowMs)) {
       this.misses++;
       return undefined;
     }
     this.hits++;
     access.use(ref);
     const entry = new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
-    if (entry.extension.idleMs !== 0 && !entry.isStale) this.#used(key, entry);
+    if (entry.extension.idleMs !== 0 && !entry.isStale) this.#renew(key, entry);
     return entry;
   }
 
@@ -329,14 +329,14 @@ export class Keyspace {
     const kind = access.version(ref) === this.version ? EffectKind.patchMore : EffectKind.patch;
     const length = access.patch(hash, ref, key, extensionBytes + place, removed, bytes, this.version);
     this.addedBytes += bytes.length;
-    if (!this.#mayPatch || patchHeaderBytes + bytes.length >= length) this.#stored(key);
+    if (!this.#mayPatch || patchHeaderBytes + bytes.length >= length) this.#recordWholeEntry(key);
     else {
       this.changes++;
-      if (!this.loads.isEmpty) this.loads.overtaken(nameOf(key));
+      if (!this.loads.isEmpty) this.loads.keyWritten(nameOf(key));
       this.addedBytes += key.length;
       if (this.#isFollowed) {
         const value = patchSpan(extensionBytes + place, removed, bytes);
-        this.#note({ kind, key, value, expiresAtMs: 0, by: this.by });
+        this.#recordEffect({ kind, key, value, expiresAtMs: 0, by: this.by });
       }
     }
     return length - extensionBytes;
@@ -367,7 +367,7 @@ export class Keyspace {
     // An expired collection is about to be overwritten.
     if (this.store.fragments > 0 && !this.has(key)) this.#dropFragments(key);
     const sum = this.store.access.add(this.hash(key), key, delta, this.nowMs, this.version);
-    if (!Number.isNaN(sum)) this.#stored(key);
+    if (!Number.isNaN(sum)) this.#recordWholeEntry(key);
     return sum;
   }
 
@@ -445,7 +445,7 @@ export class Keyspace {
     const { access } = this.store;
     const isFirst = access.version(access.refOf(this.hash(key), key)) !== this.version;
     this.store.touch(key.buffer, endsAtMs, Number.NEGATIVE_INFINITY, this.version);
-    this.changed(EffectKind.touch, key, isFirst ? nothing : again, endsAtMs);
+    this.changed(EffectKind.touch, key, isFirst ? nothing : alreadyChanged, endsAtMs);
   }
 
   hash(key: Key): number {
@@ -464,7 +464,7 @@ export class Keyspace {
 
   #useFlagged(key: Key): Entry {
     const entry = new Entry(this.store.access.entry(this.#ref));
-    if (entry.extension.idleMs !== 0) this.#used(key, entry);
+    if (entry.extension.idleMs !== 0) this.#renew(key, entry);
     return entry;
   }
 
@@ -472,7 +472,7 @@ export class Keyspace {
    * Renews a sliding expiry. Renewals must be replicated, so those that gain less than an eighth of the idle
    * time are skipped.
    */
-  #used(key: Key, entry: Entry): void {
+  #renew(key: Key, entry: Entry): void {
     const endsAtMs = entry.usedUntilMs(this.nowMs);
     if (endsAtMs - entry.endsAtMs < entry.extension.idleMs / 8) return;
     this.used.push({ key: keyOf(Buffer.from(key.buffer)), expiresAtMs: endsAtMs });
@@ -487,12 +487,12 @@ export class Keyspace {
   /** Records a change that was made to the store. */
   changed(kind: number, key: Key, value: Span, expiresAtMs: number): void {
     this.changes++;
-    if (!this.loads.isEmpty && isSet(kind)) this.loads.overtaken(nameOf(key));
+    if (!this.loads.isEmpty && isSet(kind)) this.loads.keyWritten(nameOf(key));
     this.addedBytes += key.length + value.length;
-    if (this.#isFollowed) this.#note({ kind, key, value, expiresAtMs, by: this.by });
+    if (this.#isFollowed) this.#recordEffect({ kind, key, value, expiresAtMs, by: this.by });
   }
 
-  #note(effect: Effect): void {
+  #recordEffect(effect: Effect): void {
     // There is almost always just one effect, and pushing to an empty array would allocate room for many.
     if (this.effects.length === 0) this.effects = [effect];
     else this.effects.push(effect);
@@ -502,14 +502,14 @@ export class Keyspace {
    * Records the whole entry as the effect. For a short value such as a counter, that is no larger than a
    * patch.
    */
-  #stored(key: Key): void {
+  #recordWholeEntry(key: Key): void {
     this.changes++;
-    if (!this.loads.isEmpty) this.loads.overtaken(nameOf(key));
+    if (!this.loads.isEmpty) this.loads.keyWritten(nameOf(key));
     this.addedBytes += key.length;
     if (!this.#isFollowed) return;
     const entry = this.peek(key)!;
     const [kind, value] =
       entry.flags === 0 ? [EffectKind.set, Buffer.from(entry.raw)] : [EffectKind.setFlagged, entry.flagged()];
-    this.#note({ kind, key, value: spanOf(value), expiresAtMs: entry.endsAtMs, by: this.by });
+    this.#recordEffect({ kind, key, value: spanOf(value), expiresAtMs: entry.endsAtMs, by: this.by });
   }
 }

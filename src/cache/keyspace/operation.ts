@@ -170,7 +170,7 @@ export interface AtomicBatch {
 /** The unit of work that a partition executes. */
 export type Request = Operation | AtomicBatch;
 
-export interface Given {
+export interface OperationArguments {
   readonly values?: readonly Uint8Array[];
   readonly numbers?: readonly number[];
   readonly flags?: number;
@@ -179,7 +179,11 @@ export interface Given {
 const noSpans: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
 
-export function operation(code: Code, keys: readonly Uint8Array[], given: Given = {}): Operation {
+export function operation(
+  code: Code,
+  keys: readonly Uint8Array[],
+  given: OperationArguments = {},
+): Operation {
   const { values, numbers = noNumbers, flags = 0 } = given;
   return { code, keys: keys.map(keyOf), values: values?.map(spanOf) ?? noSpans, numbers, flags };
 }

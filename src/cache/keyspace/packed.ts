@@ -200,7 +200,7 @@ export class TimedMembers extends Members {
     return ms;
   }
 
-  isOver(nowMs: number): boolean {
+  isExpired(nowMs: number): boolean {
     const { expiresAtMs } = this;
     return expiresAtMs > 0 && expiresAtMs <= nowMs;
   }
@@ -226,7 +226,7 @@ export function storeRefusal(type: number, members: Span): Failure | undefined {
 }
 
 /** The start offset of each member, followed by the end of the last one. */
-export function placesOf(type: number, found: Span): number[] {
+export function offsetsOf(type: number, found: Span): number[] {
   const all = new Members(type, found);
   const places: number[] = [];
   while (all.next()) places.push(all.from);
@@ -250,9 +250,9 @@ const signBit = 1 << 31;
  */
 export function scoreAt(bytes: Uint8Array, at: number): number {
   const high = int32At(bytes, at);
-  const turned = ~high >> 31;
-  words[highWord] = high ^ (turned | signBit);
-  words[1 - highWord] = int32At(bytes, at + 4) ^ turned;
+  const inverted = ~high >> 31;
+  words[highWord] = high ^ (inverted | signBit);
+  words[1 - highWord] = int32At(bytes, at + 4) ^ inverted;
   return double[0]!;
 }
 
@@ -260,8 +260,8 @@ export function writeScore(bytes: Uint8Array, at: number, score: number): void {
   // Adding 0 normalizes -0.
   double[0] = score + 0;
   const high = words[highWord]!;
-  const turned = high >> 31;
-  putUint32(bytes, putUint32(bytes, at, high ^ (turned | signBit)), words[1 - highWord]! ^ turned);
+  const inverted = high >> 31;
+  putUint32(bytes, putUint32(bytes, at, high ^ (inverted | signBit)), words[1 - highWord]! ^ inverted);
 }
 
 /**

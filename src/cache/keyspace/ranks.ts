@@ -17,11 +17,11 @@ import { flagsBytes } from "./entry.ts";
 import {
   childBytes,
   type Fragment,
+  firstNodeNumber,
   fragmentation,
   fragmentBytesOf,
   fragmentOf,
   type Head,
-  nodesFrom,
   storedIn,
 } from "./fragments.ts";
 import type { Keyspace } from "./keyspace.ts";
@@ -66,7 +66,7 @@ export class Ranks {
   }
 
   /** Builds the initial tree from members that are already in order. */
-  fill(members: Span): void {
+  build(members: Span): void {
     const { fragmentBytes } = fragmentation;
     const all = new Members(this.#type, members);
     let children: Buffer[] = [];
@@ -257,8 +257,8 @@ export class Ranks {
         const middle = (low + high + 1) >>> 1;
         const at = from + middle * childBytes;
         const isBehind =
-          boundary.isBehindScore(scoreAt(bytes, at + 8)) ??
-          boundary.isBehind(this.#firstOf(uint32At(bytes, at), level - 1));
+          boundary.isScoreAfter(scoreAt(bytes, at + 8)) ??
+          boundary.isAfter(this.#firstOf(uint32At(bytes, at), level - 1));
         if (isBehind) high = middle - 1;
         else low = middle;
       }
@@ -269,7 +269,7 @@ export class Ranks {
     const stored = this.#span(leaf);
     const all = new Members(Type.sortedSet, stored);
     let before = boundary.score === undefined ? 0 : all.skipBelow(boundary.score);
-    while (all.next() && !boundary.isBehind(all)) before++;
+    while (all.next() && !boundary.isAfter(all)) before++;
     return { path, leaf, place: all.from - stored.from, before };
   }
 
@@ -418,7 +418,7 @@ function encodeChild(number: number, count: number, score: Uint8Array): Buffer {
 const noScore = new Uint8Array(scoreBytes);
 
 function numberAfter(number: number): number {
-  return number < 2 ** 32 - 1 ? number + 1 : nodesFrom;
+  return number < 2 ** 32 - 1 ? number + 1 : firstNodeNumber;
 }
 
 /** The total number of members under these children. */

@@ -13,7 +13,7 @@ export interface Failure {
   readonly failure: string;
 }
 
-/** `null` means no value. A span is valid only until the partition changes: see {@link kept}. */
+/** `null` means no value. A span is valid only until the partition changes: see {@link detached}. */
 export type Result = null | number | bigint | Span | Word | Failure | readonly Result[];
 
 export const ok: Word = { word: "OK" };
@@ -58,8 +58,8 @@ export function isOverScriptLimit(result: Result): result is Failure {
 }
 
 /** Copies a result so that it stays valid when the partition changes. */
-export function kept(result: Result): Result {
-  if (!(result instanceof Span)) return Array.isArray(result) ? result.map(kept) : result;
+export function detached(result: Result): Result {
+  if (!(result instanceof Span)) return Array.isArray(result) ? result.map(detached) : result;
   const { bytes, from, to, length, isOwn } = result;
   const own = isOwn ? spanOf(result.buffer) : allocate(new Span(), length);
   if (!isOwn) copyBytes(bytes, from, to, own.bytes, own.from);

@@ -22,7 +22,7 @@ export interface Waiter {
   /** On the monotonic clock. */
   readonly untilMs: number;
   /** Called once, with the load's result or an instruction such as to retry. */
-  told(result: Result): void;
+  notify(result: Result): void;
 }
 
 export interface Load {
@@ -32,7 +32,7 @@ export interface Load {
   readonly holder: string;
   readonly call: number;
   /** The LSN of the last write before the load began. */
-  readonly from: number;
+  readonly startLsn: number;
   readonly untilMs: number;
   /**
    * The key was written after the load began, so the value is only returned to existing waiters and not
@@ -59,7 +59,7 @@ export class SingleFlight {
    * Backoff after a failed load: these keys aren't loaded again before the given time, as long as they have a
    * stale value.
    */
-  readonly #resting = new Map<string, number>();
+  readonly #backoffUntil = new Map<string, number>();
   /** The LSN of each tag's last invalidation, kept while an earlier load may still complete. */
   readonly #invalidated = new Map<string, number>();
   /** Callers waiting for a key to be removed, by key name. */
@@ -70,7 +70,7 @@ export class SingleFlight {
 
   /** Whether there are no loads, no waiters and no recent load failures. */
   get isEmpty(): boolean {
-    return this.#byId.size === 0 && this.#resting.size === 0 && this.#watched.size === 0;
+    return this.#byId.size === 0 && this.#backoffUntil.size === 0 && this.#watched.size === 0;
   }
 
   /** Takes the waiters whose key was removed and that must be notified. Each is returned only once. */
@@ -90,8 +90,8 @@ export class SingleFlight {
     return this.#current.get(name)?.find((load) => load.holder === holder && load.call === call);
   }
 
-  isResting(name: string): boolean {
-    return (this.#resting.get(name) ?? 0) > this.nowMs;
+  isBackingOff(name: string): boolean {
+    return (this.#backoffUntil.get(name) ?? 0) > this.nowMs;
   }
 
   /** Starts a load, or returns undefined if there are too many. `lsn` is the LSN of the last write. */
@@ -104,7 +104,7 @@ export class SingleFlight {
       name,
       holder,
       call,
-      from: lsn,
+      startLsn: lsn,
       untilMs,
       isVoid: false,
       isLate: false,
@@ -142,22 +142,22 @@ export class SingleFlight {
   }
 
   /** Whether the loaded value may be stored. */
-  counts(load: Load, tags: readonly Buffer[]): boolean {
+  mayStore(load: Load, tags: readonly Buffer[]): boolean {
     return (!load.isVoid || mutants.ignoreOvertaken) && !this.isOutdated(load, tags);
   }
 
   /** Whether one of these tags was invalidated after the load began. */
-  isOutdated({ from }: Load, tags: readonly Buffer[]): boolean {
+  isOutdated({ startLsn }: Load, tags: readonly Buffer[]): boolean {
     if (tags.length === 0 || mutants.ignoreInvalidated) return false;
-    if (from < this.#floor && !mutants.ignoreFloor) return true;
-    return tags.some((tag) => from < (this.#invalidated.get(tag.toString("latin1")) ?? 0));
+    if (startLsn < this.#floor && !mutants.ignoreFloor) return true;
+    return tags.some((tag) => startLsn < (this.#invalidated.get(tag.toString("latin1")) ?? 0));
   }
 
   /** Call when the key is written. Voids its loads and clears its backoff. */
-  overtaken(name: string): void {
+  keyWritten(name: string): void {
     for (const load of this.#current.get(name) ?? []) load.isVoid = true;
     this.#current.delete(name);
-    this.#resting.delete(name);
+    this.#backoffUntil.delete(name);
   }
 
   /**
@@ -169,7 +169,7 @@ export class SingleFlight {
     const later = all.filter((load) => load.id > lastId);
     this.#setCurrent(name, all.slice(0, all.length - later.length));
     try {
-      this.overtaken(name);
+      this.keyWritten(name);
       return write();
     } finally {
       this.#setCurrent(name, later);
@@ -177,11 +177,11 @@ export class SingleFlight {
   }
 
   /**
-   * Like {@link overtaken}, for a removed key. Wakes only one of the callers waiting for the removal, because
+   * Like {@link keyWritten}, for a removed key. Wakes only one of the callers waiting for the removal, because
    * only one can claim the key.
    */
   removed(name: string): void {
-    this.overtaken(name);
+    this.keyWritten(name);
     const [first, ...others] = this.#watched.get(name) ?? none;
     if (first === undefined) return;
     if (others.length === 0) this.#watched.delete(name);
@@ -192,7 +192,7 @@ export class SingleFlight {
 
   /** Call when all keys with this prefix are cleared. */
   cleared(prefix: string): void {
-    for (const name of [...this.#current.keys(), ...this.#resting.keys(), ...this.#watched.keys()]) {
+    for (const name of [...this.#current.keys(), ...this.#backoffUntil.keys(), ...this.#watched.keys()]) {
       if (name.startsWith(prefix)) this.removed(name);
     }
   }
@@ -208,8 +208,9 @@ export class SingleFlight {
     this.#invalidated.set(tag, lsn);
   }
 
-  failed(name: string, restMs: number): void {
-    if (restMs > 0 && this.#resting.size < loadsMax) this.#resting.set(name, this.nowMs + restMs);
+  failed(name: string, backoffMs: number): void {
+    if (backoffMs > 0 && this.#backoffUntil.size < loadsMax)
+      this.#backoffUntil.set(name, this.nowMs + backoffMs);
   }
 
   /**
@@ -219,10 +220,14 @@ export class SingleFlight {
   expire(nowMs: number): Waiter[] {
     this.nowMs = nowMs;
     if (this.isEmpty) return none;
-    for (const [name, untilMs] of this.#resting) if (untilMs <= nowMs) this.#resting.delete(name);
-    const late = [...this.#watched].flatMap(([name, waiters]) => this.#lateWatchers(name, waiters, nowMs));
+    for (const [name, untilMs] of this.#backoffUntil) if (untilMs <= nowMs) this.#backoffUntil.delete(name);
+    const late = [...this.#watched].flatMap(([name, waiters]) =>
+      this.#takeTimedOutWatchers(name, waiters, nowMs),
+    );
     return [...this.#byId.values()]
-      .flatMap((load) => (load.untilMs <= nowMs ? this.end(load.id)!.waiters : this.#late(load, nowMs)))
+      .flatMap((load) =>
+        load.untilMs <= nowMs ? this.end(load.id)!.waiters : this.#takeTimedOutWaiters(load, nowMs),
+      )
       .concat(late);
   }
 
@@ -231,11 +236,11 @@ export class SingleFlight {
     const watchers = [...this.#watched.values()].flat();
     this.#watched.clear();
     this.#waiting -= watchers.length;
-    return [...this.review(() => false), ...watchers];
+    return [...this.endOrphaned(() => false), ...watchers];
   }
 
   /** Ends the loads of nodes that have left the cluster, and returns their waiters. */
-  review(isMember: (incarnation: string) => boolean): Waiter[] {
+  endOrphaned(isMember: (incarnation: string) => boolean): Waiter[] {
     if (this.#byId.size === 0) return none;
     const gone = [...this.#byId.values()].filter(({ holder }) => !isMember(holder));
     return gone.flatMap(({ id }) => this.end(id)!.waiters);
@@ -246,7 +251,7 @@ export class SingleFlight {
     else this.#current.set(name, loads);
   }
 
-  #lateWatchers(name: string, waiters: readonly Waiter[], nowMs: number): Waiter[] {
+  #takeTimedOutWatchers(name: string, waiters: readonly Waiter[], nowMs: number): Waiter[] {
     const late = waiters.filter(({ untilMs }) => untilMs <= nowMs);
     if (late.length === waiters.length) this.#watched.delete(name);
     else if (late.length > 0)
@@ -258,7 +263,7 @@ export class SingleFlight {
     return late;
   }
 
-  #late(load: Load, nowMs: number): Waiter[] {
+  #takeTimedOutWaiters(load: Load, nowMs: number): Waiter[] {
     const late = load.waiters.filter(({ untilMs }) => untilMs <= nowMs);
     if (late.length === 0) return none;
     load.waiters = load.waiters.filter(({ untilMs }) => untilMs > nowMs);

@@ -24,7 +24,7 @@ export function fieldsOf({ bytes, from, to }: Span): TimedMembers {
 export function liveFieldsOf(value: Span, nowMs: number): Span {
   const all = fieldsOf(value);
   plain.of(nothing);
-  while (all.next()) if (!all.isOver(nowMs)) plain.put(all.bytes, all.nameAt, all.end);
+  while (all.next()) if (!all.isExpired(nowMs)) plain.put(all.bytes, all.nameAt, all.end);
   return spanOf(Buffer.from(plain.bytes.subarray(0, plain.size)));
 }
 

@@ -1,6 +1,6 @@
 /** Delays replies until no near cache holds an older value of the keys that they depend on. */
 import type { RingcacheError } from "../../base/errors.ts";
-import { kept, type Result } from "../keyspace/result.ts";
+import { detached, type Result } from "../keyspace/result.ts";
 import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
 
 /** A countdown latch. It opens when each counted reader has dropped its entries or can no longer use them. */
@@ -66,7 +66,7 @@ export class GatedAnswer implements Answer {
       return;
     }
     if (!this.#hasWaited) this.waits([]);
-    const own = kept(result);
+    const own = detached(result);
     this.#queue.waiting++;
     gate.wait(() => {
       this.#queue.waiting--;

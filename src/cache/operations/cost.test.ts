@@ -12,8 +12,8 @@ import { valueSizeBytesMax } from "../keyspace/limits.ts";
 import {
   atomicBatchOf,
   Code,
-  type Given,
   type Operation,
+  type OperationArguments,
   ofKey,
   operation,
   setOf,
@@ -58,7 +58,7 @@ function dumpOf(fill: (pair: PartitionPair) => unknown): Buffer {
 function any(
   code: Code,
   keys: number,
-  given: fc.Arbitrary<Given> = fc.constant({}),
+  given: fc.Arbitrary<OperationArguments> = fc.constant({}),
 ): fc.Arbitrary<Operation> {
   const named = fc.array(key, { minLength: keys, maxLength: keys });
   return fc.tuple(named, given).map(([bytes, what]) => operation(code, bytes, what));
@@ -200,7 +200,7 @@ function anyOfMembers(): fc.Arbitrary<Operation>[] {
   ];
 }
 
-function carryOut(
+function executeBatch(
   store: PartitionStore,
   lsn: number,
   parts: readonly Operation[],
@@ -227,9 +227,9 @@ test.each([
         fc.array(anyOperation, { minLength: 1, maxLength: 30 }),
         (before, batch) => {
           const store = testStores().create();
-          carryOut(store, 1, before);
+          executeBatch(store, 1, before);
           const cost = costOf(batch, store, nowMs);
-          const { space, results } = carryOut(store, 2, batch);
+          const { space, results } = executeBatch(store, 2, batch);
           const answer = Buffer.alloc(resultSizeBytes(results));
           expect(putResult(answer, 0, results)).toBe(answer.length);
           expect(encodeEffects(answer, space.effects).length).toBeLessThanOrEqual(cost);
@@ -251,7 +251,7 @@ test("the largest value with the longest key fits in a request, but a batch larg
     true,
     true,
   ]);
-  carryOut(store, 1, [set]);
+  executeBatch(store, 1, [set]);
   expect(fits(get, store, nowMs)).toBe(true);
   const times = Math.ceil(atomicBatchSizeBytesMax / valueSizeBytesMax) + 1;
   expect(fits(atomicBatchOf(new Array<Operation>(times).fill(get)), store, nowMs)).toBe(false);

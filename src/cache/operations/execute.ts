@@ -17,7 +17,7 @@ import {
   type Operation,
   type Request,
 } from "../keyspace/operation.ts";
-import { type Failure, isOverLimit, kept, type Result } from "../keyspace/result.ts";
+import { detached, type Failure, isOverLimit, type Result } from "../keyspace/result.ts";
 import { Savepoint } from "../keyspace/rollback.ts";
 import { headerBytes, Lengths } from "./cost.ts";
 import { table } from "./table.ts";
@@ -83,7 +83,7 @@ function executeOne(space: Keyspace, operation: Operation): Result {
  */
 function executeAtomicBatch(space: Keyspace, batch: AtomicBatch): Result[] {
   const results: Result[] = [];
-  const isStill = !mayChange(batch);
+  const isReadOnly = !mayChange(batch);
   const savepoint = batch.parts[0]?.code === Code.atomic ? new Savepoint(space) : undefined;
   let leftBytes = Number.POSITIVE_INFINITY;
   for (const part of batch.parts) {
@@ -100,8 +100,9 @@ function executeAtomicBatch(space: Keyspace, batch: AtomicBatch): Result[] {
     }
     if (savepoint !== undefined && isOverLimit(result) && savepoint.rollBack()) return [0, result];
     // In a read-only batch the bytes don't move, so only the span, which is reused, must be copied.
-    if (isStill && result instanceof Span) results.push(new Span().of(result.bytes, result.from, result.to));
-    else results.push(kept(result));
+    if (isReadOnly && result instanceof Span)
+      results.push(new Span().of(result.bytes, result.from, result.to));
+    else results.push(detached(result));
     if (part.code === Code.guard && result !== 1) break;
     if (part.code === Code.logRestore && result === 0) break;
   }

@@ -1,20 +1,23 @@
 import { expect, test, vi } from "vitest";
 import { testStores } from "../../../tests/support/stores.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
-import { atomicBatchOf, Code, type Given, operation } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, type OperationArguments, operation } from "../keyspace/operation.ts";
 import { execute } from "./execute.ts";
 import { deltaOf, SetFlag } from "./types/strings.ts";
 
 const valueBytes = 1024 * 1024;
 const large = Buffer.from("large");
-const value = (bytes: Buffer | string): Given => ({ values: [Buffer.from(bytes)], numbers: [0] });
+const value = (bytes: Buffer | string): OperationArguments => ({
+  values: [Buffer.from(bytes)],
+  numbers: [0],
+});
 
 test("an operation reassembles only the part of a large value that it returns", () => {
   const store = testStores().create({ low: 1, high: 2 });
   store.set(large, Buffer.alloc(valueBytes, "1"), 0);
   const parts = vi.spyOn(store.access.segments, "partOf");
   const space = new Keyspace(store);
-  const ofLarge: readonly (readonly [Code, Given])[] = [
+  const ofLarge: readonly (readonly [Code, OperationArguments])[] = [
     [Code.length, {}],
     [Code.exists, {}],
     [Code.expiry, {}],

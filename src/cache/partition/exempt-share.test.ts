@@ -8,7 +8,7 @@ import { decodeChunk } from "../exports/chunk.ts";
 import { importImage } from "../import.ts";
 import { fromNow } from "../keyspace/expiry.ts";
 import { atomicBatchOf, Code, ofKey, operation, type Request } from "../keyspace/operation.ts";
-import { kept, type Result } from "../keyspace/result.ts";
+import { detached, type Result } from "../keyspace/result.ts";
 import type { CacheNode } from "../node.ts";
 import { foundOf, type Put, putOf } from "../operations/types/entries.ts";
 import { Status } from "../operations/types/load-completion.ts";
@@ -35,7 +35,9 @@ async function start(
 
 function execute(node: CacheNode, request: Request): Promise<Result> {
   return new Promise((resolve, reject) =>
-    node.execute(request, (error, result) => (error === undefined ? resolve(kept(result)) : reject(error))),
+    node.execute(request, (error, result) =>
+      error === undefined ? resolve(detached(result)) : reject(error),
+    ),
   );
 }
 
@@ -250,7 +252,7 @@ describe("a full exempt share", () => {
         lifeMs: 60_000,
         waitMs,
         eager: 0,
-        isPatient: true,
+        waitsForLoad: true,
       };
       return loadedOf(await execute(node, loadOf(Buffer.from("k"), asked)));
     };

@@ -4,7 +4,7 @@ import type { CompletedLoad, Keyspace } from "../keyspace/keyspace.ts";
 import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import type { Waiter } from "../keyspace/single-flight.ts";
-import { askAgain } from "../operations/types/load-completion.ts";
+import { retryResult } from "../operations/types/load-completion.ts";
 import type { Answer } from "../protocol/answers.ts";
 
 export class LoadWaiters {
@@ -24,7 +24,7 @@ export class LoadWaiters {
     const waiter = {
       isLate: typeof what === "object" && what.isLate,
       untilMs: Math.min(answer.waits([]), loads.nowMs + waitMs),
-      told: (result: Result) => this.#answer(answer, request.code === atomicBatchCode ? [result] : result),
+      notify: (result: Result) => this.#answer(answer, request.code === atomicBatchCode ? [result] : result),
     };
     if (typeof what === "string") loads.watch(what, waiter);
     else loads.wait(what, waiter);
@@ -32,7 +32,7 @@ export class LoadWaiters {
 
   /** Wakes the waiters and makes them retry. */
   free(waiters: readonly Waiter[]): void {
-    this.complete({ waiters, result: askAgain });
+    this.complete({ waiters, result: retryResult });
   }
 
   close(): void {
@@ -40,7 +40,7 @@ export class LoadWaiters {
   }
 
   complete({ waiters, result }: CompletedLoad): void {
-    for (const waiter of waiters) waiter.told(result);
+    for (const waiter of waiters) waiter.notify(result);
   }
 
   /** `nowMs`: on the monotonic clock. */
@@ -50,6 +50,6 @@ export class LoadWaiters {
 
   /** Cancels the loads of callers that have left the cluster. */
   review(isMember: (incarnation: string) => boolean): void {
-    this.free(this.#space.loads.review(isMember));
+    this.free(this.#space.loads.endOrphaned(isMember));
   }
 }

@@ -13,7 +13,7 @@ import { deletionOf, type Effect, EffectKind } from "../keyspace/effects.ts";
 import { dropFragments } from "../keyspace/fragments.ts";
 import { Keyspace, type ScriptRunner } from "../keyspace/keyspace.ts";
 import { Code, type Operation, type Request } from "../keyspace/operation.ts";
-import { kept, type Result } from "../keyspace/result.ts";
+import { detached, type Result } from "../keyspace/result.ts";
 import { Savepoint } from "../keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
@@ -542,7 +542,7 @@ export class OwnedPartition implements StreamOwner {
       told.done(result);
       return told === answer;
     }
-    this.#uncommitted.wait(this.data.lsn, told, kept(result), told.waits(this.streams));
+    this.#uncommitted.wait(this.data.lsn, told, detached(result), told.waits(this.streams));
     return false;
   }
 

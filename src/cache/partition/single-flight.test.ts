@@ -9,16 +9,16 @@ import { RingcacheError } from "../../base/errors.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import { fromNow } from "../keyspace/expiry.ts";
 import { atomicBatchOf, Code, ofKey, operation, type Request, setOf } from "../keyspace/operation.ts";
-import { kept, type Result } from "../keyspace/result.ts";
+import { detached, type Result } from "../keyspace/result.ts";
 import { type Found, foundOf, putOf, storedOf } from "../operations/types/entries.ts";
 import { Status, type Token } from "../operations/types/load-completion.ts";
 import {
   abandonOf,
-  type Load,
   type Loaded,
+  type LoadRequest,
   loadedOf,
   loadOf,
-  waitWhileThere,
+  waitUntilRemoved,
 } from "../operations/types/loads.ts";
 import { DedupRecords } from "./deduplication.ts";
 import { OwnedPartition } from "./owned-partition.ts";
@@ -45,7 +45,7 @@ function ask(request: Request, told: (result: Result) => void, at = owned): void
   const failed = (error: Error): void => {
     throw error;
   };
-  const answer = { waits: () => clockMs + 60_000, done: (result: Result) => told(kept(result)), failed };
+  const answer = { waits: () => clockMs + 60_000, done: (result: Result) => told(detached(result)), failed };
   at.submit(request, answer, clockMs);
 }
 
@@ -57,14 +57,14 @@ function now(request: Request, at = owned): Result {
 }
 
 /** Loads the key as a new caller. `told` is set when the reply arrives. */
-function load(given: Partial<Load> = {}): { told: Loaded | undefined } {
+function load(given: Partial<LoadRequest> = {}): { told: Loaded | undefined } {
   const caller: { told: Loaded | undefined } = { told: undefined };
-  const own = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 2_000, eager: 0, isPatient: false };
+  const own = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 2_000, eager: 0, waitsForLoad: false };
   ask(loadOf(key, { ...own, ...given }), (result) => (caller.told = loadedOf(result)));
   return caller;
 }
 
-function grant(given?: Partial<Load>): Token {
+function grant(given?: Partial<LoadRequest>): Token {
   const { told } = load(given);
   expect(told?.status).toBe(Status.granted);
   return told!.token;
@@ -106,10 +106,10 @@ test("a load superseded by a write isn't stored, and reaches only the callers th
     // This entry remains as a stale value when it is outdated.
     now(putOf(key, bytes("old"), { expiry: 1, staleMs: 1e12 }));
     const token = grant();
-    const before = load({ isPatient: true });
+    const before = load({ waitsForLoad: true });
     write();
     const isThere = present() === "newer" || present() === "oldnewer";
-    const after = load({ isPatient: true });
+    const after = load({ waitsForLoad: true });
     expect(after.told?.status).toBe(isThere ? Status.hit : Status.granted);
     const { told } = after;
     expect(bring(token, "from before")).toBe(false);
@@ -140,7 +140,7 @@ test("a loaded value isn't stored if one of its tags was invalidated during the 
 test("a load token that is from another owner or already used stores nothing", () => {
   const token = grant();
   const next = partitionOf(4);
-  const own = { holder: "h", call: 1, lifeMs: 5_000, waitMs: 0, eager: 0, isPatient: false };
+  const own = { holder: "h", call: 1, lifeMs: 5_000, waitMs: 0, eager: 0, waitsForLoad: false };
   expect(loadedOf(now(loadOf(key, own), next)).token.id).toBe(token.id);
   expect(storedOf(now(putOf(key, bytes("v"), { token }), next)).stored).toBe(false);
   expect([bring(token), bring(token)]).toEqual([true, false]);
@@ -176,8 +176,8 @@ test("a stale value is served to all callers but the loader, and to all of them 
   const token = grant();
   const other = load().told;
   expect([other?.status, text(other?.found), other?.found?.isStale]).toEqual([Status.others, "old", true]);
-  const patient = load({ isPatient: true });
-  now(abandonOf(key, token, { outcome: "failed", message: "no database", restMs: 3_000 }));
+  const patient = load({ waitsForLoad: true });
+  now(abandonOf(key, token, { outcome: "failed", message: "no database", backoffMs: 3_000 }));
   expect([patient.told?.status, patient.told?.message, text(patient.told?.found)]).toEqual([
     Status.failed,
     "no database",
@@ -206,7 +206,7 @@ test.each<[string, () => unknown]>([
 ])("a caller that waits on an existing entry is woken when %s, and not before", (_what, happen) => {
   now(putOf(key, bytes("held"), { expiry: fromNow(500) }));
   let told: Result | undefined;
-  ask(waitWhileThere(key, 60_000), (result) => (told = result));
+  ask(waitUntilRemoved(key, 60_000), (result) => (told = result));
   now(setOf(bytes("other"), bytes("v")));
   owned.expire(clockMs);
   expect(told).toBeUndefined();

@@ -72,7 +72,7 @@ test("a wait that starts while the sweeper sleeps lasts its full timeout", async
   await runtime.advance(990);
   const told: number[] = [];
   const load = (): void => {
-    const how = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 500, eager: 0, isPatient: false };
+    const how = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 500, eager: 0, waitsForLoad: false };
     submit(loadOf(bytes("key"), how), () => told.push(runtime.nowMs));
   };
   load();

@@ -13,7 +13,7 @@
  */
 import { unknownRequest } from "../../peers/frames.ts";
 import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
-import { isAlone } from "../../storage/free-buffer.ts";
+import { ownsItsMemory } from "../../storage/free-buffer.ts";
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
 import {
@@ -213,7 +213,7 @@ export function readResults(reply: Buffer, to: FrameResults): void {
     }
     const result = reader.next();
     // A large result is the only one in its reply.
-    if (result instanceof Span && at === 0 && reader.at === reply.length) result.isOwn = isAlone(reply);
+    if (result instanceof Span && at === 0 && reader.at === reply.length) result.isOwn = ownsItsMemory(reply);
     to.found(uint16At(reply, at), result);
   }
 }

@@ -2,7 +2,7 @@
 
 import { firstReleases } from "../../config/release.ts";
 import { unknownRequest } from "../../peers/frames.ts";
-import { isAlone } from "../../storage/free-buffer.ts";
+import { ownsItsMemory } from "../../storage/free-buffer.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import {
@@ -387,7 +387,7 @@ export function decodeAnswer(request: Request, frame: Buffer): Result {
   if (frame[0] === AnswerCode.wrongType) return wrongType;
   if (!isFound) return null;
   const value = new Span().of(frame, foundHeaderBytes);
-  value.isOwn = isAlone(frame);
+  value.isOwn = ownsItsMemory(frame);
   return request.code === Code.entry ? [value, frame.readDoubleBE(1)] : value;
 }
 

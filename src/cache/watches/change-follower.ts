@@ -133,7 +133,7 @@ export class ChangeFollower implements Follower {
     const ref = access.refOf(data.store.hash(key), key);
     const nowMs = this.#options.runtime.wallMs() + data.clockOffsetMs;
     if (ref === 0) return undefined;
-    if (access.isOver(ref, nowMs)) return ChangeKind.delete;
+    if (access.isGone(ref, nowMs)) return ChangeKind.delete;
     return access.isStale(ref, nowMs) ? ChangeKind.expire : undefined;
   }
 

@@ -6,7 +6,7 @@ import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { clientAddress } from "../../net/addresses.ts";
 import type { User } from "../../users/user.ts";
-import type { Credentials, From, Users } from "../../users/users.ts";
+import type { Credentials, LoginOrigin, Users } from "../../users/users.ts";
 import { anybody, type Caller, refused, SignedIn } from "../connection/caller.ts";
 import { connectionOf } from "../connection/http-connection.ts";
 import type { KnownHosts } from "./browsers.ts";
@@ -152,7 +152,7 @@ function hostOf({ rawHeaders }: IncomingMessage): string | undefined {
   return undefined;
 }
 
-function fromOf({ socket }: IncomingMessage): From {
+function fromOf({ socket }: IncomingMessage): LoginOrigin {
   return { api: "http", address: clientAddress(socket), isGone: () => socket.destroyed };
 }
 

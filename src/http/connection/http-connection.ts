@@ -6,7 +6,7 @@
 import { type IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Runtime } from "../../base/runtime.ts";
-import { isOfThisMachine } from "../../net/addresses.ts";
+import { isLocalClient } from "../../net/addresses.ts";
 import { type BufferBudget, type BufferHolder, unreportedBytesMax } from "../../net/buffer-budget.ts";
 import { anybody, type Caller } from "./caller.ts";
 import { codingOf } from "./content-coding.ts";
@@ -83,7 +83,7 @@ export class HttpConnection implements BufferHolder {
   constructor(runtime: Runtime, socket: Socket, budget: BufferBudget, handle: (res: HttpAnswer) => void) {
     this.#runtime = runtime;
     this.socket = socket;
-    this.isLocal = isOfThisMachine(socket);
+    this.isLocal = isLocalClient(socket);
     this.#budget = budget;
     this.#handle = handle;
     connections.set(socket, this);

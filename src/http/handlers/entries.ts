@@ -8,7 +8,7 @@ import type { CacheService } from "../../cache/cache-service.ts";
 import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../../cache/keyspace/operation.ts";
 import { isFailure, type Result, wrongTypeError } from "../../cache/keyspace/result.ts";
-import { hasMore, type Put, putOf } from "../../cache/operations/types/entries.ts";
+import { hasMetadata, type Put, putOf } from "../../cache/operations/types/entries.ts";
 import type { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import type { Role } from "../../users/role.ts";
@@ -150,7 +150,7 @@ function put(context: EntryContext, req: IncomingMessage, res: HttpAnswer, key: 
 
 /** A plain set where that suffices, because a put needs feature level 2. */
 function writeOf({ key, value, options }: SetRequest, condition?: "present"): Operation {
-  if (condition === undefined && !hasMore(options)) return setOf(key, value, options.expiry ?? 0);
+  if (condition === undefined && !hasMetadata(options)) return setOf(key, value, options.expiry ?? 0);
   return putOf(key, value, { ...options, if: condition });
 }
 

@@ -5,7 +5,7 @@ import { keyText } from "../../cache/keyspace/key-name.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
 import { atomicBatchOf, Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
 import { Members, scoreAt } from "../../cache/keyspace/packed.ts";
-import { isFailure, isOverLimit, isWrongType, kept, type Result } from "../../cache/keyspace/result.ts";
+import { detached, isFailure, isOverLimit, isWrongType, type Result } from "../../cache/keyspace/result.ts";
 import { scanOf, scanOfStates } from "../../cache/operations/databases.ts";
 import { type Description, State } from "../../cache/operations/types/describe.ts";
 import { clientKey, storedKey } from "../../storage/databases.ts";
@@ -202,7 +202,7 @@ export function run<T extends readonly Result[]>(
     service.execute(atomicBatchOf(parts, partition), (error, results) => {
       if (error !== undefined) return reject(error);
       const failed = (results as T).find(isFailure);
-      if (failed === undefined) resolve(kept(results) as T);
+      if (failed === undefined) resolve(detached(results) as T);
       else if (isWrongType(failed)) reject(new RingcacheError("WRONG_TYPE", "The key's type has changed."));
       else
         reject(

@@ -14,7 +14,7 @@ const fileSizeBytesMax = 1024 * 1024;
  * Related files are replaced one at a time, so a change applies only once two consecutive polls see the same
  * contents.
  */
-const lookEveryMs = 1_000;
+const pollEveryMs = 1_000;
 
 /**
  * Parses the files' contents, given in the order of their paths. Throws a readable error if they are invalid.
@@ -33,7 +33,7 @@ export interface LiveFilesOptions<T> {
 }
 
 /** The result of reading the files. `text` identifies the contents or the error, for detecting changes. */
-interface Finding {
+interface ReadResult {
   readonly text: string;
   readonly contents: readonly Buffer[];
   readonly error?: unknown;
@@ -52,7 +52,7 @@ export class LiveFiles<T> {
   /** The `text` of the last poll. */
   #last: string;
   /** The `text` that was last applied or rejected. */
-  #judged: string;
+  #handled: string;
   #timer: Timer | undefined;
   #isClosed = false;
   #isRefused = false;
@@ -61,16 +61,16 @@ export class LiveFiles<T> {
 
   /** Throws OPTION_INVALID if the files are unreadable or invalid. */
   static async open<T>(options: LiveFilesOptions<T>): Promise<LiveFiles<T>> {
-    const found = await find(options.paths, true);
+    const found = await readFiles(options.paths, true);
     return new LiveFiles(options, found, parsed(options, found));
   }
 
-  private constructor(options: LiveFilesOptions<T>, { text, isOnce }: Finding, value: T) {
+  private constructor(options: LiveFilesOptions<T>, { text, isOnce }: ReadResult, value: T) {
     this.#isOnce = isOnce;
     this.#options = options;
     this.#value = value;
     this.#last = text;
-    this.#judged = text;
+    this.#handled = text;
     if (!isOnce) this.#arm();
   }
 
@@ -90,7 +90,7 @@ export class LiveFiles<T> {
 
   /** Reloads immediately, assuming that all files have been replaced. */
   async reload(): Promise<void> {
-    if (!this.#isOnce) this.#judge(await find(this.#options.paths));
+    if (!this.#isOnce) this.#apply(await readFiles(this.#options.paths));
   }
 
   close(): void {
@@ -101,19 +101,19 @@ export class LiveFiles<T> {
 
   #arm(): void {
     if (this.#isClosed) return;
-    this.#timer = this.#options.runtime.after(lookEveryMs, () => void this.#look());
+    this.#timer = this.#options.runtime.after(pollEveryMs, () => void this.#poll());
   }
 
-  async #look(): Promise<void> {
-    const found = await find(this.#options.paths);
-    if (found.text === this.#last) this.#judge(found);
+  async #poll(): Promise<void> {
+    const found = await readFiles(this.#options.paths);
+    if (found.text === this.#last) this.#apply(found);
     this.#last = found.text;
     this.#arm();
   }
 
-  #judge(found: Finding): void {
-    if (this.#isClosed || found.text === this.#judged) return;
-    this.#judged = found.text;
+  #apply(found: ReadResult): void {
+    if (this.#isClosed || found.text === this.#handled) return;
+    this.#handled = found.text;
     const { what, log } = this.#options;
     try {
       const value = parsed(this.#options, found);
@@ -129,7 +129,7 @@ export class LiveFiles<T> {
   }
 }
 
-function parsed<T>({ what, parse, isRaw }: LiveFilesOptions<T>, { contents, error }: Finding): T {
+function parsed<T>({ what, parse, isRaw }: LiveFilesOptions<T>, { contents, error }: ReadResult): T {
   try {
     if (error !== undefined) throw error;
     return parse(isRaw === true ? contents : contents.map(normalizeLines));
@@ -139,7 +139,7 @@ function parsed<T>({ what, parse, isRaw }: LiveFilesOptions<T>, { contents, erro
 }
 
 /** `mayBePipe` also allows pipes, such as those from the shell's `<(…)`. */
-async function find(paths: readonly string[], mayBePipe = false): Promise<Finding> {
+async function readFiles(paths: readonly string[], mayBePipe = false): Promise<ReadResult> {
   let isOnce = false;
   try {
     const contents: Buffer[] = [];

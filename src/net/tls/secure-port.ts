@@ -27,7 +27,7 @@ export interface ServerTls {
 const handshakeTimeout = 5_000;
 /** Beyond this, the oldest pending handshake is dropped. */
 const handshakesMax = 256;
-const tellEveryMs = 60_000;
+const logEveryMs = 60_000;
 
 /** Options for a server that is then passed to {@link securePort}. */
 export function serverOptions({ certificates, clientAuth }: ServerTls): TlsOptions {
@@ -50,7 +50,7 @@ export interface SecurePortOptions {
 export function securePort(server: Server, options: SecurePortOptions): PortServer {
   const { tls } = options;
   const endHandshakes = boundHandshakes(server);
-  tellFailures(server, options);
+  logFailures(server, options);
   tls.certificates.onChange((certificates) => server.setSecureContext(certificates));
   server.on("secureConnection", (socket) => {
     // Until version 26, Node leaves a connection open after receiving invalid TLS data.
@@ -75,21 +75,21 @@ export function securePort(server: Server, options: SecurePortOptions): PortServ
 /** Returns a function that aborts all pending handshakes. */
 function boundHandshakes(server: Server): () => void {
   /** Keyed by remote address, because Node uses different socket objects before and after the handshake. */
-  const underWay = new Map<string, Socket>();
+  const pending = new Map<string, Socket>();
   const origin = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`;
   server.on("connection", (socket) => {
     const from = origin(socket);
-    underWay.set(from, socket);
+    pending.set(from, socket);
     socket.on("close", () => {
-      if (underWay.get(from) === socket) underWay.delete(from);
+      if (pending.get(from) === socket) pending.delete(from);
     });
-    if (underWay.size <= handshakesMax) return;
-    const [oldest] = underWay.values();
+    if (pending.size <= handshakesMax) return;
+    const [oldest] = pending.values();
     oldest!.destroy();
   });
-  server.on("secureConnection", (socket) => underWay.delete(origin(socket)));
+  server.on("secureConnection", (socket) => pending.delete(origin(socket)));
   return () => {
-    for (const socket of [...underWay.values()]) socket.destroy();
+    for (const socket of [...pending.values()]) socket.destroy();
   };
 }
 
@@ -101,9 +101,9 @@ interface TlsError extends NodeJS.ErrnoException {
 const plainCodes = new Set(["ERR_SSL_HTTP_REQUEST", "ERR_SSL_WRONG_VERSION_NUMBER"]);
 
 /** Logs failed handshakes for the operator, because the client learns little about the cause. */
-function tellFailures(server: Server, { api, runtime, log }: SecurePortOptions): void {
+function logFailures(server: Server, { api, runtime, log }: SecurePortOptions): void {
   let failures = 0;
-  let toldMs = Number.NEGATIVE_INFINITY;
+  let loggedAtMs = Number.NEGATIVE_INFINITY;
   // An HTTPS server's own listener would treat the failure as a bad request.
   server.removeAllListeners("tlsClientError");
   server.on("tlsClientError", (error: TlsError, socket) => {
@@ -111,8 +111,8 @@ function tellFailures(server: Server, { api, runtime, log }: SecurePortOptions):
     // The client disconnected, as TCP health checks do.
     if (error.code === "ECONNRESET") return;
     failures++;
-    if (runtime.monotonicMs() - toldMs < tellEveryMs) return;
-    toldMs = runtime.monotonicMs();
+    if (runtime.monotonicMs() - loggedAtMs < logEveryMs) return;
+    loggedAtMs = runtime.monotonicMs();
     const why = plainCodes.has(error.code ?? "")
       ? "the client doesn't use TLS"
       : (error.reason ?? messageOf(error));

@@ -6,7 +6,7 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
-import { kept, type Result } from "../../cache/keyspace/result.ts";
+import { detached, type Result } from "../../cache/keyspace/result.ts";
 import { atomicBatchOperationsMax } from "../../cache/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { type Key, Span } from "../../storage/span.ts";
@@ -226,7 +226,7 @@ class ChunkedOperations {
       const skipped = limited ? 1 : 0;
       for (let n = skipped; n < results.length; n++) {
         // A result must be copied to remain valid after this tick.
-        const result = kept(results[n]!);
+        const result = detached(results[n]!);
         this.#hold(sizeOf(result));
         this.#results[places[n - skipped]!] = result;
       }

@@ -41,9 +41,9 @@ function keysRefusal(
 }
 
 function mayHear(user: User, { hears }: CommandSpec, args: readonly Buffer[]): boolean {
-  if (hears === "first") return user.mayHear(args[1]!);
+  if (hears === "first") return user.mayUseChannel(args[1]!);
   const names = args.slice(1);
   return hears === "all"
-    ? names.every((name) => user.mayHear(name))
-    : names.every((name) => user.mayHearAll(name));
+    ? names.every((name) => user.mayUseChannel(name))
+    : names.every((name) => user.mayUseChannelPattern(name));
 }

@@ -5,7 +5,7 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
-import { kept, type Result } from "../../cache/keyspace/result.ts";
+import { detached, type Result } from "../../cache/keyspace/result.ts";
 import type { Listener } from "../../cache/protocol/answers.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
@@ -120,7 +120,7 @@ export class ReplyGroup implements Listener {
 
   #kept(result: Result): Result {
     const at = this.#stashedBytes;
-    if (!(result instanceof Span) || result.isOwn || at + result.length > stashBytes) return kept(result);
+    if (!(result instanceof Span) || result.isOwn || at + result.length > stashBytes) return detached(result);
     this.#stash ??= this.#call.context.buffers.take(stashBytes);
     copyBytes(result.bytes, result.from, result.to, this.#stash, at);
     this.#stashedBytes += result.length;

@@ -1,6 +1,6 @@
 /** Long commands as generators. The scheduler resumes them, so other clients are served between any two steps. */
 import { atomicBatchOf, type Operation, type Request } from "../../cache/keyspace/operation.ts";
-import { type Failure, isFailure, kept, type Result } from "../../cache/keyspace/result.ts";
+import { detached, type Failure, isFailure, type Result } from "../../cache/keyspace/result.ts";
 import { type Events, labelOf } from "../../cache/operations/types/label.ts";
 import type { Call, Handler } from "./call.ts";
 
@@ -42,7 +42,7 @@ export function runSteps<T>(call: Call, steps: Steps<T>, then: (value: T) => voi
     else if ("holdBytes" in step) hold(step.holdBytes);
     else {
       call.execute(step, (error, result) =>
-        error === undefined ? resume(kept(result)) : finish(() => call.fail(error)),
+        error === undefined ? resume(detached(result)) : finish(() => call.fail(error)),
       );
     }
   };

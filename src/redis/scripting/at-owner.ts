@@ -5,12 +5,12 @@
 import type { Keyspace, ScriptRunner } from "../../cache/keyspace/keyspace.ts";
 import { Code, type Operation } from "../../cache/keyspace/operation.ts";
 import {
+  detached,
   type Failure,
   isFailure,
   isLimitError,
   isOverLimit,
   isOverScriptLimit,
-  kept,
   limitPrefix,
   type Result,
 } from "../../cache/keyspace/result.ts";
@@ -215,7 +215,7 @@ class OwnerHost implements ScriptHost {
       if (isOverLimit(result)) return this.#stop((result as Failure).failure);
       if (result instanceof Span) readBytes += result.length;
       if (outputBytes(space) + readBytes > outputBytesMax) return this.#stop(tooMuchWork);
-      results.push(operations.length === 1 ? result : kept(result));
+      results.push(operations.length === 1 ? result : detached(result));
     }
     const out = this.#out;
     out.protocol = protocol;

@@ -7,7 +7,7 @@ import { Scheduler } from "../../base/scheduler.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
 import type { Batch } from "../../cache/routing/batch.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
-import { isExposed, isOfThisMachine } from "../../net/addresses.ts";
+import { isExposed, isLocalClient } from "../../net/addresses.ts";
 import { BufferBudget, defaultBuffersBytesMax } from "../../net/buffer-budget.ts";
 import { ClientListener } from "../../net/client-listener.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -263,7 +263,7 @@ class ServerContext implements RedisContext {
     });
     this.#front.enter(connection);
     // A connection that was reset before it was accepted has no remote address.
-    const isLocal = socket.remoteAddress === undefined ? !isExposed(host) : isOfThisMachine(socket);
+    const isLocal = socket.remoteAddress === undefined ? !isExposed(host) : isLocalClient(socket);
     if (this.#isProtected && !isLocal) connection.dismiss(denied);
   }
 

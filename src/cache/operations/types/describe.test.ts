@@ -7,7 +7,7 @@ import { Compression } from "../../keyspace/entry.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes } from "../../keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../keyspace/operation.ts";
-import { kept, type Result } from "../../keyspace/result.ts";
+import { detached, type Result } from "../../keyspace/result.ts";
 import { scanOf, scanOfStates } from "../databases.ts";
 import { execute } from "../execute.ts";
 import { State } from "./describe.ts";
@@ -21,7 +21,7 @@ function withEntries(entries: Readonly<Record<string, Put>>): (request: Operatio
   let lsn = 0;
   const run = (request: Operation, nowMs: number): Result => {
     space.begin(nowMs, ++lsn, false);
-    return kept(execute(space, request));
+    return detached(execute(space, request));
   };
   for (const [key, put] of Object.entries(entries))
     run(putOf(Buffer.from(key), Buffer.from("v"), put), 1_000);

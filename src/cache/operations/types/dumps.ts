@@ -76,7 +76,7 @@ export const restore: Execute = (space, { keys, values, numbers, flags }) => {
   }
   const hash = new TimedHash(expiresAtMs);
   const fields = fieldsOf(body);
-  while (fields.next()) if (!fields.isOver(space.nowMs)) hash.keep(fields, fields.expiresAtMs);
+  while (fields.next()) if (!fields.isExpired(space.nowMs)) hash.keep(fields, fields.expiresAtMs);
   const { value, endsAtMs } = hash.stored();
   if (hash.count === 0) space.delete(key);
   else space.setFlagged(key, value, endsAtMs);
@@ -93,10 +93,10 @@ export function orderCheck(type: number): (member: Members, name: Span) => boole
   let before = Number.NEGATIVE_INFINITY;
   let last: Span | undefined;
   return ({ score }, name) => {
-    const isBehind =
+    const isAfter =
       score > before || (score === before && (last === undefined || compareNames(last, name) < 0));
     [before, last] = [score, name];
-    return isBehind;
+    return isAfter;
   };
 }
 

@@ -5,8 +5,8 @@ import { Flag } from "../../../storage/extension.ts";
 import { decodeEffects, encodeEffects } from "../../keyspace/effects.ts";
 import { Compression } from "../../keyspace/entry.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
-import { Code, type Given, type Operation, ofKey, operation } from "../../keyspace/operation.ts";
-import { kept, type Result } from "../../keyspace/result.ts";
+import { Code, type Operation, type OperationArguments, ofKey, operation } from "../../keyspace/operation.ts";
+import { detached, type Result } from "../../keyspace/result.ts";
 import type { Partition } from "../../partition/partition.ts";
 import { applyEffects, isApplicable } from "../../sync/apply.ts";
 import { execute } from "../execute.ts";
@@ -30,7 +30,7 @@ beforeEach(() => {
 /** Executes the operation, replicates its effects, and checks that the replica matches. */
 function run(request: Operation): Result {
   space.begin(nowMs, lsn + 1, true, true);
-  const result = kept(execute(space, request));
+  const result = detached(execute(space, request));
   if (space.changes > 0) lsn++;
   const { effects } = decodeEffects(encodeEffects(Buffer.alloc(0), space.effects));
   for (const effect of effects) expect(isApplicable(replica, effect, true)).toBe(true);
@@ -39,7 +39,7 @@ function run(request: Operation): Result {
   return result;
 }
 
-const one = (code: Code, given: Given = {}, ...keys: string[]): Result =>
+const one = (code: Code, given: OperationArguments = {}, ...keys: string[]): Result =>
   run(operation(code, (keys.length > 0 ? keys : ["k"]).map(bytes), given));
 const put = (value: string, given: Put = {}): ReturnType<typeof storedOf> =>
   storedOf(run(putOf(bytes("k"), bytes(value), given)));

@@ -74,7 +74,7 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
 export const exemptLevel = 4;
 
 /** Whether the options need {@link put} rather than a plain set. */
-export function hasMore({ flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt }: Put): boolean {
+export function hasMetadata({ flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt }: Put): boolean {
   return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt === true;
 }
 
@@ -281,11 +281,11 @@ export interface Found {
 export const find: Execute = (space, { keys }) => {
   const entry = space.find(keys[0]!);
   if (entry === undefined) return null;
-  return resultOf(space, isLarge(entry.flags) ? asOne(space, keys[0]!, entry) : entry);
+  return resultOf(space, isLarge(entry.flags) ? asSingleEntry(space, keys[0]!, entry) : entry);
 };
 
 /** Packs a large collection into a single entry. Returns just the head if it is too large. */
-function asOne(space: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
+function asSingleEntry(space: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
   const { type, endsAtMs, version } = head;
   const large = Large.of(space, key, type, spanOf(head.stored));
   if (large.head.sizeBytes > storedBytesMax) return head;

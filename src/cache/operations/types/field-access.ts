@@ -6,7 +6,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { Code, type Operation } from "../../keyspace/operation.ts";
 import { answerBytesMax, tooMany } from "../../keyspace/packed.ts";
-import { isFailure, kept, type Result } from "../../keyspace/result.ts";
+import { detached, isFailure, type Result } from "../../keyspace/result.ts";
 import { Savepoint } from "../../keyspace/rollback.ts";
 import { hasMembers, removeMembers } from "./collections.ts";
 import { hashExpire, persists } from "./field-expiry.ts";
@@ -26,7 +26,7 @@ export const hashGetDelete: Execute = (space, { keys, values }) =>
  */
 export const hashGetExpire: Execute = (space, { keys, values, numbers, flags }) => {
   const expiry = numbers[0]!;
-  const isRemoved = flags !== persists && isOver(space, expiry);
+  const isRemoved = flags !== persists && isInPast(space, expiry);
   return getThen(space, keys[0]!, values, isRemoved, (found) =>
     isRemoved ? remove(space, keys[0]!, found) : expire(space, keys[0]!, found, expiry, flags),
   );
@@ -52,7 +52,7 @@ export const hashSetExpire: Execute = (space, operation) => {
     const keepsExpiry = (flags & FieldFlag.keepExpiry) !== 0;
     let result: Result = setFields(space, key, values, { onlyIfNew: false, keepsExpiry });
     if (!isFailure(result) && expiry !== 0)
-      result = isOver(space, expiry) ? remove(space, key, fields) : expire(space, key, fields, expiry);
+      result = isInPast(space, expiry) ? remove(space, key, fields) : expire(space, key, fields, expiry);
     if (!isFailure(result)) return 1;
     savepoint.rollBack();
     return result;
@@ -89,13 +89,13 @@ function getThen(
   for (const [i, value] of (read as (Span | null)[]).entries()) once[firsts[i]!] = value;
   const each = isRemoved ? once : names.eachOf(once);
   if (each.reduce((sum, value) => sum + (value?.length ?? 0), 0) > answerBytesMax) return tooMany;
-  const values = kept(each);
+  const values = detached(each);
   const found = fields.filter((_, i) => once[i] instanceof Span);
   const changed = found.length === 0 ? null : change(found);
   return isFailure(changed) ? changed : values;
 }
 
-function isOver({ nowMs }: Keyspace, expiry: number): boolean {
+function isInPast({ nowMs }: Keyspace, expiry: number): boolean {
   return expiryAt(expiry, nowMs) <= nowMs;
 }
 

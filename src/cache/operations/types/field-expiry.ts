@@ -46,7 +46,7 @@ export const hashExpire: Execute = (space, operation) => {
   const expiresAtMs = flags === persists ? 0 : expiryAt(numbers[0]!, space.nowMs);
   const results = values.map(({ bytes, from, to }) => {
     const i = names.indexOf(bytes, from, to);
-    const result = judge(after[i], expiresAtMs, flags, space.nowMs);
+    const result = resultCodeOf(after[i], expiresAtMs, flags, space.nowMs);
     if (result === done) after[i] = expiresAtMs;
     else if (result === removed) after[i] = undefined;
     return result;
@@ -65,7 +65,7 @@ export const hashExpire: Execute = (space, operation) => {
  * The result code for one field. `before` is its current expiry: 0 for none, undefined if the field is
  * missing.
  */
-function judge(before: number | undefined, expiresAtMs: number, flags: number, nowMs: number): number {
+function resultCodeOf(before: number | undefined, expiresAtMs: number, flags: number, nowMs: number): number {
   if (before === undefined) return noField;
   if (flags === persists) return before === 0 ? noExpiry : done;
   if ((flags & ExpireFlag.ifNone) !== 0 && before !== 0) return refused;
@@ -125,7 +125,7 @@ class Fields {
       return;
     }
     const all = fieldsOf(this.#found);
-    while (all.next()) if (!all.isOver(this.#nowMs)) visit(all, all.expiresAtMs);
+    while (all.next()) if (!all.isExpired(this.#nowMs)) visit(all, all.expiresAtMs);
   }
 }
 

@@ -9,6 +9,7 @@ import {
   decodeHead,
   encodeHead,
   type Fragment,
+  firstNodeNumber,
   fragmentBytesOf,
   fragmentOf,
   type Head,
@@ -16,7 +17,6 @@ import {
   idBytes,
   isReserved,
   newId,
-  nodesFrom,
   numberOf,
   originOf,
   storedIn,
@@ -92,13 +92,13 @@ export class Large {
       fragments: type === Type.list ? 0 : fragmentsWanted({ count, sizeBytes }),
       root: 0,
       height: 0,
-      next: nodesFrom,
+      next: firstNodeNumber,
     };
     const large = new Large(space, key, type, head);
     // Copy the members first, because they may point into an entry that is about to change.
     const fragmentsWith = head.fragments === 0 ? [] : large.#divided(members);
     const ordered = large.#hasRanks ? spanOf(Buffer.from(members.buffer)) : undefined;
-    if (ordered !== undefined) large.ranks.fill(ordered);
+    if (ordered !== undefined) large.ranks.build(ordered);
     space.setFlagged(key, large.#encoded(), endsAtMs);
     for (const [number, value] of fragmentsWith) space.setFlagged(fragmentOf(head, number), value, 0);
   }
@@ -212,12 +212,12 @@ export class Large {
   }
 
   /**
-   * Visits the members whose hashes are at or above the cursor, fragment by fragment, while `goesOn` returns
+   * Visits the members whose hashes are at or above the cursor, fragment by fragment, while `shouldContinue` returns
    * true. Returns the next cursor, which is 2^32 at the end.
    */
-  scan(cursor: number, visit: (all: Members) => void, goesOn: () => boolean): number {
+  scan(cursor: number, visit: (all: Members) => void, shouldContinue: () => boolean): number {
     let from = cursor;
-    while (from < hashes && goesOn()) {
+    while (from < hashes && shouldContinue()) {
       const number = numberOf(this.head, from);
       const { first, end } = hashesOf(this.head, number);
       const all = this.#all(number);
@@ -306,12 +306,12 @@ export class Large {
     const to = head.fragments++;
     const from = originOf(to);
     const divided = this.#divided(spanOf(this.#membersOf(from)));
-    const goes = divided.get(to);
-    if (goes === undefined) return;
+    const moved = divided.get(to);
+    if (moved === undefined) return;
     const stays = divided.get(from);
     if (stays === undefined) space.remove(fragmentOf(head, from));
     else space.setFlagged(fragmentOf(head, from), stays, 0);
-    space.setFlagged(fragmentOf(head, to), goes, 0);
+    space.setFlagged(fragmentOf(head, to), moved, 0);
   }
 
   #join(): void {

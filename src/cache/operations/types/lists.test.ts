@@ -3,9 +3,9 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { PartitionPair } from "../../../../tests/support/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { spanOf } from "../../../storage/span.ts";
-import { fragmentation, newId, nodesFrom } from "../../keyspace/fragments.ts";
+import { firstNodeNumber, fragmentation, newId } from "../../keyspace/fragments.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
-import { Code, type Given } from "../../keyspace/operation.ts";
+import { Code, type OperationArguments } from "../../keyspace/operation.ts";
 import { Members } from "../../keyspace/packed.ts";
 import { Ranks } from "../../keyspace/ranks.ts";
 import { wrongType } from "../../keyspace/result.ts";
@@ -30,7 +30,8 @@ function textsOf(packed: unknown): string[] {
   return texts;
 }
 
-const ask = (code: Code, given: Given = {}, keys = ["l"]): unknown => pair.one(code, keys, given);
+const ask = (code: Code, given: OperationArguments = {}, keys = ["l"]): unknown =>
+  pair.one(code, keys, given);
 const all = (key = "l"): string[] => textsOf(ask(Code.listRange, { numbers: [0, -1] }, [key]));
 
 /** Few distinct values, so that duplicates occur, and one that is larger than a fragment. */
@@ -161,9 +162,9 @@ test("a list keeps working when its fragment numbers wrap around", () => {
   const ranks = new Ranks(space, head, Type.list);
   const text = "a member of some length".repeat(5);
   const packed = spanOf(Buffer.concat([Buffer.of(text.length), bytes(text)]));
-  ranks.fill(packed);
+  ranks.build(packed);
   for (let i = 1; i < 200; i++) ranks.insert(i, packed);
   expect(head.next).toBeLessThan(next);
-  expect(head.next).toBeGreaterThan(nodesFrom);
+  expect(head.next).toBeGreaterThan(firstNodeNumber);
   expect(textsOf(ranks.slice(0, 200).latin1)).toEqual(new Array(200).fill(text));
 });

@@ -268,7 +268,7 @@ export const listMove: Execute = (space, operation) => {
   const value = spanOf(Buffer.from(member.bytes.subarray(member.nameFrom, member.nameTo)));
   const flags = (operation.flags & ListFlag.toLast) === 0 ? 0 : ListFlag.last;
   // Push first, as Redis does, so that rotating a one-element list doesn't delete the key.
-  const pushed = carryOut(space, listPush, {
+  const pushed = executeAs(space, listPush, {
     code: Code.listPush,
     keys: [to],
     values: [value],
@@ -276,12 +276,12 @@ export const listMove: Execute = (space, operation) => {
     flags,
   });
   if (isFailure(pushed)) return pushed;
-  carryOut(space, listTake, { code: Code.listTake, keys: [from], values: [], numbers: [1], flags: last });
+  executeAs(space, listTake, { code: Code.listTake, keys: [from], values: [], numbers: [1], flags: last });
   return value;
 };
 
 /** Executes a sub-operation and attributes the changes to it, for keyspace notifications. */
-function carryOut(space: Keyspace, execute: Execute, operation: Operation): Result {
+function executeAs(space: Keyspace, execute: Execute, operation: Operation): Result {
   space.by = operation;
   return execute(space, operation);
 }

@@ -6,7 +6,7 @@ import { mutants } from "../../../base/mutants.ts";
 import type { Key, Span } from "../../../storage/span.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
-import { kept, type Result } from "../../keyspace/result.ts";
+import { detached, type Result } from "../../keyspace/result.ts";
 import type { Load, Waiter } from "../../keyspace/single-flight.ts";
 
 /**
@@ -39,7 +39,7 @@ export const Status = {
 } as const;
 export type Status = (typeof Status)[keyof typeof Status];
 
-export const askAgain: Result = [Status.again, 0, 0, null];
+export const retryResult: Result = [Status.again, 0, 0, null];
 
 /** The result of a `put` that was not stored, when the key may still hold a value from before the load. */
 const notStored: Result = [0, 0, 0];
@@ -71,8 +71,8 @@ export function completeLoad(
   const names = tags.map(({ buffer }) => buffer);
   // A factory that finds nothing may not know the tags of what it was looking for.
   const isOutdated = (isNothing && load.isLate) || loads.isOutdated(load, names);
-  tellAll(space, load, [Status.made, 0, 0, found], isOutdated);
-  if (loads.counts(load, names)) return loads.voidingUpTo(load.name, load.id, store);
+  notifyWaiters(space, load, [Status.made, 0, 0, found], isOutdated);
+  if (loads.mayStore(load, names)) return loads.voidingUpTo(load.name, load.id, store);
   const entry = space.peekAny(key);
   // `expire` voids a load too, but keeps the old value.
   return load.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
@@ -82,13 +82,13 @@ export function completeLoad(
  * Queues the load's result for its waiters. With `isOutdated`, those that arrived after the invalidation must
  * retry instead.
  */
-export function tellAll(space: Keyspace, { waiters }: Load, result: Result, isOutdated: boolean): void {
+export function notifyWaiters(space: Keyspace, { waiters }: Load, result: Result, isOutdated: boolean): void {
   if (waiters.length === 0) return;
-  const isTold = ({ isLate }: Waiter): boolean => !isOutdated || !isLate || mutants.shareOutdated;
-  const told = waiters.filter(isTold);
-  const others = waiters.filter((waiter) => !isTold(waiter));
+  const getsResult = ({ isLate }: Waiter): boolean => !isOutdated || !isLate || mutants.shareOutdated;
+  const recipients = waiters.filter(getsResult);
+  const others = waiters.filter((waiter) => !getsResult(waiter));
   space.completedLoads = [
-    { waiters: told, result: kept(result) },
-    { waiters: others, result: askAgain },
+    { waiters: recipients, result: detached(result) },
+    { waiters: others, result: retryResult },
   ];
 }

@@ -12,10 +12,10 @@ import { noBytes } from "../../keyspace/limits.ts";
 import { Code, type Operation, operation, type Request } from "../../keyspace/operation.ts";
 import type { Result } from "../../keyspace/result.ts";
 import { type Found, foundOf, resultOf } from "./entries.ts";
-import { askAgain, Status, type Token, tellAll } from "./load-completion.ts";
+import { notifyWaiters, retryResult, Status, type Token } from "./load-completion.ts";
 import type { Execute } from "./strings.ts";
 
-export interface Load {
+export interface LoadRequest {
   /** The caller's incarnation and its ID for this call, so that a retry gets the same token. */
   readonly holder: string;
   readonly call: number;
@@ -29,7 +29,7 @@ export interface Load {
    */
   readonly eager: number;
   /** Wait for the load even if there is a stale value. */
-  readonly isPatient: boolean;
+  readonly waitsForLoad: boolean;
   /** The caller loads even if there is a fresh value, or a running load. Needs {@link forcedLoadLevel}. */
   readonly isForced?: boolean;
   /** The session of a reader that will keep the result in its near cache; absent otherwise. */
@@ -53,10 +53,10 @@ export interface Loaded {
   readonly cause: string | undefined;
 }
 
-export function loadOf(key: Uint8Array, load: Load): Operation {
-  const { holder, call, lifeMs, waitMs, eager, isPatient, reader = -1 } = load;
+export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
+  const { holder, call, lifeMs, waitMs, eager, waitsForLoad, reader = -1 } = load;
   return operation(Code.load, [key], {
-    flags: load.isForced === true ? forced : isPatient ? 1 : 0,
+    flags: load.isForced === true ? forced : waitsForLoad ? 1 : 0,
     numbers: [call, lifeMs, waitMs, eager, reader],
     values: [Buffer.from(holder, "latin1")],
   });
@@ -82,8 +82,8 @@ export function loadedOf(result: Result): Loaded {
   };
 }
 
-/** Further values of the flags, where 1 means `isPatient`. */
-const whileThere = 2;
+/** Further values of the flags, where 1 means `waitsForLoad`. */
+const untilRemoved = 2;
 const forced = 3;
 /** Owners of a lower feature level would treat a forced load as an ordinary one. */
 export const forcedLoadLevel = 3;
@@ -92,9 +92,9 @@ export const forcedLoadLevel = 3;
  * Waits up to `waitMs` for the entry to be removed or to expire, without loading. A removal wakes only one
  * waiter.
  */
-export function waitWhileThere(key: Uint8Array, waitMs: number): Operation {
+export function waitUntilRemoved(key: Uint8Array, waitMs: number): Operation {
   return operation(Code.load, [key], {
-    flags: whileThere,
+    flags: untilRemoved,
     numbers: [0, 0, waitMs, 0, -1],
     values: [noBytes],
   });
@@ -114,10 +114,10 @@ export function blockingMsOf(request: Request): number {
 export const load: Execute = (space, { keys, numbers, values, flags }) => {
   const key = keys[0]!;
   const [call, lifeMs, waitMs, eager, reader] = numbers as readonly [number, number, number, number, number];
-  if (flags === whileThere) return awaitChange(space, key, waitMs);
+  if (flags === untilRemoved) return awaitChange(space, key, waitMs);
   const holder = values[0]!.buffer.toString("latin1");
   const entry = space.find(key);
-  if (flags !== forced && entry !== undefined && !entry.isStale && !isOld(space, entry, eager)) {
+  if (flags !== forced && entry !== undefined && !entry.isStale && !isDueForRefresh(space, entry, eager)) {
     const place = reader < 0 ? -1 : space.readers?.register(reader, key);
     return [Status.hit, 0, 0, resultOf(space, entry, place)];
   }
@@ -129,14 +129,15 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   if (granted !== undefined) return [Status.granted, space.ownershipEpoch, granted.id, found];
   const running = flags === forced ? undefined : loads.of(name);
   if (running !== undefined) {
-    const isPatient = waitMs > 0 && (entry === undefined || (flags === 1 && entry.isStale));
-    if (!isPatient)
+    const waitsForLoad = waitMs > 0 && (entry === undefined || (flags === 1 && entry.isStale));
+    if (!waitsForLoad)
       return [running.isLate ? Status.late : Status.others, space.ownershipEpoch, running.id, found];
     if (loads.isFull) return [Status.full, 0, 0, found];
     space.awaited = { what: running, waitMs };
     return null;
   }
-  if (flags !== forced && entry !== undefined && loads.isResting(name)) return [Status.others, 0, 0, found];
+  if (flags !== forced && entry !== undefined && loads.isBackingOff(name))
+    return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
   const begun = loads.begin(name, holder, call, lifeMs, space.version - 1);
   return begun === undefined
@@ -146,14 +147,14 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
 
 function awaitChange(space: Keyspace, key: Key, waitMs: number): Result {
   const entry = space.peek(key);
-  if (entry === undefined || space.loads.isFull) return askAgain;
+  if (entry === undefined || space.loads.isFull) return retryResult;
   const leftMs = entry.expiresAtMs === 0 ? waitMs : Math.max(entry.expiresAtMs - space.nowMs, 1);
   space.awaited = { what: nameOf(key), waitMs: Math.min(waitMs, leftMs) };
   return null;
 }
 
 /** Whether enough of the TTL has passed for one caller to refresh the entry before all callers miss. */
-function isOld(space: Keyspace, { extension, expiresAtMs, flags }: Entry, eager: number): boolean {
+function isDueForRefresh(space: Keyspace, { extension, expiresAtMs, flags }: Entry, eager: number): boolean {
   const { storedAtMs } = extension;
   if (eager === 0 || storedAtMs === 0 || expiresAtMs === 0 || (flags & Flag.nothing) !== 0) return false;
   return space.nowMs - storedAtMs >= ((expiresAtMs - storedAtMs) * eager) / 1_000;
@@ -172,29 +173,29 @@ export interface Abandonment {
   /** See {@link Loaded.cause}. Needs {@link failureCauseLevel}. */
   readonly cause?: string | undefined;
   /** Backoff before the next load, which applies only while there is a stale value. */
-  readonly restMs?: number;
+  readonly backoffMs?: number;
 }
 
 export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonment): Operation {
-  const { outcome, message = "", cause, restMs = 0 } = abandonment;
+  const { outcome, message = "", cause, backoffMs = 0 } = abandonment;
   return operation(Code.abandon, [key], {
     flags: Outcome[outcome],
-    numbers: [token.ownershipEpoch, token.id, restMs],
+    numbers: [token.ownershipEpoch, token.id, backoffMs],
     values: (cause === undefined ? [message] : [message, cause]).map((text) => Buffer.from(text, "utf8")),
   });
 }
 
 /** See {@link abandonOf}. Returns 1 if the token was valid, else 0. */
 export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
-  const [ownershipEpoch, id, restMs] = numbers as readonly [number, number, number];
+  const [ownershipEpoch, id, backoffMs] = numbers as readonly [number, number, number];
   const running = ownershipEpoch === space.ownershipEpoch ? space.loads.end(id) : undefined;
   if (running === undefined) return 0;
-  if (!running.isVoid) space.loads.failed(nameOf(keys[0]!), restMs);
+  if (!running.isVoid) space.loads.failed(nameOf(keys[0]!), backoffMs);
   const entry = space.peekAny(keys[0]!);
   const found = flags === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
   const reason = values.map(({ buffer }) => new Span().of(buffer));
   // A load without a value reports no tags, so any invalidation may have affected it.
   const isOutdated = flags === Outcome.nothing && running.isLate;
-  tellAll(space, running, [statusOf[flags as 0] ?? Status.again, 0, 0, found, ...reason], isOutdated);
+  notifyWaiters(space, running, [statusOf[flags as 0] ?? Status.again, 0, 0, found, ...reason], isOutdated);
   return 1;
 };

@@ -2,7 +2,7 @@
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import { inRedisOrder } from "../../keyspace/integer-sets.ts";
-import { answerBytesMaxOf, answerMembersMax, placesOf, tooMany } from "../../keyspace/packed.ts";
+import { answerBytesMaxOf, answerMembersMax, offsetsOf, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, wrongType } from "../../keyspace/result.ts";
 import { collectionOf } from "./collections.ts";
 import { Large } from "./large.ts";
@@ -20,19 +20,19 @@ export const drawnMax = 16_384;
 export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
   if (found === undefined) return wrongType;
-  const [count, drawn] = numbers as [number, number];
-  if (space.isLarge) return drawFrom(Large.of(space, keys[0]!, flags, found), count, drawn);
-  return choose(flags, found, count, drawn);
+  const [count, seed] = numbers as [number, number];
+  if (space.isLarge) return drawFrom(Large.of(space, keys[0]!, flags, found), count, seed);
+  return choose(flags, found, count, seed);
 };
 
-function choose(type: number, found: Span, count: number, drawn: number): Span | Failure {
-  const places = placesOf(type, found);
+function choose(type: number, found: Span, count: number, seed: number): Span | Failure {
+  const places = offsetsOf(type, found);
   const all = places.length - 1;
   if (all === 0 || count >= all) return type === Type.set ? inRedisOrder(found) : found;
   if (count < -repeatedMax) return tooMany;
   const parts: Uint8Array[] = [];
   let sizeBytes = 0;
-  for (const i of chosenOf(all, count, drawn)) {
+  for (const i of chosenOf(all, count, seed)) {
     const [from, to] = [places[i]!, places[i + 1]!];
     parts.push(found.bytes.subarray(from, to));
     sizeBytes += to - from;
@@ -45,21 +45,21 @@ function choose(type: number, found: Span, count: number, drawn: number): Span |
  * Samples a large collection from randomly chosen fragments. Reads all of it only if at least half of the
  * members are wanted.
  */
-export function drawFrom(large: Large, count: number, drawn: number): Span | Failure {
+export function drawFrom(large: Large, count: number, seed: number): Span | Failure {
   const { head, type } = large;
   if (2 * count >= head.count) {
     const wanted = Math.min(count, head.count);
     const expectedBytes = (head.sizeBytes * wanted) / head.count;
     const isOver = head.count > answerMembersMax || expectedBytes > answerBytesMaxOf(type, wanted);
-    return isOver ? tooMany : choose(type, large.whole(), count, drawn);
+    return isOver ? tooMany : choose(type, large.whole(), count, seed);
   }
   if (Math.abs(count) > drawnMax) return tooMany;
-  const next = chance(drawn);
+  const next = seededRandom(seed);
   const names = new Set<string>();
   const parts: Uint8Array[] = [];
   for (let sizeBytes = 0; parts.length < Math.abs(count); ) {
     const near = large.near(next(hashes));
-    const places = placesOf(type, near);
+    const places = offsetsOf(type, near);
     if (places.length === 1) continue;
     const i = next(places.length - 1);
     const member = near.bytes.subarray(places[i]!, places[i + 1]!);
@@ -72,8 +72,8 @@ export function drawFrom(large: Large, count: number, drawn: number): Span | Fai
 }
 
 /** Chooses `count` distinct indexes below `all`. A negative count allows repeats. */
-export function chosenOf(all: number, count: number, drawn: number): number[] {
-  const next = chance(drawn);
+export function chosenOf(all: number, count: number, seed: number): number[] {
+  const next = seededRandom(seed);
   if (count < 0) return Array.from({ length: -count }, () => next(all));
   // A partial Fisher-Yates shuffle that stores only the swapped positions.
   const moved = new Map<number, number>();
@@ -86,8 +86,8 @@ export function chosenOf(all: number, count: number, drawn: number): number[] {
 }
 
 /** A generator of integers below a bound, seeded by a number from 0 to 1 (Mulberry32, by Tommy Ettinger). */
-function chance(drawn: number): (below: number) => number {
-  let state = Math.floor(drawn * hashes) | 0;
+function seededRandom(seed: number): (below: number) => number {
+  let state = Math.floor(seed * hashes) | 0;
   return (below) => {
     state = (state + 0x6d2b79f5) | 0;
     let mixed = Math.imul(state ^ (state >>> 15), 1 | state);

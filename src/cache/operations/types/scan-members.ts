@@ -76,11 +76,11 @@ function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer
     sizeBytes += all.end - all.from;
     if (pattern.length === 0 || matches(textOf(all))) parts.push(all.bytes.subarray(all.from, all.end));
   };
-  const goesOn = (): boolean =>
+  const shouldContinue = (): boolean =>
     count < Math.max(wanted, pageMembersMin) &&
     sizeBytes < pageBytesMax &&
     globWork(pattern, sizeBytes) < workMax;
-  const next = large.scan(cursor, visit, goesOn);
+  const next = large.scan(cursor, visit, shouldContinue);
   return [next === hashes || count === large.head.count ? 0 : next, spanOf(Buffer.concat(parts))];
 }
 

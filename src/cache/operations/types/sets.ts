@@ -5,7 +5,7 @@ import { inRedisOrder } from "../../keyspace/integer-sets.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { Code } from "../../keyspace/operation.ts";
-import { Edit, Members, placesOf, tooMany } from "../../keyspace/packed.ts";
+import { Edit, Members, offsetsOf, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
 import { change, collectionOf, removeMembers } from "./collections.ts";
 import { changeEach, Large, touchedMax } from "./large.ts";
@@ -46,7 +46,7 @@ export const setPop: Execute = (space, { keys, numbers }) => {
   if (found === undefined) return wrongType;
   const [count, drawn] = numbers as [number, number];
   if (space.isLarge) return popFrom(Large.of(space, keys[0]!, Type.set, found), keys[0]!, count, drawn);
-  const places = placesOf(Type.set, found);
+  const places = offsetsOf(Type.set, found);
   const all = places.length - 1;
   if (all === 0 || count === 0) return new Span();
   const popped = Buffer.from(found.buffer);

@@ -13,7 +13,7 @@ import {
   countOf,
   Edit,
   Members,
-  placesOf,
+  offsetsOf,
   scoreAt,
   tooMany,
 } from "../../keyspace/packed.ts";
@@ -128,7 +128,7 @@ function resultOf({ members, count }: Range, { flags }: Operation): Span | numbe
 
 function rangeOf(found: Span, operation: Operation): Range {
   if ((operation.flags & (RangeFlag.byScore | RangeFlag.byName)) === 0) return rangeByRank(found, operation);
-  const places = placesOf(Type.sortedSet, found);
+  const places = offsetsOf(Type.sortedSet, found);
   const [first, end] = limited(boundsOf(found, places, operation), places.length - 1, operation);
   if (end <= first) return { members: new Span(), count: 0 };
   return { members: new Span().of(found.bytes, places[first]!, places[end]!), count: end - first };
@@ -204,12 +204,12 @@ function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Opera
   }
   if ((flags & RangeFlag.byName) === 0) return ranksIn(numbers, head.count, flags);
   const [min, max] = values as readonly [Span, Span];
-  if (isNothing(min, max)) return [0, 0];
+  if (isEmptyRange(min, max)) return [0, 0];
   const name = new Span();
   const nameOf = ({ bytes, nameFrom, nameTo }: Members): Span => name.of(bytes, nameFrom, nameTo);
   return [
-    ranks.before({ isBehind: (member) => isFrom(nameOf(member), min), isBehindScore: () => undefined }),
-    ranks.before({ isBehind: (member) => !isUpTo(nameOf(member), max), isBehindScore: () => undefined }),
+    ranks.before({ isAfter: (member) => isFrom(nameOf(member), min), isScoreAfter: () => undefined }),
+    ranks.before({ isAfter: (member) => !isUpTo(nameOf(member), max), isScoreAfter: () => undefined }),
   ];
 }
 
@@ -234,7 +234,8 @@ function boundsByName(
   [min, max]: Operation["values"],
   isReverse: boolean,
 ): [number, number] {
-  const isIn = all > 0 && !isNothing(min!, max!) && isFrom(nameAt(all - 1), min!) && isUpTo(nameAt(0), max!);
+  const isIn =
+    all > 0 && !isEmptyRange(min!, max!) && isFrom(nameAt(all - 1), min!) && isUpTo(nameAt(0), max!);
   if (!isIn) return [0, 0];
   let [first, end] = [0, all];
   if (isReverse) {
@@ -250,11 +251,11 @@ function boundsByName(
 }
 
 /** Whether no name can lie between the two bounds. */
-function isNothing(min: Span, max: Span): boolean {
+function isEmptyRange(min: Span, max: Span): boolean {
   const signs = [min.bytes[min.from], max.bytes[max.from]];
   if (signs.includes(lowest) || signs.includes(highest)) return false;
-  const order = against(new Span().of(min.bytes, min.from + 1, min.to), max);
-  return order > 0 || (order === 0 && signs.includes(without));
+  const order = compareToBound(new Span().of(min.bytes, min.from + 1, min.to), max);
+  return order > 0 || (order === 0 && signs.includes(exclusive));
 }
 
 /** Binary search for the first index at which the predicate holds; `all` if there is none. */
@@ -278,23 +279,23 @@ function nameReader(found: Span, places: readonly number[]): (i: number) => Span
   };
 }
 
-const [lowest, highest, without] = [..."-+("].map((sign) => sign.charCodeAt(0));
+const [lowest, highest, exclusive] = [..."-+("].map((sign) => sign.charCodeAt(0));
 
 /**
  * Compares a name with a bound, which starts with `-`, `+`, `(` or `[`. Positive if the name comes after it.
  */
-function against(name: Span, bound: Span): number {
+function compareToBound(name: Span, bound: Span): number {
   const sign = bound.bytes[bound.from];
   if (sign === lowest || sign === highest) return sign === lowest ? 1 : -1;
   return compareNames(name, new Span().of(bound.bytes, bound.from + 1, bound.to));
 }
 
 function isFrom(name: Span, bound: Span): boolean {
-  const order = against(name, bound);
-  return order > 0 || (order === 0 && bound.bytes[bound.from] !== without);
+  const order = compareToBound(name, bound);
+  return order > 0 || (order === 0 && bound.bytes[bound.from] !== exclusive);
 }
 
 function isUpTo(name: Span, bound: Span): boolean {
-  const order = against(name, bound);
-  return order < 0 || (order === 0 && bound.bytes[bound.from] !== without);
+  const order = compareToBound(name, bound);
+  return order < 0 || (order === 0 && bound.bytes[bound.from] !== exclusive);
 }

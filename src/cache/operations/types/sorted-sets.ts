@@ -125,7 +125,7 @@ function placeOne(found: Span, moved: Moved, end: number): Edit {
   let at = found.to;
   all.skipBelow(moved.score);
   while (all.next()) {
-    if (!boundary.isBehind(all)) continue;
+    if (!boundary.isAfter(all)) continue;
     at = all.from;
     break;
   }

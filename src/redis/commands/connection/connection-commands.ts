@@ -4,7 +4,7 @@ import { RingcacheError } from "../../../base/errors.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { everybody } from "../../../users/user.ts";
-import type { From } from "../../../users/users.ts";
+import type { LoginOrigin } from "../../../users/users.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
@@ -28,7 +28,7 @@ function signIn(call: Call, name: Buffer, password: Buffer, then: () => void): v
     return;
   }
   const address = clientAddress(session.socket);
-  const from: From = { api: "redis", address, isGone: () => session.isClosed };
+  const from: LoginOrigin = { api: "redis", address, isGone: () => session.isClosed };
   users.signIn({ name: user, password: Buffer.from(password) }, from).then(
     (found) => {
       session.signIn(found);

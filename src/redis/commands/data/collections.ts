@@ -2,7 +2,7 @@
 import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
 import { noBytes } from "../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { countOf, Members, placesOf } from "../../../cache/keyspace/packed.ts";
+import { countOf, Members, offsetsOf } from "../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
 import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
 import { Type } from "../../../storage/extension.ts";
@@ -41,7 +41,7 @@ export function writeMembers(
   else if (header === "set") out.set(count);
   else out.array((part === "both" || part === "texts") && !isNested ? 2 * count : count);
   const members = new Members(type, span);
-  const places = isReverse ? placesOf(type, span).slice(0, -1) : [];
+  const places = isReverse ? offsetsOf(type, span).slice(0, -1) : [];
   for (let i = count; i > 0; i--) {
     if (isReverse) members.end = places[i - 1]!;
     members.next();

@@ -191,7 +191,7 @@ function nativePlan(
   if (command === undefined || keys[1] === undefined || args[0] === undefined) return plan;
   const [channel, message] = [clientKey(keys[1]), args[0]];
   const after: Plan["after"] = ({ session }, [result]) => {
-    if (result === 1 && session.user?.mayHear(channel) === true)
+    if (result === 1 && session.user?.mayUseChannel(channel) === true)
       hubOf(context).publishDetached({ channel, message, isShard: wordOf(args[command]) === "SPUBLISH" });
   };
   return { ...plan, after };

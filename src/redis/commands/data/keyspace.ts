@@ -2,7 +2,7 @@
 
 import type { RingcacheError } from "../../../base/errors.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { kept, type Result } from "../../../cache/keyspace/result.ts";
+import { detached, type Result } from "../../../cache/keyspace/result.ts";
 import { clearAll, clearOf, scanOf, sizeOf } from "../../../cache/operations/databases.ts";
 import { collectionsLevel, databasesLevel, invalidateLevel } from "../../../cache/operations/table.ts";
 import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
@@ -66,7 +66,7 @@ function overPartitions(
       if (error !== undefined) fail(error);
       // Continue in a separate chunk, because a local partition replies synchronously.
       else if (!failed) {
-        const own = kept(result!);
+        const own = detached(result!);
         call.work(() => next(own));
       }
     };

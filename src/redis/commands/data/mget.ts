@@ -4,7 +4,7 @@
  */
 import { batchOperationsMax } from "../../../cache/keyspace/limits.ts";
 import { Code } from "../../../cache/keyspace/operation.ts";
-import { kept, type Result } from "../../../cache/keyspace/result.ts";
+import { detached, type Result } from "../../../cache/keyspace/result.ts";
 import type { Listener } from "../../../cache/protocol/answers.ts";
 import type { Batch } from "../../../cache/routing/batch.ts";
 import { unordered } from "../../../cache/routing/key-order.ts";
@@ -65,7 +65,7 @@ class Values implements Listener {
     const sizeBytes = result instanceof Span ? result.length : 0;
     if (this.#sizeBytes + sizeBytes > valuesBytesMax) this.#isVoid = true;
     if (!this.#isVoid) {
-      this.#results[number] = kept(result);
+      this.#results[number] = detached(result);
       this.#hold(sizeBytes);
     }
     this.#end();

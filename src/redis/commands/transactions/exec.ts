@@ -5,7 +5,7 @@
 import { RingcacheError } from "../../../base/errors.ts";
 import { mutants } from "../../../base/mutants.ts";
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { isLimitError, kept, type Result } from "../../../cache/keyspace/result.ts";
+import { detached, isLimitError, type Result } from "../../../cache/keyspace/result.ts";
 import { refusalOf } from "../../../cache/protocol/refusals.ts";
 import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
@@ -93,7 +93,7 @@ export class Exec {
 
   #replyWith(results: readonly Result[]): void {
     const steps = this.#steps(() => true);
-    const stable = steps.length > 1 ? results.map(kept) : results;
+    const stable = steps.length > 1 ? results.map(detached) : results;
     let next = 0;
     this.#run(this.#call, steps, (_part, { length }, replies) => {
       for (let i = 0; i < length; i++) replies.next(stable[next++]!);
