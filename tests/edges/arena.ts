@@ -29,7 +29,7 @@ const waitMsMax = 5_000;
 const sampleEveryMs = 50;
 const bystanders = fileURLToPath(new URL("bystanders.mjs", import.meta.url));
 
-interface Seen {
+interface BystanderReport {
   readonly operations: number;
   readonly longestMs: number;
   readonly errors: readonly string[];
@@ -122,7 +122,7 @@ export class Arena {
     });
   }
 
-  async #ask(command: "begin" | "end"): Promise<Seen> {
+  async #ask(command: "begin" | "end"): Promise<BystanderReport> {
     const clients = this.#bystanders;
     const before = clients.stdout.length;
     clients.send(command);
@@ -134,7 +134,7 @@ export class Arena {
       `the clients beside the hostile ones answer "${command}"`,
       60_000,
     );
-    return JSON.parse(answer) as Seen;
+    return JSON.parse(answer) as BystanderReport;
   }
 }
 

@@ -30,7 +30,7 @@ async function clients(
 }
 
 /** Sends the requests on `count` connections that never read, and closes them once `held` has resolved. */
-async function deaf(count: number, requests: Buffer, held: Promise<unknown>): Promise<void> {
+async function sendWithoutReading(count: number, requests: Buffer, held: Promise<unknown>): Promise<void> {
   const sockets = await Promise.all(
     Array.from(
       { length: count },
@@ -76,7 +76,7 @@ test.each([true, false])(
         await client.command("SET", key, Buffer.alloc(200_000, "l"));
       });
       const requests = Buffer.concat(Array.from({ length: 200 }, () => encode(["GET", key])));
-      await deaf(8, requests, pause(2_000));
+      await sendWithoutReading(8, requests, pause(2_000));
       await clients(8, async (client) => {
         for (let round = 0; round < 5; round++) {
           await client.send(requests.subarray(0, requests.length / 10));
@@ -104,7 +104,7 @@ test("an MGET larger than a node's memory is answered in full or with an error, 
         await client.command("SET", key, Buffer.alloc(16 * mib, "h"));
       });
       const keys = Array.from({ length: 60 }, () => key);
-      await deaf(1, encode(["MGET", ...keys]), pause(1_000));
+      await sendWithoutReading(1, encode(["MGET", ...keys]), pause(1_000));
       await clients(1, async (client) => {
         await client.command("MULTI");
         for (let i = 0; i < 60; i++) await client.command("GET", key);
@@ -127,7 +127,7 @@ test.each([
       const key = await keyAt(node!, isLocal, "unread");
       await clients(1, async (client) => {
         await client.command("SET", key, Buffer.alloc(sizeMib * mib, "h"));
-        await deaf(count, encode(["GET", key]), pause(2_000));
+        await sendWithoutReading(count, encode(["GET", key]), pause(2_000));
         await client.command("DEL", key);
       });
     }
@@ -244,7 +244,7 @@ test("queued transactions and unread messages stay within the buffer budget", as
   await arena.withstands("120 MB queued in MULTI by ten clients each", async () => {
     const set = encode(["SET", "queued", Buffer.alloc(10 * mib, "q")]);
     const queue = Buffer.concat([encode(["MULTI"]), ...Array.from({ length: 12 }, () => set)]);
-    await deaf(10, queue, pause(4_000));
+    await sendWithoutReading(10, queue, pause(4_000));
   });
   await arena.withstands("25 messages of 0.9 MB to 100 subscribers that don't read", async () => {
     const published = clients(1, async (client) => {
@@ -252,6 +252,6 @@ test("queued transactions and unread messages stay within the buffer budget", as
       for (let i = 0; i < 25; i++) await client.command("PUBLISH", "channel", Buffer.alloc(900_000, "m"));
       await pause(1_000);
     });
-    await deaf(100, encode(["SUBSCRIBE", "channel"]), published);
+    await sendWithoutReading(100, encode(["SUBSCRIBE", "channel"]), published);
   });
 });

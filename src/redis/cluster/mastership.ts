@@ -65,7 +65,7 @@ export class Mastership {
     return this.#lastScan;
   }
 
-  ofScan(number: number): PartitionSet {
+  partitionsOfScan(number: number): PartitionSet {
     return this.#scans[number] ?? this.served;
   }
 

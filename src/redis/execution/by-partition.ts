@@ -15,22 +15,22 @@ import type { Call } from "./call.ts";
 /** Keys per operation: about a millisecond of work, both here and at the partition's owner. */
 const keysMax = 512;
 /** The limit for all operations in flight. Other clients' requests queue behind them on the peer links. */
-const underWayKeysMax = 2_048;
+const inFlightKeysMax = 2_048;
 const sizeBytesMax = 1024 * 1024;
 /** The limit for all operations in flight. A single operation may exceed it. */
-const underWayBytesMax = 16 * 1024 * 1024;
+const inFlightBytesMax = 16 * 1024 * 1024;
 /** A request with at most this many keys is fast enough to bypass the scheduler. */
 const fewKeys = 256;
 
 /** The request's keys in one partition, as indexes into its arguments. */
-interface Share {
-  readonly places: number[];
+interface PartitionKeys {
+  readonly indexes: number[];
   /** How many of the keys have been sent. */
   done: number;
 }
 
 /** Creates the operation for the keys at the given argument indexes. */
-export type MakeOperation = (places: readonly number[]) => Operation;
+export type MakeOperation = (indexes: readonly number[]) => Operation;
 
 export class ByPartition {
   readonly #call: Call;
@@ -38,15 +38,15 @@ export class ByPartition {
   readonly #step: 1 | 2;
   readonly #make: MakeOperation;
   readonly #ended: (error: RingcacheError | undefined, results: readonly Result[]) => void;
-  readonly #shares = new Map<number, Share>();
+  readonly #keysByPartition = new Map<number, PartitionKeys>();
   /**
    * Partitions whose next operation may be sent. Each has at most one in flight, which preserves the order of
    * its keys.
    */
-  readonly #ready: Share[] = [];
+  readonly #ready: PartitionKeys[] = [];
   readonly #results: Result[] = [];
-  #underWayKeys = 0;
-  #underWayBytes = 0;
+  #inFlightKeys = 0;
+  #inFlightBytes = 0;
   #isWorking = false;
   #error: RingcacheError | undefined;
 
@@ -69,77 +69,77 @@ export class ByPartition {
   }
 
   begin(): void {
-    this.#inTime(() => this.#sort(1));
+    this.#schedule(() => this.#groupKeys(1));
   }
 
-  #inTime(work: () => void): void {
+  #schedule(work: () => void): void {
     if (this.#args.length <= fewKeys * this.#step) work();
     else this.#call.work(work);
   }
 
   /** Groups the keys from index `from` onward by partition, in chunks. */
-  #sort(from: number): void {
+  #groupKeys(from: number): void {
     const { ring } = this.#call.context;
     const end = Math.min(from + 4 * keysMax * this.#step, this.#args.length);
     let i = from;
     for (let keyBytes = 0; i < end && keyBytes < sizeBytesMax; i += this.#step) {
       keyBytes += this.#args[i]!.length;
       const partition = ring?.partitionFor(this.#args[i]!) ?? 0;
-      let share = this.#shares.get(partition);
-      if (share === undefined) {
-        share = { places: [], done: 0 };
-        this.#shares.set(partition, share);
-        this.#ready.push(share);
+      let group = this.#keysByPartition.get(partition);
+      if (group === undefined) {
+        group = { indexes: [], done: 0 };
+        this.#keysByPartition.set(partition, group);
+        this.#ready.push(group);
       }
-      share.places.push(i);
+      group.indexes.push(i);
     }
-    if (i < this.#args.length) this.#inTime(() => this.#sort(i));
-    else this.#goOn();
+    if (i < this.#args.length) this.#schedule(() => this.#groupKeys(i));
+    else this.#sendMore();
   }
 
   /** Starts as many operations as the in-flight limits allow, and ends the request when none are left. */
-  #goOn(): void {
+  #sendMore(): void {
     if (this.#isWorking) return;
     // Only reads are abandoned: the writes of a disconnected client are still completed.
     if (this.#call.isAbandoned) this.#ready.length = 0;
     if (this.#ready.length === 0) {
-      if (this.#underWayKeys === 0) this.#ended(this.#error, this.#results);
+      if (this.#inFlightKeys === 0) this.#ended(this.#error, this.#results);
       return;
     }
-    if (this.#underWayKeys >= underWayKeysMax || this.#underWayBytes >= underWayBytesMax) return;
+    if (this.#inFlightKeys >= inFlightKeysMax || this.#inFlightBytes >= inFlightBytesMax) return;
     this.#isWorking = true;
-    this.#inTime(() => {
-      const share = this.#ready.shift();
-      if (share !== undefined) this.#askFor(share);
+    this.#schedule(() => {
+      const group = this.#ready.shift();
+      if (group !== undefined) this.#send(group);
       this.#isWorking = false;
-      this.#goOn();
+      this.#sendMore();
     });
   }
 
-  #askFor(share: Share): void {
-    const { places, done } = share;
+  #send(group: PartitionKeys): void {
+    const { indexes, done } = group;
     let sizeBytes = 0;
     let end = done;
-    while (end < places.length && end - done < keysMax && sizeBytes < sizeBytesMax) {
-      const place = places[end++]!;
-      for (let i = place; i < place + this.#step; i++) sizeBytes += this.#args[i]!.length;
+    while (end < indexes.length && end - done < keysMax && sizeBytes < sizeBytesMax) {
+      const index = indexes[end++]!;
+      for (let i = index; i < index + this.#step; i++) sizeBytes += this.#args[i]!.length;
     }
-    share.done = end;
-    this.#underWayKeys += end - done;
-    this.#underWayBytes += sizeBytes;
-    this.#call.execute(this.#make(places.slice(done, end)), (error, result) => {
-      this.#underWayKeys -= end - done;
-      this.#underWayBytes -= sizeBytes;
+    group.done = end;
+    this.#inFlightKeys += end - done;
+    this.#inFlightBytes += sizeBytes;
+    this.#call.execute(this.#make(indexes.slice(done, end)), (error, result) => {
+      this.#inFlightKeys -= end - done;
+      this.#inFlightBytes -= sizeBytes;
       if (error === undefined) this.#results.push(result);
-      this.#answered(share, error);
+      this.#answered(group, error);
     });
   }
 
-  #answered(share: Share, error: RingcacheError | undefined): void {
+  #answered(group: PartitionKeys, error: RingcacheError | undefined): void {
     this.#error ??= error;
     if (this.#error !== undefined) this.#ready.length = 0;
-    else if (share.done < share.places.length) this.#ready.push(share);
-    this.#goOn();
+    else if (group.done < group.indexes.length) this.#ready.push(group);
+    this.#sendMore();
   }
 }
 
@@ -147,7 +147,7 @@ export class ByPartition {
  * Whether the request's keys (every `step`th argument after the command name) are all in one slot and few
  * enough for a single operation.
  */
-export function isAtOnce(args: readonly Buffer[], step: 1 | 2 = 1): boolean {
+export function fitsOneOperation(args: readonly Buffer[], step: 1 | 2 = 1): boolean {
   if (args.length > atomicBatchOperationsMax * step) return false;
   const slot = slotOf(args[1]!);
   let keyBytes = args[1]!.length;

@@ -91,7 +91,7 @@ export class Call {
   /** See {@link hold}. */
   #heldBytes = 0;
   /** The call of which this one is a {@link part}. */
-  #whole: Call | undefined;
+  #parent: Call | undefined;
   /** If set, the reply is written here instead of to the connection. */
   #buffer: ReplyWriter | undefined;
   #partEnded: (() => void) | undefined;
@@ -125,8 +125,8 @@ export class Call {
 
   /** Accounts for bytes that are held until they can be written. A negative size releases them. */
   hold(sizeBytes: number): void {
-    if (this.#whole !== undefined) {
-      this.#whole.hold(sizeBytes);
+    if (this.#parent !== undefined) {
+      this.#parent.hold(sizeBytes);
       return;
     }
     this.#heldBytes += sizeBytes;
@@ -140,7 +140,7 @@ export class Call {
   get out(): ReplyWriter {
     if (this.#buffer !== undefined) return this.#buffer;
     const { session } = this;
-    const out = this.direct ? session.out : (this.#whole?.out ?? this.#ownOut());
+    const out = this.direct ? session.out : (this.#parent?.out ?? this.#ownOut());
     // Results still arrive after the client has disconnected, so discard what was written.
     if (session.isClosed) out.reset();
     return out;
@@ -184,8 +184,8 @@ export class Call {
       then();
       return;
     }
-    if (this.#whole !== undefined) {
-      this.#whole.whenRoom(then);
+    if (this.#parent !== undefined) {
+      this.#parent.whenRoom(then);
       return;
     }
     const { session, out } = this;
@@ -285,7 +285,7 @@ export class Call {
     call.database = this.database;
     call.attempt = attempt;
     call.ended = false;
-    call.#whole = this;
+    call.#parent = this;
     call.#buffer = buffer;
     call.#partEnded = ended;
     return call;

@@ -22,7 +22,7 @@ const mib = 1024 * 1024;
  */
 const operationsMax = 4_096;
 /** About a millisecond of work. */
-const operationsAtOnce = 1_024;
+const operationsPerChunk = 1_024;
 /** A request with at most this many operations is fast enough to bypass the scheduler. */
 const fewOperations = 256;
 /**
@@ -50,7 +50,7 @@ export function eachResult(
     return;
   }
   const together = ofOnePartition(call, operations);
-  if (together === undefined || together.isCut) {
+  if (together === undefined || together.isTruncated) {
     new ChunkedOperations(call, operations, each, ended).next();
     return;
   }
@@ -67,21 +67,25 @@ export function eachResult(
   });
 }
 
-export interface Together {
+export interface PartitionBatch {
   readonly operations: readonly Operation[];
   /**
    * True if there are too many operations for one atomic batch. `operations` then holds only the first ones.
    */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 }
 
 /** Returns undefined if the operations' keys are in several partitions. */
-export function ofOnePartition({ context: { ring } }: Call, operations: OperationList): Together | undefined {
+export function ofOnePartition(
+  { context: { ring } }: Call,
+  operations: OperationList,
+): PartitionBatch | undefined {
   const first: Operation[] = [];
   let keyBytes = 0;
   let partition: number | undefined;
   for (let i = 0; i < operations.length; i++) {
-    if (i > atomicBatchOperationsMax || keyBytes > keyBytesMax) return { operations: first, isCut: true };
+    if (i > atomicBatchOperationsMax || keyBytes > keyBytesMax)
+      return { operations: first, isTruncated: true };
     const one = operations.at(i)!;
     const its = ring?.partitionFor(one.keys[0]!.buffer);
     partition ??= its;
@@ -89,7 +93,7 @@ export function ofOnePartition({ context: { ring } }: Call, operations: Operatio
     first.push(one);
     for (const key of one.keys) keyBytes += key.length;
   }
-  return { operations: first, isCut: first.length > atomicBatchOperationsMax };
+  return { operations: first, isTruncated: first.length > atomicBatchOperationsMax };
 }
 
 /** Atomicity is guaranteed only within one slot. */
@@ -117,7 +121,7 @@ export function runEach(call: Call, operations: OperationList, ended: Ended): vo
 /** Operations of one partition that are sent as one batch, and the indexes of their results. */
 interface Group {
   readonly operations: Operation[];
-  readonly places: number[];
+  readonly indexes: number[];
 }
 
 class ChunkedOperations {
@@ -138,7 +142,7 @@ class ChunkedOperations {
    */
   readonly #groups = new Map<number, Group>();
   #next = 0;
-  #givenBytes = 0;
+  #requestBytes = 0;
   /** Groups that are still in flight. */
   #left = 0;
   #error: RingcacheError | undefined;
@@ -161,11 +165,11 @@ class ChunkedOperations {
       return;
     }
     this.#next = this.#from;
-    this.#givenBytes = 0;
-    this.#inTime(() => this.#collect());
+    this.#requestBytes = 0;
+    this.#schedule(() => this.#collect());
   }
 
-  #inTime(work: () => void): void {
+  #schedule(work: () => void): void {
     if (this.#operations.length <= fewOperations) work();
     else this.#call.work(work);
   }
@@ -173,51 +177,51 @@ class ChunkedOperations {
   /** Collects the round's operations, in chunks. */
   #collect(): void {
     const last = Math.min(this.#from + this.#width, this.#operations.length);
-    const end = Math.min(this.#next + operationsAtOnce, last);
-    const endBytes = this.#givenBytes + keyBytesMax;
+    const end = Math.min(this.#next + operationsPerChunk, last);
+    const endBytes = this.#requestBytes + keyBytesMax;
     let fits = true;
-    while (fits && this.#next < end && this.#givenBytes < endBytes) {
+    while (fits && this.#next < end && this.#requestBytes < endBytes) {
       fits = this.#results[this.#next - this.#from] !== undefined || this.#add(this.#next);
       if (fits) this.#next++;
     }
-    if (fits && this.#next < last) this.#inTime(() => this.#collect());
-    else this.#ask();
+    if (fits && this.#next < last) this.#schedule(() => this.#collect());
+    else this.#sendRound();
   }
 
   /** Returns false if the operation doesn't fit in this round. */
   #add(i: number): boolean {
     const one = this.#operations.at(i)!;
-    this.#givenBytes += givenBytes(one);
-    if (this.#givenBytes > requestBytesMax && this.#groups.size > 0) return false;
+    this.#requestBytes += requestBytesOf(one);
+    if (this.#requestBytes > requestBytesMax && this.#groups.size > 0) return false;
     const partition = this.#call.context.ring?.partitionFor(one.keys[0]!.buffer) ?? 0;
     let group = this.#groups.get(partition);
     if (group === undefined) {
-      group = { operations: [], places: [] };
+      group = { operations: [], indexes: [] };
       this.#groups.set(partition, group);
     }
     // To preserve the order within a partition, its further operations wait for the next round.
-    if (group.places.length === operationsAtOnce) return false;
+    if (group.indexes.length === operationsPerChunk) return false;
     group.operations.push(one);
-    group.places.push(i - this.#from);
+    group.indexes.push(i - this.#from);
     return true;
   }
 
-  #ask(): void {
+  #sendRound(): void {
     const groups = [...this.#groups.values()];
     this.#groups.clear();
     this.#left = groups.length;
     const shareBytes = Math.max(resultBytesMax - this.#heldBytes, 0) / groups.length;
     // If a round has only one operation, it executes however large its result is.
-    const isOne = groups.length === 1 && groups[0]!.places.length === 1;
+    const isOne = groups.length === 1 && groups[0]!.indexes.length === 1;
     for (const group of groups)
-      this.#inTime(() => this.#askFor(group, isOne ? Number.POSITIVE_INFINITY : shareBytes));
+      this.#schedule(() => this.#sendGroup(group, isOne ? Number.POSITIVE_INFINITY : shareBytes));
   }
 
   /** Executes as many of the group's operations as fit in `shareBytes`. */
-  #askFor({ operations, places }: Group, shareBytes: number): void {
+  #sendGroup({ operations, indexes }: Group, shareBytes: number): void {
     const limited = shareBytes !== Number.POSITIVE_INFINITY;
     if (limited)
-      operations.unshift(limitOf(operations.reduce((sum, one) => sum + givenBytes(one), shareBytes)));
+      operations.unshift(limitOf(operations.reduce((sum, one) => sum + requestBytesOf(one), shareBytes)));
     executeAtomicBatch(this.#call, operations, (error, results) => {
       // Too many steps for one batch: the next round is narrower.
       const mayNarrow =
@@ -228,24 +232,24 @@ class ChunkedOperations {
         // A result must be copied to remain valid after this tick.
         const result = detached(results[n]!);
         this.#hold(sizeOf(result));
-        this.#results[places[n - skipped]!] = result;
+        this.#results[indexes[n - skipped]!] = result;
       }
-      if (--this.#left === 0) this.#inTime(() => this.#give(0));
+      if (--this.#left === 0) this.#schedule(() => this.#deliver(0));
     });
   }
 
   /**
-   * Delivers results in chunks up to the first missing one, and then ends the round. `given` is the number
+   * Delivers results in chunks up to the first missing one, and then ends the round. `delivered` is the number
    * delivered so far.
    */
-  #give(given: number): void {
+  #deliver(delivered: number): void {
     if (this.#error !== undefined) {
       this.#hold(-this.#heldBytes);
       this.#ended(this.#error);
       return;
     }
-    let i = given;
-    for (const end = given + operationsAtOnce; i < end; i++) {
+    let i = delivered;
+    for (const end = delivered + operationsPerChunk; i < end; i++) {
       const result = this.#results[i];
       if (result === undefined) {
         this.#endRound(i);
@@ -254,15 +258,15 @@ class ChunkedOperations {
       this.#hold(-sizeOf(result));
       this.#each(result);
     }
-    this.#inTime(() => this.#give(i));
+    this.#schedule(() => this.#deliver(i));
   }
 
-  #endRound(given: number): void {
-    this.#from += given;
-    this.#results = this.#results.slice(given);
+  #endRound(delivered: number): void {
+    this.#from += delivered;
+    this.#results = this.#results.slice(delivered);
     // An operation whose result didn't fit is retried in a smaller round.
-    if (given === 0) this.#width = Math.max(this.#width >> 2, 1);
-    else this.#width = Math.min(given * 4, operationsMax);
+    if (delivered === 0) this.#width = Math.max(this.#width >> 2, 1);
+    else this.#width = Math.min(delivered * 4, operationsMax);
     // Only reads are abandoned: the writes of a disconnected client are still completed.
     if (this.#call.isAbandoned) return;
     this.#call.whenRoom(() => this.next());
@@ -283,7 +287,7 @@ function limitOf(sizeBytes: number): Operation {
   return operation(Code.limit, [], { numbers: [sizeBytes] });
 }
 
-function givenBytes({ keys, values }: Operation): number {
+function requestBytesOf({ keys, values }: Operation): number {
   let sizeBytes = operationBytes;
   for (const key of keys) sizeBytes += key.length;
   for (const value of values) sizeBytes += value.length;

@@ -10,7 +10,7 @@ import type { RedisContext } from "./context.ts";
 import type { Session } from "./session.ts";
 
 const oneDatabase = "ERR this cache has one database, 0; use key prefixes";
-const misplaced = "ERR no database is selected: SELECT or SWAPDB failed on this connection";
+const noDatabaseSelected = "ERR no database is selected: SELECT or SWAPDB failed on this connection";
 
 /** True until the node has joined: clients send SELECT only once, before they wait for LOADING to end. */
 export function hasDatabases({ ring }: RedisContext): boolean {
@@ -25,8 +25,9 @@ export function databaseRefusal(
 ): string | undefined {
   const { name } = spec;
   const isEnabled = hasDatabases(session.context);
-  const isMisplaced = session.isMisplaced || (session.database !== 0 && !isEnabled);
-  if (isMisplaced && !runsMisplaced(session, spec)) return isEnabled ? misplaced : oneDatabase;
+  const hasFailedSelect = session.hasFailedSelect || (session.database !== 0 && !isEnabled);
+  if (hasFailedSelect && !runsAfterFailedSelect(session, spec))
+    return isEnabled ? noDatabaseSelected : oneDatabase;
   const named = databasesOf(name, args)?.map(parseDatabase);
   if (named === undefined || named.every((database) => database === 0)) return undefined;
   if (!isEnabled) return named.includes(notAnInteger) ? notAnInteger : oneDatabase;
@@ -45,10 +46,10 @@ export function noteSelection(
   args: readonly Buffer[],
   isRefused: boolean,
 ): void {
-  if (name === "swapdb") session.isMisplaced ||= isRefused && !args[1]!.equals(args[2]!);
+  if (name === "swapdb") session.hasFailedSelect ||= isRefused && !args[1]!.equals(args[2]!);
   if (name !== "select") return;
   const database = parseDatabase(args[1]!);
-  session.isMisplaced = isRefused && database !== session.database;
+  session.hasFailedSelect = isRefused && database !== session.database;
   if (!isRefused && session.transaction !== undefined) session.transaction.database = database as number;
 }
 
@@ -70,7 +71,7 @@ function databasesOf(name: string, args: readonly Buffer[]): readonly Buffer[] |
  * The commands allowed after a failed SELECT: those needed to connect (ioredis sends INFO), to disconnect,
  * and to end a transaction that the refusal has aborted.
  */
-function runsMisplaced({ transaction }: Session, { name, needsNoAuth }: CommandSpec): boolean {
+function runsAfterFailedSelect({ transaction }: Session, { name, needsNoAuth }: CommandSpec): boolean {
   if (name === "exec" || name === "discard") return transaction !== undefined;
   return name === "select" || name === "info" || needsNoAuth || name.startsWith("client|");
 }

@@ -33,17 +33,17 @@ export function commandOf(
 }
 
 /**
- * Whether {@link reasonAgainst} can object only to a data command's keys. Then requests join a batch unchecked, because the
+ * Whether {@link admissionError} can object only to a data command's keys. Then requests join a batch unchecked, because the
  * batch hands back any whose keys are invalid or belong to another master.
  */
 export function isUnrestricted({
   user,
   authenticated,
-  isMisplaced,
+  hasFailedSelect,
   subscriptions,
   protocol,
 }: Session): boolean {
-  return authenticated && user!.hasAllEntries && !isMisplaced && (subscriptions === 0 || protocol === 3);
+  return authenticated && user!.hasAllEntries && !hasFailedSelect && (subscriptions === 0 || protocol === 3);
 }
 
 /** Whether the parsed request of a restricted session may join a batch. If not, it is dispatched alone, and refused there. */
@@ -51,14 +51,14 @@ export function isAdmitted(session: Session, parser: RequestParser): boolean {
   if (parser.argc > argumentsMax) return false;
   const args = parser.args();
   const spec = commandOf(session.context.commands, args);
-  return typeof spec !== "string" && spec.hasKeys && reasonAgainst(session, spec, args) === undefined;
+  return typeof spec !== "string" && spec.hasKeys && admissionError(session, spec, args) === undefined;
 }
 
 /**
  * Closes the connection if the command name shows that this is an HTTP request, as Redis does. This prevents
  * cross-protocol attacks, in which a web page makes a browser send commands in a request body.
  */
-export function endsHttp(session: Session, name: Buffer): boolean {
+export function closeIfHttp(session: Session, name: Buffer): boolean {
   const isOfHttp =
     (name.length === 4 || name.length === 5) && /^(post|host:)$/i.test(name.toString("latin1"));
   if (!isOfHttp) return false;
@@ -95,13 +95,13 @@ function quoted(bytes: Buffer, max: number): string {
 
 /** Returns an error message, and counts the rejection, if the connection may not execute this request now. */
 export function refusal(session: Session, spec: CommandSpec, args: readonly Buffer[]): string | undefined {
-  const reason = reasonAgainst(session, spec, args);
+  const reason = admissionError(session, spec, args);
   if (reason !== undefined) session.context.counts.of(spec.name).rejected++;
   return reason;
 }
 
 /** The admission check. */
-function reasonAgainst(session: Session, spec: CommandSpec, args: readonly Buffer[]): string | undefined {
+function admissionError(session: Session, spec: CommandSpec, args: readonly Buffer[]): string | undefined {
   if (!session.authenticated && !spec.needsNoAuth) return "NOAUTH Authentication required.";
   const { user } = session;
   if (user !== undefined && user !== everybody) {

@@ -21,7 +21,7 @@ const lockedSlotsMax = 8_192;
 const lockedBytesMax = 32 * mib;
 const replyBytesMax = 32 * mib;
 /** About a millisecond of hashing keys, each of which counts as {@link keyOverheadBytes} more. */
-const hashedBytesAtOnce = 256 * 1024;
+const hashedBytesPerChunk = 256 * 1024;
 const keyOverheadBytes = 64;
 
 /**
@@ -100,7 +100,7 @@ async function scopeOf(call: Call, work: Isolated): Promise<LockScope | undefine
   for (const key of keysOf(work)) {
     scope.addKey(key);
     hashedBytes += keyOverheadBytes + key.length;
-    if (hashedBytes < hashedBytesAtOnce) continue;
+    if (hashedBytes < hashedBytesPerChunk) continue;
     if (isTooLarge()) return undefined;
     hashedBytes = 0;
     await new Promise<void>((resolve) => call.work(resolve));

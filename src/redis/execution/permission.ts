@@ -3,8 +3,10 @@ import type { User } from "../../users/user.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { keyPositions } from "../registry/key-positions.ts";
 
-export const otherKeys = "NOPERM this user has no permissions to access one of the keys used as arguments";
-const otherChannels = "NOPERM this user has no permissions to access one of the channels used as arguments";
+export const noKeyPermission =
+  "NOPERM this user has no permissions to access one of the keys used as arguments";
+const noChannelPermission =
+  "NOPERM this user has no permissions to access one of the channels used as arguments";
 
 const tooMany = "ERR too many keys or channels in one request for a restricted user";
 /**
@@ -20,13 +22,13 @@ export function permissionRefusal(
 ): string | undefined {
   if (!user.is(spec.role)) return `NOPERM this user has no permissions to run the '${spec.name}' command`;
   if (!user.hasAllKeys) {
-    if (spec.needsAllKeys) return otherKeys;
+    if (spec.needsAllKeys) return noKeyPermission;
     const refused = spec.hasKeys ? keysRefusal(user, keyPositions(spec, args), args) : undefined;
     if (refused !== undefined) return refused;
   }
-  if (spec.hears === "none" || user.hasAllChannels) return undefined;
+  if (spec.channelArguments === "none" || user.hasAllChannels) return undefined;
   if (args.length * user.work > workMax) return tooMany;
-  return mayHear(user, spec, args) ? undefined : otherChannels;
+  return mayUseChannels(user, spec, args) ? undefined : noChannelPermission;
 }
 
 /** `positions` is undefined if the request's key count is invalid. */
@@ -35,15 +37,15 @@ function keysRefusal(
   positions: readonly number[] | undefined,
   args: readonly Buffer[],
 ): string | undefined {
-  if (positions === undefined) return otherKeys;
+  if (positions === undefined) return noKeyPermission;
   if (positions.length * user.work > workMax) return tooMany;
-  return positions.every((i) => user.mayUse(args[i]!)) ? undefined : otherKeys;
+  return positions.every((i) => user.mayUse(args[i]!)) ? undefined : noKeyPermission;
 }
 
-function mayHear(user: User, { hears }: CommandSpec, args: readonly Buffer[]): boolean {
-  if (hears === "first") return user.mayUseChannel(args[1]!);
+function mayUseChannels(user: User, { channelArguments }: CommandSpec, args: readonly Buffer[]): boolean {
+  if (channelArguments === "first") return user.mayUseChannel(args[1]!);
   const names = args.slice(1);
-  return hears === "all"
+  return channelArguments === "all"
     ? names.every((name) => user.mayUseChannel(name))
     : names.every((name) => user.mayUseChannelPattern(name));
 }

@@ -15,7 +15,7 @@ import { logSlow, slowThresholdMs } from "./slow-commands.ts";
 import { type Reply, writeFailure } from "./write-result.ts";
 
 /** Stored instead of a slot if the request has already executed and only its reply waits. */
-const carriedOut = -1;
+const alreadyExecuted = -1;
 /** The size of the pooled buffer in which small values wait for earlier replies. */
 const stashBytes = 8 * 1024;
 
@@ -34,7 +34,7 @@ export class ReplyGroup implements Listener {
   waitingBytes = 0;
   #stash: Buffer | undefined;
   #stashedBytes = 0;
-  /** By request number: the slot of the key, or {@link carriedOut}. */
+  /** By request number: the slot of the key, or {@link alreadyExecuted}. */
   readonly #slots: number[] = [];
   /** By request number, until the reply is written. */
   readonly #replies: (Reply | undefined)[] = [];
@@ -85,7 +85,7 @@ export class ReplyGroup implements Listener {
    * Adds a request and returns its number, under which its result must be reported in this tick or later.
    * `slot` is the key's slot if the request doesn't execute in this tick.
    */
-  add(reply: Reply, slot: number = carriedOut, isWrite = false): number {
+  add(reply: Reply, slot: number = alreadyExecuted, isWrite = false): number {
     this.#slots[this.#count] = slot;
     this.#replies[this.#count] = reply;
     this.#early[this.#count] = undefined;
@@ -100,7 +100,7 @@ export class ReplyGroup implements Listener {
   }
 
   /** Whether a request that has not executed yet may use this key. */
-  isAbout(key: Buffer): boolean {
+  mayHavePendingKey(key: Buffer): boolean {
     const slot = slotOf(key);
     for (let i = this.#written; i < this.#count; i++) if (this.#slots[i] === slot) return true;
     return false;
@@ -128,9 +128,9 @@ export class ReplyGroup implements Listener {
   }
 
   /** Writes the next reply in request order. */
-  #write(result: Result, stays: boolean): void {
+  #write(result: Result, isStable: boolean): void {
     // The results for a closed connection have been discarded.
-    if (!this.#call.session.isClosed) this.#replies[this.#written]!.write(this.#call, result, stays);
+    if (!this.#call.session.isClosed) this.#replies[this.#written]!.write(this.#call, result, isStable);
   }
 
   failed(number: number, error: RingcacheError): void {

@@ -50,7 +50,7 @@ export interface KeyTracking {
   track(session: Session, tracking: Tracking): Promise<void>;
   untrack(session: Session): void;
   /** Must be called before each request of a tracking client executes. */
-  sees(session: Session, request: Queued): void;
+  recordRequest(session: Session, request: Queued): void;
 }
 
 /** The commands queued between MULTI and EXEC. */
@@ -79,7 +79,7 @@ export class SharedMessage {
 const outSizeBytesMin = 4 * 1024;
 
 /** The user of a new connection. */
-function firstUser({ users }: RedisContext): User | undefined {
+function initialUser({ users }: RedisContext): User | undefined {
   return users === undefined ? everybody : undefined;
 }
 
@@ -117,7 +117,7 @@ export abstract class Session {
   noTouch = false;
   database = 0;
   /** A SELECT has failed, so commands are refused: see `database.ts`. */
-  isMisplaced = false;
+  hasFailedSelect = false;
   /** Set between MULTI and EXEC. */
   transaction: Transaction | undefined;
   /** The number of subscribed channels and patterns. */
@@ -139,7 +139,7 @@ export abstract class Session {
   constructor(context: RedisContext, isOnClusterPort: boolean) {
     this.context = context;
     this.out = new ReplyWriter(context.buffers, 2, outSizeBytesMin);
-    this.user = firstUser(context);
+    this.user = initialUser(context);
     this.isOnClusterPort = isOnClusterPort;
     this.isClusterAware = isOnClusterPort;
   }
@@ -153,12 +153,12 @@ export abstract class Session {
    * tracking or watched keys.
    */
   signIn(user: User | undefined): void {
-    if (this.user !== undefined && this.user.name !== user?.name) this.letGo();
+    if (this.user !== undefined && this.user.name !== user?.name) this.releaseResources();
     this.user = user;
   }
 
   /** Ends the connection's subscriptions, tracking and WATCH. */
-  protected letGo(): void {
+  protected releaseResources(): void {
     this.runCleanups();
     this.subscriptions = 0;
   }
@@ -178,7 +178,7 @@ export abstract class Session {
   /** Closes the connection after the replies to all requests so far, including the current one. */
   abstract endAfterReply(): void;
   /** Sends an error after the replies to all requests so far, and closes the connection. */
-  abstract dismiss(error: string): void;
+  abstract closeWithError(error: string): void;
   /**
    * Called on the largest connection when the buffer budget is exceeded. It releases all its memory in this
    * tick, and sends the reason if the client is reading its replies.
@@ -208,7 +208,7 @@ export abstract class Session {
   reset(): void {
     this.isClusterAware = this.isOnClusterPort;
     this.hasSentClusterCommand = false;
-    this.letGo();
+    this.releaseResources();
     this.transaction = undefined;
     this.protocol = 2;
     this.name = "";
@@ -216,8 +216,8 @@ export abstract class Session {
     this.noEvict = false;
     this.noTouch = false;
     this.database = 0;
-    this.isMisplaced = false;
-    this.signIn(firstUser(this.context));
+    this.hasFailedSelect = false;
+    this.signIn(initialUser(this.context));
   }
 
   protected runCleanups(): void {

@@ -2,7 +2,7 @@
 import type { Call } from "./call.ts";
 
 /** A fraction of a millisecond's work. */
-const partsAtOnce = 256;
+const partsPerChunk = 256;
 
 /**
  * Calls `write` for each part, in chunks and only as fast as the client reads. Then calls `then`, which by
@@ -18,7 +18,7 @@ export function writeEach<T>(
     // State that a part creates after the connection has closed, such as a subscription, would never be
     // cleaned up.
     if (call.session.isClosed && call.attempt === undefined) return;
-    const end = Math.min(first + partsAtOnce, parts.length);
+    const end = Math.min(first + partsPerChunk, parts.length);
     for (let i = first; i < end; i++) write(parts[i]!);
     if (end === parts.length) then();
     else call.whenRoom(() => call.work(() => from(end)));

@@ -8,21 +8,21 @@ import type { ReplyWriter } from "../resp/writer.ts";
 import type { RedisContext } from "./context.ts";
 
 /**
- * Writes an operation's result as a complete reply. `stays`: the result's bytes remain unchanged until the
+ * Writes an operation's result as a complete reply. `isStable`: the result's bytes remain unchanged until the
  * reply is sent.
  */
-export function writeResult(out: ReplyWriter, result: Result, stays = false): void {
+export function writeResult(out: ReplyWriter, result: Result, isStable = false): void {
   // The most common ones first.
   if (result === ok) out.ok();
   else if (result === null) out.null();
   else if (result instanceof Span) {
     if (result.isOwn) out.ownBulk(result.buffer);
-    else if (stays) out.sharedBulk(result.buffer);
+    else if (isStable) out.sharedBulk(result.buffer);
     else out.bulkOf(result.bytes, result.from, result.to);
   } else if (typeof result === "number" || typeof result === "bigint") out.integer(result);
   else if (Array.isArray(result)) {
     out.array(result.length);
-    for (const one of result as readonly Result[]) writeResult(out, one, stays);
+    for (const one of result as readonly Result[]) writeResult(out, one, isStable);
   } else if ("failure" in result) out.error(result.failure);
   else if ("word" in result) out.simple(result.word);
 }
@@ -42,8 +42,8 @@ export interface Target {
 export interface Reply {
   /** The command's name. */
   readonly command: string;
-  /** `stays`: see {@link writeResult}. */
-  write(to: Target, result: Result, stays?: boolean): void;
+  /** `isStable`: see {@link writeResult}. */
+  write(to: Target, result: Result, isStable?: boolean): void;
 }
 
 /** The reply is the result. */
@@ -54,8 +54,8 @@ export class PlainReply implements Reply {
     this.command = command;
   }
 
-  write({ out }: Target, result: Result, stays?: boolean): void {
-    writeResult(out, result, stays);
+  write({ out }: Target, result: Result, isStable?: boolean): void {
+    writeResult(out, result, isStable);
   }
 }
 

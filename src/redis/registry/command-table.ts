@@ -49,7 +49,7 @@ export interface CommandSpec {
   /** The command affects or reveals keys that it doesn't name, so the user must have access to all keys. */
   readonly needsAllKeys: boolean;
   /** Which arguments are channels for which the user needs permission. */
-  readonly hears: "none" | "first" | "all" | "patterns";
+  readonly channelArguments: "none" | "first" | "all" | "patterns";
   /** Allowed before AUTH. */
   readonly needsNoAuth: boolean;
   /** Allowed while a RESP2 connection is subscribed. */
@@ -153,7 +153,7 @@ function specOf(name: string, declared: Declared): MutableSpec {
     onlyKey: onlyKeyOf(keys),
     role: roleFor(declared),
     needsAllKeys: declared.needsAllKeys === true,
-    hears: channels,
+    channelArguments: channels,
     runsInMulti: declared.runsInMulti === true,
     needsNoAuth: flags.has("no_auth"),
     runsSubscribed: declared.runsSubscribed === true,

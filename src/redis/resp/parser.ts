@@ -92,7 +92,7 @@ export class RequestParser {
   #skip = 0;
   #broken = false;
   /** The start and end offsets of each argument in the buffer. */
-  #places = new Int32Array(32);
+  #offsets = new Int32Array(32);
   #inline: Buffer[] | undefined;
 
   /**
@@ -110,14 +110,14 @@ export class RequestParser {
   }
 
   /** Discards all input and stops parsing permanently. */
-  giveUp(): void {
+  abort(): void {
     this.#break("");
   }
 
   /**
    * Releases the input buffer. Call it once the last requests have been processed and {@link heldBytes} is 0.
    */
-  rest(): void {
+  releaseBuffer(): void {
     this.#adopt(noBytes, 0, 0);
   }
 
@@ -149,7 +149,7 @@ export class RequestParser {
   /** Argument `i` of the last request. The view stays valid for as long as the caller keeps it. */
   arg(i: number): Buffer {
     if (this.#inline !== undefined) return this.#inline[i]!;
-    return this.#buffer.subarray(this.#places[2 * i], this.#places[2 * i + 1]);
+    return this.#buffer.subarray(this.#offsets[2 * i], this.#offsets[2 * i + 1]);
   }
 
   args(): Buffer[] {
@@ -170,11 +170,11 @@ export class RequestParser {
   }
 
   from(i: number): number {
-    return this.#places[2 * i]!;
+    return this.#offsets[2 * i]!;
   }
 
   to(i: number): number {
-    return this.#places[2 * i + 1]!;
+    return this.#offsets[2 * i + 1]!;
   }
 
   /** Adds received bytes. The caller must not modify them afterwards. */
@@ -221,7 +221,7 @@ export class RequestParser {
     // No request has been parsed from the old buffer, so there are no views of it.
     if (this.#own && keep === 0) freeBuffer(this.#buffer);
     if (keep > 0 && this.#left > 0) {
-      for (let i = 0; i < 2 * this.argc; i++) this.#places[i]! -= keep;
+      for (let i = 0; i < 2 * this.argc; i++) this.#offsets[i]! -= keep;
     }
     this.#buffer = larger;
     this.#own = true;
@@ -254,7 +254,7 @@ export class RequestParser {
     this.argc = 0;
     this.#left = count;
     this.#refused = count * argumentBytes >= unreportedBytesMax && !this.#isRoomFor(count * argumentBytes);
-    if (this.#places.length > 2 * keptArguments) this.#places = new Int32Array(32);
+    if (this.#offsets.length > 2 * keptArguments) this.#offsets = new Int32Array(32);
     if (count === 0) return Parsed.more;
     return this.authenticated && !this.#refused ? this.#shortArguments() : undefined;
   }
@@ -273,7 +273,7 @@ export class RequestParser {
       for (; size < 100 && byte >= 0x30 && byte <= 0x39; byte = buffer[at++]!) size = size * 10 + byte - 0x30;
       if (byte !== cr || at + size + 3 > end || size > bulkBytesMax || size > protocolBulkBytesMax)
         return undefined;
-      this.#place(at + 1, at + 1 + size);
+      this.#addArgument(at + 1, at + 1 + size);
     }
     this.#count++;
     return Parsed.request;
@@ -301,7 +301,7 @@ export class RequestParser {
     const end = this.#at + this.#bulk;
     if (this.#refused) this.#drop(end + 2);
     else if (end + 2 > this.#end) return Parsed.nothing;
-    else this.#place(this.#at, end);
+    else this.#addArgument(this.#at, end);
     this.#bulk = -1;
     if (--this.#left > 0) return undefined;
     this.#count++;
@@ -335,15 +335,15 @@ export class RequestParser {
     return hasRoom;
   }
 
-  #place(from: number, end: number): void {
+  #addArgument(from: number, end: number): void {
     const i = 2 * this.argc++;
-    if (i >= this.#places.length) {
-      const larger = new Int32Array(this.#places.length * 2);
-      larger.set(this.#places);
-      this.#places = larger;
+    if (i >= this.#offsets.length) {
+      const larger = new Int32Array(this.#offsets.length * 2);
+      larger.set(this.#offsets);
+      this.#offsets = larger;
     }
-    this.#places[i] = from;
-    this.#places[i + 1] = end;
+    this.#offsets[i] = from;
+    this.#offsets[i + 1] = end;
     this.#at = end + 2;
   }
 

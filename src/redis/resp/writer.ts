@@ -34,7 +34,7 @@ const null3 = Buffer.from("_\r\n");
 const fastIntegerMax = 999_999_999;
 
 /** Output up to this size is written without a completion callback. */
-const quietSizeBytesMax = 16 * 1024;
+const noCallbackSizeBytesMax = 16 * 1024;
 /**
  * A buffer with this much data is followed by a new one instead of growing, because repeatedly copying a
  * large reply is too slow.
@@ -125,7 +125,7 @@ export class ReplyWriter {
     this.#forget();
     const bytes = buffer.subarray(0, size);
     // A TLS write never completes synchronously.
-    if (size <= quietSizeBytesMax && stream.writableLength === 0 && stream.encrypted !== true) {
+    if (size <= noCallbackSizeBytesMax && stream.writableLength === 0 && stream.encrypted !== true) {
       // The kernel nearly always accepts this synchronously. A callback would cost more than occasionally
       // allocating a new buffer.
       stream.write(bytes);
@@ -139,7 +139,7 @@ export class ReplyWriter {
   }
 
   #sendParts(stream: Output, written: () => void): void {
-    this.#fill();
+    this.#finishBuffer();
     const filled = this.#filled;
     const last = filled.length - 1;
     this.#forget();
@@ -186,7 +186,7 @@ export class ReplyWriter {
     if (other.errors > 0) this.#noteErrors(other.errors, other.lastError);
     other.errors = 0;
     if (other.#filledBytes > 0) {
-      this.#fill();
+      this.#finishBuffer();
       for (const filled of other.#filled) this.#filled.push(filled);
       this.#filledBytes += other.#filledBytes;
       other.#filled = [];
@@ -264,7 +264,7 @@ export class ReplyWriter {
       return;
     }
     this.#header(0x24, bytes.length);
-    this.#fill();
+    this.#finishBuffer();
     this.#filled.push({ buffer: bytes, size: bytes.length, source });
     this.#filledBytes += bytes.length;
     this.#endLine();
@@ -397,7 +397,7 @@ export class ReplyWriter {
   #grow(count: number): void {
     const needed = this.#size + count;
     if (this.#size >= filledSizeBytesMin) {
-      this.#fill();
+      this.#finishBuffer();
       this.#buffer = this.#pool.take(Math.max(count, 2 * filledSizeBytesMin));
       return;
     }
@@ -412,7 +412,7 @@ export class ReplyWriter {
   }
 
   /** Completes the current buffer, so that further output goes into a new one. */
-  #fill(): void {
+  #finishBuffer(): void {
     if (this.#size > 0) {
       this.#filled.push({ buffer: this.#buffer, size: this.#size, source: "pool" });
       this.#filledBytes += this.#size;

@@ -61,7 +61,7 @@ export class ForwardedSession extends Session implements Caller {
   push(): void {}
   pushShared(): void {}
   endAfterReply(): void {}
-  dismiss(): void {}
+  closeWithError(): void {}
   closeForMemory(): void {}
   destroy(): void {}
 }

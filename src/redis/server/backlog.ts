@@ -51,7 +51,7 @@ export class Backlog implements BufferHolder {
   }
 
   /** Reports a large backlog to the buffer budget. Call it once per tick. */
-  look(): void {
+  reportUsage(): void {
     if (this.heldBytes > unreportedBytesMax) this.#session.context.budget.grown(this);
   }
 

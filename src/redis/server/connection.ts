@@ -12,7 +12,7 @@ import type { User } from "../../users/user.ts";
 import type { Call, Caller, Handlers } from "../execution/call.ts";
 import type { RedisContext } from "../execution/context.ts";
 import { noteSelection } from "../execution/database.ts";
-import { commandOf, endsHttp, isAdmitted, isUnrestricted, refusal } from "../execution/dispatch.ts";
+import { closeIfHttp, commandOf, isAdmitted, isUnrestricted, refusal } from "../execution/dispatch.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
 import { type Queued, Session, type SharedMessage } from "../execution/session.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
@@ -122,12 +122,12 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   /** Whether a request is unanswered or a reply is unsent. */
   get isBusy(): boolean {
     const hasUnread = (this.#paused || this.#hasNewInput) && !this.#ending;
-    return this.unanswered > 0 || this.#hasUndone() || hasUnread || this.unsentBytes > 0;
+    return this.unanswered > 0 || this.#hasUnprocessed() || hasUnread || this.unsentBytes > 0;
   }
 
   /** Whether there are parsed requests that have not been executed. */
-  #hasUndone(): boolean {
-    return this.#held !== undefined || this.intake.hasUndone;
+  #hasUnprocessed(): boolean {
+    return this.#held !== undefined || this.intake.hasUnprocessed;
   }
 
   override signIn(user: User | undefined): void {
@@ -137,16 +137,16 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   endAfterReply(): void {
     this.#ending = true;
-    this.intake.isOver = true;
+    this.intake.isDiscarding = true;
   }
 
-  dismiss(error: string): void {
+  closeWithError(error: string): void {
     this.replies = "on";
     this.transaction = undefined;
     // No further requests are executed, and no further push messages are sent.
     this.#held = undefined;
-    this.intake.giveUp();
-    this.letGo();
+    this.intake.abort();
+    this.releaseResources();
     this.#refuse(error);
     this.endAfterReply();
     this.#pace.schedule();
@@ -170,7 +170,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.context.statistics.bytesOut += message.bytes.length;
     this.#backlog.send(message, this.#written);
     if (this.unsentBytes > this.context.limits.pubsubOutputBytesMax) this.#backlog.overflow();
-    else this.#backlog.look();
+    else this.#backlog.reportUsage();
   }
 
   #received(count: number): void {
@@ -178,24 +178,24 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     // After a full read, further input waits until this input is processed. Part of a large argument needs no
     // processing, only buffering.
     if (this.#paused) {
-      this.#backlog.look();
+      this.#backlog.reportUsage();
       this.#readAhead();
     } else if (count >= readSizeBytesMax && !this.intake.isWithinArgument) this.#pause();
     this.#pace.schedule();
   }
 
-  offer(common: RequestBatch): boolean {
+  offer(batch: RequestBatch): boolean {
     const { intake, context } = this;
     this.#wasIdle = this.#calls.length === 0 && this.out.size === 0;
     if (this.#processing || this.#ending || !this.isPlain || !this.mayBatch) return false;
     // The held request may join the batch, because the router keeps it behind earlier requests on its key.
-    if (this.#held !== undefined && common.plan(this, this.#held.sent) !== Taken.yes) return false;
+    if (this.#held !== undefined && batch.plan(this, this.#held.sent) !== Taken.yes) return false;
     this.#held = undefined;
     // Outside a batch, each of these would wait a round trip for the one before it on its key.
-    for (let args = intake.back; args !== undefined; args = intake.back) {
-      const taken = common.plan(this, args);
+    for (let args = intake.nextReturned; args !== undefined; args = intake.nextReturned) {
+      const taken = batch.plan(this, args);
       if (taken !== Taken.yes) return taken === Taken.full;
-      intake.taken();
+      intake.consume();
       context.statistics.commands++;
     }
     const needsCheck = !isUnrestricted(this);
@@ -203,9 +203,9 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     for (let parser = intake.peek(); parser !== undefined; parser = intake.peek()) {
       if (needsCheck && !isAdmitted(this, parser)) return false;
       if (hasLeft && isReadOnly(context.commands.find(parser.arg(0)))) return false;
-      const taken = common.take(this, parser);
+      const taken = batch.take(this, parser);
       if (taken !== Taken.yes) return taken === Taken.full;
-      intake.taken();
+      intake.consume();
       context.statistics.commands++;
     }
     return false;
@@ -252,7 +252,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
       const held = this.#held;
       const isLate = runtime.monotonicMs() >= endMs;
       if (isLate) this.#fallBehind();
-      if (isLate || !this.#mayGoOn() || (held && this.#calls.mustWait(held.spec, held.args))) {
+      if (isLate || !this.#mayContinue() || (held && this.#calls.mustWait(held.spec, held.args))) {
         this.#pause();
         return;
       }
@@ -279,7 +279,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   /** Whether another request may execute. Flushes the output if it has reached its limit. */
-  #mayGoOn(): boolean {
+  #mayContinue(): boolean {
     const { limits } = this.context;
     if (!this.#hasRoom()) return false;
     if (this.unsentBytes < limits.unsentBytesMax) return true;
@@ -318,7 +318,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   #request(): void {
     const { args } = this.intake;
     this.context.statistics.commands++;
-    if (endsHttp(this, args[0]!)) return;
+    if (closeIfHttp(this, args[0]!)) return;
     const spec = commandOf(this.context.commands, args, this.context.counts);
     const refused = typeof spec === "string" ? spec : refusal(this, spec, args);
     if (typeof spec !== "string") noteSelection(this, spec, args, refused !== undefined);
@@ -352,7 +352,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   handle(call: Call): void {
-    if (this.tracking !== undefined) this.context.tracked.sees(this, { spec: call.spec!, args: call.args });
+    if (this.tracking !== undefined)
+      this.context.tracked.recordRequest(this, { spec: call.spec!, args: call.args });
     this.#handlers[call.spec!.name]!(call);
   }
 
@@ -374,7 +375,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (found === Parsed.refused) {
       this.context.statistics.commands++;
       this.#refuse(`ERR ${this.intake.refusal}`);
-    } else this.dismiss(`ERR ${this.intake.error}`);
+    } else this.closeWithError(`ERR ${this.intake.error}`);
   }
 
   #begin(): Call {
@@ -418,11 +419,11 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     const mayHold = this.#wasIdle && mayRest && this.#calls.isOneGroup && this.out.size < heldBytesMax;
     this.#wasIdle = false;
     if (!mayHold) this.flush();
-    this.#backlog.look();
+    this.#backlog.reportUsage();
     if (this.unsentBytes < this.context.limits.unsentBytesMax) this.#calls.resume();
     if (this.#paused) this.#readAhead();
-    if (this.unanswered > 0 || this.#hasUndone()) return;
-    if (this.intake.isEmpty) this.intake.rest();
+    if (this.unanswered > 0 || this.#hasUnprocessed()) return;
+    if (this.intake.isEmpty) this.intake.releaseBuffers();
     if (this.#ending || (this.#inputEnded && !this.#paused && !this.#hasNewInput)) this.#end();
   }
 
@@ -439,7 +440,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (this.#linger !== undefined) return;
     this.endAfterReply();
     this.#ended();
-    this.intake.giveUp();
+    this.intake.abort();
     this.#linger = this.context.runtime.after(this.context.limits.lingerMs, () => this.destroy());
     this.#resume();
     // Closed once the client has ended its side too.
@@ -459,7 +460,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
       this.destroy();
       return;
     }
-    this.dismiss("ERR closed: --max-buffers was exceeded and this client used the most");
+    this.closeWithError("ERR closed: --max-buffers was exceeded and this client used the most");
   }
 
   destroy(): void {
@@ -472,7 +473,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.isClosed = true;
     this.#linger?.cancel();
     this.#held = undefined;
-    this.intake.giveUp();
+    this.intake.abort();
     this.#calls.drop();
     this.runCleanups();
   }

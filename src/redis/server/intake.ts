@@ -10,7 +10,7 @@ import { argumentBytes, type RedisLimits } from "../resp/limits.ts";
 import { Parsed, RequestParser } from "../resp/parser.ts";
 
 /** Creating this many argument buffers takes about half a millisecond. */
-const argumentsAtOnce = 4_096;
+const argumentsPerChunk = 4_096;
 /** The most that Node reads at once. After a read of this size, more may follow in the same tick. */
 export const readSizeBytesMax: number = 64 * 1024;
 /** The memory overhead of a buffer, excluding its content. */
@@ -23,18 +23,18 @@ export class Intake {
   /** The memory used by that request. */
   requestBytes = 0;
   /** If true, further input is discarded. */
-  isOver = false;
+  isDiscarding = false;
   /** Called with the number of bytes received. */
   onReceived: (count: number) => void = () => {};
   readonly #parser: RequestParser;
   /** A parser result that has not been consumed yet. */
   #found: Parsed = Parsed.nothing;
   /** Requests that a batch has returned, as a stack with the next one on top. */
-  #back: (readonly Buffer[])[] = [];
+  #returnedStack: (readonly Buffer[])[] = [];
   /** Requests returned by the batch that is running, in request order. */
   #returned: (readonly Buffer[])[] = [];
   /** The argument buffers created so far for a very long request. */
-  #made: Buffer[] = [];
+  #partialArgs: Buffer[] = [];
   /** Chunks read ahead during a {@link pause}. Undefined while chunks go straight to the parser. */
   #ahead: Buffer[] | undefined;
   #aheadBytes = 0;
@@ -63,14 +63,14 @@ export class Intake {
   }
 
   /** Discards all current and future input. */
-  giveUp(): void {
-    this.#back = [];
+  abort(): void {
+    this.#returnedStack = [];
     this.#returned = [];
     this.#found = Parsed.nothing;
-    this.#made = [];
+    this.#partialArgs = [];
     this.#ahead &&= [];
     this.#aheadBytes = 0;
-    this.#parser.giveUp();
+    this.#parser.abort();
   }
 
   /** Request bytes received but not yet processed. */
@@ -84,19 +84,19 @@ export class Intake {
   }
 
   /** Whether there are parsed requests that have not been processed. */
-  get hasUndone(): boolean {
-    return this.#back.length > 0 || this.#found !== Parsed.nothing;
+  get hasUnprocessed(): boolean {
+    return this.#returnedStack.length > 0 || this.#found !== Parsed.nothing;
   }
 
   /** Whether all input passed to the parser has been processed. */
   get isEmpty(): boolean {
-    return !this.hasUndone && this.#parser.heldBytes === 0;
+    return !this.hasUnprocessed && this.#parser.heldBytes === 0;
   }
 
   /** Releases the input buffers, so that an idle connection holds none. Call it only if {@link isEmpty}. */
-  rest(): void {
+  releaseBuffers(): void {
     this.args = noArgs;
-    this.#parser.rest();
+    this.#parser.releaseBuffer();
   }
 
   /** The running batch has given a request back, so it must give back all later ones too. */
@@ -105,15 +105,15 @@ export class Intake {
   }
 
   /**
-   * The next request, if a batch has returned it. It precedes the result of {@link peek}. Call {@link taken}
+   * The next request, if a batch has returned it. It precedes the result of {@link peek}. Call {@link consume}
    * to consume it.
    */
-  get back(): readonly Buffer[] | undefined {
-    return this.#back.at(-1);
+  get nextReturned(): readonly Buffer[] | undefined {
+    return this.#returnedStack.at(-1);
   }
 
   #receive(chunk: Buffer): void {
-    if (this.isOver) return;
+    if (this.isDiscarding) return;
     if (this.#ahead === undefined) this.#parser.feed(chunk);
     else {
       this.#ahead.push(chunk);
@@ -153,15 +153,15 @@ export class Intake {
 
   /** Parses the next request into {@link args}. Each call takes bounded time: see {@link Parsed}. */
   next(): Parsed {
-    if (this.#back.length > 0) {
-      this.args = this.#back.pop()!;
+    if (this.#returnedStack.length > 0) {
+      this.args = this.#returnedStack.pop()!;
       this.requestBytes = this.args.length * argumentBytes;
       for (const { length } of this.args) this.requestBytes += length;
       return Parsed.request;
     }
     const found = this.#found === Parsed.nothing ? this.#parser.next() : this.#found;
     this.#found = Parsed.nothing;
-    if (found === Parsed.request && this.#parser.argc > argumentsAtOnce) {
+    if (found === Parsed.request && this.#parser.argc > argumentsPerChunk) {
       if (!this.#makeArguments()) {
         this.#found = found;
         return Parsed.more;
@@ -174,17 +174,17 @@ export class Intake {
   /** Creates the next chunk of argument buffers. Returns true once all are in {@link args}. */
   #makeArguments(): boolean {
     const { argc } = this.#parser;
-    const end = Math.min(this.#made.length + argumentsAtOnce, argc);
-    while (this.#made.length < end) this.#made.push(this.#parser.arg(this.#made.length));
+    const end = Math.min(this.#partialArgs.length + argumentsPerChunk, argc);
+    while (this.#partialArgs.length < end) this.#partialArgs.push(this.#parser.arg(this.#partialArgs.length));
     if (end < argc) return false;
-    this.args = this.#made;
-    this.#made = [];
+    this.args = this.#partialArgs;
+    this.#partialArgs = [];
     return true;
   }
 
   /**
    * Returns the parser positioned at the next complete request, or undefined if there is none. Call
-   * {@link taken} to consume the request.
+   * {@link consume} to consume the request.
    */
   peek(): RequestParser | undefined {
     if (this.#found === Parsed.nothing) this.#found = this.#parser.next();
@@ -192,8 +192,8 @@ export class Intake {
     return this.#found === Parsed.request ? this.#parser : undefined;
   }
 
-  taken(): void {
-    if (this.#back.length > 0) this.#back.pop();
+  consume(): void {
+    if (this.#returnedStack.length > 0) this.#returnedStack.pop();
     else this.#found = Parsed.nothing;
   }
 
@@ -203,6 +203,6 @@ export class Intake {
 
   /** Puts the requests that the batch has returned ahead of all other input. */
   batchEnded(): void {
-    while (this.#returned.length > 0) this.#back.push(this.#returned.pop()!);
+    while (this.#returned.length > 0) this.#returnedStack.push(this.#returned.pop()!);
   }
 }

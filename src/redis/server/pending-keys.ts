@@ -60,7 +60,8 @@ export class PendingKeys {
     const groups = isRead(spec) ? this.#groups.filter(({ hasWrites }) => hasWrites) : this.#groups;
     if (counts.size === 0 && groups.length === 0) return false;
     return keysOf(spec, args).some(
-      (key) => (counts.size > 0 && counts.has(hashOf(key))) || groups.some((group) => group.isAbout(key)),
+      (key) =>
+        (counts.size > 0 && counts.has(hashOf(key))) || groups.some((group) => group.mayHavePendingKey(key)),
     );
   }
 }

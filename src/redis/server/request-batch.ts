@@ -60,7 +60,7 @@ export interface Requester extends Session {
 }
 
 const plainReply: Reply = new PlainReply("");
-const nobody: readonly Requester[] = [];
+const noConnections: readonly Requester[] = [];
 
 /** A request whose plan is a single operation. */
 class Planned implements Reply {
@@ -101,7 +101,7 @@ class DirectValue extends DirectReply {
 }
 
 /** The reply to an MSET, whose values are stored one by one. */
-class ManyStored implements Listener {
+class MsetReply implements Listener {
   #left: number;
   #error: RingcacheError | undefined;
   #then: ((error: RingcacheError | undefined) => void) | undefined;
@@ -249,7 +249,7 @@ export class RequestBatch {
 
   /** Executes the batch. Returns the connections that have used up their share of time or reply bytes. */
   run(): readonly Requester[] {
-    let late = nobody;
+    let late = noConnections;
     const batch = this.#batch;
     this.#timer.begin(this.#counts.begin());
     batch.prepare();
@@ -263,11 +263,12 @@ export class RequestBatch {
         const request = this.#requests[i];
         const isPlanned = request instanceof Planned;
         const isFull = repliesBytes >= repliesBytesMax;
-        const isLate = isPlanned ? this.#isOver(connection) : isFull && this.#isLarge(i);
+        const isLate = isPlanned ? this.#isOutOfTime(connection) : isFull && this.#isLarge(i);
         // The size of other replies is unknown, so those requests execute outside the batch, where other
         // limits apply.
-        const mayGoOn = !isLate && (!isFull || request instanceof FastCommand) && this.#isTurnOf(connection);
-        if (mayGoOn && this.#carryOut(i, connection)) {
+        const mayContinue =
+          !isLate && (!isFull || request instanceof FastCommand) && this.#mayExecuteFor(connection);
+        if (mayContinue && this.#execute(i, connection)) {
           if (connection.group !== undefined) connection.group.requestBytes += this.#sizeBytes[i]!;
           connection.lastCommand = this.#replyOf(i).command;
           this.#counts.add(connection.lastCommand, connection.out);
@@ -297,7 +298,7 @@ export class RequestBatch {
   }
 
   /** Whether the connection's planned requests have used up their time. */
-  #isOver(connection: Requester): boolean {
+  #isOutOfTime(connection: Requester): boolean {
     const nowMs = connection.context.runtime.monotonicMs();
     if (connection === this.#paced) return nowMs >= this.#pacedUntilMs;
     this.#paced = connection;
@@ -313,14 +314,14 @@ export class RequestBatch {
     return sizeBytes >= largeReplyBytesMin;
   }
 
-  #isTurnOf(connection: Requester): boolean {
+  #mayExecuteFor(connection: Requester): boolean {
     const { group, intake } = connection;
     if (group === undefined) return connection.mayBatch;
     return !intake.hasReturned && group.waitingBytes < valuesBytesMax;
   }
 
   /** Returns false if the request had no effect and must be dispatched individually. */
-  #carryOut(i: number, connection: Requester): boolean {
+  #execute(i: number, connection: Requester): boolean {
     if (connection.isClusterAware && !this.#isServed(i, connection)) return false;
     const fast = this.#requests[i];
     if (fast instanceof FastCommand && fast.repeats)
@@ -396,7 +397,7 @@ export class RequestBatch {
     if (!batch.mayWriteEach(first, end)) return false;
     // MSET is all or nothing, so check the memory for every value before storing the first.
     for (let n = first; n < end; n++) if (!batch.mayAdd(n)) return false;
-    const stored = new ManyStored(end - first);
+    const stored = new MsetReply(end - first);
     for (let n = first; n < end; n++) batch.submit(n, stored, 0, true);
     this.#direct.connection = connection;
     const group = groupOf(connection) ?? (stored.isDone ? undefined : connection.startGroup());

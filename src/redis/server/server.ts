@@ -151,11 +151,11 @@ class ServerContext implements RedisContext {
   /** Clients on other machines are refused. */
   readonly #isProtected: boolean;
   #mastership: Mastership | undefined;
-  readonly #front: ClientListener<Connection>;
+  readonly #listener: ClientListener<Connection>;
   #lastId = 0;
-  #overdue: TimeoutWatch | undefined;
+  #timeouts: TimeoutWatch | undefined;
   /** Created once the node has joined. */
-  #common: RequestBatch | undefined;
+  #batch: RequestBatch | undefined;
   #reads: Batch | undefined;
   readonly #ticks: Ticks;
   readonly #handlers: Handlers;
@@ -167,7 +167,7 @@ class ServerContext implements RedisContext {
     this.runtime = runtime;
     this.scheduler = new Scheduler(runtime);
     const sentBytes = (): number => this.statistics.bytesOut;
-    this.#ticks = new Ticks(runtime, this.scheduler, () => this.#commonRequests(), sentBytes);
+    this.#ticks = new Ticks(runtime, this.scheduler, () => this.#requestBatch(), sentBytes);
     this.host = host;
     this.port = port;
     this.limits = { ...defaultRedisLimits, ...options.limits };
@@ -176,7 +176,7 @@ class ServerContext implements RedisContext {
     this.#cluster = options.cluster;
     this.#createServer = options.createServer ?? tcpServer;
     this.users = options.users;
-    this.users?.onChange(() => this.#dismissChanged());
+    this.users?.onChange(() => this.#disconnectChangedUsers());
     this.#isProtected = this.users === undefined && options.isInsecure !== true;
     this.#notify = options.notify ?? "";
     this.debug = options.debug ?? false;
@@ -186,7 +186,7 @@ class ServerContext implements RedisContext {
     this.counts = new CommandCounts(runtime, log);
     this.#handlers = this.counts.counting(allHandlers);
     this.statistics = { startedMs, startedWallMs, ...counted };
-    this.#front = new ClientListener<Connection>({
+    this.#listener = new ClientListener<Connection>({
       ...this.limits,
       connectionsMax: this.limits.clientsMax,
       api: "redis",
@@ -226,7 +226,7 @@ class ServerContext implements RedisContext {
 
   async open(): Promise<void> {
     this.port = await this.#listen(this.host, this.port, this.#cluster === "always");
-    this.#overdue = new TimeoutWatch(this, this.sessions);
+    this.#timeouts = new TimeoutWatch(this, this.sessions);
     if (typeof this.#cluster === "string") this.clusterPort = this.port;
     if (typeof this.#cluster !== "object") return;
     const { host, port = this.port + clusterPortOffset } = this.#cluster;
@@ -244,7 +244,7 @@ class ServerContext implements RedisContext {
 
   async #listen(host: string, port: number, isOnClusterPort: boolean): Promise<number> {
     const server = this.#createServer((socket) => this.#accept(socket, host, isOnClusterPort));
-    return await this.#front.open(server, host, port);
+    return await this.#listener.open(server, host, port);
   }
 
   #accept(socket: ClientSocket, host: string, isOnClusterPort: boolean): void {
@@ -259,39 +259,39 @@ class ServerContext implements RedisContext {
     this.sessions.set(id, connection);
     connection.socket.on("close", () => {
       this.sessions.delete(id);
-      this.#front.left(connection);
+      this.#listener.left(connection);
     });
-    this.#front.enter(connection);
+    this.#listener.enter(connection);
     // A connection that was reset before it was accepted has no remote address.
     const isLocal = socket.remoteAddress === undefined ? !isExposed(host) : isLocalClient(socket);
-    if (this.#isProtected && !isLocal) connection.dismiss(denied);
+    if (this.#isProtected && !isLocal) connection.closeWithError(denied);
   }
 
   /** Disconnects the clients of users whose permissions or password have changed. */
-  #dismissChanged(): void {
+  #disconnectChangedUsers(): void {
     for (const session of this.sessions.values()) {
       const { user } = session;
       if (user !== undefined && !this.users!.has(user))
-        session.dismiss("NOAUTH this user has changed: authenticate again");
+        session.closeWithError("NOAUTH this user has changed: authenticate again");
     }
   }
 
   #refuse(connection: Connection): void {
     this.statistics.rejected++;
-    connection.dismiss("ERR max number of clients reached");
+    connection.closeWithError("ERR max number of clients reached");
   }
 
-  #commonRequests(): RequestBatch | undefined {
-    const batch = this.#common === undefined ? this.service.batch() : undefined;
+  #requestBatch(): RequestBatch | undefined {
+    const batch = this.#batch === undefined ? this.service.batch() : undefined;
     if (batch !== undefined)
-      this.#common = new RequestBatch(batch, this.ring!.map.assignments.length, this.counts);
-    return this.#common;
+      this.#batch = new RequestBatch(batch, this.ring!.map.assignments.length, this.counts);
+    return this.#batch;
   }
 
   async drain(): Promise<void> {
-    await this.#front.drain();
+    await this.#listener.drain();
     await hubOf(this).flush();
     await scriptingOf(this)?.close();
-    this.#overdue?.stop();
+    this.#timeouts?.stop();
   }
 }

@@ -17,7 +17,7 @@ const sentBytesMax = 16 * 1024 * 1024;
 
 export interface TickTask {
   /** Adds as many of the next requests to the batch as it accepts. Returns true if the batch is full. */
-  offer(common: RequestBatch): boolean;
+  offer(batch: RequestBatch): boolean;
   /**
    * Executes the remaining requests, and then sends all replies in one write. `nowMs` is monotonic time.
    * `hasMore`: the connection has used up its share.
@@ -30,64 +30,64 @@ export class Ticks {
   readonly #runtime: Runtime;
   readonly #scheduler: Scheduler;
   /** Undefined until the node has joined. */
-  readonly #common: () => RequestBatch | undefined;
+  readonly #batch: () => RequestBatch | undefined;
   /** The total bytes sent by all connections. */
   readonly #sentBytes: () => number;
   #due: TickTask[] = [];
   #later: TickTask[] = [];
-  /** Whether {@link #take} is scheduled. */
-  #isAsked = false;
+  /** Whether {@link #serveDue} is scheduled. */
+  #isScheduled = false;
 
   constructor(
     runtime: Runtime,
     scheduler: Scheduler,
-    common: () => RequestBatch | undefined,
+    batch: () => RequestBatch | undefined,
     sentBytes: () => number,
   ) {
     this.#runtime = runtime;
     this.#scheduler = scheduler;
-    this.#common = common;
+    this.#batch = batch;
     this.#sentBytes = sentBytes;
   }
 
   /** Serves the connection once the input of this tick has been read. */
   schedule(connection: TickTask): void {
     this.#due.push(connection);
-    this.#ask();
+    this.#requestTick();
   }
 
   /** Serves the connection at low priority, when the scheduler has time. */
   scheduleLater(connection: TickTask): void {
     this.#later.push(connection);
-    this.#ask();
+    this.#requestTick();
   }
 
-  #ask(): void {
-    if (this.#isAsked) return;
-    this.#isAsked = true;
-    this.#runtime.soon(this.#take);
+  #requestTick(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#runtime.soon(this.#serveDue);
   }
 
-  readonly #take = (): void => {
-    this.#isAsked = false;
+  readonly #serveDue = (): void => {
+    this.#isScheduled = false;
     const due = this.#due;
     this.#due = [];
     this.#serve(due);
-    this.#passOn();
+    this.#scheduleLowPriority();
   };
 
   /**
    * Passes the low-priority connections to the scheduler, which serves them repeatedly while this tick has
    * time left.
    */
-  #passOn(): void {
+  #scheduleLowPriority(): void {
     if (this.#later.length === 0) return;
     const later = this.#later;
     this.#later = [];
     for (const connection of later) {
       const serve = (): void => {
         this.#serve([connection]);
-        this.#passOn();
+        this.#scheduleLowPriority();
       };
       this.#scheduler.run(connection, serve, (thrown) => connection.fail(thrown));
     }
@@ -95,12 +95,12 @@ export class Ticks {
 
   #serve(connections: readonly TickTask[]): void {
     const nowMs = this.#runtime.monotonicMs();
-    const behind = this.#carryOut(connections);
+    const behind = this.#executeBatches(connections);
     const endBytes = this.#sentBytes() + sentBytesMax;
     for (let i = 0; i < connections.length; i++) {
       if (this.#sentBytes() > endBytes) {
         this.#due = [...connections.slice(i), ...this.#due];
-        this.#ask();
+        this.#requestTick();
         return;
       }
       const connection = connections[i]!;
@@ -116,29 +116,29 @@ export class Ticks {
    * Executes the connections' batchable requests together. Returns the connections that have more than their
    * share.
    */
-  #carryOut(connections: readonly TickTask[]): ReadonlySet<object> | undefined {
-    const common = this.#common();
-    if (common === undefined) return undefined;
+  #executeBatches(connections: readonly TickTask[]): ReadonlySet<object> | undefined {
+    const batch = this.#batch();
+    if (batch === undefined) return undefined;
     let behind: Set<object> | undefined;
     const run = (): void => {
-      for (const late of common.run()) behind = (behind ?? new Set()).add(late);
+      for (const late of batch.run()) behind = (behind ?? new Set()).add(late);
     };
     for (const connection of connections) {
-      for (let batches = 0; this.#offer(connection, common); ) {
+      for (let batches = 0; this.#offer(connection, batch); ) {
         run();
         if (++batches < batchesMax) continue;
         behind = (behind ?? new Set()).add(connection);
         break;
       }
     }
-    if (!common.isEmpty) run();
+    if (!batch.isEmpty) run();
     return behind;
   }
 
   /** An internal error closes only the connection that caused it. */
-  #offer(connection: TickTask, common: RequestBatch): boolean {
+  #offer(connection: TickTask, batch: RequestBatch): boolean {
     try {
-      return connection.offer(common);
+      return connection.offer(batch);
     } catch (thrown) {
       connection.fail(thrown);
       return false;

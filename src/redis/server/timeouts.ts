@@ -36,14 +36,14 @@ export class TimeoutWatch {
   #schedule(): Timer {
     const { runtime, limits } = this.#context;
     return runtime.after(limits.timeoutCheckMs, () => {
-      for (const connection of this.#connections.values()) this.#look(connection);
+      for (const connection of this.#connections.values()) this.#check(connection);
       this.#timer = this.#schedule();
     });
   }
 
-  #look(connection: Connection): void {
+  #check(connection: Connection): void {
     const { intake, socket } = connection;
-    if (intake.isOver) return;
+    if (intake.isDiscarding) return;
     const { limits } = this.#context;
     const progress = this.#progressOf(connection);
     // Count checks instead of elapsed time, because a process that was paused has not read what arrived
@@ -58,12 +58,12 @@ export class TimeoutWatch {
     progress.request = request;
     progress.bytes = socket.bytesRead;
     if (progress.unauthenticatedMs > limits.authenticationTimeoutMs) {
-      connection.dismiss("ERR the client did not authenticate in time");
+      connection.closeWithError("ERR the client did not authenticate in time");
     } else if (
       progress.unfinishedMs >= limits.requestTimeoutMs ||
       progress.stalledMs >= limits.requestStalledMs
     ) {
-      connection.dismiss("ERR timed out reading the request");
+      connection.closeWithError("ERR timed out reading the request");
     }
   }
 

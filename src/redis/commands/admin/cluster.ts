@@ -45,7 +45,7 @@ function clustered(answer: (call: Call, ring: RingView) => void): Handler {
 }
 
 /** A command that only cluster clients send. */
-function ofClusterClient(answer: (call: Call, ring: RingView) => void): Handler {
+function forClusterClient(answer: (call: Call, ring: RingView) => void): Handler {
   return clustered((call, ring) => {
     // A redirect would take the client to database 0.
     if (call.context.detectsClusterClients && call.database === 0) call.session.isClusterAware = true;
@@ -58,7 +58,7 @@ function ofClusterClient(answer: (call: Call, ring: RingView) => void): Handler 
  * READONLY, READWRITE and ASKING do nothing: there are no Redis replicas to read from, and no Redis-style
  * slot migrations.
  */
-const accepted = ofClusterClient((call) => call.ok());
+const accepted = forClusterClient((call) => call.ok());
 
 /** On the cluster port, a node reports only its own keys. */
 function isElsewhere({ session, context: { ring, mastership } }: Call, slot: number): boolean {
@@ -202,7 +202,7 @@ export const clusterCommands = defineCommands("cluster", {
     flags: "stale",
     categories: "slow",
     tips: "nondeterministic_output",
-    handle: ofClusterClient(slots),
+    handle: forClusterClient(slots),
   },
   "cluster|shards": {
     summary: "Describes the topology, grouped by shard",
@@ -211,7 +211,7 @@ export const clusterCommands = defineCommands("cluster", {
     flags: "stale",
     categories: "slow",
     tips: "nondeterministic_output",
-    handle: ofClusterClient(shards),
+    handle: forClusterClient(shards),
   },
   "cluster|nodes": {
     summary: "Describes each node's address and slots, one per line",
@@ -220,7 +220,7 @@ export const clusterCommands = defineCommands("cluster", {
     flags: "stale",
     categories: "slow",
     tips: "nondeterministic_output",
-    handle: ofClusterClient(nodes),
+    handle: forClusterClient(nodes),
   },
   "cluster|info": {
     summary: "Reports cluster health, size and slot coverage",

@@ -134,11 +134,11 @@ function persistence({ service, ring }: RedisContext): Fields {
 }
 
 /** The counter values at the last CONFIG RESETSTAT, which {@link statistics} subtracts. */
-const earlier = new WeakMap<RedisContext, Readonly<Record<string, number>>>();
+const countersAtReset = new WeakMap<RedisContext, Readonly<Record<string, number>>>();
 
 /** Resets all INFO counters to 0. */
 export function resetStatistics(context: RedisContext): void {
-  earlier.set(context, countedSoFar(context));
+  countersAtReset.set(context, countedSoFar(context));
   context.counts.reset();
 }
 
@@ -159,7 +159,7 @@ function countedSoFar({ statistics: counted, counts, service, ring }: RedisConte
 }
 
 function statistics(context: RedisContext): Fields {
-  const before = earlier.get(context);
+  const before = countersAtReset.get(context);
   const counted = Object.entries(countedSoFar(context)).map(([name, count]) => [
     name,
     count - (before?.[name] ?? 0),

@@ -12,7 +12,7 @@ import { typeOf, types, unknownType } from "./client.ts";
 
 type Condition = (session: Session) => boolean;
 
-const atOnce = 256;
+const sessionsPerChunk = 256;
 
 function kill(call: Call): void {
   const [, , first, ...more] = call.args;
@@ -28,7 +28,7 @@ function kill(call: Call): void {
     return;
   }
   const conditions: Condition[] = [];
-  let isOwnSpared = true;
+  let skipsSelf = true;
   for (let i = 2; i < call.args.length; i += 2) {
     const [option, value] = [textOf(call.args[i]!).toLowerCase(), call.args[i + 1]!];
     const condition = option === "skipme" ? switchOf(value, "yes", "no") : conditionOf(call, option, value);
@@ -37,10 +37,10 @@ function kill(call: Call): void {
       call.end();
       return;
     }
-    if (typeof condition === "boolean") isOwnSpared = condition;
+    if (typeof condition === "boolean") skipsSelf = condition;
     else conditions.push(condition);
   }
-  killEach(call, conditions, isOwnSpared, (count) => call.integer(count));
+  killEach(call, conditions, skipsSelf, (count) => call.integer(count));
 }
 
 /** Returns undefined for an unknown option, and an error message for an invalid value. */
@@ -83,22 +83,22 @@ function remoteOf({ socket }: Session): string {
 function killEach(
   call: Call,
   conditions: readonly Condition[],
-  isOwnSpared: boolean,
+  skipsSelf: boolean,
   then: (count: number) => void,
 ): void {
   const { session: own, context } = call;
   const sessions = [...context.sessions.values()];
   let count = 0;
   const next = (from: number): void => {
-    for (const session of sessions.slice(from, from + atOnce)) {
-      if (session.isClosed || (session === own && isOwnSpared)) continue;
+    for (const session of sessions.slice(from, from + sessionsPerChunk)) {
+      if (session.isClosed || (session === own && skipsSelf)) continue;
       if (!conditions.every((applies) => applies(session))) continue;
       count++;
       // The client that sent CLIENT KILL must still receive the reply.
       if (session === own) own.endAfterReply();
       else session.destroy();
     }
-    if (from + atOnce < sessions.length) call.work(() => next(from + atOnce));
+    if (from + sessionsPerChunk < sessions.length) call.work(() => next(from + sessionsPerChunk));
     else then(count);
   };
   next(0);

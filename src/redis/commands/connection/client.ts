@@ -10,7 +10,7 @@ import { watchedBy } from "../transactions/transactions.ts";
 
 const nameLengthMax = 1_024;
 /** Clients that CLIENT LIST describes per chunk. */
-const shownAtOnce = 32;
+const clientsPerChunk = 32;
 
 export const types: ReadonlySet<string> = new Set(["normal", "master", "slave", "replica", "pubsub"]);
 
@@ -61,9 +61,9 @@ function list(call: Call): void {
   }
   let text = "";
   const next = (from: number): void => {
-    for (const session of shown.slice(from, from + shownAtOnce)) text += `${describe(session)}\n`;
-    if (from + shownAtOnce < shown.length) {
-      call.work(() => next(from + shownAtOnce));
+    for (const session of shown.slice(from, from + clientsPerChunk)) text += `${describe(session)}\n`;
+    if (from + clientsPerChunk < shown.length) {
+      call.work(() => next(from + clientsPerChunk));
       return;
     }
     call.out.verbatim(text);

@@ -19,17 +19,17 @@ const readerBytes = 24;
 /** Beyond this, or a quarter of `--max-buffers`, the oldest tracked keys are invalidated. */
 const trackedBytesMax = 64 * 1024 * 1024;
 /** The memory limit for invalidations that have not been sent yet. */
-const untoldBytesMax = 8 * 1024 * 1024;
+const pendingBytesMax = 8 * 1024 * 1024;
 /** Keys are tracked individually only for requests with at most this many arguments. */
-const keysAtOnceMax = 1_024;
+const keysPerRequestMax = 1_024;
 /** A chunk of this size takes a fraction of a millisecond. */
-const tellsAtOnce = 64;
-const keysToldAtOnce = 256;
+const invalidationsPerChunk = 64;
+const keysPerMessageMax = 256;
 const channel = Buffer.from("__redis__:invalidate");
 const invalidate = Buffer.from("invalidate");
 
 /** An invalidation that has not been sent to all of its clients yet. */
-interface News {
+interface PendingInvalidation {
   /** Undefined invalidates all keys. */
   readonly keys: readonly string[] | undefined;
   readonly clients: Iterator<Session>;
@@ -86,18 +86,18 @@ export class TrackedKeys implements KeyTracking {
    * Clients with reads that could not be tracked. They receive a full invalidation at the next change of any
    * key.
    */
-  readonly #forgetful = new Set<Session>();
+  readonly #overflowedClients = new Set<Session>();
   readonly #clients = new Set<Session>();
   readonly #prefixes = new TrackedPrefixes();
   /** One cleanup function per client, so that repeated CLIENT TRACKING calls don't accumulate them. */
-  readonly #forgets = new WeakMap<Session, () => void>();
+  readonly #cleanups = new WeakMap<Session, () => void>();
   #sizeBytes = 0;
-  #news: News[] = [];
+  #pending: PendingInvalidation[] = [];
   /** Keys changed in this tick, for BCAST clients. As in Redis, several are sent in one message. */
   #changedKeys: string[] = [];
-  #untoldBytes = 0;
-  #isTelling = false;
-  #allTold: () => void = () => {};
+  #pendingBytes = 0;
+  #isSending = false;
+  #onDrained: () => void = () => {};
   #watch: { readonly watcher: Watcher; readonly begun: Promise<void> } | undefined;
 
   constructor(context: RedisContext) {
@@ -116,10 +116,10 @@ export class TrackedKeys implements KeyTracking {
     this.#prefixes.set(session, tracking.prefixes);
     session.tracking = tracking;
     this.#clients.add(session);
-    let forget = this.#forgets.get(session);
+    let forget = this.#cleanups.get(session);
     if (forget === undefined) {
       forget = () => this.untrack(session);
-      this.#forgets.set(session, forget);
+      this.#cleanups.set(session, forget);
     }
     session.cleanups.add(forget);
     this.#watch ??= this.#begin();
@@ -130,7 +130,7 @@ export class TrackedKeys implements KeyTracking {
     this.#prefixes.set(session, []);
     session.tracking = undefined;
     this.#clients.delete(session);
-    this.#forgetful.delete(session);
+    this.#overflowedClients.delete(session);
     if (this.#clients.size > 0) return;
     this.#watch?.watcher.close();
     this.#watch = undefined;
@@ -138,7 +138,7 @@ export class TrackedKeys implements KeyTracking {
     this.#sizeBytes = 0;
   }
 
-  sees(session: Session, request: Queued): void {
+  recordRequest(session: Session, request: Queued): void {
     const tracking = session.tracking!;
     const { name } = request.spec;
     if (name.startsWith("client|")) return;
@@ -146,14 +146,14 @@ export class TrackedKeys implements KeyTracking {
     let seen = 0;
     for (const one of [request, ...queued]) {
       seen += one.args.length;
-      if (seen <= keysAtOnceMax) this.#sees(session, tracking, one);
-      else if (!tracking.isBroadcast) this.#forgetful.add(session);
+      if (seen <= keysPerRequestMax) this.#recordKeys(session, tracking, one);
+      else if (!tracking.isBroadcast) this.#overflowedClients.add(session);
     }
     // CLIENT CACHING before MULTI applies to the whole transaction.
     if (name !== "multi") tracking.caching = undefined;
   }
 
-  #sees(session: Session, tracking: Tracking, { spec, args }: Queued): void {
+  #recordKeys(session: Session, tracking: Tracking, { spec, args }: Queued): void {
     const { caching, isBroadcast, mode, noLoop } = tracking;
     if (isBroadcast || !spec.hasKeys) return;
     const isRead = spec.flags.has("readonly");
@@ -167,8 +167,8 @@ export class TrackedKeys implements KeyTracking {
   }
 
   #add(key: string, session: Session): void {
-    if (this.#untoldBytes > untoldBytesMax) {
-      this.#forgetful.add(session);
+    if (this.#pendingBytes > pendingBytesMax) {
+      this.#overflowedClients.add(session);
       return;
     }
     let readers = this.#readers.get(key);
@@ -180,7 +180,7 @@ export class TrackedKeys implements KeyTracking {
     if (!readers.has(session.id)) this.#sizeBytes += readerBytes;
     readers.add(session.id);
     const sizeBytesMax = Math.min(trackedBytesMax, this.#context.budget.sizeBytesMax / 4);
-    while (this.#sizeBytes > sizeBytesMax) this.#changed(this.#readers.keys().next().value!);
+    while (this.#sizeBytes > sizeBytesMax) this.#invalidateKey(this.#readers.keys().next().value!);
   }
 
   #begin(): { readonly watcher: Watcher; readonly begun: Promise<void> } {
@@ -194,38 +194,38 @@ export class TrackedKeys implements KeyTracking {
     try {
       for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
         // The first event marks the start of the watch, when no client has read anything yet.
-        if (!isFirst) this.#heard(change.kind, change.name);
+        if (!isFirst) this.#onChange(change.kind, change.name);
         isFirst = false;
         begun();
         // Backpressure: while this waits, the owners buffer changes up to their limit.
-        if (this.#untoldBytes > untoldBytesMax) await new Promise<void>((told) => (this.#allTold = told));
+        if (this.#pendingBytes > pendingBytesMax) await new Promise<void>((told) => (this.#onDrained = told));
       }
     } catch (error) {
       const { log } = this.#context;
       log.warn({ event: "tracking-ended", error: messageOf(error) }, "client tracking was interrupted");
       // Clients can no longer trust their caches. They may enable tracking again.
-      this.#forgetAll();
+      this.#invalidateAll();
       for (const client of [...this.#clients]) this.untrack(client);
     }
     begun();
   }
 
-  #heard(kind: ChangeKind, stored: string): void {
+  #onChange(kind: ChangeKind, stored: string): void {
     if (kind < ChangeKind.set || kind > ChangeKind.evict) {
-      this.#forgetAll();
+      this.#invalidateAll();
       return;
     }
-    if (this.#forgetful.size > 0) {
-      this.#announce(undefined, [...this.#forgetful].values());
-      this.#forgetful.clear();
+    if (this.#overflowedClients.size > 0) {
+      this.#enqueue(undefined, [...this.#overflowedClients].values());
+      this.#overflowedClients.clear();
     }
     // As in Redis, keys are tracked by name, regardless of the database.
     const name = clientKey(Buffer.from(stored, "latin1")).toString("latin1");
-    this.#changed(name);
+    this.#invalidateKey(name);
     if (this.#prefixes.size === 0) return;
     this.#changedKeys.push(name);
     if (this.#changedKeys.length === 1) this.#context.runtime.soon(() => this.#broadcast());
-    else if (this.#changedKeys.length === keysToldAtOnce) this.#broadcast();
+    else if (this.#changedKeys.length === keysPerMessageMax) this.#broadcast();
   }
 
   #broadcast(): void {
@@ -239,16 +239,16 @@ export class TrackedKeys implements KeyTracking {
         else told.push(key);
       }
     }
-    for (const [clients, told] of byPrefix) this.#announce(told, clients.values(), keyBytes * told.length);
+    for (const [clients, told] of byPrefix) this.#enqueue(told, clients.values(), keyBytes * told.length);
   }
 
-  #changed(key: string): void {
+  #invalidateKey(key: string): void {
     const readers = this.#readers.get(key);
     if (readers === undefined) return;
     this.#readers.delete(key);
     const sizeBytes = keyBytes + key.length + readerBytes * readers.size;
     this.#sizeBytes -= sizeBytes;
-    this.#announce([key], this.#sessionsOf(readers), sizeBytes);
+    this.#enqueue([key], this.#sessionsOf(readers), sizeBytes);
   }
 
   *#sessionsOf(readers: ReadonlySet<number>): Generator<Session> {
@@ -258,27 +258,27 @@ export class TrackedKeys implements KeyTracking {
     }
   }
 
-  #forgetAll(): void {
+  #invalidateAll(): void {
     this.#readers.clear();
-    this.#forgetful.clear();
+    this.#overflowedClients.clear();
     this.#sizeBytes = 0;
     // A full invalidation supersedes all pending ones.
-    this.#news = [];
+    this.#pending = [];
     this.#changedKeys = [];
-    this.#untoldBytes = 0;
-    this.#announce(undefined, this.#clients.values());
+    this.#pendingBytes = 0;
+    this.#enqueue(undefined, this.#clients.values());
   }
 
-  #announce(keys: readonly string[] | undefined, clients: Iterator<Session>, sizeBytes = keyBytes): void {
-    this.#news.push({ keys, clients, sizeBytes });
-    this.#untoldBytes += sizeBytes;
-    if (!this.#isTelling) this.#goOnTelling();
+  #enqueue(keys: readonly string[] | undefined, clients: Iterator<Session>, sizeBytes = keyBytes): void {
+    this.#pending.push({ keys, clients, sizeBytes });
+    this.#pendingBytes += sizeBytes;
+    if (!this.#isSending) this.#scheduleSend();
   }
 
-  #goOnTelling(): void {
-    this.#isTelling = this.#news.length > 0;
-    if (this.#isTelling) this.#context.scheduler.run(this, this.#tellSome, this.#failed);
-    else this.#allTold();
+  #scheduleSend(): void {
+    this.#isSending = this.#pending.length > 0;
+    if (this.#isSending) this.#context.scheduler.run(this, this.#sendChunk, this.#failed);
+    else this.#onDrained();
   }
 
   readonly #failed = (err: unknown): void => {
@@ -287,24 +287,24 @@ export class TrackedKeys implements KeyTracking {
       { event: "defect-survived", where: "redis", err },
       "internal error while sending an invalidation",
     );
-    this.#goOnTelling();
+    this.#scheduleSend();
   };
 
-  readonly #tellSome = (): void => {
-    for (let left = tellsAtOnce; left > 0 && this.#news.length > 0; left--) {
-      const { keys, clients, sizeBytes } = this.#news[0]!;
+  readonly #sendChunk = (): void => {
+    for (let left = invalidationsPerChunk; left > 0 && this.#pending.length > 0; left--) {
+      const { keys, clients, sizeBytes } = this.#pending[0]!;
       const { done, value: client } = clients.next();
-      if (done !== true) this.#tell(client, keys);
+      if (done !== true) this.#send(client, keys);
       else {
-        this.#news.shift();
-        this.#untoldBytes -= sizeBytes;
+        this.#pending.shift();
+        this.#pendingBytes -= sizeBytes;
       }
     }
-    this.#goOnTelling();
+    this.#scheduleSend();
   };
 
   /** If `keys` is undefined, all keys are invalidated. */
-  #tell(client: Session, keys: readonly string[] | undefined): void {
+  #send(client: Session, keys: readonly string[] | undefined): void {
     const { tracking } = client;
     if (tracking === undefined) return;
     const target = tracking.redirect === 0 ? client : this.#context.sessions.get(tracking.redirect);

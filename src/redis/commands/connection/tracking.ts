@@ -4,7 +4,7 @@ import { messageOf, RingcacheError } from "../../../base/errors.ts";
 import { switchOf, textOf } from "../../execution/arguments.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { otherKeys } from "../../execution/permission.ts";
+import { noKeyPermission } from "../../execution/permission.ts";
 import type { Tracking } from "../../execution/session.ts";
 
 interface Options {
@@ -21,7 +21,8 @@ const prefixBytesMax = 1_024;
 /** The memory overhead of a prefix, excluding its own bytes. */
 const prefixBytes = 200;
 const argsMax = 2 * prefixesMax + 16;
-const anew = "before disabling tracking for this client, and then re-enabling it with a different mode.";
+const reenableHint =
+  "before disabling tracking for this client, and then re-enabling it with a different mode.";
 
 /** Returns the options or an error message. Checks are made in the same order as in Redis. */
 function optionsOf({ args, context }: Call): Options | string {
@@ -64,12 +65,12 @@ function conflictOf(
 ): string | undefined {
   if (prefixes.length > 0 && !isBroadcast) return "ERR PREFIX option requires BCAST mode to be enabled";
   if (now !== undefined && now.isBroadcast !== isBroadcast) {
-    return `ERR You can't switch BCAST mode on/off ${anew}`;
+    return `ERR You can't switch BCAST mode on/off ${reenableHint}`;
   }
   if (isBroadcast && (isOptIn || isOptOut)) return "ERR OPTIN and OPTOUT are not compatible with BCAST";
   if (isOptIn && isOptOut) return "ERR You can't specify both OPTIN mode and OPTOUT mode";
   if ((isOptIn && now?.mode === "optout") || (isOptOut && now?.mode === "optin")) {
-    return `ERR You can't switch OPTIN/OPTOUT mode ${anew}`;
+    return `ERR You can't switch OPTIN/OPTOUT mode ${reenableHint}`;
   }
   return overlapOf(prefixes, new Set(now?.prefixes));
 }
@@ -119,7 +120,7 @@ function track(call: Call): void {
   }
   const { isBroadcast, isOptIn, isOptOut, noLoop, redirect } = options;
   if (isBroadcast && !session.user!.hasAllKeys) {
-    call.error(otherKeys);
+    call.error(noKeyPermission);
     return;
   }
   const prefixes = [...new Set([...(now?.prefixes ?? []), ...options.prefixes])].sort();

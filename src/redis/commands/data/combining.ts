@@ -36,17 +36,17 @@ export type Read = (args: readonly Buffer[]) => Combining | string;
 export function combining(read: Read): { readonly plan: Planner; readonly across: Handler } {
   return {
     plan: (args, _nowMs, ring) => {
-      const asked = read(args);
-      if (typeof asked === "string") return asked;
-      const { keys, to, weights = [] } = asked;
+      const request = read(args);
+      if (typeof request === "string") return request;
+      const { keys, to, weights = [] } = request;
       const all = to === undefined ? keys : [to, ...keys];
       if (all.some((key) => ring.partitionFor(key) !== ring.partitionFor(all[0]!))) return undefined;
       // An invalid request only reads, so that it changes nothing.
-      const code = to === undefined || asked.refusal !== undefined ? Code.combineSets : Code.storeCombined;
+      const code = to === undefined || request.refusal !== undefined ? Code.combineSets : Code.storeCombined;
       const names = code === Code.combineSets ? keys : all;
-      const combine = operation(code, names, { flags: flagsOf(asked), numbers: weights });
+      const combine = operation(code, names, { flags: flagsOf(request), numbers: weights });
       return escalating(
-        planOfOne(combine, (out, result) => write(out, asked, result)),
+        planOfOne(combine, (out, result) => write(out, request, result)),
         ring,
       );
     },
@@ -62,27 +62,27 @@ function resultTypeOf({ aggregate }: Combining): Type {
   return aggregate === undefined ? Type.set : Type.sortedSet;
 }
 
-function write(out: ReplyWriter, asked: Combining, result: Result): void {
-  if (asked.refusal !== undefined) out.error(asked.refusal);
-  else if (asked.to !== undefined) out.integer(result as number);
+function write(out: ReplyWriter, request: Combining, result: Result): void {
+  if (request.refusal !== undefined) out.error(request.refusal);
+  else if (request.to !== undefined) out.integer(result as number);
   else {
-    const count = countOf(resultTypeOf(asked), result as Span);
-    if (asked.countMax !== undefined) out.integer(Math.min(count, asked.countMax));
+    const count = countOf(resultTypeOf(request), result as Span);
+    if (request.countMax !== undefined) out.integer(Math.min(count, request.countMax));
     else {
-      writeHeader(out, asked, count);
-      writePage(out, asked, result as Span);
+      writeHeader(out, request, count);
+      writePage(out, request, result as Span);
     }
   }
 }
 
-function writeHeader(out: ReplyWriter, asked: Combining, count: number): void {
-  if (resultTypeOf(asked) === Type.set) out.set(count);
-  else out.array(asked.withScores === true && out.protocol === 2 ? 2 * count : count);
+function writeHeader(out: ReplyWriter, request: Combining, count: number): void {
+  if (resultTypeOf(request) === Type.set) out.set(count);
+  else out.array(request.withScores === true && out.protocol === 2 ? 2 * count : count);
 }
 
-function writePage(out: ReplyWriter, asked: Combining, page: Span): void {
-  const type = resultTypeOf(asked);
-  const { withScores = false } = asked;
+function writePage(out: ReplyWriter, request: Combining, page: Span): void {
+  const type = resultTypeOf(request);
+  const { withScores = false } = request;
   for (const all = new Members(type, type === Type.set ? inRedisOrder(page) : page); all.next(); ) {
     if (withScores && out.protocol === 3) out.array(2);
     writeMember(out, all, type, withScores ? "both" : "name");
@@ -90,28 +90,28 @@ function writePage(out: ReplyWriter, asked: Combining, page: Span): void {
 }
 
 /** The result is complete before it is stored, because the destination may be an input. */
-function* inChunks(call: Call, asked: Combining): Steps {
-  const { to, refusal, countMax } = asked;
-  const inputs = yield* inputsOf(asked);
+function* inChunks(call: Call, request: Combining): Steps {
+  const { to, refusal, countMax } = request;
+  const inputs = yield* inputsOf(request);
   if (refusal !== undefined) return call.out.error(refusal);
   if (countMax !== undefined) {
     const count = yield* intersectionSize(call, inputs, countMax);
     return call.out.integer(count);
   }
-  const type = resultTypeOf(asked);
-  const result = yield* combined(call, asked, inputs);
+  const type = resultTypeOf(request);
+  const result = yield* combined(call, request, inputs);
   if (type === Type.sortedSet) yield* result.sort();
   if (to !== undefined) {
     yield* storePages(
       call,
-      { key: to, type, notification: storeEventOf(flagsOf(asked)) },
+      { key: to, type, notification: storeEventOf(flagsOf(request)) },
       result.pages(type),
     );
     return call.out.integer(result.count);
   }
-  writeHeader(call.out, asked, result.count);
+  writeHeader(call.out, request, result.count);
   for (const page of result.pages(type)) {
-    writePage(call.out, asked, page);
+    writePage(call.out, request, page);
     yield;
   }
 }

@@ -52,12 +52,12 @@ function* unionOf(keys: readonly Buffer[]): Steps<Union> {
   return union;
 }
 
-function* countApart(call: Call): Steps {
+function* countAcrossPartitions(call: Call): Steps {
   const { registers } = yield* unionOf(call.args.slice(1));
   call.out.integer(estimate(registers));
 }
 
-function* mergeApart(call: Call): Steps {
+function* mergeAcrossPartitions(call: Call): Steps {
   const union = yield* unionOf(call.args.slice(1));
   yield* ask(operation(Code.sketchMerge, [call.args[1]!], { values: [union.encode()] }));
   call.out.ok();
@@ -85,7 +85,7 @@ export const hyperLogLogCommands = defineCommands(
       categories: "read hyperloglog slow",
       keys: [keysFrom(1, "RW access")],
       plan: count,
-      across: stepwise(countApart),
+      across: stepwise(countAcrossPartitions),
     },
     pfmerge: {
       summary: "Adds the elements of other HyperLogLogs to one",
@@ -97,7 +97,7 @@ export const hyperLogLogCommands = defineCommands(
       runsAlone: true,
       plan: ([, ...keys], _nowMs, ring) =>
         isOneOperation(keys, ring) ? planOfOne(operation(Code.sketchMerge, keys)) : undefined,
-      across: stepwise(mergeApart),
+      across: stepwise(mergeAcrossPartitions),
     },
   }),
 );

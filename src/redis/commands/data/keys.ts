@@ -9,7 +9,7 @@ import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Type, typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { type Key, keyOf, Span } from "../../../storage/span.ts";
-import { ByPartition, isAtOnce, sumOf } from "../../execution/by-partition.ts";
+import { ByPartition, fitsOneOperation, sumOf } from "../../execution/by-partition.ts";
 import type { Handler } from "../../execution/call.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
@@ -21,10 +21,10 @@ import type { ReplyWriter } from "../../resp/writer.ts";
 
 /** The reply is a number of keys. */
 function counted(code: Code): Planner {
-  return (args) => (isAtOnce(args) ? planOfOne(operation(code, args.slice(1))) : undefined);
+  return (args) => (fitsOneOperation(args) ? planOfOne(operation(code, args.slice(1))) : undefined);
 }
 
-function countedApart(code: Code): Handler {
+function countedAcrossPartitions(code: Code): Handler {
   return (call) => {
     const { args } = call;
     const make = (places: readonly number[]): Operation =>
@@ -111,7 +111,7 @@ export const keyCommands = defineCommands("generic", {
     keys: [keysFrom(1, "RM delete")],
     plan: counted(Code.delete),
     decoder: { code: Code.delete },
-    across: countedApart(Code.delete),
+    across: countedAcrossPartitions(Code.delete),
     isolation: "perKey",
   },
   unlink: {
@@ -123,7 +123,7 @@ export const keyCommands = defineCommands("generic", {
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RM delete")],
     plan: counted(Code.delete),
-    across: countedApart(Code.delete),
+    across: countedAcrossPartitions(Code.delete),
     isolation: "perKey",
   },
   exists: {
@@ -136,7 +136,7 @@ export const keyCommands = defineCommands("generic", {
     keys: [keysFrom(1, "RO")],
     plan: counted(Code.exists),
     decoder: { code: Code.exists },
-    across: countedApart(Code.exists),
+    across: countedAcrossPartitions(Code.exists),
     isolation: "perKey",
   },
   touch: {
@@ -148,7 +148,7 @@ export const keyCommands = defineCommands("generic", {
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RO")],
     plan: counted(Code.exists),
-    across: countedApart(Code.exists),
+    across: countedAcrossPartitions(Code.exists),
     isolation: "perKey",
   },
   type: {

@@ -20,9 +20,9 @@ import { isolated } from "../../execution/isolation.ts";
 import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
 
-const partitionsAtOnce = 8;
+const concurrentPartitionsMax = 8;
 /** Entries that a partition scans in one tick. */
-const entriesAtOnce = 500;
+const entriesPerPage = 500;
 /**
  * Greater than any cursor within a partition. A SCAN cursor is the partition number times this factor, plus
  * the cursor within the partition. On the cluster port, the number from {@link Mastership.beginScan} times
@@ -80,7 +80,7 @@ function overPartitions(
     });
   };
   if (count === 0) ended();
-  for (let i = 0; i < Math.min(partitionsAtOnce, count); i++) begin();
+  for (let i = 0; i < Math.min(concurrentPartitionsMax, count); i++) begin();
 }
 
 /**
@@ -130,7 +130,7 @@ function keys(call: Call): void {
     partitionsOf(call),
     (partition, ask, done) => {
       const from = (cursor: number): void =>
-        ask(partition, scanOf(call.database, cursor, entriesAtOnce, pattern), (result) => {
+        ask(partition, scanOf(call.database, cursor, entriesPerPage, pattern), (result) => {
           const [next, some] = result as [number, Span[]];
           if (call.ended) return;
           const own = visible(call, some, pattern);
@@ -166,7 +166,7 @@ interface ScanOptions {
   /** See `Type`. Undefined: any. */
   readonly type: number | undefined;
   /** True if no key can have the requested type. */
-  readonly nothing: boolean;
+  readonly matchesNothing: boolean;
 }
 
 /** `hasTypes`: all members support types other than strings. */
@@ -174,7 +174,7 @@ function scanOptions(args: readonly Buffer[], hasTypes: boolean): ScanOptions | 
   let pattern: Buffer | undefined;
   let count = 10;
   let type: number | undefined;
-  let nothing = false;
+  let matchesNothing = false;
   for (let i = 2; i < args.length; i += 2) {
     const value = args[i + 1];
     if (value === undefined) return syntaxError;
@@ -189,10 +189,10 @@ function scanOptions(args: readonly Buffer[], hasTypes: boolean): ScanOptions | 
       pattern = value;
     } else if (word === "TYPE") {
       type = typeNamed(wordOf(value).toLowerCase());
-      nothing ||= type === undefined || (type !== Type.string && !hasTypes);
+      matchesNothing ||= type === undefined || (type !== Type.string && !hasTypes);
     } else return syntaxError;
   }
-  return { pattern, count: Math.min(count, scanCountMax), type, nothing };
+  return { pattern, count: Math.min(count, scanCountMax), type, matchesNothing };
 }
 
 /** Scans one partition after another until COUNT keys have been examined. */
@@ -210,15 +210,15 @@ function scan(call: Call): void {
   }
   const { mastership } = call.session.isOnClusterPort ? call.context : { mastership: undefined };
   const number = given === 0 ? (mastership?.beginScan() ?? 0) : Math.floor(given / scanFactor);
-  const set = mastership?.ofScan(number);
+  const set = mastership?.partitionsOfScan(number);
   const found: Buffer[] = [];
-  let looked = 0;
+  let examined = 0;
   let foundBytes = 0;
   const end = (next: number): void => {
     const { out } = call;
     out.array(2);
     out.text(String(next));
-    writeKeys(call, options.nothing ? [] : found);
+    writeKeys(call, options.matchesNothing ? [] : found);
   };
   const from = (first: number, cursor: number): void => {
     let partition = first;
@@ -227,11 +227,11 @@ function scan(call: Call): void {
       end(0);
       return;
     }
-    if (looked >= options.count) {
+    if (examined >= options.count) {
       end(number * scanFactor + partition * cursorFactor + cursor);
       return;
     }
-    const asked = Math.min(options.count - looked, entriesAtOnce);
+    const asked = Math.min(options.count - examined, entriesPerPage);
     const ended: Ended = (error, results) => {
       if (error !== undefined) {
         call.fail(error);
@@ -243,8 +243,8 @@ function scan(call: Call): void {
         foundBytes += key.length;
       }
       // Keys that don't match the pattern count as examined. An empty partition also has a small cost.
-      looked += next < cursorEnd ? asked : Math.min(entries, asked) + 0.1;
-      if (foundBytes > scanBytesMax) looked = options.count;
+      examined += next < cursorEnd ? asked : Math.min(entries, asked) + 0.1;
+      if (foundBytes > scanBytesMax) examined = options.count;
       call.work(() => (next < cursorEnd ? from(partition, next) : from(partition + 1, 0)));
     };
     const page = scanOf(call.database, cursor, asked, options.pattern, options.type);
@@ -298,7 +298,7 @@ function flushPartitions(call: Call): void {
         return;
       }
       const from = (cursor: number): void =>
-        ask(partition, operation(Code.flush, [], { numbers: [cursor, entriesAtOnce] }), (next) =>
+        ask(partition, operation(Code.flush, [], { numbers: [cursor, entriesPerPage] }), (next) =>
           (next as number) < cursorEnd ? from(next as number) : done(),
         );
       from(0);

@@ -18,7 +18,7 @@ import type { Call } from "../../execution/call.ts";
 import { pageBytes, pageMembers, pagesOf } from "./chunked/pages.ts";
 
 /** If this node dies, the partial copy expires after this time. */
-const unfinishedMs = 60_000;
+const temporaryTtlMs = 60_000;
 const hasChanged = "TRYAGAIN the collection changed while being copied";
 
 export interface LargeSource {
@@ -42,7 +42,7 @@ export class LargeCopy {
   readonly #to: Buffer;
   readonly #isNew: boolean;
   readonly #ended: Copied;
-  readonly #unfinished: Buffer;
+  readonly #temporaryKey: Buffer;
   /** An index for a list, otherwise a `scanMembers` cursor. */
   #cursor = 0;
   #count = 0;
@@ -55,7 +55,7 @@ export class LargeCopy {
     this.#to = to;
     this.#isNew = isNew;
     this.#ended = ended;
-    this.#unfinished = unfinishedFor(call, to);
+    this.#temporaryKey = temporaryKeyFor(call, to);
   }
 
   begin(): void {
@@ -109,7 +109,7 @@ export class LargeCopy {
   #store(members: Span, isLast: boolean): void {
     const { type } = this.#from;
     const pages = pagesOf(type, spanOf(Buffer.from(members.buffer)));
-    const operations = Array.from(pages, (page) => additionOf(this.#unfinished, type, page));
+    const operations = Array.from(pages, (page) => additionOf(this.#temporaryKey, type, page));
     const next = (i: number): void => {
       const add = operations[i];
       if (add === undefined) {
@@ -117,7 +117,7 @@ export class LargeCopy {
         else this.#next();
         return;
       }
-      const expire = operation(Code.expire, [this.#unfinished], { numbers: [fromNow(unfinishedMs)] });
+      const expire = operation(Code.expire, [this.#temporaryKey], { numbers: [fromNow(temporaryTtlMs)] });
       this.#run([add, expire], () => this.#call.work(() => next(i + 1)));
     };
     next(0);
@@ -125,10 +125,10 @@ export class LargeCopy {
 
   #finish(): void {
     const { type, lifeMs } = this.#from;
-    const [unfinished, to] = [this.#unfinished, this.#to];
+    const [temporaryKey, to] = [this.#temporaryKey, this.#to];
     const asked = [
-      ofKey(Code.version, unfinished),
-      operation(Code.countMembers, [unfinished], { flags: type }),
+      ofKey(Code.version, temporaryKey),
+      operation(Code.countMembers, [temporaryKey], { flags: type }),
     ];
     this.#run(asked, ([versions, count]) => {
       // The temporary key may have been evicted, or modified by a client.
@@ -137,10 +137,10 @@ export class LargeCopy {
         return;
       }
       const take = [
-        operation(Code.guard, [unfinished], { numbers: [...(versions as readonly number[])] }),
-        operation(Code.expire, [unfinished], { numbers: [lifeMs === 0 ? 0 : fromNow(lifeMs)] }),
-        operation(Code.rename, [unfinished, to], { flags: this.#isNew ? onlyIfNew : 0 }),
-        ofKey(Code.delete, unfinished),
+        operation(Code.guard, [temporaryKey], { numbers: [...(versions as readonly number[])] }),
+        operation(Code.expire, [temporaryKey], { numbers: [lifeMs === 0 ? 0 : fromNow(lifeMs)] }),
+        operation(Code.rename, [temporaryKey, to], { flags: this.#isNew ? onlyIfNew : 0 }),
+        ofKey(Code.delete, temporaryKey),
       ];
       this.#run(take, ([same, , renamed]) => {
         if (same === 1) this.#ended(renamed !== 0);
@@ -150,12 +150,12 @@ export class LargeCopy {
   }
 
   #fail(why: string | RingcacheError): void {
-    executeAtomicBatch(this.#call, [ofKey(Code.delete, this.#unfinished)], () => this.#ended(why));
+    executeAtomicBatch(this.#call, [ofKey(Code.delete, this.#temporaryKey)], () => this.#ended(why));
   }
 }
 
 /** A random temporary key in the same partition as `to`. */
-function unfinishedFor({ context: { ring, runtime } }: Call, to: Buffer): Buffer {
+function temporaryKeyFor({ context: { ring, runtime } }: Call, to: Buffer): Buffer {
   const name = `ringcache:copy:${Math.floor(runtime.random() * 2 ** 48).toString(16)}`;
   for (let i = 0; ; i++) {
     const key = Buffer.from(`${name}:${i}`);

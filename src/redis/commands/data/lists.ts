@@ -18,7 +18,7 @@ import type { ReplyWriter } from "../../resp/writer.ts";
 import { chunked, variadic } from "./chunked/chunked.ts";
 import { listRemovals } from "./chunked/selections.ts";
 import { notInRange, size, writeFirstName, writeMembers } from "./collections.ts";
-import { poppingOfMany } from "./pop-of-many.ts";
+import { multiPop } from "./multi-pop.ts";
 
 const { last, ifPresent, toLast } = ListFlag;
 const notPositive = "ERR value is out of range, must be positive";
@@ -140,7 +140,7 @@ type Then = (results: readonly Result[]) => void;
  * Moves an item to another partition by pushing it before removing it from the source. Without locks, another
  * client may pop it meanwhile; the push is then undone and the next item is moved.
  */
-function moveApart(call: Call): void {
+function moveAcrossPartitions(call: Call): void {
   const [, from, to] = call.args as [Buffer, Buffer, Buffer];
   const flags = directionOf(call.args)!;
   const ask = (asked: Operation, then: Then): void =>
@@ -174,7 +174,7 @@ function moveApart(call: Call): void {
   next();
 }
 
-const popOfMany = poppingOfMany({
+const popOfMany = multiPop({
   code: Code.listTake,
   ends: { LEFT: 0, RIGHT: last },
   write: writeTaken,
@@ -325,7 +325,7 @@ export const listCommands = defineCommands("list", {
     keys: [keyAt(1, "RW access delete"), keyAt(2, "RW insert")],
     runsAlone: true,
     plan: move,
-    across: moveApart,
+    across: moveAcrossPartitions,
   },
   rpoplpush: {
     summary: "Same as LMOVE with RIGHT LEFT",
@@ -336,7 +336,7 @@ export const listCommands = defineCommands("list", {
     keys: [keyAt(1, "RW access delete"), keyAt(2, "RW insert")],
     runsAlone: true,
     plan: move,
-    across: moveApart,
+    across: moveAcrossPartitions,
   },
   lmpop: {
     summary: "Takes items from the first non-empty list of several",

@@ -9,7 +9,7 @@ import type { Listener } from "../../../cache/protocol/answers.ts";
 import type { Batch } from "../../../cache/routing/batch.ts";
 import { unordered } from "../../../cache/routing/key-order.ts";
 import { Span } from "../../../storage/span.ts";
-import { isAtOnce } from "../../execution/by-partition.ts";
+import { fitsOneOperation } from "../../execution/by-partition.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { writeValue } from "../../execution/write-result.ts";
 
@@ -17,31 +17,31 @@ import { writeValue } from "../../execution/write-result.ts";
 const valuesBytesMax = 8 * 1024 * 1024;
 const localBytesMax = 1024 * 1024;
 
-/** `piecemeal` handles a request that exceeds the limits or has to wait. */
-export function mgetOr(piecemeal: Handler): Handler {
+/** `fallback` handles a request that exceeds the limits or has to wait. */
+export function mgetOr(fallback: Handler): Handler {
   return (call) => {
     const { args, context } = call;
     const batch =
-      call.attempt !== undefined || args.length > batchOperationsMax || isAtOnce(args)
+      call.attempt !== undefined || args.length > batchOperationsMax || fitsOneOperation(args)
         ? undefined
         : context.reads;
-    if (batch === undefined) piecemeal(call);
-    else new Values(call, piecemeal).read(batch);
+    if (batch === undefined) fallback(call);
+    else new Values(call, fallback).read(batch);
   };
 }
 
 class Values implements Listener {
   readonly #call: Call;
-  readonly #piecemeal: Handler;
+  readonly #fallback: Handler;
   readonly #results: Result[];
   #sizeBytes = 0;
   /** Outstanding reads, plus one until all reads have been submitted. */
   #left: number;
-  #isVoid = false;
+  #needsFallback = false;
 
-  constructor(call: Call, piecemeal: Handler) {
+  constructor(call: Call, fallback: Handler) {
     this.#call = call;
-    this.#piecemeal = piecemeal;
+    this.#fallback = fallback;
     this.#results = new Array<Result>(call.args.length - 1).fill(null);
     this.#left = call.args.length;
   }
@@ -57,14 +57,14 @@ class Values implements Listener {
       else if (batch.isHere(i)) batch.submit(i, this, i);
       else batch.route(i, this, i, unordered, true);
     }
-    if (!batch.end()) this.#isVoid = true;
+    if (!batch.end()) this.#needsFallback = true;
     this.#end();
   }
 
   done(number: number, result: Result): void {
     const sizeBytes = result instanceof Span ? result.length : 0;
-    if (this.#sizeBytes + sizeBytes > valuesBytesMax) this.#isVoid = true;
-    if (!this.#isVoid) {
+    if (this.#sizeBytes + sizeBytes > valuesBytesMax) this.#needsFallback = true;
+    if (!this.#needsFallback) {
       this.#results[number] = detached(result);
       this.#hold(sizeBytes);
     }
@@ -72,7 +72,7 @@ class Values implements Listener {
   }
 
   failed(): void {
-    this.#isVoid = true;
+    this.#needsFallback = true;
     this.#end();
   }
 
@@ -84,8 +84,8 @@ class Values implements Listener {
   #end(): void {
     if (--this.#left > 0) return;
     this.#hold(-this.#sizeBytes);
-    if (this.#isVoid) {
-      this.#piecemeal(this.#call);
+    if (this.#needsFallback) {
+      this.#fallback(this.#call);
       return;
     }
     const { out } = this.#call;

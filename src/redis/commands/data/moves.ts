@@ -24,7 +24,7 @@ import { type Destination, replacementOf } from "./chunked/replacement.ts";
 import { LargeCopy } from "./large-copy.ts";
 
 /** Undefined if the keys are in several partitions. */
-function ofTwo(
+function planInOnePartition(
   code: Code,
   [, from, to]: readonly Buffer[],
   flag: boolean,
@@ -51,14 +51,14 @@ function copyOptions(args: readonly Buffer[]): { replaces: boolean } | string {
 }
 
 /** How to read an entry and write it to another key with all of its metadata. */
-interface Way {
+interface Transfer {
   readonly read: readonly Code[];
   /** Undefined if the source doesn't exist. */
   write(results: readonly Result[], to: Buffer, onlyIfNew: boolean): Operation | undefined;
   wasWritten(result: Result): boolean;
 }
 
-const wayOfAll: Way = {
+const anyTypeTransfer: Transfer = {
   read: [Code.find],
   write([result], to, onlyIfNew) {
     const found = foundOf(result!);
@@ -75,7 +75,7 @@ const wayOfAll: Way = {
 };
 
 /** Used while some members may run a release that has only strings. */
-const wayOfStrings: Way = {
+const stringTransfer: Transfer = {
   read: [Code.get, Code.expiry],
   write([value, ttlMs], to, onlyIfNew) {
     if (value === null) return undefined;
@@ -94,14 +94,15 @@ function* copyPages(call: Call, source: Collection, to: Destination, onlyIfNew: 
   return true;
 }
 
-function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Handler {
+function moveAcrossPartitions(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Handler {
   return (call) => {
     const [, from, to] = call.args as [Buffer, Buffer, Buffer];
     const isNew = onlyIfNew(call);
-    const way = (call.context.ring?.featureLevel ?? 0) >= collectionsLevel ? wayOfAll : wayOfStrings;
+    const transfer =
+      (call.context.ring?.featureLevel ?? 0) >= collectionsLevel ? anyTypeTransfer : stringTransfer;
     const end = (): void => (keepsSource || isNew ? call.integer(1) : call.ok());
     const notification = keepsSource ? "copy_to" : "rename_to";
-    const read = [Code.version, ...way.read].map((code) => ofKey(code, from));
+    const read = [Code.version, ...transfer.read].map((code) => ofKey(code, from));
     executeAtomicBatch(call, read, (error, [versions, ...results]) => {
       if (error !== undefined) {
         call.fail(error);
@@ -120,7 +121,7 @@ function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Ha
         else if (keepsSource) end();
         else removeSource();
       };
-      const found = way === wayOfAll ? foundOf(results[0]!) : undefined;
+      const found = transfer === anyTypeTransfer ? foundOf(results[0]!) : undefined;
       if (found !== undefined && isLarge(found.flags)) {
         const source = { key: from, type: typeOf(found.flags), versions: numbers, lifeMs: found.lifeMs };
         if (call.attempt !== undefined) {
@@ -140,7 +141,7 @@ function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Ha
         }).begin();
         return;
       }
-      const write = way.write(results, to, isNew);
+      const write = transfer.write(results, to, isNew);
       if (write === undefined) {
         if (keepsSource) call.integer(0);
         else call.error("ERR no such key");
@@ -149,13 +150,13 @@ function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Ha
       executeAtomicBatch(call, labelled(call, write, [notification, "del"]), (failure, [written]) => {
         if (failure !== undefined) call.fail(failure);
         else if (isFailure(written!)) call.error(written.failure);
-        else ended(way.wasWritten(written!));
+        else ended(transfer.wasWritten(written!));
       });
     });
   };
 }
 
-const copyApart = moveApart(true, (call) => {
+const copyAcrossPartitions = moveAcrossPartitions(true, (call) => {
   const options = copyOptions(call.args);
   return typeof options === "string" || !options.replaces;
 });
@@ -163,7 +164,7 @@ const copyApart = moveApart(true, (call) => {
 const planCopy: Planner = (args, _nowMs, ring) => {
   const options = copyOptions(args);
   if (typeof options === "string") return options;
-  const plan = ofTwo(Code.copy, args, options.replaces, ring);
+  const plan = planInOnePartition(Code.copy, args, options.replaces, ring);
   return plan && { ...plan, mayEscalate: true };
 };
 
@@ -176,8 +177,8 @@ export const moveCommands = defineCommands("generic", {
     categories: "keyspace write slow",
     keys: [keyAt(1, "RW access delete"), keyAt(2, "OW update")],
     runsAlone: true,
-    plan: (args, _nowMs, ring) => ofTwo(Code.rename, args, false, ring),
-    across: moveApart(false, () => false),
+    plan: (args, _nowMs, ring) => planInOnePartition(Code.rename, args, false, ring),
+    across: moveAcrossPartitions(false, () => false),
   },
   renamenx: {
     summary: "Moves a value to another name unless that name is taken",
@@ -187,8 +188,8 @@ export const moveCommands = defineCommands("generic", {
     categories: "keyspace write fast",
     keys: [keyAt(1, "RW access delete"), keyAt(2, "OW insert")],
     runsAlone: true,
-    plan: (args, _nowMs, ring) => ofTwo(Code.rename, args, true, ring),
-    across: moveApart(false, () => true),
+    plan: (args, _nowMs, ring) => planInOnePartition(Code.rename, args, true, ring),
+    across: moveAcrossPartitions(false, () => true),
   },
   copy: {
     summary: "Duplicates a value and its TTL under another name",
@@ -199,6 +200,6 @@ export const moveCommands = defineCommands("generic", {
     keys: [keyAt(1, "RO access"), keyAt(2, "OW update")],
     runsAlone: true,
     plan: planCopy,
-    across: copyApart,
+    across: copyAcrossPartitions,
   },
 });

@@ -37,7 +37,7 @@ const move: Planner = ([, from, to, name], _nowMs, ring) => {
 };
 
 /** Moves a member to another partition by adding it there before removing it from the source. */
-function moveApart(call: Call): void {
+function moveAcrossPartitions(call: Call): void {
   const [, from, to, name] = call.args as [Buffer, Buffer, Buffer, Buffer];
   const given = { flags: Type.set, values: [name] };
   const ask = (operations: readonly Operation[], then: (results: readonly Result[]) => void): void =>
@@ -264,7 +264,7 @@ export const setCommands = defineCommands("set", {
     keys: [keyAt(1, "RW access delete"), keyAt(2, "RW insert")],
     runsAlone: true,
     plan: move,
-    across: moveApart,
+    across: moveAcrossPartitions,
   },
   sscan: {
     summary: "Pages through a set with a cursor",

@@ -13,7 +13,7 @@ import type { ReplyWriter } from "../../resp/writer.ts";
 import { chunked, escalating, handlerOf } from "./chunked/chunked.ts";
 import { popSorted, rangeRemovals, sortedPops, storeRange } from "./chunked/selections.ts";
 import { writeMembers } from "./collections.ts";
-import { poppingOfMany } from "./pop-of-many.ts";
+import { multiPop } from "./multi-pop.ts";
 
 const { byScore, byName, reverse, count: counted } = RangeFlag;
 const notFloats = "ERR min or max is not a float";
@@ -23,7 +23,7 @@ type Limit = readonly [offset: number, count: number];
 const noLimit: Limit = [0, -1];
 
 /** The arguments of a range operation. */
-interface Given {
+interface RangeArguments {
   readonly flags: number;
   readonly numbers: number[];
   readonly values: Buffer[];
@@ -33,7 +33,7 @@ interface Given {
  * Encodes the lower and upper bounds, followed by LIMIT's offset and count. Returns an error message if a
  * bound is invalid.
  */
-function boundsOf(min: Buffer, max: Buffer, flags: number, limit: Limit = noLimit): Given | string {
+function boundsOf(min: Buffer, max: Buffer, flags: number, limit: Limit = noLimit): RangeArguments | string {
   if ((flags & byName) !== 0) {
     const isBound = (bytes: Buffer): boolean => /^([[(]|[-+]$)/s.test(bytes.toString("latin1"));
     return isBound(min) && isBound(max) ? { flags, numbers: [0, 0, ...limit], values: [min, max] } : notNames;
@@ -52,10 +52,10 @@ function boundsOf(min: Buffer, max: Buffer, flags: number, limit: Limit = noLimi
 
 /** Parses a score bound. Returns the score (NaN if invalid) and whether the bound is exclusive. */
 function scoreOf(bytes: Buffer): [score: number, isLeftOut: boolean] {
-  const isLeftOut = bytes[0] === 0x28;
-  const score = isLeftOut ? bytes.subarray(1) : bytes;
+  const isExclusive = bytes[0] === 0x28;
+  const score = isExclusive ? bytes.subarray(1) : bytes;
   // As in Redis, an empty string is 0.
-  return [score.length === 0 ? 0 : floatOf(score), isLeftOut];
+  return [score.length === 0 ? 0 : floatOf(score), isExclusive];
 }
 
 /** `kind` and `direction` are the flags that the command's name implies, or -1 if its options choose them. */
@@ -95,7 +95,7 @@ function writeRange(out: ReplyWriter, members: Result, isReverse: boolean, withS
   writeMembers(out, members, Type.sortedSet, part, withScores ? "pairs" : "array", isReverse);
 }
 
-interface Asked {
+interface RangeOptions {
   readonly flags: number;
   readonly limit: Limit;
   readonly withScores: boolean;
@@ -107,7 +107,7 @@ function optionsOf(
   kind: number,
   direction: number,
   isStored: boolean,
-): Asked | string {
+): RangeOptions | string {
   let flags = Math.max(kind, 0) | Math.max(direction, 0);
   let [hasKind, hasDirection, withScores] = [kind >= 0, direction >= 0, false];
   let limit = noLimit;
@@ -161,7 +161,7 @@ function pop(direction: number): Planner {
   };
 }
 
-const popOfMany = poppingOfMany({
+const popOfMany = multiPop({
   code: Code.sortedPop,
   inChunks: popSorted,
   ends: { MIN: 0, MAX: reverse },

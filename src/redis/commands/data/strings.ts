@@ -7,7 +7,7 @@ import { isFailure } from "../../../cache/keyspace/result.ts";
 import { setEachLevel } from "../../../cache/operations/table.ts";
 import { boundedNumber, deltaOf, SetFlag } from "../../../cache/operations/types/strings.ts";
 import { integerMin, integerOf, smallIntegerAt } from "../../../storage/integer.ts";
-import { ByPartition, isAtOnce, sumOf } from "../../execution/by-partition.ts";
+import { ByPartition, fitsOneOperation, sumOf } from "../../execution/by-partition.ts";
 import type { Call } from "../../execution/call.ts";
 import { runEach } from "../../execution/chunked-operations.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
@@ -145,7 +145,7 @@ function ofPairs(code: Code, args: readonly Buffer[], places?: readonly number[]
 const mset: Planner = (args, _nowMs, ring) => {
   if (args.length % 2 === 0) return "ERR wrong number of arguments for 'mset' command";
   if (ring.featureLevel >= setEachLevel) {
-    return isAtOnce(args, 2) ? planOfOne(ofPairs(Code.setEach, args)) : undefined;
+    return fitsOneOperation(args, 2) ? planOfOne(ofPairs(Code.setEach, args)) : undefined;
   }
   return {
     operations: forEachKey(args, setOf, 2),
@@ -158,23 +158,23 @@ const mset: Planner = (args, _nowMs, ring) => {
 };
 
 /** Sets the keys of a request across partitions. */
-function setApart(call: Call, ended: (error: RingcacheError | undefined) => void): void {
+function setAcrossPartitions(call: Call, ended: (error: RingcacheError | undefined) => void): void {
   const { args, context } = call;
   const isKnown = (context.ring?.featureLevel ?? setEachLevel) >= setEachLevel;
   if (!isKnown) runEach(call, forEachKey(args, setOf, 2), ended);
   else new ByPartition(call, 2, (places) => ofPairs(Code.setEach, args, places), ended).begin();
 }
 
-const msetApart = (call: Call): void =>
-  setApart(call, (error) => (error === undefined ? call.ok() : call.fail(error)));
+const msetAcrossPartitions = (call: Call): void =>
+  setAcrossPartitions(call, (error) => (error === undefined ? call.ok() : call.fail(error)));
 
 const msetnx: Planner = (args) => {
   if (args.length % 2 === 0) return "ERR wrong number of arguments for 'msetnx' command";
-  return isAtOnce(args, 2) ? planOfOne(ofPairs(Code.setAll, args)) : undefined;
+  return fitsOneOperation(args, 2) ? planOfOne(ofPairs(Code.setAll, args)) : undefined;
 };
 
 /** For keys in several slots: checks that none of them exists, and then sets them. */
-function msetnxApart(call: Call): void {
+function msetnxAcrossPartitions(call: Call): void {
   const { args } = call;
   const exist = (places: readonly number[]): Operation =>
     operation(
@@ -184,7 +184,7 @@ function msetnxApart(call: Call): void {
   new ByPartition(call, 2, exist, (error, counts) => {
     if (error !== undefined) call.fail(error);
     else if (sumOf(counts) > 0) call.integer(0);
-    else setApart(call, (failed) => (failed === undefined ? call.integer(1) : call.fail(failed)));
+    else setAcrossPartitions(call, (failed) => (failed === undefined ? call.integer(1) : call.fail(failed)));
   }).begin();
 }
 
@@ -308,7 +308,7 @@ export const stringCommands = defineCommands("string", {
     tips: "request_policy:multi_shard response_policy:all_succeeded",
     keys: [keysFrom(1, "OW update", 2)],
     plan: mset,
-    across: msetApart,
+    across: msetAcrossPartitions,
     isolation: "bulk",
     decoder: { code: Code.set, values: 1, repeats: true },
   },
@@ -322,7 +322,7 @@ export const stringCommands = defineCommands("string", {
     keys: [keysFrom(1, "OW insert", 2)],
     runsAlone: true,
     plan: msetnx,
-    across: msetnxApart,
+    across: msetnxAcrossPartitions,
   },
   append: {
     summary: "Extends a string at its end and replies with the new length",

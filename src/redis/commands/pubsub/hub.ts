@@ -9,7 +9,7 @@ import type { Session } from "../../execution/session.ts";
 import { Announcements } from "./announcements.ts";
 import { Backplane } from "./backplane.ts";
 import { type Action, DeliveryQueue, queuedBytesMax, queuedSizeBytes } from "./delivery-queue.ts";
-import { hearersOf, Notifications } from "./notifications.ts";
+import { Notifications, permittedSubscribers } from "./notifications.ts";
 import { stallMs } from "./outbox.ts";
 import { PatternMatcher } from "./pattern-matcher.ts";
 import { pusherOf } from "./push.ts";
@@ -25,7 +25,7 @@ import {
   topicKey,
 } from "./topics.ts";
 
-const namesAtOnce = 256;
+const namesPerChunk = 256;
 /** Approximate memory overhead of a subscription, excluding its name. */
 const subscriptionBytes = 320;
 
@@ -46,7 +46,7 @@ class Hub {
   readonly patterns = new Map<string, Set<Session>>();
   readonly shards = new Map<string, Set<Session>>();
   readonly notifications: Notifications;
-  readonly #of = new WeakMap<Session, Subscriptions>();
+  readonly #subscriptions = new WeakMap<Session, Subscriptions>();
   readonly #context: RedisContext;
   readonly #announcements = new Announcements();
   readonly #matcher = new PatternMatcher();
@@ -86,11 +86,11 @@ class Hub {
   }
 
   subscriptionsOf(session: Session): Subscriptions {
-    let known = this.#of.get(session);
+    let known = this.#subscriptions.get(session);
     if (known === undefined) {
       const none = { channels: new Set<string>(), patterns: new Set<string>(), shards: new Set<string>() };
       known = { ...none, forget: () => this.#forget(session) };
-      this.#of.set(session, known);
+      this.#subscriptions.set(session, known);
     }
     return known;
   }
@@ -212,13 +212,14 @@ class Hub {
     const { buffers } = this.#context;
     const exact = (isShard ? this.shards : this.channels).get(channel.toString("latin1"));
     const toOne = pusherOf(buffers, isShard ? "smessage" : "message", channel, message);
-    for (const session of hearersOf(exact ?? [], channel, message)) yield () => toOne(session);
+    for (const session of permittedSubscribers(exact ?? [], channel, message)) yield () => toOne(session);
     if (isShard) return;
     for (const [pattern, subscribers] of this.patterns) {
       if (!this.#matcher.matches(pattern, channel)) yield undefined;
       else {
         const toEach = pusherOf(buffers, "pmessage", Buffer.from(pattern, "latin1"), channel, message);
-        for (const session of hearersOf(subscribers, channel, message)) yield () => toEach(session);
+        for (const session of permittedSubscribers(subscribers, channel, message))
+          yield () => toEach(session);
       }
     }
   }
@@ -241,7 +242,7 @@ class Hub {
 
   #forget(session: Session): void {
     const own = this.subscriptionsOf(session);
-    this.#of.delete(session);
+    this.#subscriptions.delete(session);
     session.subscribedBytes = 0;
     const names = kinds.flatMap((kind) => [...own[kind]].map((key) => [kind, key] as const));
     const leave = (count: number): void => {
@@ -253,7 +254,7 @@ class Hub {
       return;
     }
     const chunk = (): void => {
-      leave(namesAtOnce);
+      leave(namesPerChunk);
       if (names.length > 0) this.#context.scheduler.run(session, chunk, (thrown) => session.fail(thrown));
     };
     chunk();

@@ -110,14 +110,14 @@ export class Notifications {
     for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
       // Gaps are not reported to clients: Redis doesn't report missed events either.
       if (change.kind === ChangeKind.gap) begun();
-      else if (change.event !== undefined) this.#tell(change.name, change.event);
+      else if (change.event !== undefined) this.#notify(change.name, change.event);
       while (this.#hub.waiting > waitingMax) {
         await new Promise<void>((resolve) => this.#context.runtime.soon(resolve));
       }
     }
   }
 
-  #tell(key: string, event: string): void {
+  #notify(key: string, event: string): void {
     if (!this.#wanted.some((events) => events.test(event))) return;
     const stored = Buffer.from(key, "latin1");
     const name = clientKey(stored);
@@ -144,7 +144,7 @@ const channelPrefixBytesMax = channelPrefixes.at(-1)!.keyspace.length;
  * The subscribers that may receive the message. A keyspace notification reaches only users with access to its
  * key.
  */
-export function hearersOf(
+export function permittedSubscribers(
   subscribers: Iterable<Session>,
   channel: Buffer,
   message: Buffer,

@@ -21,8 +21,8 @@ import {
 import { channelBytesMax, longChannel } from "./topics.ts";
 
 /** Limits on the channel names in one query to a node. */
-const namesAtOnce = 1_024;
-const namesAtOnceBytes = 256 * 1024;
+const namesPerQueryMax = 1_024;
+const queryBytesMax = 256 * 1024;
 
 /** Resolves with undefined if the node doesn't answer in time. */
 type AskNode = (question: Question) => Promise<Counts | undefined>;
@@ -106,9 +106,9 @@ function subscribers(of: Channels): (call: Call) => void {
         return;
       }
       let end = first;
-      for (let sizeBytes = 0; end < args.length && end - first < namesAtOnce; end++) {
+      for (let sizeBytes = 0; end < args.length && end - first < namesPerQueryMax; end++) {
         sizeBytes += args[end]!.length;
-        if (sizeBytes > namesAtOnceBytes) break;
+        if (sizeBytes > queryBytesMax) break;
       }
       const some = args.slice(first, end);
       const names = some.map((name) => name.toString("latin1"));

@@ -10,7 +10,7 @@ export const answerMsMax = 500;
 /** The limit on the names in an answer to another node. Further names are omitted. */
 export const namesBytesMax = 1024 * 1024;
 /** Limits per chunk on the number of names and on pattern matching work: a fraction of a millisecond. */
-const namesAtOnce = 1_024;
+const namesPerChunk = 1_024;
 const workMax = 256 * 1024;
 
 /** `shards`: sharded channels, which belong to a slot. */
@@ -47,9 +47,9 @@ function find(topics: Topics, like: string, scheduler: Scheduler, bytesMax: numb
   const names = topics.keys();
   const found: string[] = [];
   let leftBytes = bytesMax;
-  const isOver = (): boolean => {
+  const scanChunk = (): boolean => {
     let work = 0;
-    for (let i = 0; i < namesAtOnce && work < workMax; i++) {
+    for (let i = 0; i < namesPerChunk && work < workMax; i++) {
       const { done, value: name } = names.next();
       if (done === true) return true;
       work += globWork(pattern, name.length);
@@ -61,7 +61,8 @@ function find(topics: Topics, like: string, scheduler: Scheduler, bytesMax: numb
     return false;
   };
   return new Promise((resolve, reject) => {
-    const goOn = (): void => scheduler.run(found, () => (isOver() ? resolve(found) : goOn()), reject);
-    goOn();
+    const scheduleChunk = (): void =>
+      scheduler.run(found, () => (scanChunk() ? resolve(found) : scheduleChunk()), reject);
+    scheduleChunk();
   });
 }

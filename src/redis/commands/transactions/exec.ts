@@ -21,7 +21,7 @@ import { dataCommands } from "../data/data-commands.ts";
 import type { WatchedKeys } from "./watched-keys.ts";
 
 /** About a millisecond's work. */
-const plannedAtOnce = 1_024;
+const plansPerChunk = 1_024;
 const atomic = operation(Code.atomic, []);
 
 /** Consecutive plans, which are executed together; or a request for its handler. A string is an error reply. */
@@ -49,7 +49,7 @@ export class Exec {
   start(): void {
     const call = this.#call;
     const plans = this.#plans;
-    for (const { spec, args } of this.#queued.slice(plans.length, plans.length + plannedAtOnce)) {
+    for (const { spec, args } of this.#queued.slice(plans.length, plans.length + plansPerChunk)) {
       const planner = dataCommands[spec.name]?.plan;
       const plan = planner && planOf(call, planner, args);
       if (typeof plan === "string" && (isLimitError(plan) || plan === upgradeIncomplete)) {
@@ -72,14 +72,14 @@ export class Exec {
       this.#underLocks();
       return;
     }
-    const { operations, isCut } = together;
+    const { operations, isTruncated } = together;
     const tooLarge = (): void => {
       if (this.#hasLocks || !isOneSlot(operations)) this.#underLocks();
       else call.fail(new RingcacheError("OPERATION_TOO_LARGE", refusalOf("OPERATION_TOO_LARGE", "")));
     };
     const markers = this.#hasLocks ? [atomic] : [];
     const first = markers.length + guards.length;
-    if (isCut) tooLarge();
+    if (isTruncated) tooLarge();
     else if (operations.length === 0) this.#replyWith([]);
     else {
       executeAtomicBatch(call, [...markers, ...operations], (error, results) => {

@@ -11,7 +11,7 @@ import { pageBytes, pageMembers, pagesOf } from "./pages.ts";
 /** Memory overhead per member, excluding its name. */
 const overheadBytes = 32;
 const bucketsMax = 2 ** 20;
-const comparedAtOnce = 8_192;
+const comparisonsPerChunk = 8_192;
 
 /** Members are numbered in the order in which they were added. */
 export class MemberTable {
@@ -74,7 +74,7 @@ export class MemberTable {
         for (let left = at, right = middle; at < end; at++) {
           const isLeft = right === end || (left < middle && isBefore(from[left]!, from[right]!));
           to[at] = from[isLeft ? left++ : right++]!;
-          if (at % comparedAtOnce === 0) yield;
+          if (at % comparisonsPerChunk === 0) yield;
         }
       }
       [from, to] = [to, from];

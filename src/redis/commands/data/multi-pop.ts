@@ -15,7 +15,7 @@ import { syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
 import { type Chunking, escalating } from "./chunked/chunked.ts";
 
-interface Popping {
+interface MultiPopOptions {
   /** A multi-key operation whose flags select the end and whose number is the count to pop. */
   readonly code: Code;
   /** Maps each keyword for an end to the operation's flags. */
@@ -25,16 +25,16 @@ interface Popping {
   write(out: ReplyWriter, members: Span, flags: number): void;
 }
 
-interface Asked {
+interface PopRequest {
   readonly keys: readonly Buffer[];
   readonly flags: number;
   readonly count: number;
 }
 
-export function poppingOfMany(popping: Popping): { readonly plan: Planner; readonly across: Handler } {
-  const takeOf = ({ keys, flags, count }: Asked): Operation =>
-    operation(popping.code, keys, { flags, numbers: [count] });
-  const write = (out: ReplyWriter, { keys, flags }: Asked, result: Result): void => {
+export function multiPop(options: MultiPopOptions): { readonly plan: Planner; readonly across: Handler } {
+  const takeOf = ({ keys, flags, count }: PopRequest): Operation =>
+    operation(options.code, keys, { flags, numbers: [count] });
+  const write = (out: ReplyWriter, { keys, flags }: PopRequest, result: Result): void => {
     if (result === null) {
       out.nullArray();
       return;
@@ -42,26 +42,26 @@ export function poppingOfMany(popping: Popping): { readonly plan: Planner; reado
     const [which, members] = result as readonly [number, Span];
     out.array(2);
     out.bulk(clientKey(keys[which]!));
-    popping.write(out, members, flags);
+    options.write(out, members, flags);
   };
   return {
     plan: (args, _nowMs, ring) => {
-      const asked = read(args, popping.ends);
-      if (typeof asked === "string") return asked;
-      const { keys } = asked;
+      const request = read(args, options.ends);
+      if (typeof request === "string") return request;
+      const { keys } = request;
       if (keys.some((key) => ring.partitionFor(key) !== ring.partitionFor(keys[0]!))) return undefined;
-      const plan = planOfOne(takeOf(asked), (out, result) => write(out, asked, result));
-      return keys.length > 1 || asked.count > touchedMax ? escalating(plan, ring) : plan;
+      const plan = planOfOne(takeOf(request), (out, result) => write(out, request, result));
+      return keys.length > 1 || request.count > touchedMax ? escalating(plan, ring) : plan;
     },
     // Across partitions, the collections are tried one after another.
     across: stepwise(function* (call) {
-      const asked = read(call.args, popping.ends) as Asked;
-      for (const key of asked.keys) {
-        const one = { ...asked, keys: [key] };
+      const request = read(call.args, options.ends) as PopRequest;
+      for (const key of request.keys) {
+        const one = { ...request, keys: [key] };
         let result = yield takeOf(one);
         if (result === null) continue;
-        if (isOverLimit(result) && call.attempt !== undefined && popping.inChunks !== undefined) {
-          result = yield* popping.inChunks(takeOf(one), call);
+        if (isOverLimit(result) && call.attempt !== undefined && options.inChunks !== undefined) {
+          result = yield* options.inChunks(takeOf(one), call);
         }
         yield* checked(result);
         write(call.out, one, result);
@@ -72,7 +72,7 @@ export function poppingOfMany(popping: Popping): { readonly plan: Planner; reado
   };
 }
 
-function read(args: readonly Buffer[], ends: Popping["ends"]): Asked | string {
+function read(args: readonly Buffer[], ends: MultiPopOptions["ends"]): PopRequest | string {
   const keyCount = integerOf(args[1]!);
   if (keyCount === undefined || keyCount < 1n) return "ERR numkeys should be greater than 0";
   if (keyCount > args.length - 3) return syntaxError;
