@@ -191,7 +191,7 @@ test("only machine.ts asks the system for something that may fail while a node r
   // Each of its writes is expected to fail.
   const prepared = ["src/cli/terminal/log-sink.ts", "src/disk/node-disk.ts"];
   // While it can't read a file it goes on with what that held last.
-  prepared.push("src/coordination/nats/sign-in.ts", "src/net/tls/live-files.ts");
+  prepared.push("src/coordination/nats/credentials.ts", "src/net/tls/live-files.ts");
   // A failure is reported as one of the coordination store.
   prepared.push(
     ...["change-hints", "files", "generations", "origin", "revision-log", "root"].map(

@@ -68,7 +68,7 @@ class MemoryBucketState {
     return { written: true, revision };
   }
 
-  forget(key: string, revision: number): void {
+  purgeTombstone(key: string, revision: number): void {
     const stored = this.#stored.get(key);
     if (stored?.revision === revision && stored.value === undefined) this.#stored.delete(key);
   }
@@ -77,8 +77,8 @@ class MemoryBucketState {
     const nowMs = this.#runtime.monotonicMs();
     const changes: Change[] = [];
     for (const [key, stored] of this.#stored) {
-      const isTold = stored.expiresAtMs > nowMs && !key.startsWith(quietPrefix);
-      if (isTold) changes.push({ key, value: stored.value, revision: stored.revision });
+      const isWatched = stored.expiresAtMs > nowMs && !key.startsWith(quietPrefix);
+      if (isWatched) changes.push({ key, value: stored.value, revision: stored.revision });
     }
     return changes;
   }
@@ -118,7 +118,7 @@ export class MemoryStore {
   readonly #buckets = new Map<string, MemoryBucketState>();
   readonly #channels = new Map<string, Set<(message: Uint8Array) => void>>();
   /** The connection that has registered each presence name. */
-  readonly answering = new Map<string, object>();
+  readonly presenceRegistry = new Map<string, object>();
 
   constructor(runtime: Runtime) {
     this.runtime = runtime;
@@ -182,7 +182,7 @@ class MemoryBucket implements Bucket {
   }
 
   get generation(): string {
-    return this.#isBetweenLives ? "" : String(this.#generation);
+    return this.#isBetweenGenerations ? "" : String(this.#generation);
   }
 
   async get(key: string): Promise<Entry | undefined> {
@@ -215,7 +215,7 @@ class MemoryBucket implements Bucket {
   async forget(key: string, revision: number): Promise<void> {
     this.#check(key);
     requireRevision(revision);
-    this.#state.forget(key, revision);
+    this.#state.purgeTombstone(key, revision);
   }
 
   watch(handlers: WatchHandlers): Watch {
@@ -237,14 +237,14 @@ class MemoryBucket implements Bucket {
     for (const watch of [...this.#own]) watch.lost();
   }
 
-  get #isBetweenLives(): boolean {
+  get #isBetweenGenerations(): boolean {
     return this.#generation !== this.#state.generation;
   }
 
   #check(key: string): void {
     if (this.#isClosed()) throw closedError();
     requireKey(key);
-    if (this.#isBetweenLives)
+    if (this.#isBetweenGenerations)
       throw new RingcacheError("COORDINATION_TIMEOUT", `The bucket ${this.name} has lost its data.`);
   }
 }
@@ -304,17 +304,17 @@ export class MemoryCoordination implements Coordination {
 
   answerAs(name: string): () => void {
     requireBucketName(name);
-    const { answering } = this.#store;
-    if (this.#status !== "closed") answering.set(name, this);
+    const { presenceRegistry } = this.#store;
+    if (this.#status !== "closed") presenceRegistry.set(name, this);
     return () => {
-      if (answering.get(name) === this) answering.delete(name);
+      if (presenceRegistry.get(name) === this) presenceRegistry.delete(name);
     };
   }
 
   async seek(name: string): Promise<Presence> {
     requireBucketName(name);
     if (this.#status === "closed") return "unknown";
-    return this.#store.answering.has(name) ? "present" : "absent";
+    return this.#store.presenceRegistry.has(name) ? "present" : "absent";
   }
 
   async localHost(): Promise<string> {
@@ -331,8 +331,8 @@ export class MemoryCoordination implements Coordination {
     this.#status = "closed";
     for (const watch of [...this.#watches]) watch.end(closedError());
     for (const release of this.#buckets.splice(0)) release();
-    const { answering } = this.#store;
-    for (const [name, one] of answering) if (one === this) answering.delete(name);
+    const { presenceRegistry } = this.#store;
+    for (const [name, one] of presenceRegistry) if (one === this) presenceRegistry.delete(name);
     for (const listener of [...this.#listeners]) listener("closed");
     // `soon` runs callbacks in order, so every watch has been notified when this resolves.
     await new Promise<void>((resolve) => this.#store.runtime.soon(resolve));

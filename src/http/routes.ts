@@ -9,10 +9,10 @@ import { Code } from "../cache/keyspace/operation.ts";
 import { clientAddress } from "../net/addresses.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Role } from "../users/role.ts";
-import { refuseForeignPage } from "./auth/browsers.ts";
+import { refuseCrossOrigin } from "./auth/browsers.ts";
 import { originHeaders } from "./auth/origins.ts";
 import { type Caller, roleFor } from "./connection/caller.ts";
-import type { HttpAnswer } from "./connection/http-connection.ts";
+import type { HttpResponse } from "./connection/http-connection.ts";
 import { sendError, sendJson, sendMetrics, sendNotAllowed, sendReport } from "./connection/reply.ts";
 import { booleanOfQuery, keyOfPlainTail, keyOfQuery } from "./connection/request.ts";
 import { checkMayDrain, type NodeControl } from "./handlers/control.ts";
@@ -43,7 +43,7 @@ interface Route {
   /** The minimum role required. */
   readonly role: Role | "anyone";
   /** Throws RingcacheErrors. */
-  run(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void;
+  run(context: RouteContext, req: IncomingMessage, res: HttpResponse, query: string): void;
 }
 
 const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>([
@@ -72,7 +72,7 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
     "/events",
     of("GET", "read", ({ service, streams }, req, res) => {
       // Requires access to all keys, because the stream reveals hot keys. So does `/cluster`.
-      res.caller.mayUse(undefined);
+      res.caller.requireKeyAccess(undefined);
       streams.open(req, res, originHeaders(service, req));
     }),
   ],
@@ -127,10 +127,10 @@ function json(
 }
 
 const plainGet = "/get?key=";
-const toGet = roleFor(Code.get);
+const getRole = roleFor(Code.get);
 
 /** Authenticates and handles a request. The response may be sent asynchronously. Never throws. */
-export function handleRequest(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
+export function handleRequest(context: RouteContext, req: IncomingMessage, res: HttpResponse): void {
   const caller = context.authenticator.callerOf(req);
   if (caller instanceof Promise) {
     caller.then(
@@ -140,7 +140,7 @@ export function handleRequest(context: RouteContext, req: IncomingMessage, res: 
   } else answer(context, req, res, caller);
 }
 
-function answer(context: RouteContext, req: IncomingMessage, res: HttpAnswer, caller: Caller): void {
+function answer(context: RouteContext, req: IncomingMessage, res: HttpResponse, caller: Caller): void {
   res.caller = caller;
   try {
     const url = req.url!;
@@ -148,7 +148,7 @@ function answer(context: RouteContext, req: IncomingMessage, res: HttpAnswer, ca
     if (url.startsWith(plainGet) && req.method === "GET") {
       const key = keyOfPlainTail(url, plainGet.length);
       if (key !== undefined) {
-        caller.may(toGet);
+        caller.requireRole(getRole);
         get(context, res, key);
         return;
       }
@@ -159,8 +159,8 @@ function answer(context: RouteContext, req: IncomingMessage, res: HttpAnswer, ca
   }
 }
 
-function dispatch(context: RouteContext, req: IncomingMessage, res: HttpAnswer, target: string): void {
-  if (req.method !== "GET" && req.method !== "HEAD") refuseForeignPage(context.service, req);
+function dispatch(context: RouteContext, req: IncomingMessage, res: HttpResponse, target: string): void {
+  if (req.method !== "GET" && req.method !== "HEAD") refuseCrossOrigin(context.service, req);
   const mark = target.indexOf("?");
   const path = mark === -1 ? target : target.slice(0, mark);
   const query = mark === -1 ? "" : target.slice(mark + 1);
@@ -179,7 +179,7 @@ function dispatch(context: RouteContext, req: IncomingMessage, res: HttpAnswer, 
     sendNotAllowed(res, error, allow);
     return;
   }
-  if (route.role !== "anyone") res.caller.may(route.role);
+  if (route.role !== "anyone") res.caller.requireRole(route.role);
   route.run(context, req, res, query);
 }
 
@@ -200,7 +200,7 @@ function withoutOrigin(url: string): string {
 }
 
 /** Sends the error response for an exception thrown by a route. */
-export function answerThrown(log: Log, res: ServerResponse, thrown: unknown): void {
+export function sendThrown(log: Log, res: ServerResponse, thrown: unknown): void {
   if (thrown instanceof RingcacheError) {
     sendError(res, thrown);
     return;
@@ -213,15 +213,15 @@ export function answerThrown(log: Log, res: ServerResponse, thrown: unknown): vo
   else sendError(res, new RingcacheError("INTERNAL", "Internal error; see the node's log."));
 }
 
-function owner(service: CacheService, res: HttpAnswer, key: Buffer): void {
-  res.caller.mayUse(key);
+function owner(service: CacheService, res: HttpResponse, key: Buffer): void {
+  res.caller.requireKeyAccess(key);
   sendJson(res, 200, JSON.stringify({ key: key.toString("utf8"), ...service.owner(key) }));
 }
 
 /** Builds the named report and responds with it through `send`. */
 function report(
   context: RouteContext,
-  res: HttpAnswer,
+  res: HttpResponse,
   name: keyof Reports,
   send: (res: ServerResponse, text: string) => void,
 ): void {
@@ -230,23 +230,23 @@ function report(
     .catch((thrown: unknown) => context.fail(res, thrown));
 }
 
-function cluster(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
-  res.caller.mayUse(undefined);
+function cluster(context: RouteContext, req: IncomingMessage, res: HttpResponse): void {
+  res.caller.requireKeyAccess(undefined);
   report(context, res, "cluster", (_res, text) => sendReport(res, text, originHeaders(context.service, req)));
 }
 
 function namespaces({ service }: RouteContext, caller: Caller): Promise<object> {
   // Requires access to all keys, because namespace names are key prefixes.
-  caller.mayUse(undefined);
+  caller.requireKeyAccess(undefined);
   return service.namespaceUsage();
 }
 
 function slowLog({ service }: RouteContext, caller: Caller): Promise<object> {
-  caller.mayUse(undefined);
+  caller.requireKeyAccess(undefined);
   return service.slowOperations();
 }
 
-function openApi({ authenticator }: RouteContext, _req: IncomingMessage, res: HttpAnswer): void {
+function openApi({ authenticator }: RouteContext, _req: IncomingMessage, res: HttpResponse): void {
   sendOk(res, JSON.stringify(openApiDocument(routes, authenticator.hasUsers)));
 }
 
@@ -254,8 +254,8 @@ function sendOk(res: ServerResponse, text: string): void {
   sendJson(res, 200, text);
 }
 
-function lookUp({ service }: RouteContext, req: IncomingMessage, res: HttpAnswer, key: Buffer): void {
-  res.caller.mayUse(key);
+function lookUp({ service }: RouteContext, req: IncomingMessage, res: HttpResponse, key: Buffer): void {
+  res.caller.requireKeyAccess(key);
   const headers = originHeaders(service, req);
   service.lookUp(key, (error, report) => {
     if (error !== undefined) sendError(res, error, true);
@@ -273,16 +273,16 @@ function ready(service: CacheService, res: ServerResponse): void {
 }
 
 /** The log fields that identify the requester. */
-function askedBy(req: IncomingMessage, res: HttpAnswer): { user: string; address: string } {
+function requesterFields(req: IncomingMessage, res: HttpResponse): { user: string; address: string } {
   return { user: res.caller.user, address: clientAddress(req.socket) };
 }
 
 /** Responds immediately or, with `wait=true`, once all partitions are handed over or the drain times out. */
-function drain(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
+function drain(context: RouteContext, req: IncomingMessage, res: HttpResponse, query: string): void {
   const { service, control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
   const waits = booleanOfQuery(query, "wait");
-  context.log.info({ event: "drain", ...askedBy(req, res) }, "drain requested");
+  context.log.info({ event: "drain", ...requesterFields(req, res) }, "drain requested");
   const held = (): { partitions: number; backups: number } => {
     const self = service.status().members.find(({ id }) => id === service.nodeId);
     return { partitions: self?.partitions ?? 0, backups: self?.backups ?? 0 };
@@ -315,11 +315,14 @@ function rebalance(context: RouteContext, res: ServerResponse): void {
 }
 
 /** Data that only the dead node had is lost, so this requires the same permission as {@link drain}. */
-function forget(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
+function forget(context: RouteContext, req: IncomingMessage, res: HttpResponse, query: string): void {
   const { control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
   const node = new URLSearchParams(query).get("node") ?? "";
-  context.log.info({ event: "forget", dead: node, ...askedBy(req, res) }, "removal of a dead node requested");
+  context.log.info(
+    { event: "forget", dead: node, ...requesterFields(req, res) },
+    "removal of a dead node requested",
+  );
   control!.forget(node).then(
     () => sendJson(res, 200, JSON.stringify({ forgotten: true, node })),
     (thrown: unknown) => context.fail(res, thrown),
@@ -327,7 +330,7 @@ function forget(context: RouteContext, req: IncomingMessage, res: HttpAnswer, qu
 }
 
 /** Finishing an upgrade rules out a rollback, so this requires the same permission as {@link drain}. */
-function upgrade(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
+function upgrade(context: RouteContext, req: IncomingMessage, res: HttpResponse): void {
   const { control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
   control!.finishUpgrade().then(

@@ -16,7 +16,7 @@ import { KnownHosts } from "./auth/browsers.ts";
 import { Tokens } from "./auth/tokens.ts";
 import { BodyReader } from "./connection/body.ts";
 import { SignedIn } from "./connection/caller.ts";
-import { connectionOf, HttpAnswer, HttpConnection } from "./connection/http-connection.ts";
+import { connectionOf, HttpConnection, HttpResponse } from "./connection/http-connection.ts";
 import { defaultHttpLimits, type HttpLimits } from "./connection/limits.ts";
 import { Outbox } from "./connection/outbox.ts";
 import { errorOfConnection, refuseBody, refuseConnection } from "./connection/refusal.ts";
@@ -25,7 +25,7 @@ import type { NodeControl } from "./handlers/control.ts";
 import { EventStreams } from "./handlers/event-streams.ts";
 import { noPages, type Pages } from "./handlers/pages.ts";
 import { Reports } from "./handlers/reports.ts";
-import { answerThrown, handleRequest, type RouteContext } from "./routes.ts";
+import { handleRequest, type RouteContext, sendThrown } from "./routes.ts";
 
 export interface HttpOptions {
   readonly host: string;
@@ -92,12 +92,12 @@ export async function startHttp(options: HttpOptions): Promise<HttpApi> {
 
 class HttpServer {
   /** May be an HTTPS server, which has the same events and settings. */
-  readonly #server: Server<typeof IncomingMessage, typeof HttpAnswer>;
+  readonly #server: Server<typeof IncomingMessage, typeof HttpResponse>;
   readonly #options: HttpOptions;
   readonly #limits: HttpLimits;
   readonly #context: RouteContext;
   readonly #stalls: StallWatch;
-  readonly #front: ClientListener<Socket>;
+  readonly #listener: ClientListener<Socket>;
 
   constructor(options: HttpOptions) {
     const limits = { ...defaultHttpLimits, ...options.limits };
@@ -107,7 +107,7 @@ class HttpServer {
     this.#limits = limits;
     const { service, log, runtime, control } = options;
     const { budget = new BufferBudget({ sizeBytesMax: defaultBuffersBytesMax, runtime, log }) } = options;
-    this.#front = new ClientListener<Socket>({
+    this.#listener = new ClientListener<Socket>({
       ...limits,
       api: "http",
       who: "HTTP",
@@ -122,12 +122,12 @@ class HttpServer {
           new RingcacheError("OVERLOADED", "This node has too many connections."),
         ),
     });
-    this.#stalls = new StallWatch(runtime, limits.inactivityMs, () => this.#front.connections());
+    this.#stalls = new StallWatch(runtime, limits.inactivityMs, () => this.#listener.connections());
     const { users, isInsecure = false, hosts = [] } = options;
     const streams = new EventStreams(service, log);
     if (users !== undefined) {
       const review = (): void =>
-        streams.review((caller) => !(caller instanceof SignedIn) || caller.isOneOf(users));
+        streams.endUnauthorized((caller) => !(caller instanceof SignedIn) || caller.isStillValid(users));
       users.onChange(review);
       users.signOuts.onChange(review);
     }
@@ -155,9 +155,9 @@ class HttpServer {
         connectionOf(req.socket).isEnding = true;
         refuseBody(runtime, limits.lingerMs, req, res, error);
       },
-      fail: (res, thrown) => answerThrown(log, res, thrown),
+      fail: (res, thrown) => sendThrown(log, res, thrown),
     };
-    const receive = (req: IncomingMessage, res: HttpAnswer): void => connectionOf(req.socket).receive(res);
+    const receive = (req: IncomingMessage, res: HttpResponse): void => connectionOf(req.socket).receive(res);
     server.on("request", receive);
     server.on("checkContinue", (req, res) => {
       // The client waits for `100 Continue` before it sends the body.
@@ -177,8 +177,8 @@ class HttpServer {
     });
     server.on(options.tls === undefined ? "connection" : "secureConnection", (socket: Socket) => {
       new HttpConnection(runtime, socket, budget, (res) => this.#handle(res.req, res));
-      socket.on("close", () => this.#front.left(socket));
-      this.#front.enter(socket);
+      socket.on("close", () => this.#listener.left(socket));
+      this.#listener.enter(socket);
     });
   }
 
@@ -188,15 +188,15 @@ class HttpServer {
     const isSecure = tls !== undefined && server instanceof HttpsServer;
     const listener = isSecure ? securePort(server, { api: "http", tls, runtime, log }) : server;
     try {
-      return await this.#front.open(listener, host, port);
+      return await this.#listener.open(listener, host, port);
     } catch (error) {
       this.#stalls.stop();
       throw error;
     }
   }
 
-  #handle(req: IncomingMessage, res: HttpAnswer): void {
-    if (this.#front.isDraining) {
+  #handle(req: IncomingMessage, res: HttpResponse): void {
+    if (this.#listener.isDraining) {
       // `Connection: close` makes the client open a new connection, to another node, for its next request.
       res.shouldKeepAlive = false;
       connectionOf(req.socket).isEnding = true;
@@ -217,7 +217,7 @@ class HttpServer {
   }
 
   get refused(): number {
-    return this.#front.refused;
+    return this.#listener.refused;
   }
 
   get authFailures(): number {
@@ -227,14 +227,14 @@ class HttpServer {
   drain(): Promise<void> {
     this.#stalls.stop();
     this.#context.streams.close();
-    return this.#front.drain();
+    return this.#listener.drain();
   }
 }
 
 function createServer(
   limits: HttpLimits,
   tls: ServerTls | undefined,
-): Server<typeof IncomingMessage, typeof HttpAnswer> {
+): Server<typeof IncomingMessage, typeof HttpResponse> {
   const settings = serverOptions(limits);
   // A client may half-close and wait for the response. `http` allows this by default, but `https` doesn't.
   const server =
@@ -247,9 +247,9 @@ function createServer(
   return server;
 }
 
-function serverOptions(limits: HttpLimits): ServerOptions<typeof IncomingMessage, typeof HttpAnswer> {
+function serverOptions(limits: HttpLimits): ServerOptions<typeof IncomingMessage, typeof HttpResponse> {
   return {
-    ServerResponse: HttpAnswer,
+    ServerResponse: HttpResponse,
     maxHeaderSize: limits.headersSizeBytesMax,
     headersTimeout: limits.headersTimeoutMs,
     requestTimeout: limits.requestTimeoutMs,

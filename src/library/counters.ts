@@ -9,7 +9,7 @@ import { described, requireOptions, withDefaults } from "../config/options.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
-import { find, keptOf, tooManyConflicts, updatesMax } from "./entries.ts";
+import { find, preservedOptionsOf, tooManyConflicts, updateAttemptsMax } from "./entries.ts";
 import { type CallOptions, callOptionNames } from "./options/calls.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
 import { exactly, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
@@ -52,7 +52,7 @@ export async function increment(
   const isAlone = parts.length === 1;
   const sum = (results: Result): number =>
     sumOf(key, isAlone ? results : (results as readonly Result[])[at]!);
-  for (let round = 1; round <= updatesMax; round++) {
+  for (let round = 1; round <= updateAttemptsMax; round++) {
     try {
       return await scope.run(isAlone ? parts[0]! : atomicBatchOf(parts), sum, options);
     } catch (error) {
@@ -121,7 +121,7 @@ async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: Call
     throw notAnInteger(name);
   }
   if (!Number.isSafeInteger(value)) throw notAnInteger(name);
-  const put = { ...keptOf(found, {}), if: found.version };
+  const put = { ...preservedOptionsOf(found, {}), if: found.version };
   await scope.run(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
 }
 

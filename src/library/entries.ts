@@ -42,12 +42,12 @@ export interface Stored {
   readonly version?: string;
 }
 
-export const updatesMax = 50;
+export const updateAttemptsMax = 50;
 /**
  * The cap of the randomized backoff, which doubles with each attempt so that concurrent callers rarely
  * collide again.
  */
-const pauseMsMax = 250;
+const backoffMsMax = 250;
 
 /** Reads the raw entry, even if it is stale. Its bytes are copied, so the caller may keep them. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {
@@ -144,16 +144,18 @@ export async function update<V>(
   const key = scope.key(name);
   const put = scope.put(options, "update");
   const { runtime } = scope.host;
-  for (let round = 1; round <= updatesMax; round++) {
+  for (let round = 1; round <= updateAttemptsMax; round++) {
     const found = await find(scope, key, options);
-    const isThere = found !== undefined && !found.isStale;
-    const value = await next(isThere ? await scope.codec.decodeFound(found, name) : undefined);
+    const exists = found !== undefined && !found.isStale;
+    const value = await next(exists ? await scope.codec.decodeFound(found, name) : undefined);
     if (value === undefined) return undefined;
     const encoded = scope.codec.encode(value);
     const condition = { if: found === undefined ? ("absent" as const) : found.version };
-    const kept: Put = isThere ? { ...keptOf(found, put, options), ...condition } : { ...put, ...condition };
+    const kept: Put = exists
+      ? { ...preservedOptionsOf(found, put, options), ...condition }
+      : { ...put, ...condition };
     if (await scope.store(key, encoded, kept, (result) => storedOf(result).stored, options)) return value;
-    await sleep(runtime, runtime.random() * Math.min(2 ** round, pauseMsMax));
+    await sleep(runtime, runtime.random() * Math.min(2 ** round, backoffMsMax));
   }
   throw tooManyConflicts();
 }
@@ -161,12 +163,12 @@ export async function update<V>(
 export function tooManyConflicts(): RingcacheError {
   return new RingcacheError(
     "VERSION_CHANGED",
-    `the entry was changed concurrently ${updatesMax} times in a row`,
+    `the entry was changed concurrently ${updateAttemptsMax} times in a row`,
   );
 }
 
 /** Carries over the entry's expiry settings and tags, unless `options` overrides them. */
-export function keptOf(
+export function preservedOptionsOf(
   { lifeMs, idleMs, staleMs, tags, isExempt }: Found,
   put: Put,
   options: SetOptions = {},

@@ -11,7 +11,7 @@ import { type Duration, requireDuration } from "./options/durations.ts";
 import { type EntryOptions, putFrom, tagBytes } from "./options/entry-options.ts";
 
 /** A running factory, tracked in the async context. */
-export interface Making {
+export interface RunningFactory {
   readonly clusterId: string | object;
   readonly key: Buffer;
   /** When the factory times out, on the monotonic clock. */
@@ -20,25 +20,25 @@ export interface Making {
    * The factory has finished. Its async context can outlive it, for example in the events of a connection
    * that it opened.
    */
-  isOver: boolean;
+  isFinished: boolean;
 }
 
 const longAgoMs = 1;
 
-const making = new AsyncLocalStorage<readonly Making[]>();
+const runningFactories = new AsyncLocalStorage<readonly RunningFactory[]>();
 
 /**
  * The running factories that enclose the current call, outermost first. Used to detect cycles, which would
  * deadlock.
  */
-export function madeHere(): readonly Making[] {
-  const all = making.getStore() ?? [];
-  return all.slice(all.findLastIndex(({ isOver }) => isOver) + 1);
+export function enclosingFactories(): readonly RunningFactory[] {
+  const all = runningFactories.getStore() ?? [];
+  return all.slice(all.findLastIndex(({ isFinished }) => isFinished) + 1);
 }
 
 /** Runs `make` with `all` as its enclosing factories. */
-export function makeWithin<T>(all: readonly Making[], make: () => T): T {
-  return making.run(all, make);
+export function runWithinFactories<T>(all: readonly RunningFactory[], make: () => T): T {
+  return runningFactories.run(all, make);
 }
 
 export interface FactoryContext<V> {
@@ -65,7 +65,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
    * Created on demand: few factories use the signal, and creating it costs as much as the rest of the call.
    */
   #abort: AbortController | undefined;
-  #late: RingcacheError | undefined;
+  #timeoutError: RingcacheError | undefined;
   readonly #tags = new Set<string>();
   readonly #staleTags: readonly Buffer[];
   #ttl: Duration | undefined;
@@ -80,7 +80,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
 
   get signal(): AbortSignal {
     this.#abort ??= new AbortController();
-    if (this.#late !== undefined) this.#abort.abort(this.#late);
+    if (this.#timeoutError !== undefined) this.#abort.abort(this.#timeoutError);
     return this.#abort.signal;
   }
 
@@ -121,7 +121,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
   /**
    * Runs the factory. Throws FACTORY_TIMEOUT, or FACTORY_FAILED with the factory's exception as its cause.
    */
-  carryOut(
+  invoke(
     factory: (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>,
     runtime: Runtime,
     timeoutMs: number,
@@ -129,9 +129,9 @@ export class FactoryCall<V> implements FactoryContext<V> {
     return new Promise((resolve, reject) => {
       const timer = runtime.after(timeoutMs, () => {
         const message = `the factory for "${this.key}" took longer than ${timeoutMs} ms`;
-        this.#late = new RingcacheError("FACTORY_TIMEOUT", message);
-        this.#abort?.abort(this.#late);
-        reject(this.#late);
+        this.#timeoutError = new RingcacheError("FACTORY_TIMEOUT", message);
+        this.#abort?.abort(this.#timeoutError);
+        reject(this.#timeoutError);
       });
       const failed = (cause: unknown): void => {
         timer.cancel();

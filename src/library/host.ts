@@ -111,12 +111,12 @@ export class Host {
   }
 
   /** The pending write that must be sent before any other request for the key. Nearly always undefined. */
-  before(key: Span | undefined): Promise<void> | undefined {
+  pendingWrite(key: Span | undefined): Promise<void> | undefined {
     return this.#compressing.size === 0 || key === undefined ? undefined : this.#compressing.get(key.latin1);
   }
 
   /** Holds back later requests for the key until `sent` resolves or rejects. */
-  sends(key: Span, sent: Promise<unknown>): void {
+  trackPendingWrite(key: Span, sent: Promise<unknown>): void {
     const name = key.latin1;
     const ended = sent.then(ignored, ignored).then(() => {
       if (this.#compressing.get(name) === ended) this.#compressing.delete(name);

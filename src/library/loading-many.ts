@@ -2,9 +2,14 @@
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, raceTimeout, type Timer } from "../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../config/options.ts";
-import { type FactoryContext, type Making, madeHere, makeWithin } from "./factory-call.ts";
-import { Loading, subjectOf } from "./loading.ts";
-import { inParts, Results, readMany } from "./many.ts";
+import {
+  enclosingFactories,
+  type FactoryContext,
+  type RunningFactory,
+  runWithinFactories,
+} from "./factory-call.ts";
+import { Loading, loadTargetOf } from "./loading.ts";
+import { inChunks, Results, readMany } from "./many.ts";
 import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
 import type { Scope } from "./scope.ts";
 
@@ -25,10 +30,10 @@ export type ManyFactory<V> = (context: ManyContext<V>) => Pairs<V> | Promise<Pai
 /** How long the factory call waits for owners that haven't yet reported which keys are missing. */
 const gatherMsMax = 250;
 
-interface Wanted<V> {
+interface PendingKey<V> {
   readonly context: FactoryContext<V>;
-  /** The enclosing factories. See {@link madeHere}. */
-  readonly within: readonly Making[];
+  /** The enclosing factories. See {@link enclosingFactories}. */
+  readonly within: readonly RunningFactory[];
   resolve(value: V | undefined): void;
   reject(error: unknown): void;
 }
@@ -37,34 +42,34 @@ interface Wanted<V> {
  * Each key has its own single-flight load. This class combines the loads that fall to this process into one
  * factory call.
  */
-class Gathering<V> {
+class LoadBatcher<V> {
   readonly #factory: ManyFactory<V>;
   readonly #runtime: Runtime;
   /** The keys for which it is not yet known whether this process must load them. */
-  readonly #open: Set<string>;
-  #wanted: Wanted<V>[] = [];
+  readonly #undecided: Set<string>;
+  #wanted: PendingKey<V>[] = [];
   #timer: Timer | undefined;
 
   constructor(factory: ManyFactory<V>, runtime: Runtime, keys: readonly string[]) {
     this.#factory = factory;
     this.#runtime = runtime;
-    this.#open = new Set(keys);
+    this.#undecided = new Set(keys);
   }
 
   /** The factory of a single key. */
   readonly make = (context: FactoryContext<V>): Promise<V | undefined> =>
     new Promise((resolve, reject) => {
-      this.#wanted.push({ context, within: madeHere(), resolve, reject });
+      this.#wanted.push({ context, within: enclosingFactories(), resolve, reject });
       this.#timer ??= this.#runtime.after(gatherMsMax, () => this.#call());
-      this.settled(context.key);
+      this.markDecided(context.key);
     });
 
   /** Records that it is now known whether this process loads the key. */
-  settled(key: string): void {
-    this.#open.delete(key);
+  markDecided(key: string): void {
+    this.#undecided.delete(key);
     // Deferring the call also batches keys that arrive together later, after another caller has failed to
     // load them.
-    if (this.#open.size === 0 && this.#wanted.length > 0) this.#runtime.soon(() => this.#call());
+    if (this.#undecided.size === 0 && this.#wanted.length > 0) this.#runtime.soon(() => this.#call());
   }
 
   #call(): void {
@@ -83,7 +88,7 @@ class Gathering<V> {
     const within = [...new Set(wanted.flatMap((one) => one.within))];
     const make = async (): Promise<ReadonlyMap<string, V | undefined>> =>
       valuesOf(await this.#factory({ keys: [...contexts.keys()], signal, of }));
-    makeWithin(within, make).then(
+    runWithinFactories(within, make).then(
       (values) => {
         for (const { context, resolve } of wanted) resolve(values.get(context.key));
       },
@@ -134,20 +139,20 @@ export async function getOrSetMany<V>(
   const { runtime } = scope.host;
   scope.put(entry, "getOrSetMany");
   const results = new Results<V>();
-  await inParts(new Set(keys), call, async (part) => {
+  await inChunks(new Set(keys), call, async (part) => {
     const askedAtMs = runtime.monotonicMs();
     const found = await readHits(scope, part, rules);
     scope.counts.hits += found.size;
     const missing = part.filter((key) => !found.has(key));
-    const gathering = new Gathering(scope.traced(factory), runtime, missing);
+    const batcher = new LoadBatcher(scope.traced(factory), runtime, missing);
     const load = async (key: string): Promise<V | undefined> => {
       try {
-        const subject = { ...subjectOf(scope, key), waits: () => gathering.settled(key) };
+        const subject = { ...loadTargetOf(scope, key), waits: () => batcher.markDecided(key) };
         const error = found.errors.get(key);
         if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
-        return await new Loading(subject, gathering.make, rules, entry, askedAtMs).run();
+        return await new Loading(subject, batcher.make, rules, entry, askedAtMs).run();
       } finally {
-        gathering.settled(key);
+        batcher.markDecided(key);
       }
     };
     const loaded = await Promise.allSettled(missing.map(load));

@@ -12,7 +12,7 @@ import type { Loaded } from "../cache/operations/types/loads.ts";
 import { Flag } from "../storage/extension.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { isUnavailable } from "./circuit-breaker.ts";
-import { FactoryCall, type FactoryContext, madeHere, makeWithin } from "./factory-call.ts";
+import { enclosingFactories, FactoryCall, type FactoryContext, runWithinFactories } from "./factory-call.ts";
 import { throwIfAborted, unlessAborted } from "./options/calls.ts";
 import type { EntryOptions } from "./options/entry-options.ts";
 import { type ErrorContext, reportHidden } from "./options/hidden-errors.ts";
@@ -30,7 +30,7 @@ export interface EncodedValue {
 }
 
 /** The key being loaded, with the codec and services that its load needs. */
-export interface Subject<V> {
+export interface LoadTarget<V> {
   readonly name: string;
   readonly namespace: string;
   readonly key: Buffer;
@@ -49,10 +49,10 @@ export interface Subject<V> {
   waits?(): void;
 }
 
-const againMs = 5;
+const retryMs = 5;
 
 export class Loading<V> {
-  readonly #subject: Subject<V>;
+  readonly #target: LoadTarget<V>;
   readonly #factory: Factory<V>;
   readonly #rules: LoadRules;
   readonly #entry: EntryOptions;
@@ -63,7 +63,7 @@ export class Loading<V> {
    * The key can no longer hold a value from before this load, or the factory called `skip` to leave it
    * unchanged.
    */
-  #isSettled = false;
+  #isOldValueHandled = false;
   /** Set for a call inside another factory: when it stops waiting for other loads, which may be waiting for it. */
   #nestedUntilMs: number | undefined;
 
@@ -72,13 +72,13 @@ export class Loading<V> {
    * caller's timeout started.
    */
   constructor(
-    subject: Subject<V>,
+    target: LoadTarget<V>,
     factory: Factory<V>,
     rules: LoadRules,
     entry: EntryOptions,
     askedAtMs: number,
   ) {
-    this.#subject = subject;
+    this.#target = target;
     this.#factory = factory;
     this.#rules = rules;
     this.#entry = entry;
@@ -88,7 +88,7 @@ export class Loading<V> {
   async run(): Promise<V | undefined> {
     try {
       const value = await this.#load();
-      if (this.#rules.forceFresh && !this.#isSettled) await this.#removeOlder();
+      if (this.#rules.forceFresh && !this.#isOldValueHandled) await this.#removeOlder();
       return value;
     } catch (error) {
       const isWrapped = error instanceof RingcacheError && error.code === "FACTORY_FAILED";
@@ -101,20 +101,20 @@ export class Loading<V> {
    * after the refresh has returned.
    */
   async #removeOlder(): Promise<void> {
-    const { key, loads } = this.#subject;
+    const { key, loads } = this.#target;
     try {
-      await this.#inTime(loads.remove(key), () => this.#timedOut("the previous value was not removed"));
+      await this.#withTimeout(loads.remove(key), () => this.#timedOut("the previous value was not removed"));
     } catch (error) {
       if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
     }
   }
 
   async #load(): Promise<V | undefined> {
-    const { name, key, reader, loads, runtime } = this.#subject;
+    const { name, key, reader, loads, runtime } = this.#target;
     const { hardTimeoutMs, eager, forceFresh } = this.#rules;
     const nowMs = runtime.monotonicMs();
     let waitMs = hardTimeoutMs;
-    for (const outer of madeHere()) {
+    for (const outer of enclosingFactories()) {
       if (outer.clusterId === loads.clusterId && outer.key.equals(key)) {
         throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
       }
@@ -123,24 +123,27 @@ export class Loading<V> {
       waitMs = Math.min(waitMs, (outer.untilMs - nowMs) / 2);
     }
     const untilMs = nowMs + waitMs;
-    if (madeHere().length > 0) this.#nestedUntilMs = untilMs;
+    if (enclosingFactories().length > 0) this.#nestedUntilMs = untilMs;
     while (runtime.monotonicMs() < untilMs) {
       const answer = forceFresh
         ? loads.force(key, hardTimeoutMs)
-        : loads.ask(key, hardTimeoutMs, eager, reader);
+        : loads.request(key, hardTimeoutMs, eager, reader);
       let loaded: Loaded;
       try {
-        loaded = await this.#inTime(answer, () => this.#timedOut("the cache did not answer"));
+        loaded = await this.#withTimeout(answer, () => this.#timedOut("the cache did not answer"));
       } catch (error) {
         loads.decline(key, answer);
         return await this.#fallBack(error);
       }
-      const done = await this.#inTime(this.#follow(loaded, untilMs), () => this.#result ?? this.#timedOut());
+      const done = await this.#withTimeout(
+        this.#handleReply(loaded, untilMs),
+        () => this.#result ?? this.#timedOut(),
+      );
       if (done !== undefined) return done.value;
       // Retry: the loading caller is gone, or the partition is moving.
-      await sleep(runtime, againMs);
+      await sleep(runtime, retryMs);
     }
-    return await this.#inTime(this.#alone("another caller's load is taking too long"), () =>
+    return await this.#withTimeout(this.#loadLocally("another caller's load is taking too long"), () =>
       this.#timedOut(),
     );
   }
@@ -149,8 +152,8 @@ export class Loading<V> {
    * Settles like `work`, or with the result of `late` once the caller's timeout has passed. The work is not
    * cancelled.
    */
-  #inTime<T>(work: Promise<T>, late: () => T, fromMs = this.#askedAtMs): Promise<T> {
-    const { runtime } = this.#subject;
+  #withTimeout<T>(work: Promise<T>, late: () => T, fromMs = this.#askedAtMs): Promise<T> {
+    const { runtime } = this.#target;
     const { timeoutMs } = this.#rules;
     if (timeoutMs === undefined) return work;
     return raceTimeout(runtime, work, Math.max(fromMs + timeoutMs - runtime.monotonicMs(), 0), late);
@@ -161,30 +164,33 @@ export class Loading<V> {
   }
 
   #report(error: unknown, reason: ErrorContext["reason"]): void {
-    const { name, namespace } = this.#subject;
+    const { name, namespace } = this.#target;
     const { onError } = this.#rules;
     if (onError !== undefined) void reportHidden(onError, error, { key: name, namespace, reason });
   }
 
   /** Acts on the owner's reply. Returns undefined if the request must be repeated. */
-  async #follow(loaded: Loaded, untilMs: number): Promise<{ readonly value: V | undefined } | undefined> {
+  async #handleReply(
+    loaded: Loaded,
+    untilMs: number,
+  ): Promise<{ readonly value: V | undefined } | undefined> {
     const { status, token } = loaded;
     // A forced refresh never answers with the previous value.
     const found = this.#rules.forceFresh ? undefined : loaded.found;
     if (status === Status.hit) return await this.#hit(found!);
-    if (status === Status.full) return { value: await this.#alone("too many loads are in progress") };
+    if (status === Status.full) return { value: await this.#loadLocally("too many loads are in progress") };
     if (status !== Status.granted && status !== Status.others) return undefined;
-    const isMaker = status === Status.granted;
-    const made = isMaker ? this.#make(token, loaded.found) : undefined;
+    const isLoader = status === Status.granted;
+    const made = isLoader ? this.#runSharedLoad(token, loaded.found) : undefined;
     const mayUse = found !== undefined && (!found.isStale || this.#rules.revalidate === "background");
-    if (mayUse || (found !== undefined && token.id === 0)) return { value: await this.#kept(found) };
+    if (mayUse || (found !== undefined && token.id === 0)) return { value: await this.#useCached(found) };
     const outcome = await this.#orStale(made ?? this.#wait(loaded, untilMs), found);
     if (outcome.kind === "again") return undefined;
-    if (outcome.kind === "full") return { value: await this.#forMyself() };
+    if (outcome.kind === "full") return { value: await this.#loadUnshared() };
     if (outcome.kind === "late" || (outcome.kind === "failed" && found !== undefined)) {
-      return { value: await this.#kept(found!) };
+      return { value: await this.#useCached(found!) };
     }
-    this.#subject.counts.misses++;
+    this.#target.counts.misses++;
     return { value: outcome.kind === "value" ? outcome.value : await this.#valueIn(outcome) };
   }
 
@@ -201,21 +207,21 @@ export class Loading<V> {
    */
   async #hit(found: Found): Promise<{ readonly value: V | undefined } | undefined> {
     try {
-      return { value: await this.#kept(found) };
+      return { value: await this.#useCached(found) };
     } catch (error) {
       this.#report(error, "decode");
-      const { key, loads } = this.#subject;
-      await loads.forget(key, found);
+      const { key, loads } = this.#target;
+      await loads.removeIfUnchanged(key, found);
       return undefined;
     }
   }
 
-  #wait(loaded: Loaded, untilMs: number): Promise<Made<V>> {
-    const { counts, key, loads, runtime, waits } = this.#subject;
+  #wait(loaded: Loaded, untilMs: number): Promise<LoadResult<V>> {
+    const { counts, key, loads, runtime, waits } = this.#target;
     counts.waits++;
     waits?.();
-    const again = (): Made<V> => ({ kind: "again" });
-    const others: Promise<Made<V>> = loads.others(key, loaded).catch(again);
+    const again = (): LoadResult<V> => ({ kind: "again" });
+    const others: Promise<LoadResult<V>> = loads.waitFor(key, loaded).catch(again);
     return raceTimeout(runtime, others, Math.max(untilMs - runtime.monotonicMs(), 1), again);
   }
 
@@ -223,32 +229,34 @@ export class Loading<V> {
    * If there is a stale value, stops waiting at the soft timeout so that it can be served. The factory keeps
    * running.
    */
-  #orStale(made: Promise<Made<V>>, found: Found | undefined): Promise<Made<V> | Late> {
+  #orStale(made: Promise<LoadResult<V>>, found: Found | undefined): Promise<LoadResult<V> | Late> {
     const { softTimeoutMs } = this.#rules;
     if (found === undefined || softTimeoutMs === undefined) return made;
-    return raceTimeout<Made<V> | Late>(this.#subject.runtime, made, softTimeoutMs, () => ({ kind: "late" }));
+    return raceTimeout<LoadResult<V> | Late>(this.#target.runtime, made, softTimeoutMs, () => ({
+      kind: "late",
+    }));
   }
 
   /** Runs the factory on behalf of all callers. Never rejects. */
-  #make(token: Token, found: Found | undefined): Promise<Made<V>> {
-    const { key, loads } = this.#subject;
-    const made = this.#bring(token, found);
+  #runSharedLoad(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
+    const { key, loads } = this.#target;
+    const made = this.#loadAndStore(token, found);
     const shared = made.then((done): Outcome | Promise<Outcome> => {
       if (done.kind !== "value") return done;
       // Local waiters get the encoded value and decode it themselves, so that callers never share an object.
       return done.found === undefined ? { kind: "full" } : { kind: "found", found: done.found };
     });
-    loads.make(key, token, shared);
+    loads.registerLoad(key, token, shared);
     return made;
   }
 
-  async #bring(token: Token, found: Found | undefined): Promise<Made<V>> {
-    const { key, loads } = this.#subject;
+  async #loadAndStore(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
+    const { key, loads } = this.#target;
     const { forceFresh, retryAfterMs } = this.#rules;
     const call = await this.#newCall(found);
     let value: V | undefined;
     try {
-      value = await this.#carryOut(call);
+      value = await this.#runFactory(call);
     } catch (thrown) {
       const error = thrown as RingcacheError;
       if (found !== undefined && !forceFresh) this.#report(error, "factory");
@@ -256,16 +264,17 @@ export class Loading<V> {
       return { kind: "failed", error };
     }
     this.#result = { value };
-    this.#isSettled = call.isSkipped;
+    this.#isOldValueHandled = call.isSkipped;
     const stored = await this.#store(call, token, value, found).catch(async (error: unknown) => {
       // The caller still gets its value.
-      this.#subject.unstored(error);
+      this.#target.unstored(error);
       this.#report(error, "store");
       await loads.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
       return undefined;
     });
     if (value !== undefined) return { kind: "value", value, found: stored };
-    if (found !== undefined && !this.#isSettled) await loads.forget(key, found).catch(ignored);
+    if (found !== undefined && !this.#isOldValueHandled)
+      await loads.removeIfUnchanged(key, found).catch(ignored);
     return { kind: "nothing" };
   }
 
@@ -276,7 +285,7 @@ export class Loading<V> {
     value: V | undefined,
     previous: Found | undefined,
   ): Promise<Found | undefined> {
-    const { key, loads, runtime, encode } = this.#subject;
+    const { key, loads, runtime, encode } = this.#target;
     const { forceFresh, negativeTtlMs } = this.#rules;
     const changesNothing =
       value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
@@ -288,8 +297,8 @@ export class Loading<V> {
     const encoded = value === undefined ? noValue : await encode(value);
     const flags = encoded.flags | (put.flags ?? 0);
     const { bytes, plainBytes } = encoded;
-    const isExempt = this.#subject.isExempt && value !== undefined;
-    this.#isSettled = await loads.bring(
+    const isExempt = this.#target.isExempt && value !== undefined;
+    this.#isOldValueHandled = await loads.complete(
       key,
       putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true, isExempt }),
     );
@@ -300,36 +309,36 @@ export class Loading<V> {
   async #fallBack(error: unknown): Promise<V | undefined> {
     if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
     this.#report(error, "unavailable");
-    const { key, loads, runtime, waits } = this.#subject;
+    const { key, loads, runtime, waits } = this.#target;
     // A load that began before this call may return outdated data, and one load per caller would stampede the source.
     // So callers wait for it to end, and share the next one.
-    const running = loads.madeAlone(key, Number.NEGATIVE_INFINITY);
-    if (running !== undefined && loads.madeAlone(key, this.#askedAtMs) === undefined) {
+    const running = loads.localLoad(key, Number.NEGATIVE_INFINITY);
+    if (running !== undefined && loads.localLoad(key, this.#askedAtMs) === undefined) {
       waits?.();
-      await this.#inTime<unknown>(this.#unlessDeadlocked(running), ignored);
+      await this.#withTimeout<unknown>(this.#unlessDeadlocked(running), ignored);
     }
     // The timeout restarts: the cache may have used all of it.
-    return await this.#inTime(this.#alone(error), () => this.#timedOut(), runtime.monotonicMs());
+    return await this.#withTimeout(this.#loadLocally(error), () => this.#timedOut(), runtime.monotonicMs());
   }
 
   /**
    * Loads without the cluster. The value isn't stored, but is shared with local callers whose calls began
    * before the load did.
    */
-  async #alone(why: unknown): Promise<V | undefined> {
-    const { counts, encode, key, name, loads, runtime, unstored, waits } = this.#subject;
-    const other = loads.madeAlone(key, this.#askedAtMs);
+  async #loadLocally(why: unknown): Promise<V | undefined> {
+    const { counts, encode, key, name, loads, runtime, unstored, waits } = this.#target;
+    const other = loads.localLoad(key, this.#askedAtMs);
     if (other !== undefined) {
       counts.waits++;
       waits?.();
       const outcome = await this.#unlessDeadlocked(other);
-      if (outcome.kind === "full") return await this.#forMyself();
+      if (outcome.kind === "full") return await this.#loadUnshared();
       counts.misses++;
       return await this.#valueIn(outcome);
     }
     const fromMs = runtime.monotonicMs();
     const call = new FactoryCall<V>(name, undefined);
-    const made = this.#forMyself(call);
+    const made = this.#loadUnshared(call);
     const shared = async (value: V | undefined): Promise<Outcome> => {
       if (call.isSkipped) return { kind: "full" };
       if (value === undefined) return { kind: "nothing" };
@@ -339,30 +348,30 @@ export class Loading<V> {
     };
     const failed = (error: RingcacheError): Outcome => ({ kind: "failed", error });
     const outcome = made.then((value) => shared(value).catch((): Outcome => ({ kind: "full" })), failed);
-    loads.makeAlone(key, fromMs, outcome);
+    loads.registerLocalLoad(key, fromMs, outcome);
     return await made;
   }
 
   /** Two factories may wait for each other's key. Then each has to load the other's value itself. */
   #unlessDeadlocked(other: Promise<Outcome>): Promise<Outcome> {
     if (this.#nestedUntilMs === undefined) return other;
-    const { runtime } = this.#subject;
+    const { runtime } = this.#target;
     return raceTimeout(runtime, other, this.#nestedUntilMs - runtime.monotonicMs(), () => ({ kind: "full" }));
   }
 
   /** Runs the factory for this caller only. */
-  async #forMyself(call = new FactoryCall<V>(this.#subject.name, undefined)): Promise<V | undefined> {
-    this.#subject.counts.misses++;
-    const value = await this.#carryOut(call);
-    this.#isSettled = call.isSkipped;
+  async #loadUnshared(call = new FactoryCall<V>(this.#target.name, undefined)): Promise<V | undefined> {
+    this.#target.counts.misses++;
+    const value = await this.#runFactory(call);
+    this.#isOldValueHandled = call.isSkipped;
     return value;
   }
 
   async #newCall(found: Found | undefined): Promise<FactoryCall<V>> {
-    const { name } = this.#subject;
+    const { name } = this.#target;
     if (found === undefined || (found.flags & Flag.nothing) !== 0) return new FactoryCall<V>(name, undefined);
     try {
-      const value = await this.#subject.decode(found);
+      const value = await this.#target.decode(found);
       return new FactoryCall<V>(name, { value, ageMs: found.ageMs ?? 0 }, found.tags);
     } catch {
       // Ignore a value that was written with another serializer.
@@ -370,34 +379,36 @@ export class Loading<V> {
     }
   }
 
-  #carryOut(call: FactoryCall<V>): Promise<V | undefined> {
-    const { counts, key, loads, runtime } = this.#subject;
+  #runFactory(call: FactoryCall<V>): Promise<V | undefined> {
+    const { counts, key, loads, runtime } = this.#target;
     const { hardTimeoutMs } = this.#rules;
     const own = {
       clusterId: loads.clusterId,
       key,
       untilMs: runtime.monotonicMs() + hardTimeoutMs,
-      isOver: false,
+      isFinished: false,
     };
     counts.loads++;
-    const made = makeWithin([...madeHere(), own], () => call.carryOut(this.#factory, runtime, hardTimeoutMs));
+    const made = runWithinFactories([...enclosingFactories(), own], () =>
+      call.invoke(this.#factory, runtime, hardTimeoutMs),
+    );
     made
       .catch(() => counts.failedLoads++)
       .finally(() => {
-        own.isOver = true;
+        own.isFinished = true;
       });
     return made;
   }
 
   /** Returns the cached value, and counts it as a hit or a stale read. */
-  #kept(found: Found): Promise<V | undefined> {
-    if (found.isStale) this.#subject.counts.stale++;
-    else this.#subject.counts.hits++;
+  #useCached(found: Found): Promise<V | undefined> {
+    if (found.isStale) this.#target.counts.stale++;
+    else this.#target.counts.hits++;
     return this.#valueOf(found);
   }
 
   async #valueOf(found: Found): Promise<V | undefined> {
-    return (found.flags & Flag.nothing) !== 0 ? undefined : await this.#subject.decode(found);
+    return (found.flags & Flag.nothing) !== 0 ? undefined : await this.#target.decode(found);
   }
 }
 
@@ -406,7 +417,9 @@ interface Late {
   readonly kind: "late";
 }
 
-type Made<V> = Outcome | { readonly kind: "value"; readonly value: V; readonly found: Found | undefined };
+type LoadResult<V> =
+  | Outcome
+  | { readonly kind: "value"; readonly value: V; readonly found: Found | undefined };
 
 const noValue: EncodedValue = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
 
@@ -428,23 +441,23 @@ export async function load<V>(
 ): Promise<V | undefined> {
   throwIfAborted(options.signal);
   const { entry, call, rules } = loadRulesOf(options, scope.defaults);
-  const subject = subjectOf(scope, key);
+  const target = loadTargetOf(scope, key);
   // Invalid options fail before the factory runs.
   scope.put(entry, "getOrSet");
-  const loaded = new Loading(subject, scope.traced(factory), rules, entry, askedAtMs).run();
+  const loaded = new Loading(target, scope.traced(factory), rules, entry, askedAtMs).run();
   return await (call.signal === undefined ? loaded : unlessAborted(loaded, call.signal, "none"));
 }
 
 /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
-export function subjectOf<V>(scope: Scope<V>, key: string): Subject<V> {
+export function loadTargetOf<V>(scope: Scope<V>, key: string): LoadTarget<V> {
   const { codec, host, near } = scope;
   const bytes = scope.key(key);
-  const question = near?.admits(key) === true ? near.ask(bytes) : undefined;
+  const pendingRead = near?.admits(key) === true ? near.beginRead(bytes) : undefined;
   return {
     name: key,
     namespace: scope.namespace,
     key: bytes,
-    reader: question?.source.session,
+    reader: pendingRead?.source.session,
     runtime: host.runtime,
     loads: host.loads,
     counts: scope.counts,
@@ -455,6 +468,6 @@ export function subjectOf<V>(scope: Scope<V>, key: string): Subject<V> {
       return codec.compress(encoded) ?? encoded;
     },
     decode: (found) =>
-      question === undefined ? codec.decodeFound(found, key) : near!.keep(key, question, found),
+      pendingRead === undefined ? codec.decodeFound(found, key) : near!.keep(key, pendingRead, found),
   };
 }

@@ -49,9 +49,9 @@ export async function readMany<V>(
   call: CallOptions | undefined,
 ): Promise<Results<V>> {
   const found = new Results<V>();
-  // `inParts` watches the signal. A listener for each key would exceed Node's warning threshold.
+  // `inChunks` watches the signal. A listener for each key would exceed Node's warning threshold.
   const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
-  await inParts(keys, call, (part) => readPart(scope, part, found, limit));
+  await inChunks(keys, call, (part) => readChunk(scope, part, found, limit));
   return found;
 }
 
@@ -93,7 +93,7 @@ async function each<Item extends readonly [string, ...unknown[]], T>(
   one: (item: Item) => Promise<T>,
 ): Promise<Results<T>> {
   const results = new Results<T>();
-  await inParts(items, call, async (part) => {
+  await inChunks(items, call, async (part) => {
     // Operations issued in the same tick reach each owner in one message.
     const outcomes = await Promise.allSettled(part.map(async (item) => one(item)));
     for (const [i, outcome] of outcomes.entries()) {
@@ -106,14 +106,14 @@ async function each<Item extends readonly [string, ...unknown[]], T>(
 }
 
 /** Processes the items in chunks, one chunk at a time. */
-export async function inParts<Item>(
+export async function inChunks<Item>(
   items: Iterable<Item>,
   call: CallOptions | undefined,
-  dealWith: (part: Item[]) => Promise<void>,
+  handle: (part: Item[]) => Promise<void>,
 ): Promise<void> {
   let part: Item[] = [];
   const flush = async (): Promise<void> => {
-    const work = dealWith(part);
+    const work = handle(part);
     part = [];
     const signal = call?.signal;
     throwIfAborted(signal);
@@ -128,7 +128,7 @@ export async function inParts<Item>(
 }
 
 /** Resolves when all reads have finished. Only remote reads allocate a promise, and they share frames. */
-async function readPart<V>(
+async function readChunk<V>(
   scope: Scope<V>,
   keys: readonly string[],
   found: Results<V>,

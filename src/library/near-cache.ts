@@ -15,7 +15,7 @@ import { spanOf } from "../storage/span.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
-import { share } from "./encoding/sharing.ts";
+import { freezeAndMeasure } from "./encoding/sharing.ts";
 import { NearAdmission } from "./near-admission.ts";
 
 /** An entry's overhead beyond its key and value: the object, its list links and its map slot. */
@@ -31,7 +31,7 @@ const lifeShare = 0.98;
 const usesPerIdle = 8;
 
 /** The state captured before a read is sent, so that invalidations during the read apply to its result. */
-export interface Question extends Omit<EntryValidity, "bucket"> {
+export interface PendingRead extends Omit<EntryValidity, "bucket"> {
   readonly askedAtMs: number;
   /** See `NearNeighbours.orderOf`. */
   readonly order: number;
@@ -72,19 +72,19 @@ class NearEntry<V> implements EntryValidity {
   isUsed = false;
   hits = 0;
   /** The source's renewal count when this entry was last reported as used. */
-  toldIn = -1;
+  reportedInRenewal = -1;
   newer: NearEntry<unknown> | undefined = undefined;
   older: NearEntry<unknown> | undefined = undefined;
 
   constructor(
     name: string,
     group: Group<V>,
-    { source, partition, requestedAt, askedAtMs, order, bucket: replicaPlace }: Question,
+    { source, partition, requestedAt, askedAtMs, order, bucket: replicaPlace }: PendingRead,
     { place: bucket = replicaPlace, ttlMs, ageMs = 0, idleMs }: Found,
     value: V,
     plain: Buffer,
   ) {
-    const sharedBytes = share(value);
+    const sharedBytes = freezeAndMeasure(value);
     const lifeMs = Math.min(ttlMs === 0 ? Infinity : ttlMs, idleMs === 0 ? Infinity : idleMs / usesPerIdle);
     this.source = source;
     this.partition = partition;
@@ -220,13 +220,13 @@ export class NearValues<V> {
   }
 
   /** Whether all members support near caches. */
-  get isOn(): boolean {
+  get isEnabled(): boolean {
     return this.#reader.isOn;
   }
 
   /** After a miss: whether the value should be kept this time. */
   admits(name: string): boolean {
-    return this.isOn && this.#near.admission.admits(this.#prefix, requireKey(name));
+    return this.isEnabled && this.#near.admission.admits(this.#prefix, requireKey(name));
   }
 
   /** Like {@link find}, but reads the clock only once for consecutive synchronous calls. */
@@ -258,8 +258,8 @@ export class NearValues<V> {
     reader.hits++;
     this.#counts.nearHits++;
     const { source } = entry;
-    if (entry.toldIn !== source.renewals) {
-      entry.toldIn = source.renewals;
+    if (entry.reportedInRenewal !== source.renewals) {
+      entry.reportedInRenewal = source.renewals;
       reader.recordHit(source, this.#prefix + name, nowMs);
     }
     return entry.bytes === undefined ? entry.value : this.#codec.decode(spanOf(entry.bytes), name);
@@ -270,7 +270,7 @@ export class NearValues<V> {
    * if nothing can be cached at the moment. `isRead` means that the reply will be a stored, fresh value,
    * which a replica can track.
    */
-  ask(key: Buffer, isRead = false): Question | undefined {
+  beginRead(key: Buffer, isRead = false): PendingRead | undefined {
     const { reader, runtime } = this.#near;
     const partition = reader.partitionOf(key);
     const askedAtMs = runtime.monotonicMs();
@@ -286,17 +286,21 @@ export class NearValues<V> {
    * Decodes the value, and caches it if the key is being tracked for invalidation. The bytes of `found` need
    * to be valid only during the call.
    */
-  keep(name: string, question: Question, found: Found): V | Promise<V> {
-    if (!isPacked(found)) return this.#keep(name, question, found, found.value);
-    return this.#codec.unpack(copyOfFound(found)).then((plain) => this.#keep(name, question, found, plain));
+  keep(name: string, pendingRead: PendingRead, found: Found): V | Promise<V> {
+    if (!isPacked(found)) return this.#keep(name, pendingRead, found, found.value);
+    return this.#codec
+      .unpack(copyOfFound(found))
+      .then((plain) => this.#keep(name, pendingRead, found, plain));
   }
 
-  #keep(name: string, question: Question, found: Found, plain: Buffer): V {
+  #keep(name: string, pendingRead: PendingRead, found: Found, plain: Buffer): V {
     const value = this.#codec.decode(spanOf(plain), name);
-    if ((found.place ?? question.bucket) === undefined) return value;
+    if ((found.place ?? pendingRead.bucket) === undefined) return value;
     const before = this.#group?.entries.get(name);
     if (before !== undefined) this.#near.remove(before as NearEntry<unknown>);
-    const asked = mutants.keepOvertakenEntry ? { ...question, requestedAt: this.#near.reader.now } : question;
+    const asked = mutants.keepOvertakenEntry
+      ? { ...pendingRead, requestedAt: this.#near.reader.now }
+      : pendingRead;
     const group = this.#group ?? { prefix: this.#prefix, entries: new Map(), registry: this.#registry };
     this.#near.add(new NearEntry(name, group, asked, found, value, plain) as NearEntry<unknown>);
     return value;

@@ -57,18 +57,18 @@ function readEntry<V>(
   waitMs: number | undefined,
 ): Promise<V | undefined> {
   const key = scope.key(name);
-  const question = isNear ? scope.near!.ask(key, true) : undefined;
+  const pendingRead = isNear ? scope.near!.beginRead(key, true) : undefined;
   const request: Operation =
-    question === undefined || question.bucket !== undefined
+    pendingRead === undefined || pendingRead.bucket !== undefined
       ? ofKey(Code.find, key)
-      : operation(Code.nearFind, [key], { numbers: [question.source.session] });
+      : operation(Code.nearFind, [key], { numbers: [pendingRead.source.session] });
   const decode = (result: Result): Read<V> => {
     const found = foundOf(result);
     if (found === undefined || found.isStale || (found.flags & Flag.nothing) !== 0 || isDue(found, eager))
       return undefined;
-    return question === undefined
+    return pendingRead === undefined
       ? scope.codec.decodeResult(found, name)
-      : scope.near!.keep(name, question, found);
+      : scope.near!.keep(name, pendingRead, found);
   };
   return scope.run(request, decode, call, waitMs) as Promise<V | undefined>;
 }

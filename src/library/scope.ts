@@ -22,7 +22,7 @@ import type { Codec, Encoded } from "./encoding/codec.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
 import type { Host } from "./host.ts";
 import type { NearValues } from "./near-cache.ts";
-import { type CallOptions, run, unlessDue } from "./options/calls.ts";
+import { type CallOptions, run, withCallTimeout } from "./options/calls.ts";
 import { putWith, type SetOptions } from "./options/entry-options.ts";
 import type { DefaultOptions } from "./options/load-options.ts";
 
@@ -99,7 +99,7 @@ export class Scope<V> {
   findNear(key: string, eager: number | undefined): V | undefined {
     const { host, near } = this;
     if (near === undefined) return undefined;
-    const isBehind = host.isCompressing && host.before(spanOf(this.key(key))) !== undefined;
+    const isBehind = host.isCompressing && host.pendingWrite(spanOf(this.key(key))) !== undefined;
     return isBehind ? undefined : near.find(key, eager);
   }
 
@@ -137,7 +137,7 @@ export class Scope<V> {
    * WRONG_TYPE. For `waitMs`, see `CacheNode.tryRead`.
    */
   run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
-    const before = this.host.before(request.keys[0]);
+    const before = this.host.pendingWrite(request.keys[0]);
     return before === undefined
       ? this.#run(request, of, call, waitMs)
       : before.then(() => this.#run(request, of, call, waitMs));
@@ -157,10 +157,10 @@ export class Scope<V> {
     const compressing = this.codec.compress(encoded);
     if (compressing === undefined) return this.run(storing(key, encoded, put), of, call);
     const span = spanOf(key);
-    const sent = Promise.all([compressing, this.host.before(span)]).then(([stored]) => {
+    const sent = Promise.all([compressing, this.host.pendingWrite(span)]).then(([stored]) => {
       return { answer: this.#run(storing(key, stored, put), of, call) };
     });
-    this.host.sends(span, sent);
+    this.host.trackPendingWrite(span, sent);
     return sent.then(({ answer }) => answer);
   }
 
@@ -185,7 +185,7 @@ export class Scope<V> {
       call,
       waitMs,
     );
-    return call?.timeout === undefined ? answer : unlessDue(runtime, answer, call.timeout, request);
+    return call?.timeout === undefined ? answer : withCallTimeout(runtime, answer, call.timeout, request);
   }
 }
 

@@ -57,9 +57,9 @@ export class SharedLoads {
   readonly #host: LoadHost;
   readonly #waits = new Map<string, Promise<Outcome>>();
   /** The loads that this process is running without the cluster, by key, with their start times. */
-  readonly #alone = new Map<string, { readonly fromMs: number; readonly outcome: Promise<Outcome> }>();
+  readonly #localLoads = new Map<string, { readonly fromMs: number; readonly outcome: Promise<Outcome> }>();
   /** Load requests that later callers may still join. Each is removed in the next microtask. */
-  readonly #asked = new Map<string, Promise<Loaded>>();
+  readonly #requests = new Map<string, Promise<Loaded>>();
   #calls = 0;
 
   constructor(host: LoadHost) {
@@ -77,11 +77,12 @@ export class SharedLoads {
    * Asks the owner for the value or the right to load it, without waiting for another load. Simultaneous
    * callers share one request, and only the first may get the right to load.
    */
-  ask(key: Buffer, lifeMs: number, eager: number, reader?: number): Promise<Loaded> {
-    if (this.#host.joining !== undefined) return this.#joined(key).then(() => this.ask(key, lifeMs, eager));
+  request(key: Buffer, lifeMs: number, eager: number, reader?: number): Promise<Loaded> {
+    if (this.#host.joining !== undefined)
+      return this.#joined(key).then(() => this.request(key, lifeMs, eager));
     const name = `${lifeMs}:${eager}:${nameOf({ buffer: key })}`;
-    const asked = this.#asked.get(name);
-    if (asked !== undefined) return asked.then(asOthers);
+    const asked = this.#requests.get(name);
+    if (asked !== undefined) return asked.then(asWaiter);
     const answer = this.#load(key, {
       call: ++this.#calls,
       lifeMs,
@@ -90,10 +91,10 @@ export class SharedLoads {
       waitsForLoad: false,
       reader,
     });
-    this.#asked.set(name, answer);
+    this.#requests.set(name, answer);
     // Code that learns of a write from now on runs after this microtask, so it can't join a read that
     // predates the write.
-    microtask(() => this.#asked.delete(name));
+    microtask(() => this.#requests.delete(name));
     return answer;
   }
 
@@ -129,7 +130,7 @@ export class SharedLoads {
   }
 
   /** Waits for the result of the load with this token. All local waiters share one request. */
-  others(key: Buffer, { token, isLate }: Loaded): Promise<Outcome> {
+  waitFor(key: Buffer, { token, isLate }: Loaded): Promise<Outcome> {
     const name = waitOf(key, token, isLate);
     let wait = this.#waits.get(name);
     if (wait === undefined) {
@@ -140,7 +141,7 @@ export class SharedLoads {
   }
 
   /** Registers a load that this process runs, so that local waiters need no request to the owner. */
-  make(key: Buffer, token: Token, made: Promise<Outcome>): void {
+  registerLoad(key: Buffer, token: Token, made: Promise<Outcome>): void {
     const name = waitOf(key, token);
     this.#waits.set(
       name,
@@ -149,18 +150,18 @@ export class SharedLoads {
   }
 
   /** Returns the key's load without the cluster, if one is running that started at or after `sinceMs`. */
-  madeAlone(key: Buffer, sinceMs: number): Promise<Outcome> | undefined {
-    const one = this.#alone.get(nameOf({ buffer: key }));
+  localLoad(key: Buffer, sinceMs: number): Promise<Outcome> | undefined {
+    const one = this.#localLoads.get(nameOf({ buffer: key }));
     return one !== undefined && one.fromMs >= sinceMs ? one.outcome : undefined;
   }
 
   /** Registers a load that this process runs without the cluster. `outcome` must never reject. */
-  makeAlone(key: Buffer, fromMs: number, outcome: Promise<Outcome>): void {
+  registerLocalLoad(key: Buffer, fromMs: number, outcome: Promise<Outcome>): void {
     const name = nameOf({ buffer: key });
     const one = { fromMs, outcome };
-    this.#alone.set(name, one);
+    this.#localLoads.set(name, one);
     void outcome.then(() => {
-      if (this.#alone.get(name) === one) this.#alone.delete(name);
+      if (this.#localLoads.get(name) === one) this.#localLoads.delete(name);
     });
   }
 
@@ -168,12 +169,12 @@ export class SharedLoads {
    * Completes the load by sending its value to the owner. Resolves with false if the key may still hold a
    * value from before the load.
    */
-  bring(key: Buffer, put: Operation): Promise<boolean> {
+  complete(key: Buffer, put: Operation): Promise<boolean> {
     return this.#run(key, put, (result) => storedOf(result).stored || storedOf(result).since !== 0);
   }
 
   /** Removes the entry that was `found`, unless a fresh value has replaced it. */
-  async forget(key: Buffer, { version }: Found): Promise<void> {
+  async removeIfUnchanged(key: Buffer, { version }: Found): Promise<void> {
     if (await this.#run(key, removalOf(key, version), wasRemoved)) return;
     // To a guard, a stale entry has the version of a missing one.
     await this.#run(key, removalOf(key, { since: version.since, lsn: 0 }), wasRemoved);
@@ -248,7 +249,7 @@ export class SharedLoads {
  * Adapts a shared reply for the callers that joined it: if the load was granted to the first caller, they
  * wait for it.
  */
-function asOthers(loaded: Loaded): Loaded {
+function asWaiter(loaded: Loaded): Loaded {
   return loaded.status === Status.granted ? { ...loaded, status: Status.others } : loaded;
 }
 

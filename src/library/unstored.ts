@@ -7,14 +7,14 @@ import type { Runtime } from "../base/runtime.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 
-const tellEveryMs = 60_000;
+const logEveryMs = 60_000;
 
 export class Unstored {
   readonly #runtime: Runtime;
   readonly #log: Log;
   /** The count since the last log message. */
   #values = 0;
-  #toldMs = Number.NEGATIVE_INFINITY;
+  #loggedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(runtime: Runtime, log: Log = silentLog) {
     this.#runtime = runtime;
@@ -26,13 +26,13 @@ export class Unstored {
     counts.unstored++;
     this.#values++;
     const nowMs = this.#runtime.monotonicMs();
-    if (nowMs - this.#toldMs < tellEveryMs) return;
+    if (nowMs - this.#loggedAtMs < logEveryMs) return;
     const [values, { namespace }, error] = [this.#values, counts, messageOf(why)];
     this.#log.warn(
       { event: "values-unstored", namespace, values, error },
       `loaded values were not stored: ${error}`,
     );
     this.#values = 0;
-    this.#toldMs = nowMs;
+    this.#loggedAtMs = nowMs;
   }
 }

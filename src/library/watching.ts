@@ -70,7 +70,7 @@ class Changes implements AsyncIterableIterator<Change> {
   readonly #signal: AbortSignal | undefined;
   /** Created by the first call of `next`, and closed when the iteration ends. */
   #watcher: Watcher | undefined;
-  #isOver = false;
+  #isDone = false;
 
   constructor(scope: Scope<unknown>, filter: Filter, signal: AbortSignal | undefined) {
     this.#scope = scope;
@@ -84,12 +84,12 @@ class Changes implements AsyncIterableIterator<Change> {
 
   async next(): Promise<IteratorResult<Change>> {
     try {
-      while (!this.#isOver) {
+      while (!this.#isDone) {
         throwIfAborted(this.#signal);
         const next = keptAlive(this.#scope.host.runtime, this.#nextFromCluster());
-        const told = await (this.#signal === undefined ? next : unlessAborted(next, this.#signal, "none"));
-        if (told === undefined) break;
-        const change = changeOf(told, this.#scope.prefix);
+        const event = await (this.#signal === undefined ? next : unlessAborted(next, this.#signal, "none"));
+        if (event === undefined) break;
+        const change = changeOf(event, this.#scope.prefix);
         if (change !== undefined) return { done: false, value: change };
       }
     } catch (error) {
@@ -101,7 +101,7 @@ class Changes implements AsyncIterableIterator<Change> {
 
   #nextFromCluster(): Promise<Told | undefined> {
     const { host } = this.#scope;
-    if (this.#isOver) return Promise.resolve(undefined);
+    if (this.#isDone) return Promise.resolve(undefined);
     if (host.joining !== undefined)
       return host.joining.joined().then(() => this.#nextFromCluster(), endIfClosed);
     this.#watcher ??= host.node.watchKeys(this.#filter);
@@ -109,7 +109,7 @@ class Changes implements AsyncIterableIterator<Change> {
   }
 
   async return(): Promise<IteratorResult<Change>> {
-    this.#isOver = true;
+    this.#isDone = true;
     this.#watcher?.close();
     return { done: true, value: undefined };
   }

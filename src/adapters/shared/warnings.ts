@@ -6,7 +6,7 @@ import { messageOf, RingcacheError } from "../../base/errors.ts";
 
 export class Warnings {
   readonly #adapter: string;
-  readonly #told = new Set<string>();
+  readonly #reportedCodes = new Set<string>();
 
   /** `adapter` is the adapter's import path, such as `ringcache/next`. */
   constructor(adapter: string) {
@@ -16,8 +16,8 @@ export class Warnings {
   /** Emits a process warning, once per error code. */
   add(error: unknown): void {
     const code = error instanceof RingcacheError ? error.code : "INTERNAL";
-    if (this.#told.has(code)) return;
-    this.#told.add(code);
+    if (this.#reportedCodes.has(code)) return;
+    this.#reportedCodes.add(code);
     process.emitWarning(`${this.#adapter} continues without the cache: ${messageOf(error)}`, { code });
   }
 }

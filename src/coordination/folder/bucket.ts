@@ -76,7 +76,7 @@ export class FolderBucket implements Bucket {
    * Waits for the leases of nodes with a different origin to expire. Throws COORDINATION_REFUSED as soon as
    * one is renewed.
    */
-  async inherit(): Promise<void> {
+  async waitForForeignLeases(): Promise<void> {
     const { root, runtime } = this.#options;
     const revisions = this.#revisions;
     const openedAt = revisions.head.revision;
@@ -208,7 +208,7 @@ export class FolderBucket implements Bucket {
   #refresh(): void {
     const { reportRead, root } = this.#options;
     try {
-      if (!this.#revisions.advance()) this.#startOver();
+      if (!this.#revisions.advance()) this.#startNewGeneration();
     } catch (error) {
       const translated = root.translate(error);
       reportRead(translated);
@@ -218,7 +218,7 @@ export class FolderBucket implements Bucket {
     this.#updateMirror();
   }
 
-  #startOver(): void {
+  #startNewGeneration(): void {
     const { log, name, origin, root, runtime } = this.#options;
     this.#revisions = openGeneration(root, name, runtime, this.#revisions.generation);
     this.#foreign = new ForeignLeases(runtime, origin);

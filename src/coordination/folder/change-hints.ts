@@ -12,15 +12,15 @@ const pollWithoutWatcherMs = 100;
 
 export class ChangeHints {
   readonly #runtime: Runtime;
-  readonly #look: () => void;
+  readonly #refresh: () => void;
   #watcher: FSWatcher | undefined;
   #timer: Timer | undefined;
   #log: RevisionLog | undefined;
   #demand: Demand = "none";
 
-  constructor(runtime: Runtime, look: () => void) {
+  constructor(runtime: Runtime, refresh: () => void) {
     this.#runtime = runtime;
-    this.#look = look;
+    this.#refresh = refresh;
   }
 
   follow(log: RevisionLog, demand: Demand): void {
@@ -37,7 +37,7 @@ export class ChangeHints {
     try {
       this.#watcher = watch(log.path, { persistent: false }, (_event, name) => {
         // Deletions are left to the poll: a folder that was recreated at once would make `rm -r` fail.
-        if (name === null || Number(name) > log.head.revision) this.#look();
+        if (name === null || Number(name) > log.head.revision) this.#refresh();
       }).on("error", () => this.#unwatch());
     } catch {
       // Usually the limit of inotify instances. Polling takes over.
@@ -50,12 +50,12 @@ export class ChangeHints {
   }
 
   #schedulePoll(): void {
-    const isAlone = this.#demand === "changes" && this.#watcher === undefined;
+    const isPollingOnly = this.#demand === "changes" && this.#watcher === undefined;
     this.#timer = this.#runtime.after(
-      untilNext(this.#runtime, isAlone ? pollWithoutWatcherMs : pollMs),
+      untilNext(this.#runtime, isPollingOnly ? pollWithoutWatcherMs : pollMs),
       () => {
         this.#schedulePoll();
-        this.#look();
+        this.#refresh();
       },
     );
   }

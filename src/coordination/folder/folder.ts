@@ -88,7 +88,7 @@ export class FolderCoordination implements Coordination {
         reportRead: (error) => this.#noteRead(name, error),
       });
       this.#buckets.push(bucket);
-      await bucket.inherit();
+      await bucket.waitForForeignLeases();
       return bucket;
     } catch (error) {
       throw this.#root.translate(error);
@@ -96,11 +96,11 @@ export class FolderCoordination implements Coordination {
   }
 
   answerAs(name: string): () => void {
-    return this.#presence.answerAs(name);
+    return this.#presence.registerPresence(name);
   }
 
   seek(name: string, timeoutMs: number): Promise<Presence> {
-    return this.#presence.seek(name, timeoutMs);
+    return this.#presence.probePresence(name, timeoutMs);
   }
 
   async localHost(): Promise<string> {

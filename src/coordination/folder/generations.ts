@@ -12,7 +12,7 @@ import type { Root } from "./root.ts";
 
 const generationPattern = /^[0-9a-f]{16}$/;
 /** File managers leave these in the folders that they show. */
-const litter = [".DS_Store", "Thumbs.db", "desktop.ini", ".directory"];
+const ignoredFiles = [".DS_Store", "Thumbs.db", "desktop.ini", ".directory"];
 const attemptsMax = 10;
 
 /** Loads the current generation. Starts a new one if there is none, or if it is damaged or the one named `lost`. */
@@ -25,7 +25,7 @@ export function openGeneration(root: Root, bucket: string, runtime: Runtime, los
     const [only] = generations.length === 1 ? generations : [];
     const log = only === undefined || only === lost ? undefined : RevisionLog.load(join(folder, only));
     if (log !== undefined) return log;
-    const foreign = names.find((name) => !generations.includes(name) && !litter.includes(name));
+    const foreign = names.find((name) => !generations.includes(name) && !ignoredFiles.includes(name));
     if (foreign !== undefined) {
       throw root.refusal(`${join(bucket, foreign)} was not written by ringcache; move it away`);
     }

@@ -25,18 +25,18 @@ test.each([...new Set([process.platform, "darwin" as const])])(
       presence.close();
     });
     await once(child.stdout, "data");
-    expect(await presence.seek(name, 30_000)).toBe("present");
+    expect(await presence.probePresence(name, 30_000)).toBe("present");
 
     child.kill("SIGSTOP");
-    await expect.poll(() => presence.seek(name, 200)).toBe("unknown");
+    await expect.poll(() => presence.probePresence(name, 200)).toBe("unknown");
     // More than a listen backlog holds.
-    const answers = await Promise.all(Array.from({ length: 1_000 }, () => presence.seek(name, 20)));
+    const answers = await Promise.all(Array.from({ length: 1_000 }, () => presence.probePresence(name, 20)));
     expect(new Set(answers)).toEqual(new Set(["unknown"]));
     child.kill("SIGCONT");
-    expect(await presence.seek(name, 30_000)).toBe("present");
+    expect(await presence.probePresence(name, 30_000)).toBe("present");
 
     child.kill("SIGKILL");
     await once(child, "exit");
-    expect(await presence.seek(name, 30_000)).toBe("absent");
+    expect(await presence.probePresence(name, 30_000)).toBe("absent");
   },
 );

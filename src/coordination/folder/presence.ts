@@ -10,7 +10,7 @@ import type { Presence } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { removeQuietly, systemCodeOf } from "./files.ts";
 
-const listenAgainMs = 250;
+const listenRetryMs = 250;
 /**
  * The size of `sun_path`. Node 20 pads abstract socket names to this length and later versions don't, so only
  * a full-length name works between them.
@@ -25,7 +25,7 @@ interface Probe {
 export class LocalPresence {
   readonly #runtime: Runtime;
   readonly #os: NodeJS.Platform;
-  readonly #answering = new Set<() => void>();
+  readonly #registrations = new Set<() => void>();
   /** One connection per name, kept until it is answered: macOS refuses connections once a paused process's backlog is full. */
   readonly #probes = new Map<string, Probe>();
   #isClosed = false;
@@ -35,7 +35,7 @@ export class LocalPresence {
     this.#os = os;
   }
 
-  answerAs(name: string): () => void {
+  registerPresence(name: string): () => void {
     const path = this.#pathOf(name);
     if (this.#isClosed) return () => {};
     let retry: Timer | undefined;
@@ -48,19 +48,20 @@ export class LocalPresence {
     // Without `exclusive`, the primary of node:cluster would own the socket.
     const listen = (): void => void server.listen({ path, exclusive: true });
     const stop = (): void => {
-      if (!this.#answering.delete(stop)) return;
+      if (!this.#registrations.delete(stop)) return;
       retry?.cancel();
       server.close();
     };
     server.on("error", () => {
-      if (!server.listening && this.#answering.has(stop)) retry = this.#runtime.after(listenAgainMs, listen);
+      if (!server.listening && this.#registrations.has(stop))
+        retry = this.#runtime.after(listenRetryMs, listen);
     });
-    this.#answering.add(stop);
+    this.#registrations.add(stop);
     listen();
     return stop;
   }
 
-  async seek(name: string, timeoutMs: number): Promise<Presence> {
+  async probePresence(name: string, timeoutMs: number): Promise<Presence> {
     const path = this.#pathOf(name);
     if (this.#isClosed) return "unknown";
     const probe = this.#probes.get(path) ?? this.#probe(path);
@@ -69,7 +70,7 @@ export class LocalPresence {
 
   close(): void {
     this.#isClosed = true;
-    for (const stop of [...this.#answering]) stop();
+    for (const stop of [...this.#registrations]) stop();
     for (const { socket } of this.#probes.values()) socket.destroy();
   }
 

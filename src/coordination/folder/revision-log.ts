@@ -56,7 +56,7 @@ export class RevisionLog {
       const start = latestSnapshot(listed);
       const snapshot = start === undefined ? undefined : readRevision(path, start);
       const log = snapshot && snapshot !== "damaged" ? new RevisionLog(path, snapshot) : undefined;
-      const end = log && (log.#readOn() ? log.head.revision : undefined);
+      const end = log && (log.#readNewRevisions() ? log.head.revision : undefined);
       const isWhole = end !== undefined && end >= listed.at(-1)!;
       // A cleanup follows a new snapshot. Without one, no name was freed while the files were read.
       if (latestSnapshot(revisionsIn(path)) === start) return isWhole ? log : undefined;
@@ -80,7 +80,7 @@ export class RevisionLog {
    * has lost revisions.
    */
   advance(): boolean {
-    if (this.#readOn()) return true;
+    if (this.#readNewRevisions()) return true;
     const reloaded = RevisionLog.load(this.path);
     if (reloaded === undefined) return false;
     // Only a cleanup may legitimately remove the head, and it always keeps at least one snapshot interval of
@@ -133,7 +133,7 @@ export class RevisionLog {
    * Applies the files after the head. Returns false and changes nothing if any of them may be missing,
    * damaged or a reused name.
    */
-  #readOn(): boolean {
+  #readNewRevisions(): boolean {
     const files: RevisionFile[] = [];
     for (let last = this.#head; ; ) {
       const file = readRevision(this.path, last.revision + 1);

@@ -4,7 +4,7 @@ import { type MsgHdrs, headers as newHeaders } from "@nats-io/transport-node";
 import { isError } from "../../base/errors.ts";
 import type { Bucket, Entry, Watch, WatchHandlers, WriteResult } from "../coordination.ts";
 import { requireKey, requireRevision } from "../names.ts";
-import { isMarker, operationHeader, type StreamLife, streamOf, subjectOf } from "./layout.ts";
+import { isMarker, operationHeader, type StreamGeneration, streamOf, subjectOf } from "./layout.ts";
 import type { NatsSession } from "./session.ts";
 import type { NatsStream } from "./stream.ts";
 import { NatsWatch } from "./watch.ts";
@@ -39,13 +39,13 @@ export class NatsBucket implements Bucket {
   }
 
   get generation(): string {
-    return this.#stream.life?.generation ?? "";
+    return this.#stream.streamGeneration?.generation ?? "";
   }
 
   async get(key: string): Promise<Entry | undefined> {
     requireKey(key);
-    return this.#stream.within(async (life) => {
-      const message = await this.#last(life, key);
+    return this.#stream.inGeneration(async (streamGeneration) => {
+      const message = await this.#last(streamGeneration, key);
       if (message === null || isMarker(message.header)) return undefined;
       return { key, value: message.data, revision: message.seq };
     });
@@ -53,12 +53,12 @@ export class NatsBucket implements Bucket {
 
   async create(key: string, value: Uint8Array): Promise<WriteResult> {
     requireKey(key);
-    return this.#stream.within(async (life) => {
+    return this.#stream.inGeneration(async (streamGeneration) => {
       let expected = 0;
       for (let attempt = 0; attempt < createAttemptsMax; attempt += 1) {
-        const result = await this.#write(life, key, value, expected);
+        const result = await this.#write(streamGeneration, key, value, expected);
         if (result.written) return result;
-        const message = await this.#last(life, key);
+        const message = await this.#last(streamGeneration, key);
         if (message !== null && !isMarker(message.header)) return result;
         // Expect exactly this delete marker, or an empty subject if the marker has been purged.
         expected = message?.seq ?? 0;
@@ -70,7 +70,9 @@ export class NatsBucket implements Bucket {
   async update(key: string, value: Uint8Array, revision: number): Promise<WriteResult> {
     requireKey(key);
     requireRevision(revision);
-    return this.#stream.within((life) => this.#write(life, key, value, revision));
+    return this.#stream.inGeneration((streamGeneration) =>
+      this.#write(streamGeneration, key, value, revision),
+    );
   }
 
   async remove(key: string, revision: number): Promise<WriteResult> {
@@ -78,15 +80,17 @@ export class NatsBucket implements Bucket {
     requireRevision(revision);
     const marker = newHeaders();
     marker.set(operationHeader, "DEL");
-    return this.#stream.within((life) => this.#write(life, key, new Uint8Array(0), revision, marker));
+    return this.#stream.inGeneration((streamGeneration) =>
+      this.#write(streamGeneration, key, new Uint8Array(0), revision, marker),
+    );
   }
 
   async forget(key: string, revision: number): Promise<void> {
     requireKey(key);
     requireRevision(revision);
-    await this.#stream.within(async (life) => {
+    await this.#stream.inGeneration(async (streamGeneration) => {
       // Purge only up to the delete marker, so that later writes survive.
-      const upTo = { filter: subjectOf(life, key), seq: revision + 1 };
+      const upTo = { filter: subjectOf(streamGeneration, key), seq: revision + 1 };
       await this.#session.request(() => this.#session.manager.streams.purge(streamOf(this.name), upTo));
     });
   }
@@ -99,13 +103,13 @@ export class NatsBucket implements Bucket {
    * Reads the key's last message from the stream's leader, even if the bucket was created with direct gets,
    * which any replica may answer.
    */
-  #last(life: StreamLife, key: string): Promise<StoredMsg | null> {
-    const query = { last_by_subj: subjectOf(life, key) };
+  #last(streamGeneration: StreamGeneration, key: string): Promise<StoredMsg | null> {
+    const query = { last_by_subj: subjectOf(streamGeneration, key) };
     return this.#session.request(() => this.#session.manager.streams.getMessage(streamOf(this.name), query));
   }
 
   async #write(
-    life: StreamLife,
+    streamGeneration: StreamGeneration,
     key: string,
     value: Uint8Array,
     expected: number,
@@ -119,7 +123,7 @@ export class NatsBucket implements Bucket {
     const options = { expect: { lastSubjectSequence: expected }, ...(headers && { headers }) };
     try {
       const ack = await this.#session.request(() =>
-        this.#session.jetstream.publish(prefix + subjectOf(life, key), bytes, options),
+        this.#session.jetstream.publish(prefix + subjectOf(streamGeneration, key), bytes, options),
       );
       return { written: true, revision: ack.seq };
     } catch (error) {

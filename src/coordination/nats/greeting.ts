@@ -9,11 +9,11 @@ import { connect as connectTls } from "node:tls";
 import type { ServerInfo } from "@nats-io/transport-node";
 import { isAggregateError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import type { NatsCertificates } from "./sign-in.ts";
+import type { NatsCertificates } from "./credentials.ts";
 import { hostOf } from "./url.ts";
 
 const textSizeMax = 64 * 1024;
-const complaintMs = 1_000;
+const serverErrorTimeoutMs = 1_000;
 
 export interface Greeting {
   /** `host:port`, as it was given. */
@@ -55,16 +55,16 @@ export async function firstGreeting(
  * Returns the `-ERR` with which the server closes connections right after `INFO`, or undefined if it sends
  * none.
  */
-export async function complaintOf(
+export async function readServerError(
   server: string,
   runtime: Runtime,
   tlsFirst?: NatsCertificates,
 ): Promise<Error | undefined> {
   const ending = new AbortController();
-  const timer = runtime.after(complaintMs, () => ending.abort());
+  const timer = runtime.after(serverErrorTimeoutMs, () => ending.abort());
   try {
-    const complaint = /-ERR '(.*)'/.exec(await read(server, "-ERR", ending.signal, tlsFirst));
-    return complaint === null ? undefined : new Error(complaint[1]);
+    const errorLine = /-ERR '(.*)'/.exec(await read(server, "-ERR", ending.signal, tlsFirst));
+    return errorLine === null ? undefined : new Error(errorLine[1]);
   } catch {
     // The caller falls back to its original error.
     return undefined;

@@ -32,14 +32,14 @@ export function streamOf(bucket: string): string {
 }
 
 /** One generation of a bucket, from the creation of its stream until the stream is lost. */
-export interface StreamLife {
+export interface StreamGeneration {
   /** The prefix of all subjects, including the trailing dot. */
   readonly prefix: string;
   /** Uniquely identifies the stream, and is the same on every node. */
   readonly generation: string;
 }
 
-export function lifeOf(bucket: string, info: StreamInfo): StreamLife {
+export function streamGenerationOf(bucket: string, info: StreamInfo): StreamGeneration {
   // A bucket created with the `nats` CLI has no token, but its creation time still identifies it.
   const subject = info.config.subjects?.[0] ?? `$KV.${bucket}.>`;
   return { prefix: subject.slice(0, -1), generation: `${subject} ${info.created}` };
@@ -118,18 +118,18 @@ function faultsOf(bucket: string, config: StreamConfig, { ttlMs = 0 }: BucketOpt
  * a subject they separate tokens, which may not be empty. Quiet keys get an extra token, so that the watch's
  * wildcard skips them.
  */
-export function subjectOf(life: StreamLife, key: string): string {
+export function subjectOf(streamGeneration: StreamGeneration, key: string): string {
   const quiet = key.startsWith(quietPrefix) ? quietPrefix : "";
-  return life.prefix + quiet + key.slice(quiet.length).replaceAll(".", "/");
+  return streamGeneration.prefix + quiet + key.slice(quiet.length).replaceAll(".", "/");
 }
 
 /** The subjects of all keys that aren't quiet. */
-export function watchedSubjects({ prefix }: StreamLife): string {
+export function watchedSubjects({ prefix }: StreamGeneration): string {
   return `${prefix}*`;
 }
 
-export function keyOf(life: StreamLife, subject: string): string {
-  return subject.slice(life.prefix.length).replaceAll("/", ".");
+export function keyOf(streamGeneration: StreamGeneration, subject: string): string {
+  return subject.slice(streamGeneration.prefix.length).replaceAll("/", ".");
 }
 
 /** Whether the message marks its key as deleted, purged or expired. */

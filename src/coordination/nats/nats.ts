@@ -17,14 +17,19 @@ import type {
 import { requireBucketName } from "../names.ts";
 import { NatsBucket } from "./bucket.ts";
 import { openNatsChannel } from "./channel.ts";
+import {
+  type NatsCertificates,
+  type NatsCredentials,
+  openCredentials,
+  urlAuthenticator,
+} from "./credentials.ts";
 import type { NatsFiles } from "./files.ts";
-import { complaintOf, firstGreeting, type Greeting } from "./greeting.ts";
+import { firstGreeting, type Greeting, readServerError } from "./greeting.ts";
 import { identityCheck } from "./identity.ts";
-import { answerOverNats, hostTowardsNats, seekOverNats } from "./presence.ts";
+import { hostTowardsNats, probeNatsPresence, registerNatsPresence } from "./presence.ts";
 import { refusalOf, requirePayload } from "./refusal.ts";
 import { type BucketReplicas, clusterOf, isUpdateDenied } from "./replicas.ts";
 import { closedError, NatsSession } from "./session.ts";
-import { type NatsCertificates, type NatsCredentials, openCredentials, urlAuthenticator } from "./sign-in.ts";
 import { NatsStream } from "./stream.ts";
 import { type NatsServers, parseNatsUrls } from "./url.ts";
 import type { NatsWatch } from "./watch.ts";
@@ -63,7 +68,7 @@ const reconnectMsMax = 1_000;
 /** Pings can be rare, because request timeouts already detect an unresponsive server. */
 const pingIntervalMs = 120_000;
 /** The number of distinct server errors that are remembered so that each is logged once per connection. */
-const saidMax = 100;
+const loggedErrorsMax = 100;
 /** Before this version, a *clustered* server can let two concurrent compare-and-sets both succeed. */
 const clusterVersionMin = [2, 12, 3] as const;
 
@@ -189,11 +194,11 @@ export class NatsCoordination implements Coordination {
   }
 
   answerAs(name: string): () => void {
-    return answerOverNats(this.#session, name);
+    return registerNatsPresence(this.#session, name);
   }
 
   seek(name: string, timeoutMs: number): Promise<Presence> {
-    return seekOverNats(this.#session, name, timeoutMs);
+    return probeNatsPresence(this.#session, name, timeoutMs);
   }
 
   localHost(): Promise<string> {
@@ -208,7 +213,7 @@ export class NatsCoordination implements Coordination {
   async #follow(): Promise<void> {
     const { connection, log, location } = this.#session;
     // A repeated error is logged only once.
-    const said = new Set<string>();
+    const loggedErrors = new Set<string>();
     for await (const status of connection.status()) {
       if (status.type === "disconnect") {
         this.#session.setStatus("disconnected");
@@ -216,12 +221,12 @@ export class NatsCoordination implements Coordination {
       } else if (status.type === "reconnect") {
         this.#session.setStatus("connected");
         log.info({ event: "nats-reconnected", location }, "Connected to NATS again.");
-        said.clear();
+        loggedErrors.clear();
       } else if (status.type === "error" && !isUpdateDenied(status.error)) {
-        this.#session.reported(status.error);
-        if (said.has(status.error.message)) continue;
-        if (said.size >= saidMax) said.clear();
-        said.add(status.error.message);
+        this.#session.onServerError(status.error);
+        if (loggedErrors.has(status.error.message)) continue;
+        if (loggedErrors.size >= loggedErrorsMax) loggedErrors.clear();
+        loggedErrors.add(status.error.message);
         log.warn({ event: "nats-error", location, error: status.error.message }, "NATS reported an error.");
       }
     }
@@ -250,7 +255,7 @@ async function dial(
   const authenticator = [ofFile, urlAuthenticator(currentUrl)];
   const tlsFirst = options.tlsFirst ? (certificates ?? {}) : undefined;
   const deadlineMs = runtime.monotonicMs() + timeoutMs;
-  const { server: first, requiresTls } = await greeted(
+  const { server: first, requiresTls } = await probeServers(
     servers,
     runtime,
     timeoutMs,
@@ -300,7 +305,7 @@ async function dial(
     // Close the connection if it is established after the timeout.
     connecting.then((connection) => connection.close()).catch(() => {});
     if (refusalOf(error, servers.location) !== undefined) throw unreachable(servers.location, error);
-    throw unreachable(servers.location, (await complaintOf(first, runtime, tlsFirst)) ?? error);
+    throw unreachable(servers.location, (await readServerError(first, runtime, tlsFirst)) ?? error);
   } finally {
     timer?.cancel();
   }
@@ -310,7 +315,7 @@ async function dial(
  * Returns the first server to send `INFO`. Also checks for a missing client certificate, because the client
  * library doesn't notice when a server disconnects for that reason.
  */
-async function greeted(
+async function probeServers(
   { servers, location, tls }: NatsServers,
   runtime: Runtime,
   timeoutMs: number,

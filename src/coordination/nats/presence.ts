@@ -16,7 +16,7 @@ function subjectOf(name: string): string {
   return `ringcache.here.${name}`;
 }
 
-export function answerOverNats({ connection }: NatsSession, name: string): () => void {
+export function registerNatsPresence({ connection }: NatsSession, name: string): () => void {
   if (connection.isClosed()) return () => {};
   const subscription = connection.subscribe(subjectOf(name), {
     callback: (error, message) => {
@@ -28,7 +28,11 @@ export function answerOverNats({ connection }: NatsSession, name: string): () =>
   };
 }
 
-export async function seekOverNats(session: NatsSession, name: string, timeoutMs: number): Promise<Presence> {
+export async function probeNatsPresence(
+  session: NatsSession,
+  name: string,
+  timeoutMs: number,
+): Promise<Presence> {
   const subject = subjectOf(name);
   if (session.status !== "connected") return "unknown";
   // After a reconnect, "no responders" proves nothing, because the other node may not have reconnected yet.
@@ -40,13 +44,13 @@ export async function seekOverNats(session: NatsSession, name: string, timeoutMs
     await session.connection.request(subject, undefined, { timeout: timeoutMs });
     return "present";
   } catch (error) {
-    return !broke && isNobodyThere(error) ? "absent" : "unknown";
+    return !broke && isNoResponders(error) ? "absent" : "unknown";
   } finally {
     unlisten();
   }
 }
 
-function isNobodyThere(error: unknown): boolean {
+function isNoResponders(error: unknown): boolean {
   if (error instanceof natsErrors.RequestError) return error.isNoResponders();
   return error instanceof natsErrors.NoRespondersError;
 }

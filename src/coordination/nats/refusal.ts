@@ -47,7 +47,7 @@ const protocolRemedies: readonly (readonly [text: string, remedy: string])[] = [
  * The "not found" and conflict codes, which are normal results of a read or compare-and-set rather than store
  * failures.
  */
-const ordinary: ReadonlySet<number> = new Set([10037, 10059, 10071, 10164]);
+const expectedCodes: ReadonlySet<number> = new Set([10037, 10059, 10071, 10164]);
 
 /** Node's TLS error codes for an untrusted server certificate. */
 const untrusted = new Set([
@@ -62,15 +62,15 @@ const untrusted = new Set([
 /** Returns COORDINATION_REFUSED with a remedy if `error` or one of its causes is permanent. */
 export function refusalOf(error: unknown, location: string): RingcacheError | undefined {
   for (let cause = error; isError(cause); cause = cause.cause) {
-    const sentence = sentenceFor(cause, location);
+    const sentence = refusalMessage(cause, location);
     if (sentence !== undefined) return new RingcacheError("COORDINATION_REFUSED", sentence, { cause: error });
   }
   return undefined;
 }
 
 /** Whether the error is a normal negative reply, such as "not found" or a revision conflict. */
-export function isOrdinary(error: unknown): boolean {
-  return error instanceof JetStreamApiError && ordinary.has(error.code);
+export function isExpectedError(error: unknown): boolean {
+  return error instanceof JetStreamApiError && expectedCodes.has(error.code);
 }
 
 export function isConsumerLimit(error: unknown): boolean {
@@ -89,13 +89,14 @@ export function requirePayload(bytesMax: number | undefined, location: string): 
   );
 }
 
-function sentenceFor(error: Error, location: string): string | undefined {
+function refusalMessage(error: Error, location: string): string | undefined {
   if (error instanceof JetStreamApiError) {
     const remedy = remedies.get(error.code);
     return remedy && `NATS at ${location} rejected a request (${error.message}): ${remedy}.`;
   }
-  const said = protocolRemedies.find(([text]) => error.message.toLowerCase().includes(text));
-  if (said !== undefined) return `NATS at ${location} rejected a request (${error.message}): ${said[1]}.`;
+  const matched = protocolRemedies.find(([text]) => error.message.toLowerCase().includes(text));
+  if (matched !== undefined)
+    return `NATS at ${location} rejected a request (${error.message}): ${matched[1]}.`;
   if (error instanceof natsErrors.PermissionViolationError) {
     const verb = error.operation === "publish" ? "publish" : "subscribe";
     return `NATS at ${location} doesn't permit this user to ${verb} to "${error.subject}": see docs/nats.md for the required permissions.`;
@@ -105,10 +106,10 @@ function sentenceFor(error: Error, location: string): string | undefined {
     error instanceof natsErrors.UserAuthenticationExpiredError
   )
     return `NATS at ${location} rejected this node's credentials, or none were given: set them in the URL, --nats-creds or --nats-nkey (${error.message}).`;
-  return tlsSentence(error, location);
+  return tlsRefusalMessage(error, location);
 }
 
-function tlsSentence(error: Error, location: string): string | undefined {
+function tlsRefusalMessage(error: Error, location: string): string | undefined {
   const code = "code" in error ? String(error.code) : "";
   const failed = `The TLS connection to NATS at ${location} failed`;
   if (error instanceof natsErrors.ConnectionError && error.message.includes("support 'tls'"))

@@ -50,7 +50,7 @@ export class BucketReplicas {
   }
 
   get warning(): string | undefined {
-    if (!this.#isShort) return undefined;
+    if (!this.#isUnderReplicated) return undefined;
     const state = `NATS stream ${streamOf(this.#bucket)} has ${this.#count} of ${clusterReplicas} replicas`;
     return this.#obstacle === "" ? state : `${state}; cannot add more: ${this.#obstacle}`;
   }
@@ -58,10 +58,10 @@ export class BucketReplicas {
   observe(info: StreamInfo): void {
     this.isClustered = clusterOf(info) !== "" && info.created !== this.#singleSince;
     this.#count = info.config.num_replicas;
-    if (this.#isShort && !this.#isRaising) void this.#raise();
+    if (this.#isUnderReplicated && !this.#isRaising) void this.#raise();
   }
 
-  get #isShort(): boolean {
+  get #isUnderReplicated(): boolean {
     return this.isClustered && this.#count < clusterReplicas;
   }
 
@@ -73,7 +73,7 @@ export class BucketReplicas {
       { event: "bucket-under-replicated", bucket, replicas: this.#count },
       "The bucket does not tolerate the loss of a NATS server.",
     );
-    for (let delayMs = retryMsMin; this.#isShort; delayMs = Math.min(2 * delayMs, retryMsMax)) {
+    for (let delayMs = retryMsMin; this.#isUnderReplicated; delayMs = Math.min(2 * delayMs, retryMsMax)) {
       await sleep(runtime, delayMs * (0.5 + runtime.random() / 2));
       if (this.#session.status === "closed") return;
       if (this.#session.status === "connected") this.#obstacle = await this.#attempt().catch(messageOf);
@@ -90,7 +90,7 @@ export class BucketReplicas {
     const info = await streams.info(streamOf(this.#bucket));
     const { config } = info;
     this.observe(info);
-    if (!this.#isShort) return "";
+    if (!this.#isUnderReplicated) return "";
     // A stream without a token in its subject was created by the operator, so its settings are left alone.
     if (config.subjects[0] === `$KV.${this.#bucket}.>`) return "ringcache did not create it";
     try {

@@ -8,7 +8,7 @@ import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, raceTimeout } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { CoordinationStatus } from "../coordination.ts";
-import { isConsumerLimit, isOrdinary, refusalOf } from "./refusal.ts";
+import { isConsumerLimit, isExpectedError, refusalOf } from "./refusal.ts";
 
 /**
  * How long the server keeps the consumers of a killed process. Until then they count towards the consumer
@@ -83,7 +83,7 @@ export class NatsSession {
   request<T>(send: () => Promise<T>): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       let sent = false;
-      let heard = 0;
+      let receivedAtSend = 0;
       const finish = (): void => {
         timer.cancel();
         unlisten();
@@ -91,19 +91,19 @@ export class NatsSession {
       const fail = (error: unknown): void => {
         finish();
         const translated = this.translate(error);
-        if (!isOrdinary(error)) this.#failed?.(translated);
+        if (!isExpectedError(error)) this.#failed?.(translated);
         reject(translated);
       };
       const start = (): void => {
         sent = true;
-        heard = this.#heard;
+        receivedAtSend = this.#receivedCount;
         send().then((value) => {
           finish();
           resolve(value);
         }, fail);
       };
       const timer = this.runtime.after(this.#requestTimeoutMs, () => {
-        if (sent && heard === this.#heard) void this.#probe();
+        if (sent && receivedAtSend === this.#receivedCount) void this.#probe();
         const what = sent ? "didn't answer" : "wasn't reachable";
         fail(
           timeout(
@@ -126,7 +126,7 @@ export class NatsSession {
     });
   }
 
-  get #heard(): number {
+  get #receivedCount(): number {
     return this.connection.stats().inMsgs;
   }
 
@@ -142,13 +142,13 @@ export class NatsSession {
       () => true,
       () => true,
     );
-    const isThere = await raceTimeout(this.runtime, answered, this.#requestTimeoutMs, () => false);
+    const isAlive = await raceTimeout(this.runtime, answered, this.#requestTimeoutMs, () => false);
     this.#isProbing = false;
-    if (!isThere && this.#status === "connected") await this.connection.reconnect();
+    if (!isAlive && this.#status === "connected") await this.connection.reconnect();
   }
 
   /** Handles an asynchronous server error, which is not the reply to a request. */
-  reported(error: unknown): void {
+  onServerError(error: unknown): void {
     this.#failed?.(this.translate(error));
   }
 
@@ -162,8 +162,8 @@ export class NatsSession {
     if (this.#status === "closed" || error instanceof natsErrors.ClosedConnectionError)
       return closedError(error);
     const refusal = refusalOf(error, this.location);
-    const mayPass = isConsumerLimit(error) && this.#ageMs < consumerInactiveMs + this.#requestTimeoutMs;
-    if (refusal !== undefined && !mayPass) return refusal;
+    const isTransient = isConsumerLimit(error) && this.#ageMs < consumerInactiveMs + this.#requestTimeoutMs;
+    if (refusal !== undefined && !isTransient) return refusal;
     const message = `NATS at ${this.location}: ${messageOf(error)}`;
     if (isAmbiguous(error)) return timeout(message, "unknown", error);
     return new RingcacheError("COORDINATION_UNAVAILABLE", message, { cause: error });

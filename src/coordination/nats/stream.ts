@@ -8,10 +8,10 @@ import { isError, RingcacheError } from "../../base/errors.ts";
 import type { BucketOptions } from "../coordination.ts";
 import {
   bucketBytesMax,
-  lifeOf,
   requireUsable,
-  type StreamLife,
+  type StreamGeneration,
   streamConfigOf,
+  streamGenerationOf,
   streamOf,
 } from "./layout.ts";
 import { BucketReplicas, clusterReplicas } from "./replicas.ts";
@@ -19,7 +19,7 @@ import type { NatsSession } from "./session.ts";
 
 const tokenSizeBytes = 6;
 /** The number of past generations to remember. */
-const pastMax = 16;
+const pastGenerationsMax = 16;
 
 /** A watch on the stream. */
 export interface StreamUser {
@@ -28,7 +28,7 @@ export interface StreamUser {
   /** A new generation has started. */
   lost(): void;
   /** Checks whether the stream still exists, after an error suggested that it doesn't. */
-  look(): void;
+  checkStream(): void;
 }
 
 export class NatsStream {
@@ -40,8 +40,8 @@ export class NatsStream {
   readonly info: StreamInfo;
   readonly #options: BucketOptions;
   /** Undefined between two generations. */
-  #life: StreamLife | undefined;
-  #past: string[] = [];
+  #streamGeneration: StreamGeneration | undefined;
+  #pastGenerations: string[] = [];
 
   static async open(session: NatsSession, bucket: string, options: BucketOptions): Promise<NatsStream> {
     const info = await session.request(() => openStream(session, bucket, options));
@@ -53,62 +53,65 @@ export class NatsStream {
     this.bucket = bucket;
     this.info = info;
     this.#options = options;
-    this.#life = lifeOf(bucket, info);
+    this.#streamGeneration = streamGenerationOf(bucket, info);
     this.replicas = new BucketReplicas(session, bucket);
     this.replicas.observe(info);
   }
 
-  get life(): StreamLife | undefined {
-    return this.#life;
+  get streamGeneration(): StreamGeneration | undefined {
+    return this.#streamGeneration;
   }
 
   /** Returns whether `info` describes the current generation. If it describes a new one, switches to it. */
-  isPresent(info: StreamInfo): boolean {
-    const life = lifeOf(this.bucket, info);
-    if (life.generation === this.#life?.generation) {
+  checkGeneration(info: StreamInfo): boolean {
+    const streamGeneration = streamGenerationOf(this.bucket, info);
+    if (streamGeneration.generation === this.#streamGeneration?.generation) {
       this.replicas.observe(info);
       return true;
     }
     // A lagging server may still report a deleted stream.
-    if (!this.#past.includes(life.generation)) this.#begin(life);
+    if (!this.#pastGenerations.includes(streamGeneration.generation)) this.#begin(streamGeneration);
     return false;
   }
 
   /** Recreates the missing stream, unless another node already has. */
-  async remake(): Promise<void> {
-    this.isPresent(await this.session.request(() => openStream(this.session, this.bucket, this.#options)));
+  async recreate(): Promise<void> {
+    this.checkGeneration(
+      await this.session.request(() => openStream(this.session, this.bucket, this.#options)),
+    );
   }
 
   /** Handles a stream that has lost its latest revisions. This is treated like a replaced stream. */
-  wentBack(): void {
-    if (this.#life !== undefined) this.#begin(this.#life);
+  onRollback(): void {
+    if (this.#streamGeneration !== undefined) this.#begin(this.#streamGeneration);
   }
 
   /**
    * Runs a request in the current generation. If the generation changes meanwhile, discards the result and
    * throws COORDINATION_TIMEOUT.
    */
-  async within<T>(run: (life: StreamLife) => Promise<T>): Promise<T> {
-    const life = this.#life;
-    if (life === undefined) throw this.#lostError("none");
+  async inGeneration<T>(run: (streamGeneration: StreamGeneration) => Promise<T>): Promise<T> {
+    const streamGeneration = this.#streamGeneration;
+    if (streamGeneration === undefined) throw this.#lostError("none");
     let failure: unknown;
     let result: T | undefined;
     try {
-      result = await run(life);
+      result = await run(streamGeneration);
     } catch (error) {
       failure = error;
-      if (isNoSuchStream(error)) for (const user of [...this.users]) user.look();
+      if (mayBeMissingStream(error)) for (const user of [...this.users]) user.checkStream();
     }
-    if (this.#life !== life) throw this.#lostError("unknown");
+    if (this.#streamGeneration !== streamGeneration) throw this.#lostError("unknown");
     if (failure !== undefined) throw failure;
     return result as T;
   }
 
-  #begin(life: StreamLife): void {
-    const before = this.#life;
+  #begin(streamGeneration: StreamGeneration): void {
+    const before = this.#streamGeneration;
     if (before === undefined) return;
-    this.#life = undefined;
-    if (before !== life) this.#past = [...this.#past, before.generation].slice(-pastMax);
+    this.#streamGeneration = undefined;
+    if (before !== streamGeneration)
+      this.#pastGenerations = [...this.#pastGenerations, before.generation].slice(-pastGenerationsMax);
     for (const user of this.users) user.suspend();
     this.session.log.error(
       { event: "bucket-lost", bucket: this.bucket },
@@ -117,7 +120,7 @@ export class NatsStream {
     // Deferred until callers have seen all replies from the old generation, so that no write in the new one
     // can be based on them.
     this.session.runtime.soon(() => {
-      this.#life = { ...life };
+      this.#streamGeneration = { ...streamGeneration };
       for (const user of [...this.users]) user.lost();
     });
   }
@@ -130,7 +133,7 @@ export class NatsStream {
 }
 
 /** Whether the server replied "stream not found". */
-export function isGone(error: unknown): boolean {
+export function isStreamNotFound(error: unknown): boolean {
   const cause = error instanceof RingcacheError ? error.cause : undefined;
   return cause instanceof JetStreamApiError && cause.code === JetStreamApiCodes.StreamNotFound;
 }
@@ -139,11 +142,13 @@ export function isGone(error: unknown): boolean {
  * Whether the stream may be missing: it was not found, or a publish had no responders. The latter also
  * happens when JetStream is unavailable.
  */
-function isNoSuchStream(error: unknown): boolean {
+function mayBeMissingStream(error: unknown): boolean {
   if (!isError(error)) return false;
   if (error instanceof JetStreamApiError) return error.code === JetStreamApiCodes.StreamNotFound;
   return (
-    error.name === "NoRespondersError" || error.name === "JetStreamNotEnabled" || isNoSuchStream(error.cause)
+    error.name === "NoRespondersError" ||
+    error.name === "JetStreamNotEnabled" ||
+    mayBeMissingStream(error.cause)
   );
 }
 

@@ -13,13 +13,13 @@ import {
   isMarker,
   keyOf,
   parseReply,
-  type StreamLife,
+  type StreamGeneration,
   streamOf,
   subjectOf,
   watchedSubjects,
 } from "./layout.ts";
 import { closedError, consumerInactiveMs, type NatsSession } from "./session.ts";
-import { isGone, type NatsStream, type StreamUser } from "./stream.ts";
+import { isStreamNotFound, type NatsStream, type StreamUser } from "./stream.ts";
 
 /** The interval of the consumer's idle heartbeats, which are the server's only traffic to an idle node. */
 const heartbeatMs = 1_500;
@@ -30,7 +30,7 @@ const retryMsMax = 1_000;
  * Consecutive failures, spanning a few seconds, after which the watch is reported as broken. A starting
  * server rejects a few attempts.
  */
-const deafFromFailures = 6;
+const failuresBeforeReport = 6;
 /**
  * How often the stream or its last messages must be found missing before they count as lost. A new leader may
  * briefly not know them.
@@ -41,7 +41,7 @@ const lossConfirmations = 4;
 interface Watcher {
   readonly handlers: WatchHandlers;
   /** Whether it has received the cached values from before it started. */
-  isTold: boolean;
+  isReplayed: boolean;
   /** `current` is called once all changes up to this revision have been delivered. */
   currentFrom: number;
   isCurrent: boolean;
@@ -62,8 +62,8 @@ export class NatsWatch implements StreamUser {
   #generation = 0;
   #attached = false;
   #failures = 0;
-  #why = "";
-  #gone = 0;
+  #lastError = "";
+  #lossCount = 0;
   /** The latest change of each existing key, replayed to watchers that start later. */
   readonly #present = new Map<string, Change>();
   /** The stream's last revision, as of the latest stream info. */
@@ -72,7 +72,7 @@ export class NatsWatch implements StreamUser {
   /** All changes up to this revision have been delivered. */
   #coveredRevision = 0;
   #lastDelivery = 0;
-  #heardAtMs = 0;
+  #lastMessageAtMs = 0;
 
   constructor(stream: NatsStream, all: Set<NatsWatch>) {
     this.#stream = stream;
@@ -83,16 +83,16 @@ export class NatsWatch implements StreamUser {
 
   /** The latest error if the watch has repeatedly failed to resume. Otherwise empty. */
   get problem(): string {
-    return this.#failures >= deafFromFailures ? this.#why : "";
+    return this.#failures >= failuresBeforeReport ? this.#lastError : "";
   }
 
   add(handlers: WatchHandlers): Watch {
     const { runtime } = this.#session;
-    const watcher = { handlers, isTold: false, currentFrom: 0, isCurrent: false, isPaused: false };
+    const watcher = { handlers, isReplayed: false, currentFrom: 0, isCurrent: false, isPaused: false };
     this.#watchers.add(watcher);
     if (this.#session.status === "closed") runtime.soon(() => this.end(closedError()));
     else if (this.#watchers.size === 1) this.#start();
-    else runtime.soon(() => void this.#welcome());
+    else runtime.soon(() => void this.#catchUpNewWatchers());
     return {
       pause: () => {
         watcher.isPaused = true;
@@ -113,13 +113,13 @@ export class NatsWatch implements StreamUser {
   }
 
   /** Brings an additional watcher up to date. */
-  async #welcome(): Promise<void> {
+  async #catchUpNewWatchers(): Promise<void> {
     const generation = this.#generation;
     try {
       if (this.#attached) {
         const info = await this.#info();
-        if (generation !== this.#generation || !this.#stream.isPresent(info)) return;
-        this.#looked(info);
+        if (generation !== this.#generation || !this.#stream.checkGeneration(info)) return;
+        this.#applyStreamInfo(info);
         this.#becomeCurrent(this.#coveredRevision);
         return;
       }
@@ -137,10 +137,10 @@ export class NatsWatch implements StreamUser {
   }
 
   /** Drops cached keys that the stream no longer has, and replays the rest to new watchers. */
-  #looked({ state }: StreamInfo): void {
-    const life = this.#stream.life!;
+  #applyStreamInfo({ state }: StreamInfo): void {
+    const streamGeneration = this.#stream.streamGeneration!;
     for (const [key, { revision }] of this.#present) {
-      const isThere = state.subjects?.[subjectOf(life, key)] !== undefined;
+      const isThere = state.subjects?.[subjectOf(streamGeneration, key)] !== undefined;
       // The consumer gets no message when a key is purged or expires.
       if (revision <= state.last_seq && !isThere) this.#present.delete(key);
     }
@@ -148,9 +148,9 @@ export class NatsWatch implements StreamUser {
     const present = [...this.#present.values()].sort((a, b) => a.revision - b.revision);
     for (const watcher of [...this.#watchers]) {
       if (!watcher.isCurrent) watcher.currentFrom = state.last_seq;
-      if (watcher.isTold) continue;
-      watcher.isTold = true;
-      for (const change of present) this.#tellOne(watcher, ({ handlers }) => handlers.change(change));
+      if (watcher.isReplayed) continue;
+      watcher.isReplayed = true;
+      for (const change of present) this.#notify(watcher, ({ handlers }) => handlers.change(change));
     }
   }
 
@@ -183,7 +183,7 @@ export class NatsWatch implements StreamUser {
 
   lost(): void {
     this.#forget();
-    for (const watcher of [...this.#watchers]) this.#tellOne(watcher, ({ handlers }) => handlers.lost());
+    for (const watcher of [...this.#watchers]) this.#notify(watcher, ({ handlers }) => handlers.lost());
     // If disconnected, the watch restarts on reconnect instead.
     if (this.#session.status === "connected") this.#restart();
   }
@@ -191,14 +191,14 @@ export class NatsWatch implements StreamUser {
   #forget(): void {
     this.#present.clear();
     this.#lastRevision = 0;
-    this.#gone = 0;
+    this.#lossCount = 0;
   }
 
-  look(): void {
+  checkStream(): void {
     if (this.#attached) this.#restart();
     // While paused there is no consumer to notice the loss. If this attempt fails, the next failed write
     // triggers another.
-    else if (!this.#isNeeded) this.#stream.remake().catch(() => undefined);
+    else if (!this.#isNeeded) this.#stream.recreate().catch(() => undefined);
   }
 
   end(error: Error): void {
@@ -236,18 +236,18 @@ export class NatsWatch implements StreamUser {
     const stream = streamOf(this.#bucket);
     const info = await this.#info();
     if (generation !== this.#generation) return;
-    const life = this.#stream.life;
-    if (!this.#stream.isPresent(info) || life === undefined) {
+    const streamGeneration = this.#stream.streamGeneration;
+    if (!this.#stream.checkGeneration(info) || streamGeneration === undefined) {
       // A new stream generation restarts this watch by itself. Otherwise the reply was stale.
       if (generation !== this.#generation) return;
       throw new RingcacheError("COORDINATION_TIMEOUT", "the reply refers to a deleted stream");
     }
-    if (info.state.last_seq < this.#lastRevision) throw wentBackError(this.#bucket);
-    this.#gone = 0;
+    if (info.state.last_seq < this.#lastRevision) throw rollbackError(this.#bucket);
+    this.#lossCount = 0;
     this.#lastDelivery = 0;
     this.#coveredRevision = 0;
-    this.#looked(info);
-    this.#heardAtMs = runtime.monotonicMs();
+    this.#applyStreamInfo(info);
+    this.#lastMessageAtMs = runtime.monotonicMs();
     const inbox = createInbox(this.#session.inboxPrefix);
     this.#subscription = connection.subscribe(inbox, {
       callback: (error, message) => {
@@ -256,15 +256,15 @@ export class NatsWatch implements StreamUser {
           this.#failed(error);
           return;
         }
-        this.#heardAtMs = runtime.monotonicMs();
+        this.#lastMessageAtMs = runtime.monotonicMs();
         if (message.subject === inbox) this.#receiveControl(message);
-        else this.#receiveChange(message, life);
+        else this.#receiveChange(message, streamGeneration);
       },
     });
     const consumer = await this.#session.request(() =>
       manager.consumers.add(stream, {
         deliver_subject: inbox,
-        filter_subject: watchedSubjects(life),
+        filter_subject: watchedSubjects(streamGeneration),
         deliver_policy: DeliverPolicy.StartSequence,
         opt_start_seq: this.#lastRevision + 1,
         ack_policy: AckPolicy.None,
@@ -279,26 +279,26 @@ export class NatsWatch implements StreamUser {
     this.#attached = true;
     if (consumer.num_pending === 0 && consumer.delivered.consumer_seq === this.#lastDelivery)
       this.#becomeCurrent(this.#knownRevision);
-    this.#listenForSilence(generation);
+    this.#armHeartbeatTimeout(generation);
   }
 
   #failed(error: unknown): void {
     if (this.#watchers.size === 0) return;
     this.#detach();
     const generation = this.#generation;
-    this.#why = messageOf(error);
-    if (isGone(error) || isWentBack(error)) this.#gone += 1;
+    this.#lastError = messageOf(error);
+    if (isStreamNotFound(error) || isRollback(error)) this.#lossCount += 1;
     else {
       this.#session.log.debug(
         { event: "watch-retry", bucket: this.#bucket, error: messageOf(error) },
         "A watch couldn't be resumed; retrying.",
       );
     }
-    if (this.#gone >= lossConfirmations) {
-      this.#gone = 0;
-      if (isWentBack(error)) this.#stream.wentBack();
+    if (this.#lossCount >= lossConfirmations) {
+      this.#lossCount = 0;
+      if (isRollback(error)) this.#stream.onRollback();
       else {
-        void this.#stream.remake().then(
+        void this.#stream.recreate().then(
           () => this.#retry(generation),
           (failure: unknown) => {
             if (generation === this.#generation) this.#failed(failure);
@@ -317,13 +317,13 @@ export class NatsWatch implements StreamUser {
     this.#timer = this.#session.runtime.after(delayMs, () => this.#restart());
   }
 
-  #listenForSilence(generation: number): void {
+  #armHeartbeatTimeout(generation: number): void {
     const { runtime } = this.#session;
-    const leftMs = this.#heardAtMs + silenceMsMax - runtime.monotonicMs();
+    const leftMs = this.#lastMessageAtMs + silenceMsMax - runtime.monotonicMs();
     this.#timer = runtime.after(Math.max(leftMs, 0) + 1, () => {
       if (generation !== this.#generation) return;
-      if (runtime.monotonicMs() - this.#heardAtMs > silenceMsMax) this.#restart();
-      else this.#listenForSilence(generation);
+      if (runtime.monotonicMs() - this.#lastMessageAtMs > silenceMsMax) this.#restart();
+      else this.#armHeartbeatTimeout(generation);
     });
   }
 
@@ -348,7 +348,7 @@ export class NatsWatch implements StreamUser {
     else if (this.#attached) this.#becomeCurrent(this.#knownRevision);
   }
 
-  #receiveChange(message: Msg, life: StreamLife): void {
+  #receiveChange(message: Msg, streamGeneration: StreamGeneration): void {
     const { revision, delivery, pending } = parseReply(message.reply ?? "");
     if (delivery !== this.#lastDelivery + 1) {
       this.#restart();
@@ -360,10 +360,10 @@ export class NatsWatch implements StreamUser {
       // Parsing headers is slow, so first check for the empty body that every marker has.
       const isRemoval = message.data.length === 0 && isMarker(message.headers);
       const value = isRemoval ? undefined : message.data.slice();
-      const change = { key: keyOf(life, message.subject), value, revision };
+      const change = { key: keyOf(streamGeneration, message.subject), value, revision };
       if (value === undefined) this.#present.delete(change.key);
       else this.#present.set(change.key, change);
-      this.#tell(({ handlers }) => handlers.change(change));
+      this.#notifyAll(({ handlers }) => handlers.change(change));
     }
     this.#becomeCurrent(pending === 0 ? Math.max(revision, this.#knownRevision) : revision);
   }
@@ -374,22 +374,22 @@ export class NatsWatch implements StreamUser {
    */
   #becomeCurrent(revision: number): void {
     this.#coveredRevision = Math.max(this.#coveredRevision, revision);
-    this.#tell((watcher) => {
+    this.#notifyAll((watcher) => {
       if (watcher.isCurrent || watcher.currentFrom > revision) return;
       watcher.isCurrent = true;
       watcher.handlers.current?.();
     });
   }
 
-  #tell(what: (watcher: Watcher) => void): void {
-    for (const watcher of [...this.#watchers]) if (watcher.isTold) this.#tellOne(watcher, what);
+  #notifyAll(what: (watcher: Watcher) => void): void {
+    for (const watcher of [...this.#watchers]) if (watcher.isReplayed) this.#notify(watcher, what);
   }
 
   /**
    * An exception from a handler is a bug in the caller. It is rethrown as uncaught in a later tick, outside
    * the NATS client's parser.
    */
-  #tellOne(watcher: Watcher, what: (watcher: Watcher) => void): void {
+  #notify(watcher: Watcher, what: (watcher: Watcher) => void): void {
     if (!this.#watchers.has(watcher)) return;
     try {
       what(watcher);
@@ -401,12 +401,12 @@ export class NatsWatch implements StreamUser {
   }
 }
 
-function wentBackError(bucket: string): RingcacheError {
+function rollbackError(bucket: string): RingcacheError {
   const message = `The bucket ${bucket} has lost its latest revisions.`;
   return new RingcacheError("COORDINATION_UNAVAILABLE", message);
 }
 
-function isWentBack(error: unknown): boolean {
+function isRollback(error: unknown): boolean {
   return (
     error instanceof RingcacheError && error.code === "COORDINATION_UNAVAILABLE" && error.cause === undefined
   );

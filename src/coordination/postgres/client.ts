@@ -13,7 +13,7 @@ export type Row = Readonly<Record<string, string | null>>;
 
 /** Bypasses the global type parsers of `pg`. */
 const asText = { getTypeParser: () => (text: string) => text } as CustomTypesConfig;
-const goodbyeMsMax = 500;
+const closeTimeoutMs = 500;
 
 export class PostgresClient {
   /** Resolves with the reason when the connection has ended. */
@@ -114,7 +114,7 @@ export class PostgresClient {
 
   /** Ends the session gracefully, so that the server doesn't log an error. */
   async close(runtime: Runtime): Promise<void> {
-    if (this.#endedBy === undefined) await settledWithin(runtime, this.#client.end(), goodbyeMsMax);
+    if (this.#endedBy === undefined) await settledWithin(runtime, this.#client.end(), closeTimeoutMs);
     this.destroy(new Error("the connection was closed"));
   }
 

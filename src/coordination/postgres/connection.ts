@@ -46,7 +46,7 @@ export class Connection {
   #status: CoordinationStatus = "connected";
   #reconnectMs = reconnectMsMin;
   /** Why the last attempt to reconnect failed. */
-  #obstacle: RingcacheError | undefined;
+  #reconnectError: RingcacheError | undefined;
   /** Ends the session unless the running request, which is overdue, completes first. */
   #watchdog: Timer | undefined;
 
@@ -161,16 +161,20 @@ export class Connection {
     }
     const late = `PostgreSQL at ${this.target.location} didn't answer within ${requestTimeoutMs} ms.`;
     const code =
-      this.#obstacle?.code === "COORDINATION_REFUSED" ? this.#obstacle.code : "COORDINATION_TIMEOUT";
+      this.#reconnectError?.code === "COORDINATION_REFUSED"
+        ? this.#reconnectError.code
+        : "COORDINATION_TIMEOUT";
     request.fail(
-      new RingcacheError(code, this.#obstacle?.message ?? late, { outcome: isSent ? "unknown" : "none" }),
+      new RingcacheError(code, this.#reconnectError?.message ?? late, {
+        outcome: isSent ? "unknown" : "none",
+      }),
     );
   }
 
   #adopt(session: Session): void {
     const adoptedAtMs = this.runtime.monotonicMs();
     this.#session = session;
-    this.#obstacle = undefined;
+    this.#reconnectError = undefined;
     session.client.onNotification = (channel, payload) => this.onNotification(channel, payload);
     void session.client.ended.then((reason) => {
       if (this.#status === "closed") return;
@@ -197,7 +201,7 @@ export class Connection {
         const isPooled = target.isPooled || wasPooled;
         session = await openSession({ ...target, isPooled }, this.runtime, signal);
       } catch (error) {
-        this.#obstacle = error as RingcacheError;
+        this.#reconnectError = error as RingcacheError;
       }
     }
     if (session === undefined || signal.aborted) return session?.client.close(this.runtime);

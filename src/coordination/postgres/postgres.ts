@@ -122,12 +122,12 @@ class PostgresCoordination implements Coordination {
 
   answerAs(name: string): () => void {
     requireBucketName(name);
-    return this.#presence.answerAs(name);
+    return this.#presence.registerPresence(name);
   }
 
   async seek(name: string, timeoutMs: number): Promise<Presence> {
     requireBucketName(name);
-    return this.#presence.seek(name, timeoutMs);
+    return this.#presence.probePresence(name, timeoutMs);
   }
 
   localHost(): Promise<string> {

@@ -90,7 +90,7 @@ export class PostgresPresence {
     });
   }
 
-  answerAs(name: string): () => void {
+  registerPresence(name: string): () => void {
     this.#names.add(name);
     this.publish();
     return () => {
@@ -98,7 +98,7 @@ export class PostgresPresence {
     };
   }
 
-  seek(name: string, timeoutMs: number): Promise<Presence> {
+  probePresence(name: string, timeoutMs: number): Promise<Presence> {
     const { runtime, session } = this.#connection;
     if (session?.isPooled === true && runtime.monotonicMs() - this.#suspectedAtMs >= suspectEveryMs) {
       this.#suspectedAtMs = runtime.monotonicMs();
@@ -212,7 +212,7 @@ export class PostgresPresence {
     if (!this.#probes.has(token)) return;
     if (this.#unsent.get(name) === probe) this.#unsent.delete(name);
     const state = this.#state;
-    const isSettled =
+    const isPastGrace =
       state.answered.has(name) || this.#connection.runtime.monotonicMs() >= state.graceEndsAtMs;
     if (!state.isListening) await client.query(`LISTEN ${this.#replyChannel}`);
     state.isListening = true;
@@ -225,7 +225,7 @@ export class PostgresPresence {
     // A proxy has moved this connection to another session, without its locks and channels.
     if (row?.pid !== backendPid) client.destroy(new Error("a proxy replaced the session"));
     else if (row.free === "t") {
-      const isAbsent = isSettled && row.pooled === "f";
+      const isAbsent = isPastGrace && row.pooled === "f";
       if (isAbsent) this.#options.suspected();
       probe.settle(isAbsent ? "absent" : "unknown");
     }

@@ -113,12 +113,12 @@ export class Charts {
   draw() {
     const { version, history } = this.#model;
     const nodes = [...history.keys()].sort((a, b) => identityOf(a).number - identityOf(b).number);
-    const isOther = nodes.join(" ") !== this.#nodes.join(" ");
-    if (isOther) {
+    const hasNodesChanged = nodes.join(" ") !== this.#nodes.join(" ");
+    if (hasNodesChanged) {
       this.#nodes = nodes;
       this.rebuild();
     }
-    if (this.#drawn !== version.samples || isOther) {
+    if (this.#drawn !== version.samples || hasNodesChanged) {
       this.#drawn = version.samples;
       const shown = this.#secondsShown();
       for (const part of this.#parts) {
@@ -127,7 +127,7 @@ export class Charts {
       }
     }
     const selected = this.#selection.node;
-    if (this.#shown !== selected || isOther) {
+    if (this.#shown !== selected || hasNodesChanged) {
       this.#shown = selected;
       for (const part of this.#parts) {
         this.#drawCaption(part);

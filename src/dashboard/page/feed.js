@@ -9,7 +9,7 @@
 /** @typedef {"connecting" | "live" | "lost" | "replaced" | "signed-out"} Status */
 /**
  * The current viewer. `role` is null before sign-in, and `user` is null if no users are configured.
- * @typedef {{ user: string | null, role: string | null, all_keys: boolean }} Who
+ * @typedef {{ user: string | null, role: string | null, all_keys: boolean }} Viewer
  */
 
 const silentMs = 3_500;
@@ -23,8 +23,8 @@ export class Feed {
   status = "connecting";
   /** The origin of the current connection or attempt. Empty means the page's own origin. */
   origin = "";
-  /** Undefined until `/whoami` has responded. @type {Who | undefined} */
-  who = undefined;
+  /** Undefined until `/whoami` has responded. @type {Viewer | undefined} */
+  viewer = undefined;
   /** The origins that have failed since the last successful connection. @type {Set<string>} */
   silent = new Set();
   /** @type {Model} */
@@ -50,21 +50,21 @@ export class Feed {
    * to a node across all tabs, and a node limits its viewers.
    */
   start() {
-    document.addEventListener("visibilitychange", this.#look);
-    void this.#identify().then(this.#look);
+    document.addEventListener("visibilitychange", this.#syncWithVisibility);
+    void this.#identify().then(this.#syncWithVisibility);
   }
 
   /** Disconnects without failing over. Called before signing out. */
   stop() {
-    document.removeEventListener("visibilitychange", this.#look);
+    document.removeEventListener("visibilitychange", this.#syncWithVisibility);
     this.#close();
   }
 
   /** Fetches the current user from the node that served the page. */
   async #identify() {
     try {
-      this.who = await (await fetch("/whoami")).json();
-      const isOut = this.who?.role === null || this.who?.all_keys === false;
+      this.viewer = await (await fetch("/whoami")).json();
+      const isOut = this.viewer?.role === null || this.viewer?.all_keys === false;
       this.status = isOut ? "signed-out" : "connecting";
     } catch {
       // The node is unreachable, but the feed can fail over to another.
@@ -72,7 +72,7 @@ export class Feed {
     this.#changed();
   }
 
-  #look = () => {
+  #syncWithVisibility = () => {
     if (document.hidden || this.status === "signed-out") this.#close();
     else this.#open(this.origin);
   };
@@ -89,13 +89,13 @@ export class Feed {
     // Send the session cookie, which is shared by nodes on the same host.
     const source = new EventSource(`${origin}/events`, { withCredentials: true });
     this.#source = source;
-    this.#expect(connectMs);
+    this.#armTimeout(connectMs);
     /** @param {string} name @param {(data: any) => void} apply */
     const on = (name, apply) =>
       source.addEventListener(name, (message) => {
         if (this.#source !== source) return;
         apply(JSON.parse(/** @type {MessageEvent} */ (message).data));
-        if (this.#source === source) this.#expect(silentMs);
+        if (this.#source === source) this.#armTimeout(silentMs);
         this.#changed();
       });
     on("state", (state) => {
@@ -103,7 +103,7 @@ export class Feed {
       this.silent.clear();
       this.#queue = [];
       if (this.origin === "") this.#home = state.node;
-      this.#model.begin(state);
+      this.#model.applyState(state);
     });
     on("change", (change) => {
       // A change was missed. Reconnect, because a new stream starts with the full state.
@@ -116,7 +116,7 @@ export class Feed {
       this.#model.clusterWarnings = warnings;
     });
     on("samples", (samples) => this.#model.sample(samples));
-    on("happened", (events) => this.#model.happen(events));
+    on("happened", (events) => this.#model.addEvents(events));
     on("replaced", () => {
       this.#close();
       this.status = "replaced";
@@ -126,11 +126,11 @@ export class Feed {
       if (this.#source !== source) return;
       // The node responded with an HTTP error, which may mean that the session has ended.
       const isRefused = source.readyState === EventSource.CLOSED && origin === "";
-      if (!isRefused) this.#next();
+      if (!isRefused) this.#failOver();
       else {
         void this.#identify().then(() => {
           if (this.status === "signed-out") this.#close();
-          else if (this.#source === source) this.#next();
+          else if (this.#source === source) this.#failOver();
         });
       }
     };
@@ -138,7 +138,7 @@ export class Feed {
   }
 
   /** Fails over to the next node, after the current one timed out or disconnected. */
-  #next() {
+  #failOver() {
     this.#close();
     this.silent.add(this.origin);
     if (this.status === "live") this.#queue = this.#addresses().filter((origin) => origin !== this.origin);
@@ -164,9 +164,9 @@ export class Feed {
   }
 
   /** Restarts the failover timer. @param {number} ms how long the node may stay silent */
-  #expect(ms) {
+  #armTimeout(ms) {
     clearTimeout(this.#timer);
-    this.#timer = window.setTimeout(() => this.#next(), ms);
+    this.#timer = window.setTimeout(() => this.#failOver(), ms);
   }
 
   #close() {

@@ -27,7 +27,7 @@ export function identityOf(id) {
  * Numbers nodes that appear together in natural name order: node-2 before node-10.
  * @param {readonly string[]} ids
  */
-export function introduce(ids) {
+export function assignIdentities(ids) {
   for (const id of [...ids].sort((a, b) => a.localeCompare(b, "en", { numeric: true }))) identityOf(id);
 }
 

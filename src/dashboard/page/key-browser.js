@@ -239,7 +239,7 @@ export class KeyBrowser extends Component {
         <button type="button" class="theme" onClick=${this.#onClose}>Close</button>
       </header>
       <${KeyFacts} entry=${entry} location=${location} />
-      ${this.props.feed.who?.role !== "read" && this.#changes(entry)}
+      ${this.props.feed.viewer?.role !== "read" && this.#changes(entry)}
       <div id="key-value">
         <${StateNote} entry=${entry} />
         ${entry.value && html`<${StringValue} value=${entry.value} />`}
@@ -252,7 +252,7 @@ export class KeyBrowser extends Component {
   /** Only a fresh entry has a TTL that can be changed. @param {ValuePage} entry */
   #changes(entry) {
     const { state = "fresh" } = entry;
-    const tags = this.props.feed.who?.all_keys ? entry.tags : [];
+    const tags = this.props.feed.viewer?.all_keys ? entry.tags : [];
     const onExpire = submitted((fields) => this.#act(() => this.#expire(entry.id, fields)));
     return html`<form onSubmit=${onExpire}>
       ${

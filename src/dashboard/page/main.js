@@ -66,17 +66,19 @@ function draw() {
   const hasCluster = model.clusterName !== "" && feed.status !== "signed-out";
   render(hasCluster ? html`<${NamespaceTable} feed=${feed} />` : null, place("namespaces"));
   // A user who is restricted to some keys may browse them, but not see the cluster.
-  const isRestricted = feed.status === "signed-out" && Boolean(feed.who?.role);
+  const isRestricted = feed.status === "signed-out" && Boolean(feed.viewer?.role);
   const isOut = feed.status === "signed-out" && !isRestricted;
   render(isOut ? html`<${Login} feed=${feed} />` : null, place("login"));
   place("login").hidden = !isOut;
   main.hidden = isOut;
   main.classList.toggle("keys-only", isRestricted);
   render(
-    feed.who?.role ? html`<${KeyBrowser} key=${feed.who.user} feed=${feed} selection=${selection} />` : null,
+    feed.viewer?.role
+      ? html`<${KeyBrowser} key=${feed.viewer.user} feed=${feed} selection=${selection} />`
+      : null,
     place("keys"),
   );
-  const isAdmin = feed.who?.role === "admin" && feed.who.all_keys;
+  const isAdmin = feed.viewer?.role === "admin" && feed.viewer.all_keys;
   render(isAdmin ? html`<${SlowLog} feed=${feed} />` : null, place("slow-log"));
   document.title = model.clusterName === "" ? "ringcache" : `${model.clusterName} – ringcache`;
   busyUntilMs = performance.now() + (performance.now() - startMs) * (1 / drawingShare - 1);

@@ -1,7 +1,7 @@
 // @ts-check
 /** The page's view of the cluster, built from a node's event stream. It contains no rendering code. */
 
-import { introduce } from "./identity.js";
+import { assignIdentities } from "./identity.js";
 
 /**
  * @typedef {import("../../cache/reports/report.ts").ClusterState} ClusterState
@@ -91,7 +91,7 @@ export class Model {
   }
 
   /** @param {ClusterState} state */
-  begin(state) {
+  applyState(state) {
     const isSame = this.clusterName === state.platform;
     this.node = state.node;
     this.clusterName = state.platform;
@@ -120,7 +120,7 @@ export class Model {
     this.members = map.members;
     this.clients = state.clients ?? [];
     this.clusterWarnings = state.warnings;
-    introduce(map.members.map(({ id: name }) => name));
+    assignIdentities(map.members.map(({ id: name }) => name));
     this.#advance();
     for (const [node, columns] of Object.entries(state.histories)) {
       const memoryMax = state.samples[node]?.memory_max_bytes ?? 0;
@@ -195,7 +195,7 @@ export class Model {
   }
 
   /** @param {readonly ClusterEvent[]} events */
-  happen(events) {
+  addEvents(events) {
     for (const event of events) {
       const known = this.events.findIndex(({ id }) => id === event.id);
       if (known >= 0) this.events.splice(known, 1);

@@ -30,7 +30,7 @@ export function Bar({ model, feed, theme }) {
     <p class="platform">${model.clusterName}</p>
     ${feed.status !== "signed-out" && html`<p class=${`chip ${health.level}`} id="health"><span class="mark" aria-hidden="true"></span>${health.text}</p>`}
     <${Connection} model=${model} feed=${feed} />
-    ${feed.who?.user && html`<button type="button" class="theme" id="logout" onClick=${() => signOut(feed)}>Sign out ${feed.who.user}</button>`}
+    ${feed.viewer?.user && html`<button type="button" class="theme" id="logout" onClick=${() => signOut(feed)}>Sign out ${feed.viewer.user}</button>`}
     <button type="button" class="theme" id="theme" onClick=${theme.next} aria-label=${`Colours: ${theme.name}. Change`}>
       <span aria-hidden="true">${{ auto: "◐", light: "☀", dark: "☾" }[theme.name]}</span> ${theme.name}
     </button>
@@ -48,8 +48,8 @@ function Connection({ model, feed }) {
       : feed.status === "connecting"
         ? "Connecting …"
         : feed.status === "signed-out"
-          ? feed.who?.user
-            ? `${feed.who.user} is restricted to some keys, so the cluster is hidden`
+          ? feed.viewer?.user
+            ? `${feed.viewer.user} is restricted to some keys, so the cluster is hidden`
             : "Not signed in"
           : feed.status === "replaced"
             ? `Paused: too many dashboards are connected to ${model.node}. Retrying in 30 seconds`
@@ -168,19 +168,19 @@ function NodeRow({ model, selection, member }) {
   ];
   return html`<tr
     class=${selection.node === id ? "selected" : ""}
-    onPointerEnter=${() => selection.look({ node: id })}
-    onPointerLeave=${() => selection.lookAway()}
+    onPointerEnter=${() => selection.hover({ node: id })}
+    onPointerLeave=${() => selection.unhover()}
   >
     <th scope="row">
       <span class="who">
         <${Swatch} id=${id} />
         <button
           type="button"
-          aria-pressed=${String(selection.keptNode === id)}
+          aria-pressed=${String(selection.pinnedNode === id)}
           title="Show its partitions"
-          onClick=${() => selection.keep({ node: id })}
-          onFocus=${() => selection.look({ node: id })}
-          onBlur=${() => selection.lookAway()}
+          onClick=${() => selection.togglePin({ node: id })}
+          onFocus=${() => selection.hover({ node: id })}
+          onBlur=${() => selection.unhover()}
         >
           ${id}
         </button>

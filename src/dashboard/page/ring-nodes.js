@@ -25,7 +25,7 @@ export class NodeBadges {
   #badges = svg("g", { role: "group", "aria-label": "Nodes" });
   /** @type {Map<string, Element>} */ #byId = new Map();
   /** The node whose badge is the tab stop. */
-  #stop = "";
+  #tabStop = "";
   #arrowsText = "";
 
   /** @param {Model} model @param {Selection} selection */
@@ -44,7 +44,7 @@ export class NodeBadges {
       badge.remove();
       this.#byId.delete(id);
     }
-    if (!ids.includes(this.#stop)) this.#stop = ids[0] ?? "";
+    if (!ids.includes(this.#tabStop)) this.#tabStop = ids[0] ?? "";
     const layout = layoutOf(ids.length, this.#model.replicaCount);
     ids.forEach((id, i) => {
       let badge = this.#byId.get(id);
@@ -76,14 +76,14 @@ export class NodeBadges {
       svg("path", { class: "cross" }),
     );
     badge.append(shape, svg("text", { class: "name" }), svg("path", { class: "crown" }));
-    badge.addEventListener("pointerenter", () => selection.look({ node: id }));
-    badge.addEventListener("pointerleave", () => selection.lookAway());
+    badge.addEventListener("pointerenter", () => selection.hover({ node: id }));
+    badge.addEventListener("pointerleave", () => selection.unhover());
     badge.addEventListener("focus", () => {
-      this.#stop = id;
-      selection.look({ node: id });
+      this.#tabStop = id;
+      selection.hover({ node: id });
     });
-    badge.addEventListener("blur", () => selection.lookAway());
-    badge.addEventListener("click", () => selection.keep({ node: id }));
+    badge.addEventListener("blur", () => selection.unhover());
+    badge.addEventListener("click", () => selection.togglePin({ node: id }));
     return badge;
   }
 
@@ -105,8 +105,8 @@ export class NodeBadges {
     /** @type {SVGElement} */ (badge).style.transform = `translate(${x.toFixed(1)}px, ${y.toFixed(1)}px)`;
     const isDead = (member?.dead ?? "") !== "";
     badge.setAttribute("class", `badge${isDead ? " dead" : ""}${member?.leaving ? " leaving" : ""}`);
-    badge.setAttribute("tabindex", id === this.#stop ? "0" : "-1");
-    badge.setAttribute("aria-pressed", String(this.#selection.keptNode === id));
+    badge.setAttribute("tabindex", id === this.#tabStop ? "0" : "-1");
+    badge.setAttribute("aria-pressed", String(this.#selection.pinnedNode === id));
     const memory =
       sample === undefined || sample.memory_max_bytes === 0
         ? 0
@@ -197,7 +197,7 @@ export class NodeBadges {
       badges[goal]?.focus();
     } else if (event.key === "Enter" || event.key === " ") {
       event.preventDefault();
-      this.#selection.keep({ node: this.#stop });
+      this.#selection.togglePin({ node: this.#tabStop });
     } else if (event.key === "Escape") this.#selection.clear();
   }
 }

@@ -232,17 +232,17 @@ export class RingPicture {
       );
     };
     this.#slider.addEventListener("pointermove", (event) =>
-      selection.look({ partition: partitionOf(/** @type {PointerEvent} */ (event)) }),
+      selection.hover({ partition: partitionOf(/** @type {PointerEvent} */ (event)) }),
     );
-    this.#slider.addEventListener("pointerleave", () => selection.lookAway());
+    this.#slider.addEventListener("pointerleave", () => selection.unhover());
     this.#slider.addEventListener("click", (event) => {
       const partition = partitionOf(/** @type {MouseEvent} */ (event));
-      selection.keep({ partition });
+      selection.togglePin({ partition });
     });
     this.#slider.addEventListener("focus", () =>
-      selection.look({ partition: Math.max(selection.partition, 0) }),
+      selection.hover({ partition: Math.max(selection.partition, 0) }),
     );
-    this.#slider.addEventListener("blur", () => selection.lookAway());
+    this.#slider.addEventListener("blur", () => selection.unhover());
     this.#slider.addEventListener("keydown", (event) => {
       const { key } = /** @type {KeyboardEvent} */ (event);
       const last = this.#model.assignments.length - 1;
@@ -261,7 +261,7 @@ export class RingPicture {
       if (key === "Escape") selection.clear();
       if (next === undefined) return;
       event.preventDefault();
-      selection.look({ partition: (next + last + 1) % (last + 1) });
+      selection.hover({ partition: (next + last + 1) % (last + 1) });
     });
   }
 }

@@ -7,8 +7,8 @@
 /** @typedef {{ node?: string, partition?: number }} Target */
 
 export class Selection {
-  /** @type {Target} */ #looked = {};
-  /** @type {Target} */ #kept = {};
+  /** @type {Target} */ #hovered = {};
+  /** @type {Target} */ #pinned = {};
   /** @type {() => void} */ #changed;
 
   /** @param {() => void} changed */
@@ -18,50 +18,52 @@ export class Selection {
 
   /** The selected node, or empty if there is none. */
   get node() {
-    return this.#looked.node ?? (this.#looked.partition === undefined ? this.#kept.node : undefined) ?? "";
+    return (
+      this.#hovered.node ?? (this.#hovered.partition === undefined ? this.#pinned.node : undefined) ?? ""
+    );
   }
 
   /** The selected partition, or -1 if there is none. */
   get partition() {
     return (
-      this.#looked.partition ?? (this.#looked.node === undefined ? this.#kept.partition : undefined) ?? -1
+      this.#hovered.partition ?? (this.#hovered.node === undefined ? this.#pinned.partition : undefined) ?? -1
     );
   }
 
   /** The pinned node, or empty if there is none. */
-  get keptNode() {
-    return this.#kept.node ?? "";
+  get pinnedNode() {
+    return this.#pinned.node ?? "";
   }
 
   /** @param {Target} target */
-  look(target) {
-    if (target.node === this.#looked.node && target.partition === this.#looked.partition) return;
-    this.#looked = target.partition === -1 ? {} : target;
+  hover(target) {
+    if (target.node === this.#hovered.node && target.partition === this.#hovered.partition) return;
+    this.#hovered = target.partition === -1 ? {} : target;
     this.#changed();
   }
 
-  lookAway() {
-    this.look({});
+  unhover() {
+    this.hover({});
   }
 
   /** Pins the target, or unpins it if it is already pinned. @param {Target} target */
-  keep(target) {
-    const isSame = target.node === this.#kept.node && target.partition === this.#kept.partition;
-    this.#kept = isSame || target.partition === -1 ? {} : target;
-    if (isSame) this.#looked = {};
+  togglePin(target) {
+    const isSame = target.node === this.#pinned.node && target.partition === this.#pinned.partition;
+    this.#pinned = isSame || target.partition === -1 ? {} : target;
+    if (isSame) this.#hovered = {};
     this.#changed();
   }
 
   /** Pins the partition of a key that was looked up. @param {number} partition */
   show(partition) {
-    this.#kept = { partition };
-    this.#looked = {};
+    this.#pinned = { partition };
+    this.#hovered = {};
     this.#changed();
   }
 
   clear() {
-    this.#kept = {};
-    this.#looked = {};
+    this.#pinned = {};
+    this.#hovered = {};
     this.#changed();
   }
 }

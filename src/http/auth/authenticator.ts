@@ -7,24 +7,24 @@ import { RingcacheError } from "../../base/errors.ts";
 import { clientAddress } from "../../net/addresses.ts";
 import type { User } from "../../users/user.ts";
 import type { Credentials, LoginOrigin, Users } from "../../users/users.ts";
-import { anybody, type Caller, refused, SignedIn } from "../connection/caller.ts";
+import { type Caller, refusedCaller, SignedIn, unrestrictedCaller } from "../connection/caller.ts";
 import { connectionOf } from "../connection/http-connection.ts";
 import type { KnownHosts } from "./browsers.ts";
 import { type Tokens, tokenOf } from "./tokens.ts";
 
 /** A caller from another machine, when no users are configured. */
-const stranger = refused(
+const remoteCaller = refusedCaller(
   new RingcacheError(
     "PROTECTED",
     "No users are configured, so only local clients are served; set --users, or --insecure to allow unauthenticated access.",
   ),
 );
 
-const nobody = refused(
+const unauthenticatedCaller = refusedCaller(
   new RingcacheError("UNAUTHORIZED", "Authentication required: send a user name and password, or a token."),
 );
 
-const misled = refused(
+const unknownHostCaller = refusedCaller(
   new RingcacheError("FORBIDDEN", "The Host header is not allowed; add the name to --host."),
 );
 
@@ -69,7 +69,7 @@ export class Authenticator {
     return this.signIn(credentials, req).then(
       (user) => this.#callerFor(user),
       (error: unknown) => {
-        if (error instanceof RingcacheError) return refused(error);
+        if (error instanceof RingcacheError) return refusedCaller(error);
         throw error;
       },
     );
@@ -101,25 +101,25 @@ export class Authenticator {
   #withoutUsers(req: IncomingMessage): Caller {
     const { isInsecure, hosts } = this.#options;
     const connection = connectionOf(req.socket);
-    if (!isInsecure && (!connection.isLocal || isPassedOn(req))) return stranger;
+    if (!isInsecure && (!connection.isLocal || isProxied(req))) return remoteCaller;
     // The header is nearly always the same as in the connection's previous request.
     const host = hostOf(req);
-    if (host === connection.knownHost) return anybody;
+    if (host === connection.knownHost) return unrestrictedCaller;
     // With TLS, the certificate has already proved that the name belongs to this node.
-    if (host !== undefined && !("encrypted" in req.socket) && !hosts.has(host)) return misled;
+    if (host !== undefined && !("encrypted" in req.socket) && !hosts.has(host)) return unknownHostCaller;
     connection.knownHost = host;
-    return anybody;
+    return unrestrictedCaller;
   }
 
   #byToken({ headers }: IncomingMessage, users: Users): Caller {
     const token = tokenOf(headers);
-    if (token === undefined) return nobody;
+    if (token === undefined) return unauthenticatedCaller;
     try {
       const signIn = this.#options.tokens.signInOf(token, users);
-      if (signIn === undefined || users.signOuts.has(signIn)) return nobody;
+      if (signIn === undefined || users.signOuts.has(signIn)) return unauthenticatedCaller;
       return new SignedIn(users.find(signIn.user)!, signIn);
     } catch (error) {
-      if (error instanceof RingcacheError) return refused(error);
+      if (error instanceof RingcacheError) return refusedCaller(error);
       throw error;
     }
   }
@@ -135,7 +135,7 @@ export class Authenticator {
 }
 
 /** Whether a proxy forwarded the request, in which case the real client may be anywhere. */
-function isPassedOn({ rawHeaders }: IncomingMessage): boolean {
+function isProxied({ rawHeaders }: IncomingMessage): boolean {
   for (let i = 0; i < rawHeaders.length; i += 2) {
     const name = rawHeaders[i]!;
     if (proxyHeaderLengths.has(name.length) && proxyHeaders.has(name.toLowerCase())) return true;

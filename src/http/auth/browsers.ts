@@ -16,7 +16,7 @@ const samePage = new Set(["same-origin", "none"]);
  * Throws FORBIDDEN for a cross-origin request, unless it comes from a member's dashboard. Call it for every
  * request that changes state.
  */
-export function refuseForeignPage(service: CacheService, req: IncomingMessage): void {
+export function refuseCrossOrigin(service: CacheService, req: IncomingMessage): void {
   const { origin, host, "sec-fetch-site": site } = req.headers;
   const header = origin !== undefined ? "origin" : site !== undefined ? "sec-fetch-site" : undefined;
   if (header === undefined) return;

@@ -28,15 +28,15 @@ export function isMemberOrigin(
   // If this node uses TLS, the members' pages were also served over TLS.
   const [scheme, port] = "encrypted" in socket ? ["https://", 443] : ["http://", 80];
   const asked = hostOf(origin, scheme, port);
-  return [...service.httpAddresses()].some((address) => normal(address, port) === asked);
+  return [...service.httpAddresses()].some((address) => normalizeAddress(address, port) === asked);
 }
 
 function hostOf(origin: string, scheme: string, port: number): string | undefined {
-  return origin.startsWith(scheme) ? normal(origin.slice(scheme.length), port) : undefined;
+  return origin.startsWith(scheme) ? normalizeAddress(origin.slice(scheme.length), port) : undefined;
 }
 
 /** Adds the default port, and maps all loopback names to `localhost`. */
-function normal(address: string, port: number): string {
+function normalizeAddress(address: string, port: number): string {
   const name = address
     .toLowerCase()
     .replace(/^(localhost|127\.0\.0\.1|\[::1\]|0\.0\.0\.0)(?=:|$)/, "localhost");

@@ -62,16 +62,16 @@ export class BodyReader {
     if (tooLarge !== undefined || length < unreportedBytesMax) return tooLarge;
     // Of a JSON body, little more than a key and a value is kept.
     const keptBytes = Math.min(length, valueSizeBytesMax + keySizeBytesMax);
-    return this.#options.budget.hasRoomFor(keptBytes) ? undefined : noRoom();
+    return this.#options.budget.hasRoomFor(keptBytes) ? undefined : bufferBudgetError();
   }
 
   /**
-   * Calls `told` once: when `sink` has the whole decoded body, or with an error as soon as the body is
+   * Calls `callback` once: when `sink` has the whole decoded body, or with an error as soon as the body is
    * refused, after which the rest is discarded. It is not called if the client disconnects before the end.
    */
-  read(req: IncomingMessage, sink: BodySink, told: (error: RingcacheError | undefined) => void): void {
+  read(req: IncomingMessage, sink: BodySink, callback: (error: RingcacheError | undefined) => void): void {
     const { runtime, budget, isTraced } = this.#options;
-    const done = isTraced ? AsyncResource.bind(told) : told;
+    const done = isTraced ? AsyncResource.bind(callback) : callback;
     const announced = this.refusalByHeaders(req);
     if (announced) {
       req.resume();
@@ -95,7 +95,7 @@ export class BodyReader {
     };
     const decoder = codingOf(req) === "zlib" ? this.#decode(req, settle) : undefined;
     const body: Readable = decoder ?? req;
-    connection.body = { sink, refuse: () => settle(noRoom()) };
+    connection.body = { sink, refuse: () => settle(bufferBudgetError()) };
     body.on("data", (chunk: Buffer) => {
       if (++chunks % chunksAtOnce === 0) {
         body.pause();
@@ -147,6 +147,6 @@ export class BodyReader {
 }
 
 /** The error for a request or response that doesn't fit in the buffer budget. */
-export function noRoom(): RingcacheError {
+export function bufferBudgetError(): RingcacheError {
   return new RingcacheError("OVERLOADED", "Not enough buffer memory for this request; try again.");
 }

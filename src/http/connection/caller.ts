@@ -17,27 +17,34 @@ export interface Caller {
   /** Whether the key matches the caller's key patterns. */
   hasKey(key: Buffer): boolean;
   /** Throws PROTECTED, UNAUTHORIZED or FORBIDDEN unless the caller has at least this role. */
-  may(role: Role): void;
+  requireRole(role: Role): void;
   /** Throws the same errors unless the caller may access the key. Undefined requires access to all keys. */
-  mayUse(key: Buffer | undefined): void;
+  requireKeyAccess(key: Buffer | undefined): void;
 }
 
 /** A caller with full access, used when no users are configured. */
-export const anybody: Caller = {
+export const unrestrictedCaller: Caller = {
   user: "",
   role: "admin",
   hasAllKeys: true,
   hasKey: () => true,
-  may() {},
-  mayUse() {},
+  requireRole() {},
+  requireKeyAccess() {},
 };
 
 /** A caller that may use only public routes. Every permission check throws `error`. */
-export function refused(error: RingcacheError): Caller {
+export function refusedCaller(error: RingcacheError): Caller {
   const refuse = (): never => {
     throw error;
   };
-  return { user: "", role: undefined, hasAllKeys: false, hasKey: () => false, may: refuse, mayUse: refuse };
+  return {
+    user: "",
+    role: undefined,
+    hasAllKeys: false,
+    hasKey: () => false,
+    requireRole: refuse,
+    requireKeyAccess: refuse,
+  };
 }
 
 export class SignedIn implements Caller {
@@ -57,7 +64,7 @@ export class SignedIn implements Caller {
   }
 
   /** Whether the user still exists with the same rights, and hasn't signed out. */
-  isOneOf(users: Users): boolean {
+  isStillValid(users: Users): boolean {
     return users.has(this.#user) && (this.#signIn === undefined || !users.signOuts.has(this.#signIn));
   }
 
@@ -65,14 +72,14 @@ export class SignedIn implements Caller {
     return this.#user.mayUse(key);
   }
 
-  may(role: Role): void {
+  requireRole(role: Role): void {
     if (!this.#user.is(role)) {
       const has = `${this.user} has the role ${this.role}`;
       throw new RingcacheError("FORBIDDEN", `${has}; this request requires ${role}.`);
     }
   }
 
-  mayUse(key: Buffer | undefined): void {
+  requireKeyAccess(key: Buffer | undefined): void {
     if (this.hasAllKeys || (key !== undefined && this.#user.mayUse(key))) return;
     const what =
       key === undefined ? "this request requires access to all keys" : "this key isn't one of them";

@@ -8,12 +8,12 @@ import type { Socket } from "node:net";
 import type { Runtime } from "../../base/runtime.ts";
 import { isLocalClient } from "../../net/addresses.ts";
 import { type BufferBudget, type BufferHolder, unreportedBytesMax } from "../../net/buffer-budget.ts";
-import { anybody, type Caller } from "./caller.ts";
+import { type Caller, unrestrictedCaller } from "./caller.ts";
 import { codingOf } from "./content-coding.ts";
 import { isConditional } from "./preconditions.ts";
 
 /** The maximum number of concurrent requests per connection. */
-const underWayMax = 64;
+const inProgressMax = 64;
 /** Reading from the socket pauses when this many requests are queued. */
 const waitingMax = 256;
 /** After sending this many bytes, a connection yields to the others. */
@@ -22,8 +22,8 @@ const sentBytesMax = 1024 * 1024;
 const requestBytes = 4 * 1024;
 
 /** A response that notifies its connection when it buffers much unsent data. */
-export class HttpAnswer<R extends IncomingMessage = IncomingMessage> extends ServerResponse<R> {
-  caller: Caller = anybody;
+export class HttpResponse<R extends IncomingMessage = IncomingMessage> extends ServerResponse<R> {
+  caller: Caller = unrestrictedCaller;
   /** The size of a value that is being sent in chunks. */
   #valueBytes = 0;
 
@@ -33,18 +33,18 @@ export class HttpAnswer<R extends IncomingMessage = IncomingMessage> extends Ser
 
   holdValue(sizeBytes: number): void {
     this.#valueBytes = sizeBytes;
-    if (sizeBytes > 0) connectionOf(this.req.socket).answerGrown();
+    if (sizeBytes > 0) connectionOf(this.req.socket).onResponseGrown();
   }
 
   override end(...args: unknown[]): this {
     super.end(...(args as []));
-    if (this.writableLength > unreportedBytesMax) connectionOf(this.req.socket).answerGrown();
+    if (this.writableLength > unreportedBytesMax) connectionOf(this.req.socket).onResponseGrown();
     return this;
   }
 }
 
 /** The request body that a connection is currently receiving. */
-export interface Receiving {
+export interface IncomingBody {
   readonly sink: { readonly heldBytes: number };
   /** Responds with OVERLOADED and frees the received data. */
   refuse(): void;
@@ -60,7 +60,7 @@ export function connectionOf(socket: Socket): HttpConnection {
 export class HttpConnection implements BufferHolder {
   /** The connection's final response has been chosen, so later requests are not executed. */
   isEnding = false;
-  body: Receiving | undefined;
+  body: IncomingBody | undefined;
   readonly socket: Socket;
   /** Whether the client runs on this machine. */
   readonly isLocal: boolean;
@@ -68,19 +68,19 @@ export class HttpConnection implements BufferHolder {
   knownHost: string | undefined;
   readonly #runtime: Runtime;
   readonly #budget: BufferBudget;
-  readonly #handle: (res: HttpAnswer) => void;
+  readonly #handle: (res: HttpResponse) => void;
   /** Later requests wait until the large response has been sent. */
-  #hasLargeAnswer = false;
+  #hasLargeResponse = false;
   /** A request that takes several steps, which pipelined requests must not overtake. */
-  #barrier: HttpAnswer | undefined;
+  #barrier: HttpResponse | undefined;
   /** The value of {@link Socket.bytesWritten} when queued requests were last started. */
   #sentBefore = 0;
   /** The responses in progress, in request order. The first ones may already have been sent. */
-  #answers: HttpAnswer[] = [];
+  #responses: HttpResponse[] = [];
   /** The responses of queued requests, which have not started yet. */
-  #waiting: HttpAnswer[] = [];
+  #waiting: HttpResponse[] = [];
 
-  constructor(runtime: Runtime, socket: Socket, budget: BufferBudget, handle: (res: HttpAnswer) => void) {
+  constructor(runtime: Runtime, socket: Socket, budget: BufferBudget, handle: (res: HttpResponse) => void) {
     this.#runtime = runtime;
     this.socket = socket;
     this.isLocal = isLocalClient(socket);
@@ -88,11 +88,11 @@ export class HttpConnection implements BufferHolder {
     this.#handle = handle;
     connections.set(socket, this);
     socket.on("close", () => budget.gone(this));
-    this.#outliveClientsEnd();
+    this.#deferHalfClose();
   }
 
   get heldBytes(): number {
-    const answers = this.#answers.reduce((sum, answer) => sum + answer.heldBytes, 0);
+    const answers = this.#responses.reduce((sum, answer) => sum + answer.heldBytes, 0);
     return answers + this.#waiting.length * requestBytes + (this.body?.sink.heldBytes ?? 0);
   }
 
@@ -107,31 +107,31 @@ export class HttpConnection implements BufferHolder {
   }
 
   /** Called when a response buffers enough data to be reported to the buffer budget. */
-  answerGrown(): void {
-    this.#hasLargeAnswer = true;
+  onResponseGrown(): void {
+    this.#hasLargeResponse = true;
     this.#budget.grown(this);
   }
 
   /** The oldest response that has not been fully sent. */
-  get owed(): HttpAnswer | undefined {
-    while (this.#answers[0]?.writableFinished) this.#answers.shift();
-    return this.#answers[0] ?? this.#waiting[0];
+  get nextResponse(): HttpResponse | undefined {
+    while (this.#responses[0]?.writableFinished) this.#responses.shift();
+    return this.#responses[0] ?? this.#waiting[0];
   }
 
   get isIdle(): boolean {
-    return this.owed === undefined && this.socket.writableLength === 0;
+    return this.nextResponse === undefined && this.socket.writableLength === 0;
   }
 
   /** Executes the request now, or queues it until earlier ones have been answered. */
-  receive(res: HttpAnswer): void {
+  receive(res: HttpResponse): void {
     if (this.isEnding) return;
-    const owed = this.owed;
-    const mayBegin = !this.#hasSentMuch() && !this.#budget.isFreeing;
-    if (mayBegin && (owed === undefined || (this.#waiting.length === 0 && this.#hasRoom()))) {
+    const nextResponse = this.nextResponse;
+    const mayBegin = !this.#shouldYield() && !this.#budget.isFreeing;
+    if (mayBegin && (nextResponse === undefined || (this.#waiting.length === 0 && this.#hasRoom()))) {
       this.#begin(res);
       return;
     }
-    if (this.#waiting.push(res) === 1) this.#beginAfter(owed);
+    if (this.#waiting.push(res) === 1) this.#beginAfter(nextResponse);
     if (this.#waiting.length < waitingMax) return;
     this.socket.pause();
     this.#budget.grown(this);
@@ -139,48 +139,48 @@ export class HttpConnection implements BufferHolder {
 
   #hasRoom(): boolean {
     if (this.#barrier?.writableEnded === false) return false;
-    const isFree = !this.isEnding && !this.#hasLargeAnswer && !this.#hasSentMuch();
-    return isFree && !this.#budget.isFreeing && this.#answers.length < underWayMax;
+    const isFree = !this.isEnding && !this.#hasLargeResponse && !this.#shouldYield();
+    return isFree && !this.#budget.isFreeing && this.#responses.length < inProgressMax;
   }
 
   /**
    * A client that reads as fast as the node writes would starve the others, so its next request waits for the
    * next tick.
    */
-  #hasSentMuch(): boolean {
+  #shouldYield(): boolean {
     return this.socket.bytesWritten - this.#sentBefore >= sentBytesMax;
   }
 
-  #begin(res: HttpAnswer): void {
-    this.#answers.push(res);
+  #begin(res: HttpResponse): void {
+    this.#responses.push(res);
     this.#barrier = isConditional(res.req) || codingOf(res.req) !== undefined ? res : undefined;
     this.#handle(res);
   }
 
   #beginWaiting(): void {
     if (this.socket.destroyed) return;
-    this.#hasLargeAnswer = false;
+    this.#hasLargeResponse = false;
     this.#sentBefore = this.socket.bytesWritten;
     while (this.#waiting.length > 0 && this.#hasRoom()) this.#begin(this.#waiting.shift()!);
     if (this.#waiting.length === 0) this.socket.resume();
-    else if (!this.isEnding) this.#beginAfter(this.owed);
+    else if (!this.isEnding) this.#beginAfter(this.nextResponse);
   }
 
   /**
-   * Starts the queued requests once `owed` has closed. They start in a new tick, because a response can be
+   * Starts the queued requests once `nextResponse` has closed. They start in a new tick, because a response can be
    * sent and closed in the tick that produced it.
    */
-  #beginAfter(owed: HttpAnswer | undefined): void {
+  #beginAfter(nextResponse: HttpResponse | undefined): void {
     const begin = (): void => this.#runtime.soon(() => this.#beginWaiting());
-    if (owed === undefined || owed === this.#waiting[0]) begin();
-    else owed.once("close", begin);
+    if (nextResponse === undefined || nextResponse === this.#waiting[0]) begin();
+    else nextResponse.once("close", begin);
   }
 
   /**
    * Supports clients that half-close after their request and wait for the response. Node would close its side
    * immediately, so the `end` event is withheld from it until all requests have been answered.
    */
-  #outliveClientsEnd(): void {
+  #deferHalfClose(): void {
     const { socket } = this;
     const listeners = socket.listeners("end");
     socket.removeAllListeners("end");
@@ -188,7 +188,7 @@ export class HttpConnection implements BufferHolder {
       if (!socket.destroyed) for (const listener of listeners) Reflect.apply(listener, socket, []);
     };
     socket.on("end", () => {
-      const last = this.#waiting.at(-1) ?? (this.owed && this.#answers.at(-1));
+      const last = this.#waiting.at(-1) ?? (this.nextResponse && this.#responses.at(-1));
       // Don't wait for an incomplete request, because the rest of it can no longer arrive.
       if (last?.req.complete) last.once("close", end);
       else end();

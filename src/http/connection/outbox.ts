@@ -9,7 +9,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 
 /** A queued response, with the function that writes it. */
-interface HttpAnswer {
+interface QueuedResponse {
   readonly res: ServerResponse;
   readonly status: number;
   readonly body: string;
@@ -21,20 +21,20 @@ export class Outbox {
   readonly #runtime: Runtime;
   readonly #log: Log;
   readonly #flush = (): void => this.#sendAll();
-  #answers: HttpAnswer[] = [];
+  #responses: QueuedResponse[] = [];
 
   constructor(runtime: Runtime, log: Log) {
     this.#runtime = runtime;
     this.#log = log;
   }
 
-  add(res: ServerResponse, status: number, body: string, send: HttpAnswer["send"]): void {
-    if (this.#answers.push({ res, status, body, send }) === 1) this.#runtime.soon(this.#flush);
+  add(res: ServerResponse, status: number, body: string, send: QueuedResponse["send"]): void {
+    if (this.#responses.push({ res, status, body, send }) === 1) this.#runtime.soon(this.#flush);
   }
 
   #sendAll(): void {
-    const answers = this.#answers;
-    this.#answers = [];
+    const answers = this.#responses;
+    this.#responses = [];
     for (const { res, status, body, send } of answers) {
       try {
         send(res, status, body);

@@ -65,7 +65,7 @@ export function refuseConnection(
     socket.destroy();
     return;
   }
-  const response = connectionOf(socket).owed;
+  const response = connectionOf(socket).nextResponse;
   // An incomplete request is the one that failed to parse. A complete one is answered first.
   if (response !== undefined && (response.req.complete || response.headersSent)) {
     response.once("finish", () => refuseConnection(runtime, lingerMs, socket, error));

@@ -7,7 +7,7 @@ export const contentType = "application/json; charset=utf-8";
 
 /** Stops browsers from sniffing the content type, which could make them render a cached value as HTML. */
 export const noSniff = { "X-Content-Type-Options": "nosniff" } as const;
-const asItIs = ["X-Content-Type-Options", "nosniff"] as const;
+const noSniffHeader = ["X-Content-Type-Options", "nosniff"] as const;
 
 // These arrays are reused for all responses. Node reads them during `writeHead` and doesn't keep them.
 const headers: string[] = [
@@ -17,9 +17,17 @@ const headers: string[] = [
   "",
   "Cache-Control",
   "no-store",
-  ...asItIs,
+  ...noSniffHeader,
 ];
-const allowHeaders: string[] = ["Content-Type", contentType, "Content-Length", "", "Allow", "", ...asItIs];
+const allowHeaders: string[] = [
+  "Content-Type",
+  contentType,
+  "Content-Length",
+  "",
+  "Allow",
+  "",
+  ...noSniffHeader,
+];
 
 /** A HEAD request gets the same headers; Node leaves the body out. */
 export function sendJson(res: ServerResponse, status: number, body: string): void {
@@ -99,7 +107,7 @@ export function sendErrorUnended(res: ServerResponse, error: RingcacheError, ope
     "Connection",
     "close",
     ...(error.code === "ENCODING_UNSUPPORTED" ? ["Accept-Encoding", "gzip, deflate"] : []),
-    ...asItIs,
+    ...noSniffHeader,
   ]);
   res.write(body);
 }
@@ -111,7 +119,7 @@ export function rawError(error: RingcacheError): string {
   const body = errorBody(error);
   return (
     `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status]}\r\nContent-Type: ${contentType}\r\n` +
-    `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n${asItIs.join(": ")}\r\n\r\n${body}`
+    `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n${noSniffHeader.join(": ")}\r\n\r\n${body}`
   );
 }
 

@@ -55,7 +55,7 @@ export function booleanOfQuery(query: string, name: string): boolean {
 }
 
 /** Parses an integer parameter, which defaults to 0. Throws URL_INVALID and FIELD_INVALID. */
-export function wholeOfQuery(query: string, name: string, max: number): number {
+export function integerOfQuery(query: string, name: string, max: number): number {
   const text = parametersOf(query, name)[0]?.toString() ?? "0";
   if (/^\d+$/.test(text) && Number(text) <= max) return Number(text);
   throw new RingcacheError("FIELD_INVALID", `"${name}" must be a whole number from 0 to ${max}.`);
@@ -84,7 +84,7 @@ function tagsOfQuery(query: string): Buffer[] {
 function tagsOfField(field: JsonField | undefined): Buffer[] {
   if (field === undefined || isNull(field)) return [];
   return (field.items ?? [field]).map(({ type, bytes, hasLoneSurrogate }) => {
-    if (type !== "string" || bytes.isCut || hasLoneSurrogate) throw invalidTags();
+    if (type !== "string" || bytes.isTruncated || hasLoneSurrogate) throw invalidTags();
     return bytes.bytes();
   });
 }
@@ -101,7 +101,7 @@ function secondsOf(name: string, query: string, body: JsonFields | undefined): n
   const field = body?.get(name);
   const text = field === undefined || isNull(field) ? parametersOf(query, name)[0] : field.bytes.bytes();
   const seconds = text === undefined ? 0 : parseSeconds(text.toString("latin1"));
-  if (!Number.isNaN(seconds) && !field?.bytes.isCut) return seconds;
+  if (!Number.isNaN(seconds) && !field?.bytes.isTruncated) return seconds;
   throw new RingcacheError(
     "FIELD_INVALID",
     `The ${name} must be a number of seconds or a duration such as "10m".`,
@@ -219,9 +219,9 @@ export function setOfBody(body: JsonFields, query: string, nowMs: number): SetRe
   const key = body.get("key");
   if (key === undefined || (key.type === "string" && key.bytes.sizeBytes === 0)) checkKey(noBytes);
   const keyBytes = textOf("key", key);
-  if (keyBytes.isCut) throw keyTooLong(keyBytes.sizeBytes);
+  if (keyBytes.isTruncated) throw keyTooLong(keyBytes.sizeBytes);
   const value = textOf("value", body.get("value"));
-  if (value.isCut) throw valueTooLarge(value.sizeBytes);
+  if (value.isTruncated) throw valueTooLarge(value.sizeBytes);
   return { key: keyBytes.bytes(), value: value.bytes(), options: entryOptionsOf(query, nowMs, body) };
 }
 

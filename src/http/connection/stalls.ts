@@ -26,14 +26,14 @@ export class StallWatch {
     this.#runtime = runtime;
     this.#inactivityMs = inactivityMs;
     this.#sockets = sockets;
-    this.#timer = runtime.after(inactivityMs / 4, () => this.#look());
+    this.#timer = runtime.after(inactivityMs / 4, () => this.#scan());
   }
 
   stop(): void {
     this.#timer.cancel();
   }
 
-  #look(): void {
+  #scan(): void {
     const nowMs = this.#runtime.monotonicMs();
     for (const socket of this.#sockets()) {
       const bytes = socket.bytesRead + socket.bytesWritten;
@@ -45,6 +45,6 @@ export class StallWatch {
         socket.destroy();
       }
     }
-    this.#timer = this.#runtime.after(this.#inactivityMs / 4, () => this.#look());
+    this.#timer = this.#runtime.after(this.#inactivityMs / 4, () => this.#scan());
   }
 }

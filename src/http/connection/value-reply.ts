@@ -5,8 +5,8 @@
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
-import { noRoom } from "./body.ts";
-import type { HttpAnswer } from "./http-connection.ts";
+import { bufferBudgetError } from "./body.ts";
+import type { HttpResponse } from "./http-connection.ts";
 import type { Outbox } from "./outbox.ts";
 import { contentType, nodeJson, noSniff, sendAscii, sendError, sendJson } from "./reply.ts";
 
@@ -28,7 +28,7 @@ const mustEscape = /[^\x20\x21\x23-\x5b\x5d-\x7e]/;
  */
 export function sendText(
   context: ValueContext,
-  res: HttpAnswer,
+  res: HttpResponse,
   value: Buffer | undefined,
   of: string,
 ): void {
@@ -75,13 +75,13 @@ function* byteChunks(value: Buffer): Generator<Buffer, void> {
  */
 function sendChunks(
   { runtime, budget }: ValueContext,
-  res: HttpAnswer,
+  res: HttpResponse,
   value: Buffer,
   headers: Readonly<Record<string, string | number>>,
   chunksOf: (value: Buffer) => Iterator<string | Buffer, void>,
 ): void {
   if (!budget.hasRoomFor(value.length)) {
-    sendError(res, noRoom(), true);
+    sendError(res, bufferBudgetError(), true);
     return;
   }
   const chunks = chunksOf(Buffer.from(value));
@@ -116,13 +116,18 @@ function entryHeaders({ etag, ttlMs, node }: EntryMetadata): Record<string, stri
   };
 }
 
-export function sendNotModified(res: HttpAnswer, entry: EntryMetadata): void {
+export function sendNotModified(res: HttpResponse, entry: EntryMetadata): void {
   res.writeHead(304, entryHeaders(entry));
   res.end();
 }
 
 /** Sends the value as raw bytes. Like {@link sendText}, it copies `value` before it returns. */
-export function sendValue(context: ValueContext, res: HttpAnswer, value: Buffer, entry: EntryMetadata): void {
+export function sendValue(
+  context: ValueContext,
+  res: HttpResponse,
+  value: Buffer,
+  entry: EntryMetadata,
+): void {
   const headers = {
     "Content-Type": "application/octet-stream",
     "Content-Length": value.length,

@@ -47,7 +47,14 @@ export interface NodeControl {
  * Headers that proxies add, or that browsers send with every POST. They show that the socket's peer isn't the
  * real requester.
  */
-const headersOfOthers = ["origin", "sec-fetch-site", "forwarded", "x-forwarded-for", "x-real-ip", "via"];
+const browserAndProxyHeaders = [
+  "origin",
+  "sec-fetch-site",
+  "forwarded",
+  "x-forwarded-for",
+  "x-real-ip",
+  "via",
+];
 
 /**
  * Throws FORBIDDEN unless the request may drain this node. An authenticated admin is exempt from the
@@ -61,7 +68,7 @@ export function checkMayDrain(drainFrom: DrainSource, req: IncomingMessage, isUs
       "Draining over HTTP is disabled by --drain-from nowhere; send a signal instead.",
     );
   }
-  const header = headersOfOthers.find((name) => req.headers[name] !== undefined);
+  const header = browserAndProxyHeaders.find((name) => req.headers[name] !== undefined);
   if (header !== undefined) {
     throw new RingcacheError(
       "FORBIDDEN",

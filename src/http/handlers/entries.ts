@@ -15,7 +15,7 @@ import type { Role } from "../../users/role.ts";
 import type { BodyReader } from "../connection/body.ts";
 import { roleFor } from "../connection/caller.ts";
 import { codingOf } from "../connection/content-coding.ts";
-import type { HttpAnswer } from "../connection/http-connection.ts";
+import type { HttpResponse } from "../connection/http-connection.ts";
 import {
   etagOf,
   failedHeader,
@@ -49,8 +49,8 @@ const allow = "GET, HEAD, PUT, DELETE";
 
 // The handlers need not check whether the client has disconnected, because Node discards such writes.
 
-export function get(context: EntryContext, res: HttpAnswer, key: Buffer): void {
-  res.caller.mayUse(key);
+export function get(context: EntryContext, res: HttpResponse, key: Buffer): void {
+  res.caller.requireKeyAccess(key);
   context.service.execute(ofKey(Code.get, key), (error, value, node) => {
     if (error !== undefined) sendError(res, error, true);
     else if (isFailure(value)) sendError(res, wrongTypeError());
@@ -58,9 +58,9 @@ export function get(context: EntryContext, res: HttpAnswer, key: Buffer): void {
   });
 }
 
-export function remove(context: EntryContext, res: HttpAnswer, key: Buffer): void {
+export function remove(context: EntryContext, res: HttpResponse, key: Buffer): void {
   const { service, outbox } = context;
-  res.caller.mayUse(key);
+  res.caller.requireKeyAccess(key);
   if (isConditional(res.req)) {
     writeVersioned(service, key, preconditionsOf(res.req), () => ofKey(Code.delete, key)).then(
       ({ result, node }) => sendDeleted(outbox, res, result === 1, node),
@@ -74,7 +74,7 @@ export function remove(context: EntryContext, res: HttpAnswer, key: Buffer): voi
   });
 }
 
-export function set(context: EntryContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
+export function set(context: EntryContext, req: IncomingMessage, res: HttpResponse, query: string): void {
   const body = newSetBody();
   context.bodies.read(req, body, (refused) => {
     if (refused !== undefined) {
@@ -83,7 +83,7 @@ export function set(context: EntryContext, req: IncomingMessage, res: HttpAnswer
     }
     try {
       const request = setOfBody(body, query, context.runtime.wallMs());
-      res.caller.mayUse(request.key);
+      res.caller.requireKeyAccess(request.key);
       if (isConditional(req)) storeVersioned(context, res, request, preconditionsOf(req));
       else store(context, res, writeOf(request));
     } catch (thrown) {
@@ -96,19 +96,19 @@ export function set(context: EntryContext, req: IncomingMessage, res: HttpAnswer
 export function handleEntry(
   context: EntryContext,
   req: IncomingMessage,
-  res: HttpAnswer,
+  res: HttpResponse,
   path: string,
   query: string,
 ): void {
   const key = keyOfPath(path, entriesPath.length);
   if (req.method === "GET" || req.method === "HEAD") {
-    res.caller.may(entryRoles.GET);
+    res.caller.requireRole(entryRoles.GET);
     getBytes(context, res, key);
   } else if (req.method === "PUT") {
-    res.caller.may(entryRoles.PUT);
+    res.caller.requireRole(entryRoles.PUT);
     put(context, req, res, key, entryOptionsOf(query, context.runtime.wallMs()));
   } else if (req.method === "DELETE") {
-    res.caller.may(entryRoles.DELETE);
+    res.caller.requireRole(entryRoles.DELETE);
     remove(context, res, key);
   } else {
     const error = new RingcacheError("METHOD_NOT_ALLOWED", `${entriesPath}KEY supports only ${allow}.`);
@@ -116,8 +116,8 @@ export function handleEntry(
   }
 }
 
-function getBytes(context: EntryContext, res: HttpAnswer, key: Buffer): void {
-  res.caller.mayUse(key);
+function getBytes(context: EntryContext, res: HttpResponse, key: Buffer): void {
+  res.caller.requireKeyAccess(key);
   const preconditions = preconditionsOf(res.req);
   const read = atomicBatchOf([ofKey(Code.version, key), ofKey(Code.get, key), ofKey(Code.expiry, key)]);
   context.service.execute({ ...read, kind: Kind.get }, (error, results, node) => {
@@ -138,8 +138,14 @@ function getBytes(context: EntryContext, res: HttpAnswer, key: Buffer): void {
   });
 }
 
-function put(context: EntryContext, req: IncomingMessage, res: HttpAnswer, key: Buffer, options: Put): void {
-  res.caller.mayUse(key);
+function put(
+  context: EntryContext,
+  req: IncomingMessage,
+  res: HttpResponse,
+  key: Buffer,
+  options: Put,
+): void {
+  res.caller.requireKeyAccess(key);
   const preconditions = preconditionsOf(req);
   const value = new BoundedBytes(valueSizeBytesMax);
   context.bodies.read(req, value, (refused) => {
@@ -156,7 +162,7 @@ function writeOf({ key, value, options }: SetRequest, condition?: "present"): Op
 
 function storeVersioned(
   context: EntryContext,
-  res: HttpAnswer,
+  res: HttpResponse,
   request: SetRequest,
   preconditions: Preconditions,
 ): void {
@@ -172,12 +178,12 @@ function storeVersioned(
   );
 }
 
-export function failOperation(context: EntryContext, res: HttpAnswer, thrown: unknown): void {
+export function failOperation(context: EntryContext, res: HttpResponse, thrown: unknown): void {
   if (thrown instanceof RingcacheError) sendError(res, thrown, true);
   else context.fail(res, thrown);
 }
 
-function store({ service, outbox }: EntryContext, res: HttpAnswer, request: Operation): void {
+function store({ service, outbox }: EntryContext, res: HttpResponse, request: Operation): void {
   service.execute(request, (error, _result, node) => {
     if (error === undefined) sendStored(outbox, res, node);
     else sendError(res, error, true);

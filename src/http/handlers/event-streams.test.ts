@@ -37,13 +37,13 @@ async function watch(read: (text: string) => void = () => {}): Promise<RawClient
 const get = (target: string, headers = ""): ReturnType<typeof rawRequest> =>
   rawRequest(http.port, Buffer.from(`GET ${target} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`));
 
-function tell(events: readonly ClusterEvent[]): void {
+function emit(events: readonly ClusterEvent[]): void {
   for (const watcher of service.watchers) watcher.happened(events);
 }
 
 test("an event stream starts with the full state, delivers events, and ends when the node stops", async () => {
   const client = await watch();
-  tell([{ id: 1, at_ms: 5, kind: "joined", node: "node-2" }]);
+  emit([{ id: 1, at_ms: 5, kind: "joined", node: "node-2" }]);
   await http.close();
   const sent = await client.untilClosed();
   expect(sent).toMatch(/^HTTP\/1\.1 200 OK\r\nContent-Type: text\/event-stream; charset=utf-8\r\n/);
@@ -70,17 +70,17 @@ test("a slow event stream client uses bounded memory, gets the full state when i
   }));
   // Each event is over a megabyte, so the kernel's buffers are soon full.
   for (let i = 0; i < 20; i++) {
-    tell([...large]);
+    emit([...large]);
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
   client.socket.resume();
   await until(() => {
-    tell([]);
+    emit([]);
     return states === 2;
   }, "a second state");
   client.socket.pause();
   await until(() => {
-    tell([...large]);
+    emit([...large]);
     return service.watchers.size === 0;
   }, "it is given up");
 });
@@ -89,7 +89,7 @@ test("a disconnected event stream client is removed when the next events are sen
   const client = await watch();
   client.close();
   await until(() => {
-    tell([]);
+    emit([]);
     return service.watchers.size === 0;
   }, "it has gone");
 });
@@ -100,9 +100,9 @@ test("at the stream limit, the oldest stream of the address with the most stream
   clients.push(other);
   await other.send(request);
   await until(() => service.watchers.size === 1, "it watches");
-  let told = "";
+  let received = "";
   await watch((text) => {
-    told += text;
+    received += text;
   });
   const open = async (count: number): Promise<void> => {
     const opened = Array.from({ length: count }, () => new RawClient(http.port));
@@ -112,7 +112,7 @@ test("at the stream limit, the oldest stream of the address with the most stream
   await open(watchersMax - 2);
   await until(() => service.watchers.size === watchersMax, "all watch");
   await open(1);
-  await until(() => told.includes('event: replaced\ndata: {"watchers_max":256}'), "the oldest is told");
+  await until(() => received.includes('event: replaced\ndata: {"watchers_max":256}'), "the oldest is told");
   await until(() => service.watchers.size === watchersMax, "the new one watches");
   // This stream is the oldest of all, but comes from another address.
   expect(other.socket.readableEnded).toBe(false);

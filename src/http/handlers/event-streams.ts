@@ -17,7 +17,7 @@ import type {
 } from "../../cache/reports/report.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Caller } from "../connection/caller.ts";
-import type { HttpAnswer } from "../connection/http-connection.ts";
+import type { HttpResponse } from "../connection/http-connection.ts";
 import { noSniff, sendError } from "../connection/reply.ts";
 
 /** A client with more unsent bytes than this counts as behind. */
@@ -39,7 +39,7 @@ export class EventStreams {
     this.#log = log;
   }
 
-  open(req: IncomingMessage, res: HttpAnswer, headers: Headers): void {
+  open(req: IncomingMessage, res: HttpResponse, headers: Headers): void {
     if (this.#closed) throw new RingcacheError("CLOSED", "This node is closing.");
     if (req.method === "HEAD") {
       res.writeHead(200, { ...streamHeaders, ...headers });
@@ -75,7 +75,7 @@ export class EventStreams {
   }
 
   /** Ends the streams whose caller is no longer authorized. */
-  review(may: (caller: Caller) => boolean): void {
+  endUnauthorized(may: (caller: Caller) => boolean): void {
     for (const stream of this.#streams) if (!may(stream.caller)) stream.end();
   }
 
@@ -115,21 +115,21 @@ const streamHeaders = {
 class EventStream implements ClusterWatcher {
   ended = false;
   readonly address: string;
-  readonly #res: HttpAnswer;
+  readonly #res: HttpResponse;
   readonly #headers: Headers;
-  readonly #again: () => void;
+  readonly #requestState: () => void;
   /** The number of consecutive events skipped because the client is behind. */
   #missed = 0;
   /** An event that later ones depend on was skipped, so the full state must be sent again. */
-  #isTorn = false;
-  #asking = true;
+  #needsFullState = false;
+  #isAwaitingState = true;
 
-  /** `again` asks the cache service to send the full state. */
-  constructor(res: HttpAnswer, address: string, headers: Headers, again: () => void) {
+  /** `requestState` asks the cache service to send the full state. */
+  constructor(res: HttpResponse, address: string, headers: Headers, requestState: () => void) {
     this.#res = res;
     this.address = address;
     this.#headers = headers;
-    this.#again = again;
+    this.#requestState = requestState;
   }
 
   get caller(): Caller {
@@ -137,8 +137,8 @@ class EventStream implements ClusterWatcher {
   }
 
   began(state: ClusterState): void {
-    this.#asking = false;
-    this.#isTorn = false;
+    this.#isAwaitingState = false;
+    this.#needsFullState = false;
     if (!this.#res.headersSent) {
       this.#res.writeHead(200, { ...streamHeaders, ...this.#headers });
       this.#res.write("retry: 1000\n\n");
@@ -147,23 +147,23 @@ class EventStream implements ClusterWatcher {
   }
 
   changed(change: MapChange): void {
-    this.#tell("change", change);
+    this.#send("change", change);
   }
 
   clientsChanged(clients: readonly ClientReport[]): void {
-    this.#tell("clients", clients);
+    this.#send("clients", clients);
   }
 
   warningsChanged(warnings: readonly string[]): void {
-    this.#tell("warnings", warnings);
+    this.#send("warnings", warnings);
   }
 
   sampled(samples: Samples): void {
-    this.#tell("samples", samples);
+    this.#send("samples", samples);
   }
 
   happened(events: readonly ClusterEvent[]): void {
-    this.#tell("happened", events);
+    this.#send("happened", events);
   }
 
   fail(error: RingcacheError): void {
@@ -186,18 +186,18 @@ class EventStream implements ClusterWatcher {
     else sendError(this.#res, new RingcacheError("CLOSED", "This node is closing."));
   }
 
-  #tell(name: string, content: object): void {
-    if (this.ended || this.#asking) return;
+  #send(name: string, content: object): void {
+    if (this.ended || this.#isAwaitingState) return;
     if (this.#res.writableLength > waitingBytesMax) {
       // Skipped samples are harmless, because the next ones replace them.
-      this.#isTorn ||= name !== "samples";
+      this.#needsFullState ||= name !== "samples";
       if (++this.#missed > missedMax) this.#res.destroy();
       return;
     }
     this.#missed = 0;
-    if (this.#isTorn) {
-      this.#asking = true;
-      this.#again();
+    if (this.#needsFullState) {
+      this.#isAwaitingState = true;
+      this.#requestState();
     } else this.#write(name, content);
   }
 

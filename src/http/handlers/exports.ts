@@ -9,7 +9,7 @@ import { type Imported, importBatch, importImage } from "../../cache/import.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { mergeImage } from "../../cache/merge.ts";
 import { Flag } from "../../storage/extension.ts";
-import type { HttpAnswer } from "../connection/http-connection.ts";
+import type { HttpResponse } from "../connection/http-connection.ts";
 import { sendError, sendJson } from "../connection/reply.ts";
 import { sendValue } from "../connection/value-reply.ts";
 import { BoundedBytes } from "../json/bounded-bytes.ts";
@@ -24,10 +24,10 @@ const mergeHeadingBytesMax = 4 * 1024 * 1024;
  * The query has `partition` and, to continue an export, the `id` from the previous chunk. Throws
  * FIELD_INVALID.
  */
-export function sendChunk(context: EntryContext, res: HttpAnswer, query: string): void {
-  res.caller.mayUse(undefined);
+export function sendChunk(context: EntryContext, res: HttpResponse, query: string): void {
+  res.caller.requireKeyAccess(undefined);
   const parameters = new URLSearchParams(query);
-  const partition = wholeOf(parameters, "partition");
+  const partition = integerOf(parameters, "partition");
   const { service } = context;
   if (partition >= service.partitionCount)
     throw new RingcacheError("FIELD_INVALID", `"partition" must be less than ${service.partitionCount}.`);
@@ -41,15 +41,15 @@ export function sendChunk(context: EntryContext, res: HttpAnswer, query: string)
 export function importEntries(
   context: EntryContext,
   req: IncomingMessage,
-  res: HttpAnswer,
+  res: HttpResponse,
   query: string,
 ): void {
-  res.caller.mayUse(undefined);
+  res.caller.requireKeyAccess(undefined);
   const parameters = new URLSearchParams(query);
   const write = importerOf(context, parameters);
   const image = new BoundedBytes(imageSizeBytesMax + (parameters.has("merge") ? mergeHeadingBytesMax : 0));
   context.bodies.read(req, image, (refused) => {
-    if (refused !== undefined || image.isCut) {
+    if (refused !== undefined || image.isTruncated) {
       context.refuse(req, res, refused ?? new RingcacheError("BODY_TOO_LARGE", "The image is too large."));
       return;
     }
@@ -77,15 +77,15 @@ function importerOf(
   if (parameters.has("merge")) return async (body) => mergeImage(service, decodeMerge(body));
   const replace = parameters.get("replace") === "true";
   const id = parameters.get("staging");
-  const nowMs = wholeOf(parameters, id === null ? "now" : "at");
+  const nowMs = integerOf(parameters, id === null ? "now" : "at");
   if (id === null) return (image) => importImage(service, image, { nowMs, replace });
   if (!/^[0-9a-f]{16}$/.test(id))
     throw new RingcacheError("FIELD_INVALID", '"staging" must be 16 hexadecimal digits.');
-  const count = parameters.has("count") ? wholeOf(parameters, "count") : undefined;
+  const count = parameters.has("count") ? integerOf(parameters, "count") : undefined;
   return (image) => importBatch(service, image, { nowMs, replace, id, count });
 }
 
-function wholeOf(parameters: URLSearchParams, name: string): number {
+function integerOf(parameters: URLSearchParams, name: string): number {
   const value = Number(parameters.get(name) ?? Number.NaN);
   if (Number.isSafeInteger(value) && value >= 0) return value;
   throw new RingcacheError("FIELD_INVALID", `The query parameter "${name}" must be a whole number.`);

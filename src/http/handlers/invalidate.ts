@@ -6,7 +6,7 @@ import { runOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
-import type { HttpAnswer } from "../connection/http-connection.ts";
+import type { HttpResponse } from "../connection/http-connection.ts";
 import { sendJson } from "../connection/reply.ts";
 import { isNull, JsonFields } from "../json/json-fields.ts";
 import type { EntryContext } from "./entries.ts";
@@ -21,8 +21,8 @@ const modes: ReadonlyMap<string, Invalidation> = new Map([
   ["expire", Invalidation.expireTag],
 ]);
 
-export function invalidate(context: EntryContext, req: IncomingMessage, res: HttpAnswer): void {
-  res.caller.mayUse(undefined);
+export function invalidate(context: EntryContext, req: IncomingMessage, res: HttpResponse): void {
+  res.caller.requireKeyAccess(undefined);
   const body = new JsonFields(fields);
   context.bodies.read(req, body, (refused) => {
     if (refused !== undefined) context.refuse(req, res, refused);
@@ -40,7 +40,7 @@ async function invalidateBy({ service }: EntryContext, body: JsonFields): Promis
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
   const tag = body.get("tag");
-  if (tag?.type !== "string" || tag.hasLoneSurrogate || tag.bytes.isCut || tag.bytes.sizeBytes === 0) {
+  if (tag?.type !== "string" || tag.hasLoneSurrogate || tag.bytes.isTruncated || tag.bytes.sizeBytes === 0) {
     throw new RingcacheError("FIELD_INVALID", `"tag" must be a string of 1 to ${tagBytesMax} bytes.`);
   }
   const flags = modes.get(parseChoice(modeOf(body), [...modes.keys()]) ?? "");
@@ -56,5 +56,5 @@ async function invalidateBy({ service }: EntryContext, body: JsonFields): Promis
 function modeOf(body: JsonFields): string {
   const mode = body.get("mode");
   if (mode === undefined || isNull(mode)) return "delete";
-  return mode.type === "string" && !mode.bytes.isCut ? mode.bytes.bytes().toString() : "";
+  return mode.type === "string" && !mode.bytes.isTruncated ? mode.bytes.bytes().toString() : "";
 }

@@ -8,7 +8,7 @@ import { patternSizeBytesMax } from "../../cache/operations/types/glob.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { clientKey, databaseCount, hasPrefix, storedKey } from "../../storage/databases.ts";
 import type { Caller } from "../connection/caller.ts";
-import { entryOptionsOf, parametersOf, wholeOfQuery } from "../connection/request.ts";
+import { entryOptionsOf, integerOfQuery, parametersOf } from "../connection/request.ts";
 import {
   readKey,
   readKeys,
@@ -31,8 +31,8 @@ export async function listKeys({ service }: EntryContext, caller: Caller, query:
   const [key] = parametersOf(query, "key");
   if (key !== undefined && key.length > keySizeBytesMax)
     throw new RingcacheError("KEY_TOO_LONG", `The key is longer than ${keySizeBytesMax} bytes.`);
-  const database = wholeOfQuery(query, "db", databaseCount - 1);
-  const cursor = wholeOfQuery(query, "cursor", Number.MAX_SAFE_INTEGER);
+  const database = integerOfQuery(query, "db", databaseCount - 1);
+  const cursor = integerOfQuery(query, "cursor", Number.MAX_SAFE_INTEGER);
   const { states, ...remark } = selectionOf(service, query);
   const isVisible = (name: Buffer): boolean => caller.hasKey(name);
   if (key === undefined)
@@ -45,7 +45,7 @@ export async function listKeys({ service }: EntryContext, caller: Caller, query:
 
 export async function showKey({ service }: EntryContext, caller: Caller, query: string): Promise<object> {
   const key = permittedKey(caller, query);
-  const cursor = wholeOfQuery(query, "cursor", memberCursorMax);
+  const cursor = integerOfQuery(query, "cursor", memberCursorMax);
   const { states, ...remark } = selectionOf(service, query);
   const page = await readValue(service, key, cursor, states);
   return { found: page !== undefined, ...page, ...remark };
@@ -79,7 +79,7 @@ function permittedKey(caller: Caller, query: string): Buffer {
   const key = Buffer.from(id, "hex");
   if (id === "" || key.toString("hex") !== id || clientKey(key).length > keySizeBytesMax)
     throw new RingcacheError("FIELD_INVALID", '"id" must be the id of a key, as returned by /keys.');
-  caller.mayUse(clientKey(key));
+  caller.requireKeyAccess(clientKey(key));
   return key;
 }
 

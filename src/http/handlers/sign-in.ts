@@ -4,7 +4,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { passwordBytesMax } from "../../users/password.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import { setCookie, type Tokens, tokenSeconds } from "../auth/tokens.ts";
-import type { HttpAnswer } from "../connection/http-connection.ts";
+import type { HttpResponse } from "../connection/http-connection.ts";
 import { sendReport } from "../connection/reply.ts";
 import { JsonFields } from "../json/json-fields.ts";
 import type { EntryContext } from "./entries.ts";
@@ -20,7 +20,7 @@ const fields: ReadonlyMap<string, number> = new Map([
   ["password", passwordBytesMax],
 ]);
 
-export function logIn(context: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
+export function logIn(context: SignInContext, req: IncomingMessage, res: HttpResponse): void {
   const { authenticator, tokens, bodies } = context;
   const body = new JsonFields(fields);
   bodies.read(req, body, (refused) => {
@@ -39,7 +39,11 @@ export function logIn(context: SignInContext, req: IncomingMessage, res: HttpAns
 }
 
 /** Responds once the token is revoked on all nodes. */
-export function logOut({ authenticator, fail }: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
+export function logOut(
+  { authenticator, fail }: SignInContext,
+  req: IncomingMessage,
+  res: HttpResponse,
+): void {
   authenticator.signOut(req).then(
     () => answer(res, { user: null }, ""),
     (thrown: unknown) => fail(res, thrown),
@@ -47,7 +51,7 @@ export function logOut({ authenticator, fail }: SignInContext, req: IncomingMess
 }
 
 /** `user` is null for an anonymous caller, and `role` is null if the caller still has to sign in. */
-export function whoAmI(res: HttpAnswer): void {
+export function whoAmI(res: HttpResponse): void {
   const { user, role = null, hasAllKeys } = res.caller;
   sendReport(res, JSON.stringify({ user: user || null, role, all_keys: hasAllKeys }), {});
 }
@@ -62,7 +66,7 @@ function fieldOf(body: JsonFields, name: string): Buffer {
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
   const field = body.get(name);
-  if (field?.type !== "string" || field.hasLoneSurrogate || field.bytes.isCut) {
+  if (field?.type !== "string" || field.hasLoneSurrogate || field.bytes.isTruncated) {
     throw new RingcacheError(
       "FIELD_INVALID",
       `"${name}" must be a string of up to ${fields.get(name)} bytes.`,

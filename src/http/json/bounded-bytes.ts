@@ -17,7 +17,7 @@ export class BoundedBytes {
   }
 
   /** Whether the input exceeded the limit. */
-  get isCut(): boolean {
+  get isTruncated(): boolean {
     return this.sizeBytes > this.#sizeBytesMax;
   }
 

@@ -124,7 +124,7 @@ describe("the streaming JSON parser", () => {
       Buffer.from(`{"key":"${"é".repeat(60)}","value":"${"v".repeat(200_000)}"}`),
       [90, 50_000],
     );
-    expect([fields.get("key")?.bytes.sizeBytes, fields.get("key")?.bytes.isCut]).toEqual([120, true]);
+    expect([fields.get("key")?.bytes.sizeBytes, fields.get("key")?.bytes.isTruncated]).toEqual([120, true]);
     expect(fields.get("value")?.bytes.sizeBytes).toBe(200_000);
     expect(fields.heldBytes).toBe(100 + 100_000);
   });

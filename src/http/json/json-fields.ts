@@ -196,8 +196,8 @@ export class JsonFields {
   #readString(chunk: Buffer, start: number): number {
     const string = this.#string;
     const end = string.read(chunk, start);
-    if (string.isWrong) this.error = notJson;
-    if (!string.isWhole) return end;
+    if (string.isInvalid) this.error = notJson;
+    if (!string.isComplete) return end;
     if (this.#isName) {
       this.#isName = false;
       this.#next = Next.colon;

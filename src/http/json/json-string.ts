@@ -26,23 +26,23 @@ const replacement = 0xfffd;
 const char = Buffer.alloc(4);
 
 export class JsonString {
-  isWhole = true;
-  isWrong = false;
+  isComplete = true;
+  isInvalid = false;
   /** The string contains an unpaired surrogate, which was replaced by U+FFFD. */
   hasLoneSurrogate = false;
   #target: BoundedBytes | undefined;
   /** Whether the parser is inside an escape sequence. */
   #isEscape = false;
   /** The bytes after the backslash of an escape that was cut off by the end of a chunk. */
-  readonly #begun = Buffer.alloc(unicodeSizeBytes);
-  #begunBytes = 0;
+  readonly #partialEscape = Buffer.alloc(unicodeSizeBytes);
+  #partialEscapeBytes = 0;
   /** A high surrogate that awaits its low surrogate, or 0. */
   #high = 0;
 
   /** Call after the opening quote. Without `target`, the string is only validated. */
   begin(target: BoundedBytes | undefined): void {
     this.#target = target;
-    this.isWhole = false;
+    this.isComplete = false;
     this.hasLoneSurrogate = false;
   }
 
@@ -63,12 +63,12 @@ export class JsonString {
         if (byte === backslash) this.#isEscape = true;
         else {
           this.#endPair();
-          this.isWhole = byte === quote;
-          this.isWrong = byte !== quote;
+          this.isComplete = byte === quote;
+          this.isInvalid = byte !== quote;
           return i;
         }
       }
-      if (this.isWrong) return i;
+      if (this.isInvalid) return i;
     }
     return i;
   }
@@ -79,17 +79,18 @@ export class JsonString {
   }
 
   #readEscape(bytes: Buffer, start: number): number {
-    const isBegun = this.#begunBytes > 0;
-    const sizeBytes = (isBegun ? this.#begun : bytes)[isBegun ? 0 : start] === letterU ? unicodeSizeBytes : 1;
+    const isBegun = this.#partialEscapeBytes > 0;
+    const sizeBytes =
+      (isBegun ? this.#partialEscape : bytes)[isBegun ? 0 : start] === letterU ? unicodeSizeBytes : 1;
     if (!isBegun && start + sizeBytes <= bytes.length) {
       this.#escape(bytes, start);
       return start + sizeBytes;
     }
-    const end = Math.min(start + sizeBytes - this.#begunBytes, bytes.length);
-    this.#begunBytes += bytes.copy(this.#begun, this.#begunBytes, start, end);
-    if (this.#begunBytes === sizeBytes) {
-      this.#begunBytes = 0;
-      this.#escape(this.#begun, 0);
+    const end = Math.min(start + sizeBytes - this.#partialEscapeBytes, bytes.length);
+    this.#partialEscapeBytes += bytes.copy(this.#partialEscape, this.#partialEscapeBytes, start, end);
+    if (this.#partialEscapeBytes === sizeBytes) {
+      this.#partialEscapeBytes = 0;
+      this.#escape(this.#partialEscape, 0);
     }
     return end;
   }
@@ -102,12 +103,12 @@ export class JsonString {
       let unit = 0;
       // An invalid digit makes `unit` negative, and later digits keep it negative.
       for (let i = start + 1; i < start + unicodeSizeBytes; i++) unit = (unit << 4) | hexDigit(bytes[i]!);
-      if (unit < 0) this.isWrong = true;
+      if (unit < 0) this.isInvalid = true;
       else this.#putUnit(unit);
       return;
     }
     const meant = escapes[first]!;
-    if (meant === 0) this.isWrong = true;
+    if (meant === 0) this.isInvalid = true;
     else {
       this.#endPair();
       this.#put(meant);

@@ -4,31 +4,31 @@ import { noBytes } from "../../cache/keyspace/limits.ts";
 
 export class Utf8Check {
   /** The incomplete character at the end of the previous chunk. */
-  #begun: Buffer = noBytes;
+  #partialChar: Buffer = noBytes;
 
   /** Returns false if the chunk makes the input invalid. */
   add(chunk: Buffer): boolean {
     let bytes = chunk;
-    if (this.#begun.length > 0) {
-      const missing = charSizeBytes(this.#begun[0]!) - this.#begun.length;
-      const joined = Buffer.concat([this.#begun, chunk.subarray(0, missing)]);
+    if (this.#partialChar.length > 0) {
+      const missing = charSizeBytes(this.#partialChar[0]!) - this.#partialChar.length;
+      const joined = Buffer.concat([this.#partialChar, chunk.subarray(0, missing)]);
       if (chunk.length < missing) {
-        this.#begun = joined;
+        this.#partialChar = joined;
         return true;
       }
-      this.#begun = noBytes;
+      this.#partialChar = noBytes;
       if (!isUtf8(joined)) return false;
       bytes = chunk.subarray(missing);
     }
     const wholeBytes = endOfWhole(bytes);
     if (wholeBytes === bytes.length) return isUtf8(bytes);
-    this.#begun = Buffer.from(bytes.subarray(wholeBytes));
+    this.#partialChar = Buffer.from(bytes.subarray(wholeBytes));
     return isUtf8(bytes.subarray(0, wholeBytes));
   }
 
   /** Whether the input so far ends on a character boundary. */
-  get isWhole(): boolean {
-    return this.#begun.length === 0;
+  get isComplete(): boolean {
+    return this.#partialChar.length === 0;
   }
 }
 

@@ -33,7 +33,8 @@ export const jsonSerializer: Serializer<unknown> = {
     if (text !== undefined) return Buffer.from(text);
     throw new RingcacheError("FIELD_INVALID", "the value can't be serialized as JSON", { cause });
   },
-  decode: (bytes) => (bytes[0] === structuredMark ? unstructured(bytes) : JSON.parse(bytes.toString("utf8"))),
+  decode: (bytes) =>
+    bytes[0] === structuredMark ? decodeStructured(bytes) : JSON.parse(bytes.toString("utf8")),
 };
 
 /**
@@ -61,7 +62,7 @@ export const structuredSerializer: Serializer<unknown> = {
   decode: jsonSerializer.decode,
 };
 
-function unstructured(bytes: Buffer): unknown {
+function decodeStructured(bytes: Buffer): unknown {
   // Copy the input: deserialized typed arrays are views of it, and `bytes` is valid only during this call.
   const deserializer = new DefaultDeserializer(new Uint8Array(bytes.subarray(1)));
   deserializer.readHeader();
@@ -136,6 +137,6 @@ export function decoderOf<V>(serializer: Serializer<V>): (value: Span) => V {
   if (!isOwn) return ({ buffer }) => serializer.decode(buffer);
   return (value) =>
     value.bytes[value.from] === structuredMark
-      ? (unstructured(value.buffer) as V)
+      ? (decodeStructured(value.buffer) as V)
       : (JSON.parse(value.text) as V);
 }

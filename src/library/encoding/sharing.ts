@@ -9,7 +9,7 @@ const stringBytes = 16;
  * Deep-freezes the value and returns its approximate size in memory. If any part can't be frozen, such as a
  * Map or a Date, freezes nothing and returns undefined.
  */
-export function share(value: unknown): number | undefined {
+export function freezeAndMeasure(value: unknown): number | undefined {
   let sizeBytes = 0;
   // Breadth-first, visiting each object once, because values may be very deep or have circular references.
   const objects = new Set<object>();

@@ -49,17 +49,17 @@ export function run<T>(
   call?: CallOptions,
   waitMs?: number,
 ): Promise<T> {
-  if (call === undefined) return carryOut(host, request, of, undefined, waitMs);
+  if (call === undefined) return execute(host, request, of, undefined, waitMs);
   const { signal, timeout } = call;
   const deadlineMs = timeout === undefined ? undefined : timeoutMsOf(timeout);
   throwIfAborted(signal);
-  const carriedOut = carryOut(host, request, of, deadlineMs, waitMs);
+  const executed = execute(host, request, of, deadlineMs, waitMs);
   return signal === undefined
-    ? carriedOut
-    : unlessAborted(carriedOut, signal, mayChange(request) ? "unknown" : "none");
+    ? executed
+    : unlessAborted(executed, signal, mayChange(request) ? "unknown" : "none");
 }
 
-function carryOut<T>(
+function execute<T>(
   host: Executor,
   request: Request,
   of: (result: Result) => T,
@@ -96,7 +96,7 @@ const timeoutGraceMs = 20;
  * Settles like `work`, an operation with this timeout, but rejects shortly after the timeout even if the node
  * hasn't reported it.
  */
-export function unlessDue<T>(
+export function withCallTimeout<T>(
   runtime: Runtime,
   work: Promise<T>,
   timeout: Duration,
