@@ -12,7 +12,7 @@ export function step(done, total, text) {
 
 /** Prints a permanent line. */
 export function say(sentence) {
-  progress.say(sentence);
+  progress.print(sentence);
 }
 
 /** Clears the progress line. Call it before printing results. */

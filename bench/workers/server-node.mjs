@@ -41,7 +41,7 @@ serve({
       log,
       counts: metrics,
     });
-    slots.fill(node);
+    slots.attach(node);
     return { http: http.port, redis: redis.port };
   },
   /** Renders the Prometheus metrics `times` times in sequence. */

@@ -20,7 +20,7 @@ import type { Values } from "./args/options.ts";
 import { type CommandLine, type Environment, parse } from "./args/parse.ts";
 import { urlOrDev } from "./client/find-dev.ts";
 import { askPassword } from "./client/password.ts";
-import { callTls } from "./client/tls.ts";
+import { readClientTls } from "./client/tls.ts";
 import { readUsers } from "./node/users-file.ts";
 import type { Terminal } from "./terminal/terminal.ts";
 
@@ -95,7 +95,7 @@ test.each(paddedEncodings)("users, secret and PEM files with %s are read", async
   const certificates = await openCertificates({ cert, key, ca: cert }, runtime, log);
   certificates.close();
   expect(String(certificates.value.cert).trim()).toBe(certificate.trim());
-  createSecureContext(await callTls({ ...valuesOf("status"), "tls-cert": cert, "tls-key": key }));
+  createSecureContext(await readClientTls({ ...valuesOf("status"), "tls-cert": cert, "tls-key": key }));
   const secretFile = fileWith("secret", encode(`${"ab".repeat(32)}\n`));
   (await openLinks({ peerTls: "secret", certificates: undefined, secretFile, runtime, log })).close();
 });

@@ -175,18 +175,18 @@ describe("against an HTTP server", () => {
   );
 
   test("--output json prints one line of JSON and doesn't change the exit code", async () => {
-    const told = async (...args: string[]): Promise<[code: number, answer: unknown]> => {
+    const runJson = async (...args: string[]): Promise<[code: number, answer: unknown]> => {
       const { code, stdout } = await ask(args, { ...env, RINGCACHE_OUTPUT: "json" });
       expect(stdout).toMatch(/^.*\n$/);
       return [code, JSON.parse(stdout)];
     };
-    expect(await told("set", "j", "1")).toEqual([0, { success: true, node: "node-1" }]);
-    expect(await told("get", "j")).toEqual([0, { found: true, value: "1" }]);
-    expect(await told("owner", "j")).toMatchObject([0, { owner: "node-1" }]);
-    expect(await told("del", "j")).toEqual([0, { deleted: true, node: "node-1" }]);
-    expect(await told("get", "j")).toEqual([1, { found: false }]);
-    expect(await told("status")).toMatchObject([0, { healthy: true }]);
-    expect(await told("upgrade")).toMatchObject([0, { members: expect.any(Array) }]);
+    expect(await runJson("set", "j", "1")).toEqual([0, { success: true, node: "node-1" }]);
+    expect(await runJson("get", "j")).toEqual([0, { found: true, value: "1" }]);
+    expect(await runJson("owner", "j")).toMatchObject([0, { owner: "node-1" }]);
+    expect(await runJson("del", "j")).toEqual([0, { deleted: true, node: "node-1" }]);
+    expect(await runJson("get", "j")).toEqual([1, { found: false }]);
+    expect(await runJson("status")).toMatchObject([0, { healthy: true }]);
+    expect(await runJson("upgrade")).toMatchObject([0, { members: expect.any(Array) }]);
     expect((await ask(["get", "j", "--output", "xml"], env)).stderr).toContain("one of table, json");
   });
 

@@ -24,7 +24,7 @@ function writerTo(stream: NodeJS.WriteStream): (text: string | Buffer) => Promis
 }
 
 /** Writes to stderr without blocking, so that the process exits even if the reader has stalled. */
-function complainOf(line: string): void {
+function writeToStderr(line: string): void {
   new LogSink(2, systemRuntime).write(line);
 }
 
@@ -117,35 +117,35 @@ Start a node of a real cluster, coordinated through a folder, PostgreSQL or NATS
  * Whether a person typed just `ringcache`. Under a container or supervisor, there are flags or variables, or
  * no terminal.
  */
-function isNewcomer(args: readonly string[], { env, stdin, stdout }: Terminal): boolean {
+function isBareInvocation(args: readonly string[], { env, stdin, stdout }: Terminal): boolean {
   const isSet = Object.keys(env).some((name) => name.startsWith("RINGCACHE_"));
   return args.length === 0 && stdin.isTTY === true && stdout.isTTY === true && !isSet;
 }
 
 const nodeCommands: readonly CommandName[] = ["start", "dev", "dashboard"];
 
-/** `runsNoNode` is called before a command that doesn't start a node. */
+/** `beforeClientCommand` is called before a command that doesn't start a node. */
 export async function run(
   args: readonly string[],
   terminal: Terminal,
-  complain: (line: string) => void = complainOf,
-  runsNoNode: () => void = () => {},
+  printError: (line: string) => void = writeToStderr,
+  beforeClientCommand: () => void = () => {},
 ): Promise<number> {
   try {
     const { corrections, warnings } = readEnvFiles(terminal.execArgv ?? [], terminal.env);
     // In place, because the PostgreSQL backend reads its variables from the process.
     Object.assign(terminal.env, corrections);
-    for (const warning of warnings) complain(`ringcache: warning: ${warning}\n`);
-    if (isNewcomer(args, terminal)) {
+    for (const warning of warnings) printError(`ringcache: warning: ${warning}\n`);
+    if (isBareInvocation(args, terminal)) {
       await writerTo(terminal.stdout)(welcome);
       return 0;
     }
     const request = parse(args, withFiles(terminal.env));
     if (request.kind === "run") {
-      if (!nodeCommands.includes(request.command)) runsNoNode();
+      if (!nodeCommands.includes(request.command)) beforeClientCommand();
       if (request.title !== undefined) process.title = request.title;
       for (const warning of inputWarnings(request.values, terminal.env))
-        complain(`ringcache: warning: ${warning}\n`);
+        printError(`ringcache: warning: ${warning}\n`);
       const command = await load(request, terminal);
       return await command();
     }
@@ -158,7 +158,7 @@ export async function run(
     );
     return 0;
   } catch (error) {
-    complain(`ringcache: ${messageOf(error)}\n`);
+    printError(`ringcache: ${messageOf(error)}\n`);
     return error instanceof CommandError ? error.exitCode : 1;
   }
 }

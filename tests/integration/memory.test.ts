@@ -48,7 +48,7 @@ function start(id: string, megabytes: number, ...args: string[]): Promise<NodePr
 }
 
 /** Waits until all partitions and replicas are in place. */
-async function whole(nodes: readonly NodeProcess[]): Promise<void> {
+async function fullyReplicated(nodes: readonly NodeProcess[]): Promise<void> {
   await settled(nodes);
   await eventually(
     () => nodes[0]!.status(),
@@ -67,7 +67,7 @@ class Watch {
 
   constructor(nodes: readonly NodeProcess[]) {
     this.#nodes = new Set(nodes);
-    this.#timer = setInterval(() => void this.#look(), 100);
+    this.#timer = setInterval(() => void this.#sample(), 100);
   }
 
   add(node: NodeProcess): void {
@@ -84,7 +84,7 @@ class Watch {
     this.#nodes.clear();
   }
 
-  async #look(): Promise<void> {
+  async #sample(): Promise<void> {
     for (const node of [...this.#nodes]) {
       // The node may have been removed, and have exited, while another one was being polled.
       if (!this.#nodes.has(node)) continue;
@@ -146,7 +146,7 @@ async function replicasMatch(nodes: readonly NodeProcess[]): Promise<number> {
  * Waits until the node is within its limit. While receiving entries from peers, it may exceed it by up to
  * `tolerance`.
  */
-async function keepsTo(node: NodeProcess, limitMebibytes: number): Promise<void> {
+async function staysWithin(node: NodeProcess, limitMebibytes: number): Promise<void> {
   await eventually(
     () => node.stats(),
     ({ memory_bytes }) => memory_bytes <= limitMebibytes * mebibyte,
@@ -175,7 +175,7 @@ test("full nodes stay within --max-memory without client errors while nodes join
   const limit = 48;
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => start(id, limit)));
   const [first, leaving, dying] = nodes as [NodeProcess, NodeProcess, NodeProcess];
-  await whole(nodes);
+  await fullyReplicated(nodes);
   const idle = await collected(nodes);
   await warmUp(nodes);
   const plain = await collected(nodes);
@@ -203,7 +203,7 @@ test("full nodes stay within --max-memory without client errors while nodes join
   await dying.kill();
   await load.pass(400);
   const staying = [first, joining];
-  await whole(staying);
+  await fullyReplicated(staying);
   await load.pass(500);
   await load.stop();
   watch.end();
@@ -226,14 +226,14 @@ test("full nodes stay within --max-memory without client errors while nodes join
   expect(load.failures).toEqual([]);
   for (const bytes of grown.values()) expect(bytes).toBeLessThan(limit * mebibyte + runtimeBytes);
   for (const bytes of watch.store.values()) expect(bytes).toBeLessThan(tolerance * limit * mebibyte);
-  for (const node of staying) await keepsTo(node, limit);
+  for (const node of staying) await staysWithin(node, limit);
   for (const node of staying) expect(node.events("partitions-lost")).toEqual([]);
 });
 
 test("a node with a lower memory limit than the others stays within it", async () => {
   const small = await start("node-1", 16);
   const nodes = [small, await start("node-2", 48), await start("node-3", 48)];
-  await whole(nodes);
+  await fullyReplicated(nodes);
   const watch = new Watch(nodes);
   await fill(nodes, "many", 1_600);
   const entries = await replicasMatch(nodes);
@@ -241,7 +241,7 @@ test("a node with a lower memory limit than the others stays within it", async (
   const stats = await Promise.all(nodes.map((node) => node.stats()));
   console.log(`memory: one of 16 MiB: ${JSON.stringify({ store: megabytes(watch.store), entries })}`);
   expect(watch.store.get(small)).toBeLessThan(tolerance * 16 * mebibyte);
-  await keepsTo(small, 16);
+  await staysWithin(small, 16);
   // The small node's memory is well used, and so is that of the others.
   expect(stats[0]!.memory_bytes).toBeGreaterThan(0.8 * 16 * mebibyte);
   for (const { memory_bytes } of stats.slice(1)) expect(memory_bytes).toBeGreaterThan(0.8 * 48 * mebibyte);
@@ -250,7 +250,7 @@ test("a node with a lower memory limit than the others stays within it", async (
 test("with --eviction none, a full node rejects writes with 507 and accepts them again after deletes", async () => {
   const args = ["--eviction", "none"];
   const nodes = [await start("node-1", 8, ...args), await start("node-2", 8, ...args)];
-  await whole(nodes);
+  await fullyReplicated(nodes);
   const stored: string[] = [];
   const refused = new Set<string>();
   // Continue until each node has rejected both a key that it owns and one that it forwarded.
@@ -328,7 +328,7 @@ test("the memory of expired entries is reused", async () => {
   const ttl = 4;
   const count = 500;
   const nodes = [await start("node-1", 64), await start("node-2", 64)];
-  await whole(nodes);
+  await fullyReplicated(nodes);
   const ofAll = (): Promise<StatsReport[]> => Promise.all(nodes.map((node) => node.stats()));
   await warmUp(nodes);
   // The warm-up entries remain, so they are the baseline.
@@ -357,11 +357,11 @@ test("the memory of expired entries is reused", async () => {
 
 test("a node frees the memory of partitions that move away", async () => {
   const nodes = [await start("node-1", 48), await start("node-2", 48)];
-  await whole(nodes);
+  await fullyReplicated(nodes);
   await fill(nodes, "key", 500);
   const before = await Promise.all(nodes.map((node) => node.stats()));
   const all = [...nodes, await start("node-3", 48)];
-  await whole(all);
+  await fullyReplicated(all);
   // The old owner frees a partition once the new owner serves it, which is shortly after the map changes.
   expect(await replicasMatch(all)).toBe(500);
   const after = await Promise.all(all.map((node) => node.stats()));
@@ -376,7 +376,7 @@ test("a node frees the memory of partitions that move away", async () => {
 test("with --eviction none, the survivors of a crash stay within their limit, and status explains the missing replicas", async () => {
   const startOne = (id: string) => start(id, 8, "--eviction", "none");
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map(startOne));
-  await whole(nodes);
+  await fullyReplicated(nodes);
   const [first, second, dying] = nodes as [NodeProcess, NodeProcess, NodeProcess];
   const valueOfKey = (key: string): string => key.padEnd(8_000, ".");
   const stored: string[] = [];
@@ -390,7 +390,7 @@ test("with --eviction none, the survivors of a crash stay within their limit, an
       .toContainEqual(expect.stringContaining(`${node.id} has no room for`));
     expect((await node.status()).under_replicated_partitions).toBeGreaterThan(0);
   }
-  await whole([first, second, await startOne("node-4")]);
+  await fullyReplicated([first, second, await startOne("node-4")]);
   watch.end();
   for (const key of stored)
     expect((await second.http.get(key)).body).toMatchObject({ value: valueOfKey(key) });
@@ -400,7 +400,7 @@ test("with --eviction none, the survivors of a crash stay within their limit, an
 
 test("a node of 16 MB that joins three of 100 MB causes no eviction", async () => {
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => start(id, 100)));
-  await whole(nodes);
+  await fullyReplicated(nodes);
   await fill(nodes, "key", 1_800);
   const all = [...nodes, await start("node-4", 16)];
   await expect.poll(async () => (await all[3]!.stats()).partition_count).toBe(3);
@@ -433,7 +433,7 @@ test("full nodes with values of up to 6 MB stay within the container size that t
   const nodes = await Promise.all(
     ["node-1", "node-2", "node-3"].map((id) => cluster.spawn(id, options).serving()),
   );
-  await whole(nodes);
+  await fullyReplicated(nodes);
   const bytes = Buffer.alloc(6 * mebibyte, "v");
   const sizesMax = [1_000, 1_000, 1_000, 30_000, 30_000, 400_000, 400_000, bytes.length];
   const below = (bound: number): number => Math.floor(Math.random() * bound);

@@ -66,7 +66,7 @@ function urlOf(user: string, server = nats): string {
 }
 
 /** Starts a node that must fail, and returns its one-line error. */
-async function sentenceOf(clusterName: string, url: string, ...launcher: string[]): Promise<string> {
+async function startupErrorOf(clusterName: string, url: string, ...launcher: string[]): Promise<string> {
   const node = cluster.spawn("node-1", { nats: url, args: ["-platform", clusterName], launcher });
   const late = setTimeout(() => node.signal("SIGKILL"), atOnceMs);
   const exit = await node.exited;
@@ -193,8 +193,8 @@ test("a failed TLS connection to NATS is reported as a TLS error", async () => {
   const server = await startNatsServer({ config });
   try {
     const [untrusted, plain] = await Promise.all([
-      sentenceOf("p", server.url),
-      sentenceOf("p", nats.url.replace("nats:", "tls:")),
+      startupErrorOf("p", server.url),
+      startupErrorOf("p", nats.url.replace("nats:", "tls:")),
     ]);
     expect(untrusted).toMatch(/TLS connection .* failed: .*--nats-ca/);
     expect(plain).toMatch(/TLS connection .* failed: the server doesn't use TLS/);
@@ -232,7 +232,7 @@ test("a start against a NATS server in lame duck mode reports it as unreachable"
       (text) => text.includes("Entering lame duck mode"),
       "lame duck",
     );
-    expect(await sentenceOf("p", leaving.url)).toContain("No NATS server can be reached");
+    expect(await startupErrorOf("p", leaving.url)).toContain("No NATS server can be reached");
   } finally {
     await leaving.kill();
     await leaving.stop();

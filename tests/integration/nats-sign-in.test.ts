@@ -33,7 +33,7 @@ function fileWith(name: string, content: string | Uint8Array): string {
  * Checks that a server with this configuration accepts a CLI node and a library node that have the files, and
  * rejects a node without them.
  */
-async function takes(
+async function expectAuthenticates(
   config: string,
   files: Readonly<Record<string, string>>,
   scheme = "nats",
@@ -79,7 +79,7 @@ async function takes(
 test("nodes authenticate to NATS with an nkey", async () => {
   const user = createUser();
   const seed = fileWith("user.nk", `${Buffer.from(user.getSeed()).toString()}\n`);
-  await takes(`authorization { users: [ { nkey: ${user.getPublicKey()} } ] }`, { nkey: seed });
+  await expectAuthenticates(`authorization { users: [ { nkey: ${user.getPublicKey()} } ] }`, { nkey: seed });
 });
 
 test("nodes authenticate to NATS in operator mode with a creds file", async () => {
@@ -110,13 +110,13 @@ test("nodes authenticate to NATS in operator mode with a creds file", async () =
     "resolver: MEMORY",
     `resolver_preload: { ${account.getPublicKey()}: ${ofAccount}, ${system.getPublicKey()}: ${ofSystem} }`,
   ];
-  await takes(config.join("\n"), { creds });
+  await expectAuthenticates(config.join("\n"), { creds });
 });
 
 test("nodes authenticate to NATS with a client certificate from a private CA", async () => {
   const [cert, key] = [fileWith("cert.pem", certificate), fileWith("key.pem", privateKey)];
   const config = `tls { cert_file: "${cert}", key_file: "${key}", ca_file: "${cert}", verify: true }`;
-  await takes(config, { ca: cert, cert, key }, "tls");
+  await expectAuthenticates(config, { ca: cert, cert, key }, "tls");
 });
 
 test.each([

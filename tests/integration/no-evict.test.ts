@@ -39,7 +39,7 @@ function connect(node: NodeProcess): Redis {
   return redis;
 }
 
-async function whole(nodes: readonly NodeProcess[]): Promise<void> {
+async function fullyReplicated(nodes: readonly NodeProcess[]): Promise<void> {
   await settled(nodes);
   await eventually(
     () => nodes[0]!.status(),
@@ -63,7 +63,7 @@ async function exemptBytesOf(node: NodeProcess): Promise<number> {
 
 test("sessions written through a sidecar fill their share, and survive bursts and a crash", async () => {
   const nodes = await Promise.all(["a", "b", "c"].map((id) => cluster.start(id, { args: exempting })));
-  await whole(nodes);
+  await fullyReplicated(nodes);
   const sidecar = await cluster.start("sidecar", { args: ["--role", "client"] });
   const redis = connect(sidecar);
   const carts = keysOf("cart:", 50);
@@ -80,7 +80,7 @@ test("sessions written through a sidecar fill their share, and survive bursts an
   await burst(redis);
 
   await nodes.pop()!.kill();
-  await whole(nodes);
+  await fullyReplicated(nodes);
   for (const node of nodes) expect(await exemptBytesOf(node)).toBeGreaterThan(limitBytes / 2);
   await burst(redis);
   expect(await redis.exists(sessions)).toBe(sessions.length);

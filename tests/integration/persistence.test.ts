@@ -41,10 +41,14 @@ async function startTwo(...more: string[]): Promise<[NodeProcess, NodeProcess]> 
 }
 
 /**
- * Writes until the node is gone, and resolves with the acknowledged entries. Calls `told` after each
+ * Writes until the node is gone, and resolves with the acknowledged entries. Calls `onAcknowledged` after each
  * acknowledgement.
  */
-async function write(node: NodeProcess, from: string, told: () => void): Promise<Map<string, string>> {
+async function write(
+  node: NodeProcess,
+  from: string,
+  onAcknowledged: () => void,
+): Promise<Map<string, string>> {
   const acknowledged = new Map<string, string>();
   for (let i = 0; ; i++) {
     const [key, value] = [`${from}:${i % 50}`, `${i}`];
@@ -52,7 +56,7 @@ async function write(node: NodeProcess, from: string, told: () => void): Promise
       const { status } = await node.http.set(key, value);
       if (status !== 200) throw new Error(`status ${status}`);
       acknowledged.set(key, value);
-      told();
+      onAcknowledged();
     } catch {
       // The outcome of this write is unknown.
       acknowledged.delete(key);
@@ -65,10 +69,10 @@ async function write(node: NodeProcess, from: string, told: () => void): Promise
 async function killUnderLoad(nodes: readonly NodeProcess[]): Promise<Map<string, string>> {
   let writers: Promise<Map<string, string>>[] = [];
   let left = 500;
-  const told = (resolve: () => void) => () => --left === 0 && resolve();
+  const onAcknowledged = (resolve: () => void) => () => --left === 0 && resolve();
   await new Promise<void>((resolve) => {
     const names = Array.from({ length: 8 }, (_, i) => `writer-${i}`);
-    writers = names.map((name, i) => write(nodes[i % nodes.length]!, name, told(resolve)));
+    writers = names.map((name, i) => write(nodes[i % nodes.length]!, name, onAcknowledged(resolve)));
   });
   for (const node of nodes) node.signal("SIGKILL");
   const acknowledged = new Map((await Promise.all(writers)).flatMap((entries) => [...entries]));

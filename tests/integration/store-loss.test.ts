@@ -50,14 +50,14 @@ const owned = (): number => rings.reduce((sum, ring) => sum + ring.ownedPartitio
 async function cluster(): Promise<PartitionMap> {
   for (const node of ["node-1", "node-2", "node-3"]) await start(node);
   await until(
-    () => rings.every((ring) => ring.map.epoch === rings[0]!.map.epoch) && isWhole(rings[0]!.map),
+    () => rings.every((ring) => ring.map.epoch === rings[0]!.map.epoch) && isStable(rings[0]!.map),
     "the cluster has settled",
   );
   await until(() => owned() === partitions, "everything is served");
   return rings[0]!.map;
 }
 
-function isWhole({ assignments, members }: PartitionMap): boolean {
+function isStable({ assignments, members }: PartitionMap): boolean {
   return assignments.every(
     (assignment) =>
       assignment.incoming === "" &&
@@ -85,7 +85,7 @@ async function stillWorks(): Promise<void> {
   await fourth.waitForPartitions();
   await until(() => fourth.ownedPartitions().length > 0, "the new node serves");
   await rings.shift()!.close();
-  await until(() => rings.every((ring) => isWhole(ring.map) && ring.map.members.length === 3), "moved");
+  await until(() => rings.every((ring) => isStable(ring.map) && ring.map.members.length === 3), "moved");
   await until(() => owned() === partitions, "everything is served again");
 }
 
@@ -129,7 +129,7 @@ test("a node that starts on the emptied store before the map is restored abandon
   const stranger = start("node-9");
   await stranger;
   await until(
-    () => rings.length === 4 && rings.every((ring) => ring.map.members.length === 4 && isWhole(ring.map)),
+    () => rings.length === 4 && rings.every((ring) => ring.map.members.length === 4 && isStable(ring.map)),
     "all four are members of one ring",
     30_000,
   );

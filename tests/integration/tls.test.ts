@@ -242,7 +242,7 @@ describe("client certificates", () => {
   }
 
   /** Whether a client with that certificate is answered. */
-  async function comesIn(port: number, request: string, own: object = {}): Promise<boolean> {
+  async function isAdmitted(port: number, request: string, own: object = {}): Promise<boolean> {
     const socket = connect({ port, host: "127.0.0.1", ...trusted, ...own });
     socket.write(request);
     const answer = new Promise<boolean>((resolve) => {
@@ -267,9 +267,9 @@ describe("client certificates", () => {
       [ports.redis, "PING\r\n"],
     ] as const) {
       expect({
-        none: await comesIn(port, request),
-        own: await comesIn(port, request, { cert, key }),
-        foreign: await comesIn(port, request, { cert: foreign.cert, key: foreign.key }),
+        none: await isAdmitted(port, request),
+        own: await isAdmitted(port, request, { cert, key }),
+        foreign: await isAdmitted(port, request, { cert: foreign.cert, key: foreign.key }),
       }).toEqual(expected);
     }
   });

@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { type NodeProcess, settled } from "../support/node-process.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { type RedisNodes, startRedisNodes } from "../support/redis-subject.ts";
-import { type Manner, play } from "./play.ts";
+import { play, type SendMode } from "./play.ts";
 import { sequenceOfOne, sequenceOfTwo } from "./random-commands.ts";
 
 let redis: RedisServer;
@@ -136,7 +136,7 @@ test("replies match Redis while nodes join and leave", { timeout: 240_000 }, asy
   const changing = changes().finally(() => {
     isOver = true;
   });
-  const manners: readonly Manner[] = ["steps", "whole", "whole"];
+  const manners: readonly SendMode[] = ["steps", "whole", "whole"];
   const sides = { expected: redis.port, actual: subject.ports[0] };
   try {
     while (!isOver) {

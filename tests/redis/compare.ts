@@ -14,7 +14,7 @@ interface Difference {
   readonly applies: (command: readonly string[], expected: Node, actual: Node) => boolean;
 }
 
-const says = (node: Node, start: string): boolean => isError(node) && node.text!.startsWith(start);
+const isErrorWith = (node: Node, start: string): boolean => isError(node) && node.text!.startsWith(start);
 
 /** Each of these is documented in `docs/redis.md`. */
 const differences: readonly Difference[] = [
@@ -27,8 +27,8 @@ const differences: readonly Difference[] = [
     why: "a failed SELECT aborts its transaction, and the connection is refused until another succeeds",
     applies: ([name, database], _, actual) =>
       (name === "SELECT" && !/^(\d|1[0-5])$/.test(database ?? "") && isError(actual)) ||
-      says(actual, "ERR no database is selected") ||
-      says(actual, "ERR this cache has one database"),
+      isErrorWith(actual, "ERR no database is selected") ||
+      isErrorWith(actual, "ERR this cache has one database"),
   },
   {
     why: "SPOP takes any member, so what is left differs",
@@ -39,19 +39,19 @@ const differences: readonly Difference[] = [
     applies: ([name, extra], expected) =>
       name === "EXEC" &&
       extra !== undefined &&
-      says(expected, "EXECABORT Transaction discarded because of: wrong"),
+      isErrorWith(expected, "EXECABORT Transaction discarded because of: wrong"),
   },
   {
     why: "since Redis 7.4 the arguments of BITCOUNT and BITPOS are checked before the key",
     applies: ([name], expected, actual) =>
       /^BIT(COUNT|POS)$/.test(name!) &&
-      (says(actual, "ERR syntax error") || says(actual, "ERR value is not an integer")) &&
-      (says(expected, "WRONGTYPE") || /^(0|-1)$/.test(expected.text ?? "")),
+      (isErrorWith(actual, "ERR syntax error") || isErrorWith(actual, "ERR value is not an integer")) &&
+      (isErrorWith(expected, "WRONGTYPE") || /^(0|-1)$/.test(expected.text ?? "")),
   },
   {
     why: "PFADD refuses every corrupt HyperLogLog; Redis checks only up to the register that it changes",
     applies: ([name], expected, actual) =>
-      name === "PFADD" && !isError(expected) && says(actual, "INVALIDOBJ"),
+      name === "PFADD" && !isError(expected) && isErrorWith(actual, "INVALIDOBJ"),
   },
   {
     why: "since Redis 7.2 ranks may come with scores, and a further argument is for that",
@@ -147,7 +147,7 @@ function isAscending({ elements = [] }: Node): boolean {
 }
 
 /** The reply's elements as sorted pairs, for comparison regardless of order. */
-function twosOf(node: Node | undefined): string[] {
+function sortedPairsOf(node: Node | undefined): string[] {
   const elements = node?.elements ?? [];
   return elements
     .map((one, i) => `${one.text} ${elements[i + 1]?.text}`)
@@ -173,12 +173,12 @@ function agrees(rule: Rule, a: Node, b: Node): boolean {
     case "set":
       return a.text === b.text && sorted(a) === sorted(b);
     case "pairs":
-      return JSON.stringify(twosOf(a)) === JSON.stringify(twosOf(b));
+      return JSON.stringify(sortedPairsOf(a)) === JSON.stringify(sortedPairsOf(b));
     case "page": {
       // ringcache returns a small collection in one page. Redis may have converted it to a hash table and
       // return only a part.
-      const all = twosOf(b.elements?.[1]);
-      return twosOf(a.elements?.[1]).every((one) => all.includes(one));
+      const all = sortedPairsOf(b.elements?.[1]);
+      return sortedPairsOf(a.elements?.[1]).every((one) => all.includes(one));
     }
     case "members": {
       const all = b.elements?.[1]?.elements ?? [];
@@ -229,7 +229,7 @@ export class Comparison {
   #note(name: string, args: readonly Argument[], reply: Node): readonly (readonly Argument[])[] {
     const queued = this.#queued;
     if (name === "MULTI" || name === "EXEC" || name === "DISCARD" || name === "RESET") {
-      if (!isError(reply) || says(reply, "EXECABORT")) this.#queued = [];
+      if (!isError(reply) || isErrorWith(reply, "EXECABORT")) this.#queued = [];
     } else if (reply.text === "QUEUED") {
       this.#queued = [...queued, args];
     }

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, onTestFinished, test } from "vitest";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
 import { needsPrograms } from "../support/requirements.ts";
-import { type Manner, play } from "./play.ts";
+import { play, type SendMode } from "./play.ts";
 import {
   databases,
   databasesOfOne,
@@ -32,7 +32,7 @@ describe.each([0, 1])("%i replicas", (replicaCount) => {
     await Promise.all([redis?.stop(), subject?.end()]);
   });
 
-  test.each<Manner>(["steps", "whole"])(
+  test.each<SendMode>(["steps", "whole"])(
     "replies match Redis across several databases: %s",
     async (manner) => {
       const sides = { expected: redis.port, actual: subject.ports[2] };
@@ -56,7 +56,7 @@ describe.each([0, 1])("%i replicas", (replicaCount) => {
   });
 
   describe.each([2, 3] as const)("RESP%i", (protocol) => {
-    test.each<[Manner, number]>([
+    test.each<[SendMode, number]>([
       ["steps", 30],
       ["whole", 75],
       ["bytes", 15],

@@ -107,7 +107,7 @@ const lines = [
  * The events that a subscriber on `port` receives for the commands sent to `at`, until the last key has
  * expired.
  */
-async function heard(port: number, at: number, sent = lines): Promise<string[]> {
+async function receivedEvents(port: number, at: number, sent = lines): Promise<string[]> {
   const listener = connect(port);
   const events: string[] = [];
   listener.on("pmessage", (_, channel: string, message: string) => events.push(`${channel} ${message}`));
@@ -123,9 +123,9 @@ test("subscribers on other nodes get the same events as from Redis, in the same 
     "notify-keyspace-events",
     "AKE",
   ]);
-  const expected = await heard(redis.port, redis.port);
+  const expected = await receivedEvents(redis.port, redis.port);
   expect(expected.length).toBeGreaterThan(100);
-  expect(await heard(subject.ports[1], subject.ports[2])).toEqual(expected);
+  expect(await receivedEvents(subject.ports[1], subject.ports[2])).toEqual(expected);
 });
 
 test("HSETEX, HGETEX and HGETDEL send the events that Redis 8.8 sends", async () => {
@@ -141,7 +141,7 @@ test("HSETEX, HGETEX and HGETDEL send the events that Redis 8.8 sends", async ()
     ["HGETDEL {t}e FIELDS 2 a c", "hdel del"],
     ["HSETEX {t}e EX 0 FIELDS 1 a 1", "hset hdel del"],
   ];
-  const events = await heard(subject.ports[0], subject.ports[1], [
+  const events = await receivedEvents(subject.ports[0], subject.ports[1], [
     ...steps.map(([line]) => line!),
     "SET {t}end 1 PX 30",
   ]);
@@ -153,6 +153,6 @@ test("HSETEX, HGETEX and HGETDEL send the events that Redis 8.8 sends", async ()
 
 test("SMOVE sends events for both sets", async () => {
   const sent = ["DEL {t}s {t}r", "SADD {t}s a b", "SMOVE {t}s {t}r b", "SET {t}end 1 PX 30"];
-  const expected = await heard(redis.port, redis.port, sent);
-  expect((await heard(subject.ports[0], subject.ports[1], sent)).sort()).toEqual(expected.sort());
+  const expected = await receivedEvents(redis.port, redis.port, sent);
+  expect((await receivedEvents(subject.ports[0], subject.ports[1], sent)).sort()).toEqual(expected.sort());
 });

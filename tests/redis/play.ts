@@ -7,7 +7,7 @@ import type { Step } from "./random-commands.ts";
  * How to send a sequence. `steps` waits for each reply, `whole` pipelines it in one write, and `bytes`
  * pipelines it one byte at a time.
  */
-export type Manner = "steps" | "whole" | "bytes";
+export type SendMode = "steps" | "whole" | "bytes";
 
 export interface Sides {
   /** The ports of redis-server (`expected`) and of a ringcache node (`actual`). */
@@ -31,7 +31,7 @@ async function open(sides: Sides, protocol: 2 | 3): Promise<Pair> {
 }
 
 /** Returns false after a known difference, which ends the sequence. Throws for an unexpected one. */
-function hold(pair: Pair, args: readonly Argument[], expected: Buffer, actual: Buffer): boolean {
+function compareReplies(pair: Pair, args: readonly Argument[], expected: Buffer, actual: Buffer): boolean {
   const verdict = pair.comparison.judge(args, expected, actual);
   if (verdict.is === "different") throw new Error(`the replies differ: ${verdict.what}`);
   return verdict.is === "same";
@@ -42,21 +42,21 @@ async function step(pair: Pair, args: readonly Argument[]): Promise<boolean> {
     pair.expected.command(...args),
     pair.actual.command(...args),
   ]);
-  return hold(pair, args, expected, actual);
+  return compareReplies(pair, args, expected, actual);
 }
 
-async function allAtOnce(pair: Pair, steps: readonly Step[], manner: Manner): Promise<boolean> {
+async function allAtOnce(pair: Pair, steps: readonly Step[], mode: SendMode): Promise<boolean> {
   const bytes = Buffer.concat(steps.map(({ args }) => encode(args)));
-  await Promise.all([pair.expected.send(bytes), pair.actual.send(bytes, manner === "bytes")]);
+  await Promise.all([pair.expected.send(bytes), pair.actual.send(bytes, mode === "bytes")]);
   // Read all replies before comparing any, so that no command is still executing when the next sequence
   // begins.
   const replies: [Buffer, Buffer][] = [];
   for (const _ of steps) replies.push([await pair.expected.reply(), await pair.actual.reply()]);
-  return steps.every(({ args }, i) => hold(pair, args, ...replies[i]!));
+  return steps.every(({ args }, i) => compareReplies(pair, args, ...replies[i]!));
 }
 
 /** All keys of a full SCAN iteration. */
-export async function walk(
+export async function scanAll(
   connection: RespConnection,
   ...options: readonly Argument[]
 ): Promise<Set<string>> {
@@ -85,7 +85,10 @@ async function compareContents(sides: Sides, protocol: 2 | 3, database: string):
   const pair = await open(sides, protocol);
   try {
     await step(pair, ["SELECT", database]);
-    const [expected, actual] = await Promise.all([walk(pair.expected), walk(pair.actual, "COUNT", "3")]);
+    const [expected, actual] = await Promise.all([
+      scanAll(pair.expected),
+      scanAll(pair.actual, "COUNT", "3"),
+    ]);
     const [one, other] = [[...expected].sort(), [...actual].sort()];
     if (JSON.stringify(one) !== JSON.stringify(other)) {
       throw new Error(
@@ -113,15 +116,15 @@ export async function play(
   steps: readonly Step[],
   sides: Sides,
   protocol: 2 | 3,
-  manner: Manner,
+  mode: SendMode,
   databases: readonly string[] = ["0"],
 ): Promise<void> {
   const pairs = [await open(sides, protocol), await open(sides, protocol)] as const;
   try {
     await step(pairs[0], ["FLUSHALL"]);
-    if (manner === "steps") {
+    if (mode === "steps") {
       for (const { connection, args } of steps) if (!(await step(pairs[connection], args))) return;
-    } else if (!(await allAtOnce(pairs[0], steps, manner))) {
+    } else if (!(await allAtOnce(pairs[0], steps, mode))) {
       return;
     }
     for (const database of databases) await compareContents(sides, protocol, database);

@@ -487,7 +487,7 @@ const transactions: Record<string, Arguments> = {
 };
 
 /** The names of all generated commands, in upper case. */
-export const namesAtRandom: readonly string[] = [
+export const randomCommandNames: readonly string[] = [
   strings,
   bitmaps,
   hyperLogLogs,
@@ -501,7 +501,7 @@ export const namesAtRandom: readonly string[] = [
 ].flatMap(Object.keys);
 
 /** Introduces a typical mistake: a missing, extra or invalid argument. */
-function spoilt(right: readonly Argument[], how: number, at: number): Argument[] {
+function malformed(right: readonly Argument[], how: number, at: number): Argument[] {
   const place = right.length === 0 ? 0 : at % right.length;
   // An argument that shifts into a key's position must not be empty, because older releases reject the empty
   // key.
@@ -518,7 +518,7 @@ function commandsOf(table: Readonly<Record<string, Arguments>>): fc.Arbitrary<Ar
       .tuple(fc.constantFrom(name, name, name.toLowerCase()), args, fc.nat(11), fc.nat(5))
       .map(([spelling, right, how, at]) => [
         spelling,
-        ...(how < 4 && at < 2 ? spoilt(right, how, at) : right),
+        ...(how < 4 && at < 2 ? malformed(right, how, at) : right),
       ]),
   );
   return fc.oneof(...each);

@@ -35,7 +35,7 @@ async function received(port: number, bytes: Buffer, byByte: boolean): Promise<s
   return withoutIds(all);
 }
 
-async function isTheSame(input: string, end = "QUIT\r\n"): Promise<void> {
+async function expectSameReplies(input: string, end = "QUIT\r\n"): Promise<void> {
   const bytes = Buffer.from(input + end, "latin1");
   const clear = async (port: number): Promise<void> => {
     const connection = await RespConnection.connect(port);
@@ -70,7 +70,7 @@ describe("inline commands are parsed as in Redis", () => {
     ["unbalanced", 'SET a "x\r\n'],
     ["text after a quote", 'SET a "x"y\r\n'],
     ["between others", `${commands("SET a 1")}GET a\r\n${commands("GET a")}`],
-  ])("%s", (_, input) => isTheSame(input));
+  ])("%s", (_, input) => expectSameReplies(input));
 
   test("random quotes, escapes and whitespace are split as Redis splits them", async () => {
     const unit = fc.constantFrom(..."\"'\\ \t\r\v\f\xa0abnxF4", "\\x4F", '\\"', "\\'");
@@ -110,13 +110,13 @@ describe("malformed requests are handled as in Redis", () => {
     ["a length too large", "*2\r\n$3\r\nGET\r\n$536870913\r\n"],
     ["an empty name", "*1\r\n$0\r\n\r\n"],
     ["after what was one", `${commands("SET a 1", "GET a")}*1\r\n!\r\n${commands("SET a 2")}`],
-  ])("%s", (_, input) => isTheSame(input));
+  ])("%s", (_, input) => expectSameReplies(input));
 
   test.each([
     ["no end to a line", "x".repeat(70_000)],
     ["no end to a count", `*${"1".repeat(70_000)}`],
     ["no end to a length", `*1\r\n$${"1".repeat(70_000)}`],
-  ])("%s", (_, input) => isTheSame(input, ""));
+  ])("%s", (_, input) => expectSameReplies(input, ""));
 });
 
 describe("command errors match Redis", () => {
@@ -129,7 +129,7 @@ describe("command errors match Redis", () => {
     ],
     ["arguments", commands("GET", "get a b", "MSET a", "MSET a b c", "SET a", "CLIENT SETNAME", "PING a b")],
     ["options", commands("SET a b EX", "SET a b NX XX", "SET a b EX 1 PX 1", "SET a b EX x")],
-  ])("%s", (_, input) => isTheSame(input));
+  ])("%s", (_, input) => expectSameReplies(input));
 });
 
 describe("connection and server commands match Redis", () => {
@@ -196,7 +196,7 @@ describe("connection and server commands match Redis", () => {
         ...["CLIENT KILL TYPE x", "CLIENT KILL ID 999999", "CONFIG RESETSTAT", "MEMORY PURGE"],
       ),
     ],
-  ])("%s", (_, input) => isTheSame(input));
+  ])("%s", (_, input) => expectSameReplies(input));
 });
 
 describe("transactions match Redis", () => {
@@ -223,7 +223,7 @@ describe("transactions match Redis", () => {
     ["expired by itself", commands("WATCH a", "MULTI", "SET a 1 EX 100", "PERSIST a", "TTL a", "EXEC")],
     ["then QUIT", commands("MULTI", "SET a 1")],
     ["AUTH and SELECT inside", commands("MULTI", "SELECT 0", "ECHO hi", "EXEC")],
-  ])("%s", (_, input) => isTheSame(input));
+  ])("%s", (_, input) => expectSameReplies(input));
 });
 
 test("a subscriber's own message follows the reply to its PUBLISH or EXEC, as since Redis 7.2", async () => {
@@ -260,7 +260,7 @@ describe.each([2, 3])("pub/sub matches Redis in RESP%i", (protocol) => {
       ["SSUBSCRIBE a", "PUBSUB SHARDNUMSUB a b", "PUBSUB SHARDCHANNELS", "SUNSUBSCRIBE a b"],
     ],
     ["within a transaction", ["MULTI", "SUBSCRIBE a", "PUBLISH nobody hi", "EXEC", "PING", "UNSUBSCRIBE"]],
-  ])("%s", (_, lines) => isTheSame(commands(...(protocol === 3 ? ["HELLO 3"] : []), ...lines)));
+  ])("%s", (_, lines) => expectSameReplies(commands(...(protocol === 3 ? ["HELLO 3"] : []), ...lines)));
 
   test("a message is delivered for its channel and for each matching pattern", async () => {
     const heard = async (port: number): Promise<string> => {

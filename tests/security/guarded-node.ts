@@ -43,7 +43,7 @@ export class GuardedNode {
   readonly http: HttpApi;
   readonly redis: RedisServer;
   /** The admin operations that were requested, such as `drain`. */
-  readonly orders: string[];
+  readonly adminCalls: string[];
   users!: Users;
   readonly #node: CacheNode;
 
@@ -60,9 +60,9 @@ export class GuardedNode {
     });
     await node.ring.waitForPartitions();
     const service = new RecordingService("a", Via.redis);
-    service.fill(node);
+    service.attach(node);
     service.hasBatch = hasBatch;
-    const orders: string[] = [];
+    const adminCalls: string[] = [];
     const access = users && new Users(users, runtime, log);
     const given = {
       ...{ host: "127.0.0.1", port: 0, service, log, runtime },
@@ -70,14 +70,14 @@ export class GuardedNode {
     };
     const control = {
       ...({ drainFrom: "anywhere", drainTimeoutMs: 1 } as const),
-      drain: async () => void orders.push("drain"),
-      plan: async () => void orders.push("plan"),
-      forget: async () => void orders.push("forget"),
-      finishUpgrade: async () => orders.push("upgrade"),
+      drain: async () => void adminCalls.push("drain"),
+      plan: async () => void adminCalls.push("plan"),
+      forget: async () => void adminCalls.push("forget"),
+      finishUpgrade: async () => adminCalls.push("upgrade"),
     };
     const http = await startHttp({ ...given, control });
     const redis = await startRedis({ ...given, ring: () => node.ring });
-    return Object.assign(new GuardedNode(node, service, http, redis, orders), { users: access });
+    return Object.assign(new GuardedNode(node, service, http, redis, adminCalls), { users: access });
   }
 
   private constructor(
@@ -85,13 +85,13 @@ export class GuardedNode {
     service: RecordingService,
     http: HttpApi,
     redis: RedisServer,
-    orders: string[],
+    adminCalls: string[],
   ) {
     this.#node = node;
     this.service = service;
     this.http = http;
     this.redis = redis;
-    this.orders = orders;
+    this.adminCalls = adminCalls;
   }
 
   async close(): Promise<void> {

@@ -25,7 +25,7 @@ beforeAll(async () => {
 afterAll(() => node.close());
 beforeEach(() => {
   node.service.operations.length = 0;
-  node.orders.length = 0;
+  node.adminCalls.length = 0;
 });
 
 async function signedIn(name: string, port = node.redis.port): Promise<RespConnection> {
@@ -175,7 +175,7 @@ describe("every HTTP route", () => {
     for (const request of requests)
       if ((await ask(role, request)) === 403) refused.add(request.path.split("?")[0]!);
     expect([...refused].sort()).toEqual(paths);
-    if (role !== "admin") expect(node.orders).toEqual([]);
+    if (role !== "admin") expect(node.adminCalls).toEqual([]);
     const may = new Set(node.service.operations.map(({ code }) => table[code]!.may));
     expect([...may].sort()).toEqual(role === "read" ? ["read"] : ["add", "free", "read"]);
   });

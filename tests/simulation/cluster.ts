@@ -276,7 +276,7 @@ export class Cluster {
         });
         const { ring } = node.cache;
         ring.on("fenced", () => this.fenced.add(ring.incarnation));
-        services.fill(node.cache);
+        services.attach(node.cache);
         node.state = "up";
         node.upSinceMs = this.sim.nowMs;
         this.onUp?.(node);

@@ -38,7 +38,7 @@ export class Progress {
     if (violations.length > 0) {
       this.#failed.push(seed);
       const { kind, what } = violations[0]!;
-      this.#line.say(`seed ${seed} FAILED with ${kind}: ${what.split("\n")[0]!.slice(0, 200)}`);
+      this.#line.print(`seed ${seed} FAILED with ${kind}: ${what.split("\n")[0]!.slice(0, 200)}`);
     }
     this.#line.step(this.#step());
   }

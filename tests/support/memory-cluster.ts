@@ -63,7 +63,7 @@ export class MemoryCluster {
     });
     this.nodes.push(node);
     const service = new ServiceSlot(id, Via.redis);
-    service.fill(node);
+    service.attach(node);
     this.servers.push(
       await startRedis({
         host: "127.0.0.1",

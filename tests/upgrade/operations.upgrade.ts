@@ -4,7 +4,7 @@
  */
 import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, test } from "vitest";
-import { type Manner, play } from "../redis/play.ts";
+import { play, type SendMode } from "../redis/play.ts";
 import { stringsOfOne, stringsOfTwo } from "../redis/random-commands.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
@@ -60,7 +60,7 @@ async function playThrough(node: NodeProcess, changes: Promise<void>): Promise<v
     isOver = true;
   });
   const sides = { expected: redis.port, actual: redisPort(node) };
-  const manners: readonly Manner[] = ["steps", "whole"];
+  const manners: readonly SendMode[] = ["steps", "whole"];
   try {
     for (let played = 0; !isOver; played++) {
       const manner = manners[played % manners.length]!;

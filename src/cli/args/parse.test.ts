@@ -370,7 +370,7 @@ describe("secrets", () => {
   ];
 
   /** The full text of the parse error, including its causes. */
-  function told(args: readonly string[], env: Environment = {}): string {
+  function errorText(args: readonly string[], env: Environment = {}): string {
     try {
       parse(args, env);
       return "";
@@ -394,10 +394,10 @@ describe("secrets", () => {
     const { env } = options[name] as { env?: string };
     for (const value of values) {
       const texts = [
-        told([commandOf(name), `--${name}`, value]),
-        told([commandOf(name), `--${name}=${value}`]),
-        told([commandOf(name), `--${name}${value}`]),
-        env === undefined ? "" : told([commandOf(name)], { [env]: value }),
+        errorText([commandOf(name), `--${name}`, value]),
+        errorText([commandOf(name), `--${name}=${value}`]),
+        errorText([commandOf(name), `--${name}${value}`]),
+        env === undefined ? "" : errorText([commandOf(name)], { [env]: value }),
       ];
       // An option for a name or a number may show what it was given, unless that looks like a URL's credentials.
       const mayShow = !secretOptions.includes(name) && !value.includes("@");
@@ -406,8 +406,8 @@ describe("secrets", () => {
   });
 
   test.each(secretOptions)("errors don't show a stray word after the value of --%s", (name) => {
-    expect(told(["start", `--${name}`, "my", secret])).not.toContain(secret);
-    expect(told([`--${name}`, "my", secret])).not.toContain(secret);
+    expect(errorText(["start", `--${name}`, "my", secret])).not.toContain(secret);
+    expect(errorText([`--${name}`, "my", secret])).not.toContain(secret);
   });
 
   test("the process title is replaced only if the flags contain secrets, which it redacts", () => {

@@ -103,9 +103,9 @@ function split(args: readonly string[]): Split {
       if (options[option].kind.placeholder === "") {
         result.given.set(option, inline ?? "true");
       } else if (inline !== undefined) {
-        give(result.given, option, inline);
+        setOption(result.given, option, inline);
       } else if (next !== undefined && next !== "--" && !isFlag(next)) {
-        give(result.given, option, next);
+        setOption(result.given, option, next);
         i++;
       } else if (!args.some((other) => /^--?(h|help)$/.test(other))) {
         throw new CommandError(`--${option} needs a value: ${options[option].kind.bound}.`, 2);
@@ -115,7 +115,7 @@ function split(args: readonly string[]): Split {
   return result;
 }
 
-function give(given: Map<OptionName, string>, name: OptionName, value: string): void {
+function setOption(given: Map<OptionName, string>, name: OptionName, value: string): void {
   const { kind }: Option<unknown> = options[name];
   const before = kind.isRepeatable === true ? given.get(name) : undefined;
   given.set(name, before === undefined ? value : `${before}\n${value}`);

@@ -74,7 +74,7 @@ export const optionalMachine: Kind<string> = {
   schema: v.pipe(v.string(), v.regex(machinePattern)),
 };
 
-export function whole(min: number, max: number): Kind<number> {
+export function integer(min: number, max: number): Kind<number> {
   return {
     placeholder: "N",
     unit: "",
@@ -323,7 +323,7 @@ export const httpUrl: Kind<string> = {
 };
 
 /** Strips the credentials and query from a valid URL, so that it is safe to print. */
-export function shownUrl(url: string): string {
+export function redactedUrl(url: string): string {
   const { protocol, host, pathname } = new URL(url);
   return `${protocol}//${host}${pathname}`.replace(/\/+$/, "");
 }

@@ -5,10 +5,10 @@ import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { CommandError } from "../args/command-error.ts";
 import { options, type Values } from "../args/options.ts";
-import { shownUrl } from "../args/values.ts";
+import { redactedUrl } from "../args/values.ts";
 import { printable } from "../terminal/printable.ts";
 import type { Terminal } from "../terminal/terminal.ts";
-import { callTls } from "./tls.ts";
+import { readClientTls } from "./tls.ts";
 
 /** A command's stdout and stderr. Each promise resolves once the text has been written. */
 export interface Output {
@@ -24,7 +24,7 @@ export interface ClientContext extends Output {
 }
 
 /** Prints a command's result as text or, with `--output json`, as one line of JSON. */
-export function answer({ out, values }: ClientContext, data: object, words: string): Promise<void> {
+export function printResult({ out, values }: ClientContext, data: object, words: string): Promise<void> {
   return out(values.json ? `${JSON.stringify(data)}\n` : words);
 }
 
@@ -44,7 +44,7 @@ export class UnreachableError extends CommandError {
   }
 }
 
-export interface AskOptions {
+export interface NodeRequestOptions {
   /** Status codes besides 200 that are not errors. */
   readonly accepted?: readonly number[];
   /** Default: `--url`. */
@@ -53,42 +53,42 @@ export interface AskOptions {
   readonly timeoutMs?: number;
 }
 
-export interface RawAnswer {
+export interface RawResponse {
   readonly status: number;
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
 }
 
-type Asking = Pick<ClientContext, "values" | "runtime">;
+type RequestContext = Pick<ClientContext, "values" | "runtime">;
 
 /** Larger than any response from a node. */
-const answerSizeBytesMax = 128 * 1024 * 1024;
+const responseSizeBytesMax = 128 * 1024 * 1024;
 
 /**
  * Sends a request and parses the JSON response; the timeout covers both. Throws a {@link CommandError} with
  * exit code 1 for an unexpected status, a missing response, or a server that isn't a ringcache node.
  */
-export async function ask(
-  context: Asking,
+export async function requestJson(
+  context: RequestContext,
   method: string,
   path: string,
-  options: AskOptions = {},
+  options: NodeRequestOptions = {},
 ): Promise<HttpReply> {
   const { status, body } = await exchange(context, method, path, undefined, options);
-  return jsonAnswer(context, status, body, options);
+  return parseJsonResponse(context, status, body, options);
 }
 
-/** Parses a node's JSON response. Throws like {@link ask}. */
-export function jsonAnswer(
-  { values }: Pick<Asking, "values">,
+/** Parses a node's JSON response. Throws like {@link requestJson}. */
+export function parseJsonResponse(
+  { values }: Pick<RequestContext, "values">,
   status: number,
   bytes: Buffer,
-  { url = values.url, accepted = [] }: AskOptions = {},
+  { url = values.url, accepted = [] }: NodeRequestOptions = {},
 ): HttpReply {
   const body = parseObject(bytes.toString("utf8"));
   if (body === undefined) {
     throw new CommandError(
-      `The server at ${shownUrl(url)} is not a ringcache node (HTTP status ${status}).`,
+      `The server at ${redactedUrl(url)} is not a ringcache node (HTTP status ${status}).`,
       1,
     );
   }
@@ -101,12 +101,12 @@ export function jsonAnswer(
  * arrives.
  */
 export async function exchange(
-  { values, runtime }: Asking,
+  { values, runtime }: RequestContext,
   method: string,
   path: string,
   body?: Buffer,
-  { url = values.url, timeoutMs = values.timeout }: AskOptions = {},
-): Promise<RawAnswer> {
+  { url = values.url, timeoutMs = values.timeout }: NodeRequestOptions = {},
+): Promise<RawResponse> {
   let timedOut = false;
   // Not `fetch`, which normalizes the path and would treat the key `..` as the parent segment.
   const isSecure = url.startsWith("https:");
@@ -117,22 +117,22 @@ export async function exchange(
     ...(values.user !== "" && { Authorization: `Basic ${Buffer.from(values.user).toString("base64")}` }),
   };
   const target = { method, path: pathname.replace(/\/$/, "") + path, headers };
-  const req = request(url, isSecure ? { ...target, ...(await callTls(values)) } : target);
+  const req = request(url, isSecure ? { ...target, ...(await readClientTls(values)) } : target);
   const timer = runtime.after(timeoutMs, () => {
     timedOut = true;
     req.destroy();
   });
   try {
-    return await new Promise<RawAnswer>((resolve, reject) => {
+    return await new Promise<RawResponse>((resolve, reject) => {
       req.on("error", reject);
       req.on("response", (response) => receive(response).then(resolve, reject));
       req.end(body);
     });
   } catch (error) {
     throw timedOut
-      ? new UnreachableError(`No answer from ${shownUrl(url)} within ${Math.ceil(timeoutMs)}ms.`, true)
+      ? new UnreachableError(`No answer from ${redactedUrl(url)} within ${Math.ceil(timeoutMs)}ms.`, true)
       : new UnreachableError(
-          `No node can be reached at ${shownUrl(url)}: ${reasonOf(error, isSecure)}.${adviceFor(url)}`,
+          `No node can be reached at ${redactedUrl(url)}: ${reasonOf(error, isSecure)}.${adviceFor(url)}`,
           false,
           { cause: error },
         );
@@ -148,12 +148,12 @@ function adviceFor(url: string): string {
     : "";
 }
 
-async function receive(response: IncomingMessage): Promise<RawAnswer> {
+async function receive(response: IncomingMessage): Promise<RawResponse> {
   const chunks: Buffer[] = [];
   let sizeBytes = 0;
   for await (const chunk of response as AsyncIterable<Buffer>) {
     sizeBytes += chunk.length;
-    if (sizeBytes > answerSizeBytesMax) throw new Error("the response is too large");
+    if (sizeBytes > responseSizeBytesMax) throw new Error("the response is too large");
     chunks.push(chunk);
   }
   const { statusCode = 0, headers } = response;

@@ -1,7 +1,7 @@
 /** Lets the everyday commands reach `ringcache dev` without `--url`. */
 
 import { type CommandName, options } from "../args/options.ts";
-import { ask, type ClientContext, UnreachableError } from "./client.ts";
+import { type ClientContext, requestJson, UnreachableError } from "./client.ts";
 
 /** Administrative commands never guess their target. */
 export const commandsThatFindDev: readonly CommandName[] = [
@@ -31,7 +31,7 @@ async function probe(
   url: string,
 ): Promise<"dev" | "node" | "none" | "unknown"> {
   try {
-    const { body } = await ask({ values: { ...values, user: "" }, runtime }, "GET", "/health", {
+    const { body } = await requestJson({ values: { ...values, user: "" }, runtime }, "GET", "/health", {
       url,
       timeoutMs,
     });

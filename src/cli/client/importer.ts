@@ -81,9 +81,9 @@ export class Importer {
   }
 
   async #post<T>(request: () => [query: string, body: Buffer]): Promise<T> {
-    const reply = await this.#retries.until((url) => {
+    const reply = await this.#retries.retry((url) => {
       const [query, body] = request();
-      return this.#retries.ask(url, `/import?${query}`, body);
+      return this.#retries.post(url, `/import?${query}`, body);
     });
     return JSON.parse(reply.toString("utf8")) as T;
   }

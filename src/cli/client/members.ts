@@ -2,11 +2,11 @@
 import { mergeWarnings } from "../../cache/reports/cluster-warnings.ts";
 import type { Samples, StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
-import { shownUrl } from "../args/values.ts";
-import { ask, type ClientContext, UnreachableError } from "./client.ts";
+import { redactedUrl } from "../args/values.ts";
+import { type ClientContext, requestJson, UnreachableError } from "./client.ts";
 
 /** Timeout per member when there are several, so that time remains to try the next one. */
-const answerMsMax = 2_000;
+const memberTimeoutMs = 2_000;
 /** The maximum number of members tried in one call. */
 const triesMax = 8;
 
@@ -41,14 +41,14 @@ export class Members {
   async status(leftMs: number): Promise<StatusReport> {
     const { runtime } = this.#context;
     const untilMs = runtime.monotonicMs() + leftMs;
-    const eachMsMax = this.#candidates.length === 1 ? leftMs : answerMsMax;
+    const eachMsMax = this.#candidates.length === 1 ? leftMs : memberTimeoutMs;
     let first: unknown;
     for (const url of this.#candidates.slice(0, triesMax)) {
       const timeoutMs = Math.min(untilMs - runtime.monotonicMs(), eachMsMax);
       if (timeoutMs <= 0) break;
       try {
         const report = await this.#statusAt(url, timeoutMs);
-        this.#learn(url, report);
+        this.#updateCandidates(url, report);
         return report;
       } catch (error) {
         if (!(error instanceof CommandError)) throw error;
@@ -59,19 +59,19 @@ export class Members {
     }
     throw (
       first ??
-      new UnreachableError(`No answer from ${shownUrl(this.url)} within ${Math.ceil(leftMs)}ms.`, true)
+      new UnreachableError(`No answer from ${redactedUrl(this.url)} within ${Math.ceil(leftMs)}ms.`, true)
     );
   }
 
   async #statusAt(url: string, timeoutMs: number): Promise<StatusReport> {
-    const { body } = await ask(this.#context, "GET", "/status", { url, timeoutMs });
+    const { body } = await requestJson(this.#context, "GET", "/status", { url, timeoutMs });
     if (!Array.isArray(body.members))
-      throw new CommandError(`The server at ${shownUrl(url)} is not a ringcache node.`, 1);
+      throw new CommandError(`The server at ${redactedUrl(url)} is not a ringcache node.`, 1);
     const report = body as unknown as StatusReport;
     this.#clusterName ??= report.platform;
     if (report.platform !== this.#clusterName) {
       throw new CommandError(
-        `The node at ${shownUrl(url)} belongs to cluster "${report.platform}", not "${this.#clusterName}".`,
+        `The node at ${redactedUrl(url)} belongs to cluster "${report.platform}", not "${this.#clusterName}".`,
         1,
       );
     }
@@ -79,7 +79,7 @@ export class Members {
   }
 
   /** Fetches the status, all nodes' warnings and the samples. Takes at most twice `leftMs`. */
-  async look(leftMs: number): Promise<{ report: StatusReport; samples: Samples }> {
+  async snapshot(leftMs: number): Promise<{ report: StatusReport; samples: Samples }> {
     const report = await this.status(leftMs);
     const [samples, collected] = await Promise.all([this.samples(leftMs), this.#warnings(leftMs)]);
     const warnings = collected ?? warningsOfSamples(report, samples);
@@ -89,7 +89,7 @@ export class Members {
   /** Undefined if the member is older than 0.4.0, or doesn't answer. */
   async #warnings(timeoutMs: number): Promise<readonly string[] | undefined> {
     try {
-      const { body } = await ask(this.#context, "GET", "/warnings", { url: this.url, timeoutMs });
+      const { body } = await requestJson(this.#context, "GET", "/warnings", { url: this.url, timeoutMs });
       return Array.isArray(body.warnings) ? body.warnings : undefined;
     } catch (error) {
       if (error instanceof CommandError) return undefined;
@@ -100,7 +100,7 @@ export class Members {
   /** Fetches all nodes' metric samples from the member that last responded. Empty if the request fails. */
   async samples(timeoutMs: number): Promise<Samples> {
     try {
-      const { body } = await ask(this.#context, "GET", "/cluster", { url: this.url, timeoutMs });
+      const { body } = await requestJson(this.#context, "GET", "/cluster", { url: this.url, timeoutMs });
       // No prototype, so that a node id such as `constructor` doesn't find an inherited property.
       return Object.assign(Object.create(null), body.samples) as Samples;
     } catch (error) {
@@ -112,7 +112,7 @@ export class Members {
   /**
    * Updates the candidates from a report. The original --url is always kept, because that node may come back.
    */
-  #learn(url: string, { members }: StatusReport): void {
+  #updateCandidates(url: string, { members }: StatusReport): void {
     // Either all nodes of a cluster use TLS or none does.
     const { protocol } = new URL(url);
     const living = members

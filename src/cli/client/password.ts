@@ -17,8 +17,8 @@ const erase = new Set(["\x7f", "\b"]);
  */
 export async function askPassword(terminal: Terminal, question: string, isNew = false): Promise<Buffer> {
   if (!terminal.stdin.isTTY) return await firstLine(terminal.stdin);
-  const password = await typed(terminal, question);
-  if (isNew && password !== (await typed(terminal, "Repeat password: "))) {
+  const password = await promptHidden(terminal, question);
+  if (isNew && password !== (await promptHidden(terminal, "Repeat password: "))) {
     throw new CommandError("The passwords don't match.", 1);
   }
   return Buffer.from(password);
@@ -39,7 +39,7 @@ async function firstLine(stdin: NodeJS.ReadStream): Promise<Buffer> {
 }
 
 /** Prompts for a line without echoing it. */
-function typed({ stdin, stderr }: Terminal, question: string): Promise<string> {
+function promptHidden({ stdin, stderr }: Terminal, question: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let password = "";
     const end = (): void => {

@@ -19,7 +19,7 @@ export interface ReadOptions {
 }
 
 export function readPartition(partition: number, options: ReadOptions): Promise<PartitionSnapshot> {
-  return options.retries.until((url) => readOnce(url, partition, options));
+  return options.retries.retry((url) => readOnce(url, partition, options));
 }
 
 async function readOnce(
@@ -32,7 +32,7 @@ async function readOnce(
   try {
     for (let id = ""; ; ) {
       const path = `/export?partition=${partition}${id === "" ? "" : `&id=${id}`}`;
-      const chunk = decodeChunk(await retries.ask(url, path));
+      const chunk = decodeChunk(await retries.post(url, path));
       if (chunk.kind === "failed") {
         throw new TransientError(`Partition ${partition} can't be read: ${chunk.bytes.toString("utf8")}.`, 1);
       }

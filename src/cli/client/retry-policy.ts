@@ -2,7 +2,7 @@
 import { messageOf } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import { CommandError } from "../args/command-error.ts";
-import { type ClientContext, exchange, jsonAnswer, UnreachableError } from "./client.ts";
+import { type ClientContext, exchange, parseJsonResponse, UnreachableError } from "./client.ts";
 import { Members } from "./members.ts";
 
 const pauseMsMin = 50;
@@ -11,14 +11,14 @@ const pauseMsMax = 1_000;
 /** A failure that may not recur on a retry. */
 export class TransientError extends CommandError {}
 
-type Asking = Pick<ClientContext, "values" | "runtime">;
+type RequestContext = Pick<ClientContext, "values" | "runtime">;
 
 export class RetryPolicy {
-  readonly #context: Asking;
+  readonly #context: RequestContext;
   readonly #members: Members;
   #hasAnswered = false;
 
-  constructor(context: Asking) {
+  constructor(context: RequestContext) {
     this.#context = context;
     this.#members = new Members(context);
   }
@@ -27,7 +27,7 @@ export class RetryPolicy {
    * Calls `step` with a member's URL and retries until `--timeout` expires. Connection errors are retried
    * only if a node has responded before.
    */
-  async until<T>(step: (url: string) => Promise<T>): Promise<T> {
+  async retry<T>(step: (url: string) => Promise<T>): Promise<T> {
     const { runtime, values } = this.#context;
     const endMs = runtime.monotonicMs() + values.timeout;
     for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
@@ -35,9 +35,9 @@ export class RetryPolicy {
         return await step(this.#members.url);
       } catch (error) {
         const leftMs = endMs - runtime.monotonicMs();
-        const mayPass =
+        const isRetryable =
           error instanceof TransientError || (error instanceof UnreachableError && this.#hasAnswered);
-        if (!mayPass || leftMs <= 0) throw error;
+        if (!isRetryable || leftMs <= 0) throw error;
         await sleep(runtime, Math.min(pauseMs, leftMs));
         // Fail over to another member.
         if (error instanceof UnreachableError) await this.#members.status(leftMs).catch(() => undefined);
@@ -46,12 +46,12 @@ export class RetryPolicy {
   }
 
   /** Sends a POST and returns the body of a 200 response. Throws a {@link TransientError} for a 503. */
-  async ask(url: string, path: string, body?: Buffer): Promise<Buffer> {
+  async post(url: string, path: string, body?: Buffer): Promise<Buffer> {
     const answer = await exchange(this.#context, "POST", path, body, { url });
     this.#hasAnswered = true;
     if (answer.status === 200) return answer.body;
     try {
-      jsonAnswer(this.#context, answer.status, answer.body, { url });
+      parseJsonResponse(this.#context, answer.status, answer.body, { url });
     } catch (error) {
       throw answer.status === 503 ? new TransientError(messageOf(error), 1) : error;
     }

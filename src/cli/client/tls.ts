@@ -52,7 +52,7 @@ export function schemeOf(api: "http" | "redis", values: Values): string {
 }
 
 /** The files for a TLS client, from the options that start with `prefix`. */
-export async function callTls(
+export async function readClientTls(
   values: Values,
   prefix: "tls" | "remote" = "tls",
 ): Promise<Pick<RequestOptions, "ca" | "cert" | "key">> {

@@ -3,7 +3,7 @@ import { thisRelease } from "../../config/release.ts";
 import { BackupWriter } from "../../disk/backup-file.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { openTarget } from "../client/backup-files.ts";
-import { answer, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult } from "../client/client.ts";
 import { readPartition } from "../client/read-partition.ts";
 import { RetryPolicy } from "../client/retry-policy.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
@@ -27,7 +27,7 @@ export async function backup(context: ClientContext): Promise<number> {
     // The standard output may be the backup itself.
     const out = target.isStdout ? context.err : context.out;
     const data = { entries, partitions, size_bytes: sizeBytes };
-    await answer({ ...context, out }, data, `Saved ${what} in ${formatDuration(tookMs)}.\n`);
+    await printResult({ ...context, out }, data, `Saved ${what} in ${formatDuration(tookMs)}.\n`);
     return 0;
   } catch (error) {
     await target.abandon();

@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { messageOf } from "../../base/errors.ts";
 import { CommandError } from "../args/command-error.ts";
-import { answer, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult } from "../client/client.ts";
 import { replaceFile } from "../client/replace-file.ts";
 
 const certificateMode = 0o644;
@@ -32,7 +32,7 @@ export async function cert(context: ClientContext): Promise<number> {
   const made = await makeCertificate(values.dir, names);
   const { ca, cert, key } = made;
   const files = `--tls-cert ${cert} --tls-key ${key}`;
-  await answer(
+  await printResult(
     context,
     made,
     `${cert} is for ${names.join(", ")}, with its key in ${key}. ${ca} signed it.

@@ -23,7 +23,7 @@ import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycl
 import { explainLoading } from "../node/loading.ts";
 import { createLog, type RootLog } from "../node/log.ts";
 import { clientsPerPort, httpLimits } from "../node/node-config.ts";
-import { isOpen, warnIfProtected } from "../node/protected.ts";
+import { allowsRemoteClients, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
 import { type FileContext, openRedisPassword } from "../node/secret-files.ts";
@@ -65,9 +65,9 @@ export async function dev(values: Values, files: OptionFiles, runtime: Runtime):
   exitOnInternalError(log);
   const stop = listenForStop(runtime, log);
   const reloads = listenForReload(log);
-  onTerminalClosed(() => stop.ask("SIGHUP"));
+  onTerminalClosed(() => stop.request("SIGHUP"));
   const opened: Opened = { servers: [], nodes: [] };
-  let nodes: Reached[];
+  let nodes: NodeAddresses[];
   try {
     nodes = await startNodes(values, { files, reloads, runtime, log }, sink, opened);
   } catch (error) {
@@ -75,9 +75,9 @@ export async function dev(values: Values, files: OptionFiles, runtime: Runtime):
     throw error;
   }
   warnIfProtected(values, log);
-  sink.write(whatToTry(nodes, values["tls-ca"], howToJoin(opened.store?.path, values.platform)));
+  sink.write(gettingStartedText(nodes, values["tls-ca"], howToJoin(opened.store?.path, values.platform)));
   fixHeapGrowth();
-  await stop.asked;
+  await stop.requested;
   await stopWithin(runtime, log, closingMs, () => closeAll(opened));
   const left = values.data === "" ? "gone" : `in ${values.data}`;
   sink.write(`Stopped ${values.nodes} ${values.nodes === 1 ? "node" : "nodes"}; the data is ${left}.\n`);
@@ -89,14 +89,14 @@ async function startNodes(
   context: FileContext & { readonly log: RootLog },
   sink: LogSink,
   opened: Opened,
-): Promise<Reached[]> {
+): Promise<NodeAddresses[]> {
   const { reloads, runtime } = context;
   const log: RootLog = context.log;
   const spans = await findSpans(log);
   const users = await openUsers(values.users, context);
   const redisUsers = users ?? (await openRedisPassword(values, context));
   const open: (HttpApi | RedisServer)[] = [];
-  const ofProcess = new ProcessExposition(runtime, { log: sink, servers: open });
+  const processMetrics = new ProcessExposition(runtime, { log: sink, servers: open });
   const endpoints: Endpoints[] = [];
   const pages = dashboardPages(runtime);
   const tls = await openServerTls(values, runtime, log);
@@ -114,7 +114,7 @@ async function startNodes(
       port: 0,
       redis: undefined,
       node: undefined,
-      closings: [],
+      closers: [],
     };
     const node = (): CacheNode | undefined => endpointsOfNode.node;
     const http = await startHttp({
@@ -125,11 +125,11 @@ async function startNodes(
       log,
       runtime,
       users,
-      isInsecure: isOpen(values),
+      isInsecure: allowsRemoteClients(values),
       hosts: values.host,
       isDev: true,
       limits: httpLimits(values["request-deadline"], clientsMax),
-      moreMetrics: () => ofProcess.text(),
+      moreMetrics: () => processMetrics.text(),
       pages,
       control: nodeControl(
         values,
@@ -142,7 +142,7 @@ async function startNodes(
     open.push(http);
     opened.servers.push(() => http.close());
     endpointsOfNode.port = http.port;
-    endpointsOfNode.closings.push(() => http.close());
+    endpointsOfNode.closers.push(() => http.close());
     endpoints.push(endpointsOfNode);
     const ring = (): RingView | undefined => node()?.ring;
     const redis = await openRedis(
@@ -158,7 +158,7 @@ async function startNodes(
     slots.http.redisPort = redis.port;
     open.push(redis);
     opened.servers.push(() => redis.close());
-    endpointsOfNode.closings.push(() => redis.close());
+    endpointsOfNode.closers.push(() => redis.close());
     endpointsOfNode.redis = redis;
   }
   const host = values.http.host === "" ? "localhost" : values.http.host;
@@ -192,7 +192,7 @@ async function startNodes(
         peerHost: "127.0.0.1",
         advertiseHost: "127.0.0.1",
         advertiseHttp: formatAddress({ host, port }),
-        advertiseRedisCluster: reachedHere(redis?.cluster),
+        advertiseRedisCluster: localAddressOf(redis?.cluster),
         requestDeadlineMs: values["request-deadline"],
         heartbeatMs: values.heartbeat,
         leaseMs: values.lease,
@@ -210,7 +210,7 @@ async function startNodes(
       logControl: log.control,
       data: dataOf(values, slots.http.nodeId, log, (look) => explainLoading(slots, look)),
     });
-    slots.fill(node);
+    slots.attach(node);
     endpointsOfNode.node = node;
   };
   const returning = await returningNodes(
@@ -231,12 +231,12 @@ async function startNodes(
   await first?.ring.waitForPartitions(settleMs).catch(() => undefined);
   return endpoints.map(({ port, redis }) => ({
     url: `${schemeOf("http", values)}${formatAddress({ host, port })}`,
-    redis: reachedHere(redis),
+    redis: localAddressOf(redis),
   }));
 }
 
 /** A server's `host:port` for local clients. Empty if the server is off. */
-function reachedHere(endpoint: Address | undefined): string {
+function localAddressOf(endpoint: Address | undefined): string {
   return endpoint === undefined
     ? ""
     : formatAddress({ host: endpoint.host || "localhost", port: endpoint.port });
@@ -249,21 +249,21 @@ interface Endpoints {
   port: number;
   redis: RedisServer | undefined;
   node: CacheNode | undefined;
-  readonly closings: Close[];
+  readonly closers: Close[];
 }
 
 /** Drains and stops one node while the others keep running. */
-async function leave({ node, closings }: Endpoints, log: Log): Promise<void> {
+async function leave({ node, closers }: Endpoints, log: Log): Promise<void> {
   if (node === undefined || node.ring.state !== "open") return;
   log.info({ event: "stopping", by: "drain" }, "leaving the ring");
   await node.evacuate();
-  await Promise.all(closings.map((close) => close()));
+  await Promise.all(closers.map((close) => close()));
   await node.leave();
   log.info({ event: "stopped" }, "stopped");
 }
 
 /** A node's addresses. `redis` is `host:port`, or empty if the Redis server is off. */
-interface Reached {
+interface NodeAddresses {
   readonly url: string;
   readonly redis: string;
 }
@@ -284,7 +284,7 @@ From an application on this machine:
  * The getting-started text, with commands that can be pasted. `ca` is the CA bundle to trust if the servers
  * use TLS.
  */
-function whatToTry(nodes: readonly Reached[], ca: string, joining: string): string {
+function gettingStartedText(nodes: readonly NodeAddresses[], ca: string, joining: string): string {
   const urls = nodes.map(({ url }) => url);
   const [first = ""] = urls;
   const second = urls[1] ?? first;

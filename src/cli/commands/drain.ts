@@ -2,19 +2,19 @@ import { keepAlive, sleep } from "../../base/runtime.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
 import { canHoldReplicas } from "../../ring/membership/replica-places.ts";
 import { CommandError } from "../args/command-error.ts";
-import { answer, ask, type ClientContext, UnreachableError } from "../client/client.ts";
+import { type ClientContext, printResult, requestJson, UnreachableError } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
 /** Timeout for getting a status report from any member. */
-const lookMsMax = 10_000;
+const statusTimeoutMs = 10_000;
 /**
  * Timeout of one long poll for the end of the drain. The node closes a request that waits for two minutes.
  */
 const waitMsMax = 60_000;
 /** How long to wait for the node's final response once it has left. The node sends it before leaving. */
-const lastWordMs = 1_000;
+const outcomeWaitMs = 1_000;
 
 /** The response to `POST /drain`. */
 interface Accepted {
@@ -24,7 +24,7 @@ interface Accepted {
 }
 
 /** Whether the node reported a complete handover. `unknown` if it exited without a final response. */
-type LastWord = "drained" | "cut-short" | "unknown";
+type DrainOutcome = "drained" | "cut-short" | "unknown";
 
 /** `ringcache drain`: exits with code 0 once the node has handed everything over and left. */
 export async function drain(context: ClientContext): Promise<number> {
@@ -47,7 +47,7 @@ class Drain {
   /** The number of partitions and replicas to hand over, at the start and at the last poll. */
   #total = 0;
   #left = 0;
-  #over = false;
+  #isFinished = false;
 
   constructor(context: ClientContext) {
     const { runtime, terminal } = context;
@@ -66,28 +66,31 @@ class Drain {
     // Get the member list first: the node may be gone by the time its drain response has been read.
     const first = await this.#members.status(values.timeout);
     const isAlone = first.members.filter(({ dead, leaving }) => dead === "" && !leaving).length <= 1;
-    const { body } = await ask(this.#context, "POST", "/drain", { accepted: [202] });
+    const { body } = await requestJson(this.#context, "POST", "/drain", { accepted: [202] });
     const { node, partitions, backups } = body as unknown as Accepted;
     this.#node = node;
     this.#total = partitions + backups;
-    const word = this.#lastWord();
-    await this.#untilItHasLeft(memberOf(first, node)?.peer);
-    const said = await Promise.race([word, sleep(runtime, lastWordMs).then((): LastWord => "unknown")]);
+    const pendingOutcome = this.#awaitOutcome();
+    await this.#waitUntilLeft(memberOf(first, node)?.peer);
+    const outcome = await Promise.race([
+      pendingOutcome,
+      sleep(runtime, outcomeWaitMs).then((): DrainOutcome => "unknown"),
+    ]);
     this.#progress.clear();
     if (first.clients?.some(({ id }) => id === node) === true) {
-      await answer(
+      await printResult(
         this.#context,
         { node, left: true },
         `${node} has left: it was a client and held no data.\n`,
       );
       return 0;
     }
-    if (!isAlone) this.#check(said);
+    if (!isAlone) this.#check(outcome);
     const what = isAlone
       ? `it was the last node, so its entries are ${memberOf(first, node)?.disk ? "on its disk only" : "gone"}`
       : `${held(this.#total)} handed over in ${formatDuration(this.#elapsedMs)}`;
     const handedOver = isAlone ? 0 : this.#total;
-    await answer(
+    await printResult(
       this.#context,
       { node, left: true, handed_over: handedOver },
       `${node} has left: ${what}.\n`,
@@ -101,15 +104,15 @@ class Drain {
   }
 
   end(): void {
-    this.#over = true;
+    this.#isFinished = true;
     this.#progress.clear();
   }
 
   /** Throws unless the node handed everything over. */
-  #check(said: LastWord): void {
-    if (said === "drained" || (said === "unknown" && this.#left === 0)) return;
+  #check(outcome: DrainOutcome): void {
+    if (outcome === "drained" || (outcome === "unknown" && this.#left === 0)) return;
     throw new CommandError(
-      said === "cut-short"
+      outcome === "cut-short"
         ? `${this.#node} has left, but its --drain-timeout expired before everything was handed over: ${held(this.#left)} left.`
         : `${this.#node} exited before completing the handover: ${held(this.#left)} left at its last report.`,
       1,
@@ -117,11 +120,11 @@ class Drain {
   }
 
   /** Resolves when the node is no longer a member, or no member responds. */
-  async #untilItHasLeft(peer: string | undefined): Promise<void> {
+  async #waitUntilLeft(peer: string | undefined): Promise<void> {
     const { values, runtime } = this.#context;
     this.#left = this.#total;
     for (;;) {
-      const report = await this.#look();
+      const report = await this.#fetchStatus();
       const self = report && memberOf(report, this.#node);
       // A different peer address means a new process, and a dead node hands nothing over.
       if (self === undefined || self.peer !== peer || self.dead !== "") return;
@@ -140,19 +143,21 @@ class Drain {
   }
 
   /** Returns undefined if no member responds. */
-  async #look(): Promise<StatusReport | undefined> {
+  async #fetchStatus(): Promise<StatusReport | undefined> {
     try {
-      return await this.#members.status(lookMsMax);
+      return await this.#members.status(statusTimeoutMs);
     } catch (error) {
       if (error instanceof CommandError) return undefined;
       throw error;
     }
   }
 
-  async #lastWord(): Promise<LastWord> {
-    while (!this.#over) {
+  async #awaitOutcome(): Promise<DrainOutcome> {
+    while (!this.#isFinished) {
       try {
-        const { body } = await ask(this.#context, "POST", "/drain?wait=true", { timeoutMs: waitMsMax });
+        const { body } = await requestJson(this.#context, "POST", "/drain?wait=true", {
+          timeoutMs: waitMsMax,
+        });
         return body.drained === true ? "drained" : "cut-short";
       } catch (error) {
         if (!(error instanceof CommandError)) throw error;

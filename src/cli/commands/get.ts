@@ -1,5 +1,5 @@
 import { CommandError } from "../args/command-error.ts";
-import { type ClientContext, exchange, jsonAnswer } from "../client/client.ts";
+import { type ClientContext, exchange, parseJsonResponse } from "../client/client.ts";
 import { printable } from "../terminal/printable.ts";
 
 /** `ringcache get KEY [--raw]`. In JSON output, invalid UTF-8 becomes U+FFFD. */
@@ -17,7 +17,7 @@ export async function get(context: ClientContext): Promise<number> {
     else await context.out(raw ? body : Buffer.concat([body, Buffer.from("\n")]));
     return 0;
   }
-  const { found } = jsonAnswer(context, status, body, { accepted: [404] }).body;
+  const { found } = parseJsonResponse(context, status, body, { accepted: [404] }).body;
   if (found !== false)
     throw new CommandError("This node has no /entries route: use a node of 0.2.0 or later.", 1);
   if (context.values.json) await context.out('{"found":false}\n');

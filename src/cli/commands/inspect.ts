@@ -4,7 +4,7 @@ import type { ExportMetadata } from "../../cache/exports/exported-partition.ts";
 import { type BackupAbout, BackupReader } from "../../disk/backup-file.ts";
 import { type Attic, type AtticFile, listAttic } from "../client/attic.ts";
 import { type Source, withSource } from "../client/backup-files.ts";
-import { answer, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult } from "../client/client.ts";
 import { printable } from "../terminal/printable.ts";
 import { Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
@@ -42,7 +42,7 @@ async function inspectFile(path: string, context: ClientContext): Promise<number
     ["size", formatBytes(sizeBytes)],
   ];
   const words = lines.map(([name, value]) => `${name!.padEnd(16)}${value}\n`).join("");
-  await answer(context, { ...known, entries_by_partition: entries }, words);
+  await printResult(context, { ...known, entries_by_partition: entries }, words);
   return 0;
 }
 
@@ -67,7 +67,7 @@ async function inspectAttic(attic: Attic, context: ClientContext): Promise<numbe
   files.sort((a, b) => b.at_ms - a.at_ms);
   const entries = files.reduce((sum, file) => sum + file.entries, 0);
   const words = files.length === 0 ? `${attic.folder} is empty.\n` : tableOf(files);
-  await answer(context, { folder: attic.folder, entries, files }, words);
+  await printResult(context, { folder: attic.folder, entries, files }, words);
   return exitCode;
 }
 

@@ -1,6 +1,6 @@
 import type { KeyPage, KeySummary } from "../../http/keys/browse.ts";
 import { CommandError } from "../args/command-error.ts";
-import { type ClientContext, exchange, jsonAnswer } from "../client/client.ts";
+import { type ClientContext, exchange, parseJsonResponse } from "../client/client.ts";
 import { printable } from "../terminal/printable.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
@@ -29,9 +29,9 @@ export async function keys(context: ClientContext): Promise<number> {
 async function fetchPage(context: ClientContext, match: string, cursor: number): Promise<KeyPage> {
   const query = new URLSearchParams({ match, db: String(context.values.db), cursor: String(cursor) });
   const { status, body } = await exchange(context, "GET", `/keys?${query}`);
-  if (!Array.isArray(jsonAnswer(context, status, body, { accepted: [404] }).body.keys))
+  if (!Array.isArray(parseJsonResponse(context, status, body, { accepted: [404] }).body.keys))
     throw new CommandError("This node has no /keys route: use a node of 0.3.0 or later.", 1);
-  // `jsonAnswer` escapes strings, which would change the keys in JSON output.
+  // `parseJsonResponse` escapes strings, which would change the keys in JSON output.
   return JSON.parse(body.toString());
 }
 

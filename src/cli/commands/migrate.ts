@@ -4,7 +4,7 @@ import { globOf } from "../../cache/operations/types/glob.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
 import { clientKey, databaseOf } from "../../storage/databases.ts";
 import { CommandError } from "../args/command-error.ts";
-import { answer, ask, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 import { Deployment } from "../migration/deployment.ts";
 import { nodeEndpoint, remoteEndpoint } from "../migration/endpoints.ts";
@@ -108,7 +108,7 @@ async function runAndReport(context: ClientContext, plan: Plan): Promise<number>
     for (const name of signals) process.off(name, interrupt);
     progress.clear();
   }
-  await answer(context, summary, summary.text(runtime.monotonicMs() - startMs));
+  await printResult(context, summary, summary.text(runtime.monotonicMs() - startMs));
   return summary.isComplete ? 0 : 1;
 }
 
@@ -119,7 +119,7 @@ async function run(context: ClientContext, options: Plan & MigrationOptions): Pr
   if (staleness !== undefined) summary.errors.push(`The source ${staleness}.`);
   const before = await evictionCounters(context, options);
   for (const pair of databases) {
-    progress.say(`From ${source.seed.address}/${pair.from} to ${target.seed.address}/${pair.to}`);
+    progress.print(`From ${source.seed.address}/${pair.from} to ${target.seed.address}/${pair.to}`);
     await migration.copy(pair);
   }
   const after = isDryRun ? [] : await evictionCounters(context, options);
@@ -132,7 +132,7 @@ async function run(context: ClientContext, options: Plan & MigrationOptions): Pr
   // A counter that fell was reset.
   const mayHaveEvicted = evicted.some((count) => !(count >= 0));
   if (mayHaveEvicted && !context.values.verify)
-    progress.say("The target doesn't report its evictions, so the copy is verified.");
+    progress.print("The target doesn't report its evictions, so the copy is verified.");
   if (context.values.verify || mayHaveEvicted) for (const pair of databases) await migration.verify(pair);
   if (await source.hasResharded())
     summary.errors.push("Slots of the source moved, so keys may be missing. Repeat the copy.");
@@ -149,7 +149,10 @@ function evictionCounters(context: ClientContext, { target, status }: Plan): Pro
   const ofMembers = members.map(({ http }) =>
     http === ""
       ? Number.NaN
-      : ask(context, "GET", "/stats", { url: `${protocol}//${http}`, timeoutMs: statsTimeoutMs }).then(
+      : requestJson(context, "GET", "/stats", {
+          url: `${protocol}//${http}`,
+          timeoutMs: statsTimeoutMs,
+        }).then(
           ({ body }) => Number(body.total_evicted),
           () => Number.NaN,
         ),

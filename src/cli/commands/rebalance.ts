@@ -1,14 +1,14 @@
 import { keepAlive, sleep } from "../../base/runtime.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
-import { answer, ask, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 import { missingCopies } from "../client/missing-copies.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
 /** Minimum timeout for getting a status report from any member. */
-const lookMsMin = 2_000;
+const statusTimeoutMsMin = 2_000;
 /**
  * Consecutive polls that must show no pending work, because a new partition map takes a moment to reach every
  * node.
@@ -22,25 +22,25 @@ export async function rebalance(context: ClientContext): Promise<number> {
   const fromMs = runtime.monotonicMs();
   const progress = new Progress({ stream: terminal.stderr, runtime, env: terminal.env });
   try {
-    await ask(context, "POST", "/rebalance", { accepted: [202] });
+    await requestJson(context, "POST", "/rebalance", { accepted: [202] });
     const members = new Members(context);
     let total = 0;
     let stablePolls = 0;
     for (;;) {
       const leftMs = values.timeout - (runtime.monotonicMs() - fromMs);
-      const report = await members.status(Math.max(leftMs, lookMsMin));
+      const report = await members.status(Math.max(leftMs, statusTimeoutMsMin));
       const left = report.unsettled_partitions;
       total = Math.max(total, left);
       stablePolls = left === 0 ? stablePolls + 1 : 0;
       if (stablePolls >= stablePollsMin) {
         progress.clear();
-        await answer(context, report, `${whole(report)}\n`);
+        await printResult(context, report, `${describeBalanced(report)}\n`);
         return 0;
       }
       if (total > 0) progress.step({ done: total - left, total, text: "partitions settled" });
       if (leftMs <= 0) {
         throw new CommandError(
-          `Not done within ${formatDuration(values.timeout)}: ${work(report)}. Rebalancing continues in the background.`,
+          `Not done within ${formatDuration(values.timeout)}: ${describeRemaining(report)}. Rebalancing continues in the background.`,
           1,
         );
       }
@@ -52,7 +52,7 @@ export async function rebalance(context: ClientContext): Promise<number> {
   }
 }
 
-function whole(report: StatusReport): string {
+function describeBalanced(report: StatusReport): string {
   const { members, copies } = report;
   const partitions = Object.values(copies).reduce((sum, count) => sum + count, 0);
   const nodes = members.filter(({ dead }) => dead === "").length;
@@ -63,7 +63,7 @@ function whole(report: StatusReport): string {
 }
 
 /** Describes the remaining work. */
-function work(report: StatusReport): string {
+function describeRemaining(report: StatusReport): string {
   const parts = [
     [report.moving_partitions, "moving"],
     [report.copying_partitions, "syncing"],

@@ -7,7 +7,7 @@ import {
 } from "../../ring/recovery/request-recovery.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
-import { answer, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult } from "../client/client.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 
 /** `ringcache recover --cluster ID` and `--cancel`. They talk to the coordination store, because no node is running. */
@@ -34,7 +34,7 @@ async function request(context: ClientContext, coordination: Coordination): Prom
   const { cluster, force, platform } = context.values;
   if (!force) await requireKnownCluster(coordination, platform, cluster);
   await requestRecovery(coordination, platform, cluster, context.runtime);
-  await answer(
+  await printResult(
     context,
     { cluster, platform },
     `Start all nodes together. They will restore cluster ${cluster} from their data folders.\n`,
@@ -46,5 +46,9 @@ async function withdraw(context: ClientContext, coordination: Coordination): Pro
   const cluster = await cancelRecovery(coordination, platform, context.runtime);
   if (cluster === undefined)
     throw new CommandError(`Platform "${platform}" has no pending recovery request in this store.`, 1);
-  await answer(context, { cancelled: cluster, platform }, `Cancelled the recovery of cluster ${cluster}.\n`);
+  await printResult(
+    context,
+    { cancelled: cluster, platform },
+    `Cancelled the recovery of cluster ${cluster}.\n`,
+  );
 }

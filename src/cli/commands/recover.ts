@@ -1,6 +1,6 @@
 import { createInterface } from "node:readline/promises";
 import type { StatusReport } from "../../cache/reports/report.ts";
-import { answer, ask, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 
 /**
  * `ringcache recover [--accept-loss] [NODE...]`: lists the dead nodes that partitions are waiting for, or
@@ -9,19 +9,19 @@ import { answer, ask, type ClientContext } from "../client/client.ts";
  */
 export async function recover(context: ClientContext): Promise<number> {
   const { operands, values } = context;
-  const { body } = await ask(context, "GET", "/status");
+  const { body } = await requestJson(context, "GET", "/status");
   const { members, unowned_partitions: waiting } = body as unknown as StatusReport;
   const dead = members
     .filter((member) => member.dead !== "")
     .map(({ id }) => id)
     .sort();
   if (waiting === 0 && operands.length === 0) {
-    await answer(context, { waiting_partitions: 0, dead }, "No partitions are waiting for a node.\n");
+    await printResult(context, { waiting_partitions: 0, dead }, "No partitions are waiting for a node.\n");
     return 0;
   }
   const state = `${waiting} partitions are unavailable, waiting for ${listOf(dead) || "a node that may have just died"}.`;
   if (!values["accept-loss"]) {
-    await answer(
+    await printResult(
       context,
       { waiting_partitions: waiting, dead },
       `${state}\nStart those nodes with their disks. \`ringcache recover --accept-loss [NODE...]\` abandons nodes that are permanently lost.\n`,
@@ -29,16 +29,16 @@ export async function recover(context: ClientContext): Promise<number> {
     return 1;
   }
   const lost = operands.length > 0 ? operands : dead;
-  if (!(await isMeant(context, state, lost))) return 1;
+  if (!(await confirmLoss(context, state, lost))) return 1;
   for (const node of lost) {
-    const { body } = await ask(context, "POST", `/forget?node=${encodeURIComponent(node)}`);
-    await answer(context, body, `The cluster no longer waits for ${node}.\n`);
+    const { body } = await requestJson(context, "POST", `/forget?node=${encodeURIComponent(node)}`);
+    await printResult(context, body, `The cluster no longer waits for ${node}.\n`);
   }
   return lost.length > 0 ? 0 : 1;
 }
 
 /** Asks for confirmation on a terminal. In a script, the flag alone is enough. */
-async function isMeant(
+async function confirmLoss(
   { terminal: { stdin, stderr } }: ClientContext,
   state: string,
   lost: readonly string[],

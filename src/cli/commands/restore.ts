@@ -7,7 +7,7 @@ import { CommandError } from "../args/command-error.ts";
 import { type Attic, isAtticFile, listAttic } from "../client/attic.ts";
 import { AtticMerge } from "../client/attic-merge.ts";
 import { type Source, withSource } from "../client/backup-files.ts";
-import { answer, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult } from "../client/client.ts";
 import { clockOf, Importer } from "../client/importer.ts";
 import { RestoreTally } from "../client/restore-tally.ts";
 import {
@@ -23,7 +23,7 @@ import { formatDuration, Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
 /** The maximum number of restore units in flight. Reading pauses while others are queued. */
-const underWayMax = 4;
+const inFlightMax = 4;
 
 /**
  * `ringcache restore FILE|FOLDER|-`: exits with code 0 once every entry is restored, has expired, or was
@@ -61,7 +61,11 @@ export async function restore(context: ClientContext): Promise<number> {
     expired,
     ...Object.fromEntries(Object.entries(ofAttics).filter(([, n]) => n > 0)),
   };
-  await answer(context, report, `${tally.summary} in ${formatDuration(runtime.monotonicMs() - fromMs)}.\n`);
+  await printResult(
+    context,
+    report,
+    `${tally.summary} in ${formatDuration(runtime.monotonicMs() - fromMs)}.\n`,
+  );
   if (ofAttics.conflicts > 0) throw new CommandError(tally.conflictReport, 1);
   return 0;
 }
@@ -92,7 +96,7 @@ class Restore {
   readonly #merge: AtticMerge;
   readonly #progress: Progress;
   readonly #waiting: (() => Promise<void>)[] = [];
-  #underWay = 0;
+  #inFlight = 0;
   /** The attic replica that is being read. It is merged once it is complete. */
   #replica: { readonly saved: SavedPartition; readonly entries: AtticEntry[] } | undefined;
   /** Replicas are merged one at a time, because each needs memory for its live partition. */
@@ -128,7 +132,7 @@ class Restore {
       const { attic, ...saved } = this.#replica.saved;
       this.#mergeReplica({ ...saved, ...(attic && { attic: { ...attic, isPartial: true } }) });
     }
-    await this.#until(() => this.#underWay === 0 && this.#waiting.length === 0);
+    await this.#until(() => this.#inFlight === 0 && this.#waiting.length === 0);
     this.#progress.clear();
     // A task's failure takes precedence: it stops the reading, which makes the file look truncated.
     if (this.#failure !== undefined) throw this.#failure;
@@ -159,7 +163,7 @@ class Restore {
   /** Reads more of the file, with backpressure: waits until no task is queued. */
   async #read({ file }: Source, bytes: Buffer, at: number): Promise<number> {
     await this.#until(
-      () => this.#waiting.length === 0 && (this.#replica === undefined || this.#underWay === 0),
+      () => this.#waiting.length === 0 && (this.#replica === undefined || this.#inFlight === 0),
     );
     if (this.#failure !== undefined) return 0;
     const count = await file.read(bytes, at);
@@ -182,8 +186,8 @@ class Restore {
   }
 
   #begin(): void {
-    while (this.#underWay < underWayMax && this.#waiting.length > 0) {
-      this.#underWay++;
+    while (this.#inFlight < inFlightMax && this.#waiting.length > 0) {
+      this.#inFlight++;
       void this.#execute(this.#waiting.shift()!);
     }
   }
@@ -196,7 +200,7 @@ class Restore {
       this.#failure ??= error;
       this.#waiting.length = 0;
     }
-    this.#underWay--;
+    this.#inFlight--;
     this.#begin();
     this.#ended();
   }

@@ -1,6 +1,6 @@
 import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { CommandError } from "../args/command-error.ts";
-import { answer, type ClientContext, exchange, jsonAnswer } from "../client/client.ts";
+import { type ClientContext, exchange, parseJsonResponse, printResult } from "../client/client.ts";
 
 /** `ringcache set KEY VALUE [--ttl SECONDS]`; a VALUE of `-` is read from the standard input. */
 export async function set(context: ClientContext): Promise<number> {
@@ -8,8 +8,8 @@ export async function set(context: ClientContext): Promise<number> {
   const value = text === "-" ? await readValue(context.terminal.stdin) : Buffer.from(text);
   const path = `/entries/${encodeURIComponent(key)}?ttl=${encodeURIComponent(context.values.ttl)}`;
   const reply = await exchange(context, "PUT", path, value);
-  const { body } = jsonAnswer(context, reply.status, reply.body);
-  await answer(context, body, `stored on ${body.node}\n`);
+  const { body } = parseJsonResponse(context, reply.status, reply.body);
+  await printResult(context, body, `stored on ${body.node}\n`);
   return 0;
 }
 

@@ -21,8 +21,8 @@ import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
 import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
 import { createLog } from "../node/log.ts";
-import { clientsPerPort, httpLimits, nodeConfig, reachedAt } from "../node/node-config.ts";
-import { isOpen, warnIfProtected } from "../node/protected.ts";
+import { advertisedAddress, clientsPerPort, httpLimits, nodeConfig } from "../node/node-config.ts";
+import { allowsRemoteClients, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
 import { type FileContext, followStoreUrl, openRedisPassword } from "../node/secret-files.ts";
@@ -33,7 +33,7 @@ import { LogSink } from "../terminal/log-sink.ts";
 
 /** Reasons for stopping, and the exit code after a disk failure (EX_IOERR in `sysexits.h`). */
 const diskFailed = "disk";
-const drainAsked = "drain";
+const drainRequested = "drain";
 const diskFailedCode = 74;
 /**
  * Shutdown time on top of the drain: lets writes to an unreachable coordination store time out, and in-flight
@@ -65,18 +65,18 @@ export async function start(
   exitOnInternalError(log);
   const stop = listenForStop(runtime, log);
   const reloads = listenForReload(log);
-  if (variation.isInteractive === true) onTerminalClosed(() => stop.ask("SIGHUP"));
+  if (variation.isInteractive === true) onTerminalClosed(() => stop.request("SIGHUP"));
   const startup = new Startup({
     runtime,
     log,
     timeoutMs: values["start-timeout"],
     describe: variation.waitsFor,
   });
-  void stop.asked.then(() => startup.abort());
+  void stop.requested.then(() => startup.abort());
   let running: Running;
   try {
     const context = { files, reloads, runtime, log, logControl: root.control };
-    running = await startNode(values, context, sink, startup, (by) => stop.ask(by));
+    running = await startNode(values, context, sink, startup, (by) => stop.request(by));
   } catch (error) {
     if (!startup.isAborted) throw error;
     log.info({ event: "stopped" }, "stopped before the node had joined");
@@ -86,7 +86,7 @@ export async function start(
   const { advertiseHttp: http, advertiseRedisCluster: redisCluster, platform } = config;
   const endpoints = {
     http,
-    ...(redis !== undefined && { redis: reachedAt(redis, config.advertiseHost) }),
+    ...(redis !== undefined && { redis: advertisedAddress(redis, config.advertiseHost) }),
     ...(redisCluster !== "" && { redisCluster }),
   };
   log.info(
@@ -95,19 +95,21 @@ export async function start(
   );
   warnIfProtected(values, log);
   if (variation.serving !== undefined) sink.write(variation.serving(`${schemeOf("http", values)}${http}/`));
-  void running.ready.then(tellSupervisor);
+  void running.ready.then(notifySupervisor);
   fixHeapGrowth();
   limitGarbage(runtime, config, running.memoryLimitBytes);
-  const by = await stop.asked;
+  const by = await stop.requested;
   const isDiskFailure = by === diskFailed;
   log.info({ event: "stopping", by }, "leaving the ring; a second signal stops at once");
-  await stopWithin(runtime, log, config.drainTimeoutMs + closingMs, () => running.stop(by === drainAsked));
+  await stopWithin(runtime, log, config.drainTimeoutMs + closingMs, () =>
+    running.stop(by === drainRequested),
+  );
   log.info({ event: "stopped" }, "stopped");
   return isDiskFailure ? diskFailedCode : 0;
 }
 
 /** PM2's `wait_ready` waits for this message. Without such a supervisor, there is no IPC channel. */
-function tellSupervisor(): void {
+function notifySupervisor(): void {
   if (process.connected) process.send?.("ready");
 }
 
@@ -120,8 +122,8 @@ interface Running {
   readonly ready: Promise<void>;
   /** CONFIG SET may change it. */
   memoryLimitBytes(): number;
-  /** With `isForGood`, the node leaves permanently and also hands over the data that it holds on disk. */
-  stop(isForGood: boolean): Promise<void>;
+  /** With `isPermanent`, the node leaves permanently and also hands over the data that it holds on disk. */
+  stop(isPermanent: boolean): Promise<void>;
 }
 
 /** If a step fails, closes everything that earlier steps opened. */
@@ -155,7 +157,7 @@ async function startNode(
     const services = slotsOf(values.node, () => startup.awaited);
     const clientsMax = clientsPerPort(values.redis === undefined ? 1 : 2);
     const open: (HttpApi | RedisServer)[] = [];
-    const ofProcess = new ProcessExposition(runtime, { log: sink, servers: open });
+    const processMetrics = new ProcessExposition(runtime, { log: sink, servers: open });
     const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"]);
     const budget = new BufferBudget({ sizeBytesMax, runtime, log });
     const http = await startHttp({
@@ -165,16 +167,16 @@ async function startNode(
       log,
       runtime,
       users,
-      isInsecure: isOpen(values),
+      isInsecure: allowsRemoteClients(values),
       hosts: values.host,
       limits: httpLimits(values["request-deadline"], clientsMax),
       pages: dashboardPages(runtime),
       control: nodeControl(
         values,
         () => node,
-        () => leave(drainAsked),
+        () => leave(drainRequested),
       ),
-      moreMetrics: () => ofProcess.text(),
+      moreMetrics: () => processMetrics.text(),
       spans,
       tls: tls.serverTls,
     });
@@ -217,7 +219,7 @@ async function startNode(
       data: dataOf(values, "", log, loading, () => leave(diskFailed)),
     });
     node = joined;
-    services.fill(node);
+    services.attach(node);
     const { location } = coordination;
     return {
       config,
@@ -225,9 +227,9 @@ async function startNode(
       store: { coordination: location, ...(store.address.kind === "nats" && { nats: location }) },
       ready: joined.whenReady(),
       memoryLimitBytes: () => joined.runtimeConfig.memoryLimitBytes,
-      async stop(isForGood) {
+      async stop(isPermanent) {
         // The servers stay open while the node drains, and forward requests to the new owners.
-        await (isForGood ? joined.evacuate() : joined.drain());
+        await (isPermanent ? joined.evacuate() : joined.drain());
         await Promise.all([http.close(), redis?.close()]);
         await joined.leave();
         await coordination.close();

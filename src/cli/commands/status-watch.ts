@@ -4,17 +4,17 @@
  */
 import { keepAlive, sleep } from "../../base/runtime.ts";
 import { CommandError } from "../args/command-error.ts";
-import { shownUrl } from "../args/values.ts";
+import { redactedUrl } from "../args/values.ts";
 import type { ClientContext } from "../client/client.ts";
 import type { Members } from "../client/members.ts";
 import { viewOfNode } from "../terminal/node-view.ts";
 import { formatDuration, hasColours } from "../terminal/progress.ts";
 import { type Choice, type Key, Screen } from "../terminal/screen.ts";
-import { asJson, isComplete, type Shown, type View, viewOf } from "../terminal/status-view.ts";
+import { asJson, isComplete, type StatusSnapshot, type View, viewOf } from "../terminal/status-view.ts";
 
 const everyMs = 1_000;
 /** How long to try members before showing that none responds. */
-const lookMsMax = 4_000;
+const statusTimeoutMs = 4_000;
 
 const keysOfNodes = "l load  m memory  p latency  n name  h hottest keys  ↑ ↓ Enter one node  q quit";
 const keysOfNode = "Esc back  q quit";
@@ -31,8 +31,8 @@ export interface Notice {
 export function noticeLine({ silentMs, url, askedUrl }: Notice): string {
   if (silentMs > 0) return `NO RESPONSE since ${formatDuration(silentMs)}; showing stale data; retrying`;
   return url === askedUrl
-    ? `from ${shownUrl(url)}`
-    : `from ${shownUrl(url)}, as ${shownUrl(askedUrl)} doesn't answer`;
+    ? `from ${redactedUrl(url)}`
+    : `from ${redactedUrl(url)}, as ${redactedUrl(askedUrl)} doesn't answer`;
 }
 
 /**
@@ -65,18 +65,18 @@ export class StatusWatch {
   readonly #context: ClientContext;
   readonly #members: Members;
   readonly #askedUrl: string;
-  #shown: Shown;
+  #shown: StatusSnapshot;
   #answeredMs: number;
   #silent = false;
   /** The index of the selected row, or -1. */
-  #at = -1;
+  #selected = -1;
   #choice: Choice | undefined;
   /** The node whose detail view is open. */
   #node: string | undefined;
   #quit: () => void = () => {};
   #screen: Screen | undefined;
 
-  constructor(context: ClientContext, members: Members, shown: Shown) {
+  constructor(context: ClientContext, members: Members, shown: StatusSnapshot) {
     this.#context = context;
     this.#members = members;
     this.#askedUrl = context.values.url;
@@ -115,7 +115,7 @@ export class StatusWatch {
 
   async #refresh(): Promise<void> {
     try {
-      this.#shown = await this.#members.look(lookMsMax);
+      this.#shown = await this.#members.snapshot(statusTimeoutMs);
       this.#answeredMs = this.#context.runtime.monotonicMs();
       this.#silent = false;
     } catch (error) {
@@ -131,14 +131,14 @@ export class StatusWatch {
     const { nodes, rows } = this.#view();
     if (key === "quit") this.#quit();
     else if (key === "back") this.#node = undefined;
-    else if (key === "open") this.#node ??= nodes[Math.max(this.#at, 0)];
-    else if (key === "top") this.#at = 0;
+    else if (key === "open") this.#node ??= nodes[Math.max(this.#selected, 0)];
+    else if (key === "top") this.#selected = 0;
     else if (steps[key] !== undefined) {
-      this.#at = Math.min(Math.max(this.#at + steps[key], 0), rows.length - 1);
+      this.#selected = Math.min(Math.max(this.#selected + steps[key], 0), rows.length - 1);
     } else {
       this.#choice = key as Choice;
       this.#node = undefined;
-      this.#at = -1;
+      this.#selected = -1;
     }
     this.#draw();
   }
@@ -163,12 +163,16 @@ export class StatusWatch {
     const notice = noticeLine({ silentMs, url: this.#members.url, askedUrl: this.#askedUrl });
     const header = [notice, this.#node === undefined ? keysOfNodes : keysOfNode, ""];
     const cut = header.map((line) => line.slice(0, this.#columns));
-    screen.draw(screenLines(cut, this.#view(), this.#node === undefined ? this.#at : -1, screen.rows));
+    screen.draw(screenLines(cut, this.#view(), this.#node === undefined ? this.#selected : -1, screen.rows));
   }
 }
 
 /** `--watch --output json`: prints one line per second until a signal arrives or the pipe closes. */
-export async function watchLines(context: ClientContext, members: Members, first: Shown): Promise<number> {
+export async function watchLines(
+  context: ClientContext,
+  members: Members,
+  first: StatusSnapshot,
+): Promise<number> {
   const release = keepAlive();
   let open = true;
   let complete = true;
@@ -180,13 +184,13 @@ export async function watchLines(context: ClientContext, members: Members, first
   };
   process.on("SIGINT", stop);
   process.on("SIGTERM", stop);
-  for (let shown: Shown | undefined = first; open; ) {
+  for (let shown: StatusSnapshot | undefined = first; open; ) {
     complete = shown !== undefined && isComplete(shown.report);
     const line = shown === undefined ? { healthy: false, error: "no member is responding" } : asJson(shown);
     await context.out(`${JSON.stringify(line)}\n`);
     await sleep(context.runtime, everyMs);
     try {
-      shown = await members.look(lookMsMax);
+      shown = await members.snapshot(statusTimeoutMs);
     } catch (error) {
       if (!(error instanceof CommandError)) throw error;
       shown = undefined;

@@ -1,5 +1,5 @@
 import { CommandError } from "../args/command-error.ts";
-import { answer, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 import { hasColours, isTerminal } from "../terminal/progress.ts";
 import { asJson, formatStatus, isComplete } from "../terminal/status-view.ts";
@@ -19,12 +19,16 @@ export async function status(context: ClientContext): Promise<number> {
     );
   }
   const members = new Members(context);
-  const shown = await members.look(values.timeout);
+  const shown = await members.snapshot(values.timeout);
   if (values.watch) {
     return values.json ? watchLines(context, members, shown) : new StatusWatch(context, members, shown).run();
   }
   // Lines are truncated only on a terminal of known width.
   const columns = isTerminal(stdout, env) ? stdout.columns || undefined : undefined;
-  await answer(context, asJson(shown), formatStatus(shown, { colours: hasColours(stdout, env), columns }));
+  await printResult(
+    context,
+    asJson(shown),
+    formatStatus(shown, { colours: hasColours(stdout, env), columns }),
+  );
   return isComplete(shown.report) ? 0 : 1;
 }

@@ -1,20 +1,20 @@
 import type { StatusReport } from "../../cache/reports/report.ts";
 import { firstReleases } from "../../config/release.ts";
-import { answer, ask, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 
 /** `ringcache upgrade [--finish]` */
 export async function upgrade(context: ClientContext): Promise<number> {
   const { values } = context;
   if (values.finish) {
-    const { body } = await ask(context, "POST", "/upgrade");
+    const { body } = await requestJson(context, "POST", "/upgrade");
     const words = `The cluster uses feature level ${body.feature_level}: nodes that don't support it can no longer join.\n`;
-    await answer(context, body, words);
+    await printResult(context, body, words);
     return 0;
   }
   const report = await new Members(context).status(values.timeout);
   const { feature_level, members, clients } = report;
-  await answer(context, { feature_level, members, clients }, formatUpgrade(report));
+  await printResult(context, { feature_level, members, clients }, formatUpgrade(report));
   return 0;
 }
 

@@ -3,7 +3,7 @@ import { hashOf, passwordBytesMax } from "../../users/password.ts";
 import { type Role, roles } from "../../users/role.ts";
 import { isUserName, userLine, usersOf } from "../../users/user-lines.ts";
 import { CommandError } from "../args/command-error.ts";
-import { answer, type ClientContext } from "../client/client.ts";
+import { type ClientContext, printResult } from "../client/client.ts";
 import { askPassword } from "../client/password.ts";
 import { readUsers, writeUsers } from "../node/users-file.ts";
 
@@ -33,14 +33,14 @@ async function add(context: ClientContext, path: string, name: string, role: Rol
   }
   const { keys, channels } = values;
   const line = userLine(name, { role, keys, channels }, await hashOf(password));
-  const text = await readUsers(path).catch(orNothing);
+  const text = await readUsers(path).catch(emptyIfMissing);
   const others = linesWithout(text, name);
   // Validate the whole file, so that an existing error is reported instead of written back for nodes to
   // reload.
   usersOf([...others, line].join("\n"));
   await writeUsers(path, `${[...others, line].join("\n")}\n`);
   const words = `Saved user ${name} (role ${role}). Nodes reload the file within seconds.\n`;
-  await answer(context, { name, role, keys, channels }, words);
+  await printResult(context, { name, role, keys, channels }, words);
   return 0;
 }
 
@@ -57,7 +57,7 @@ async function remove(context: ClientContext, path: string, name: string): Promi
     );
   }
   await writeUsers(path, others.map((line) => `${line}\n`).join(""));
-  await answer(context, { name, removed: true }, `Removed user ${name}.\n`);
+  await printResult(context, { name, removed: true }, `Removed user ${name}.\n`);
   return 0;
 }
 
@@ -69,7 +69,7 @@ async function list(context: ClientContext, path: string): Promise<number> {
       ...rights.channels.map((channel) => `&${channel}`),
     ];
     const { role, keys, channels } = rights;
-    await answer(context, { name, role, keys, channels }, `${[name, role, ...patterns].join(" ")}\n`);
+    await printResult(context, { name, role, keys, channels }, `${[name, role, ...patterns].join(" ")}\n`);
   }
   return 0;
 }
@@ -80,7 +80,7 @@ function linesWithout(text: string, name: string): string[] {
 }
 
 /** Treats a missing file as empty, so that adding the first user creates it. */
-function orNothing(error: CommandError): string {
+function emptyIfMissing(error: CommandError): string {
   if ((error.cause as NodeJS.ErrnoException).code === "ENOENT") return "";
   throw error;
 }

@@ -1,9 +1,9 @@
 /** Turns the command line into the addresses and credentials of both sides. */
 import type { StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
-import { shownUrl } from "../args/values.ts";
+import { redactedUrl } from "../args/values.ts";
 import type { ClientContext } from "../client/client.ts";
-import { callTls } from "../client/tls.ts";
+import { readClientTls } from "../client/tls.ts";
 import type { Endpoint } from "./connection.ts";
 import type { RedisUrl } from "./redis-url.ts";
 
@@ -17,7 +17,7 @@ export async function remoteEndpoint({ values, runtime }: ClientContext, url: Re
   return {
     ...url,
     password: url.password || values["remote-password"],
-    tls: url.isSecure ? await callTls(values, "remote") : undefined,
+    tls: url.isSecure ? await readClientTls(values, "remote") : undefined,
     timeoutMs: values.timeout,
     runtime,
   };
@@ -32,7 +32,7 @@ export async function nodeEndpoint(
   const port = values["node-redis"]?.port ?? status.redis_port;
   if (port === undefined) {
     throw new CommandError(
-      `The node at ${shownUrl(values.url)} reports no Redis port. Start it with --redis, or point --url at a ` +
+      `The node at ${redactedUrl(values.url)} reports no Redis port. Start it with --redis, or point --url at a ` +
         "temporary `ringcache start --role client --redis 127.0.0.1:0`.",
       1,
     );
@@ -44,7 +44,7 @@ export async function nodeEndpoint(
     port,
     username: credentials.slice(0, colon),
     password: credentials.slice(colon + 1) || values["redis-password"],
-    tls: url.protocol === "https:" ? await callTls(values) : undefined,
+    tls: url.protocol === "https:" ? await readClientTls(values) : undefined,
     timeoutMs: values.timeout,
     runtime,
   };

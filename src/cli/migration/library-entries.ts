@@ -31,7 +31,7 @@ export async function* libraryEntries(context: ClientContext): AsyncGenerator<Li
   });
   for (let partition = 0, partitions = 1; partition < partitions; partition++) {
     for (let query = ""; ; ) {
-      const chunk = decodeChunk(await http.ask(values.url, `/export?partition=${partition}${query}`));
+      const chunk = decodeChunk(await http.post(values.url, `/export?partition=${partition}${query}`));
       if (chunk.kind === "failed")
         throw new CommandError(`Partition ${partition} can't be read: ${chunk.bytes}.`, 1);
       partitions = chunk.begin?.partitions ?? partitions;

@@ -21,11 +21,11 @@ export function dataOf(
   stop?: () => void,
 ): DataOptions | undefined {
   if (values.data === "") return undefined;
-  const goesOn = stop === undefined || values["disk-error"] === "go-on";
+  const keepsServing = stop === undefined || values["disk-error"] === "go-on";
   const failed = (error: unknown): void => {
-    const what = goesOn ? "this node keeps serving from memory" : "this node is draining and will exit";
+    const what = keepsServing ? "this node keeps serving from memory" : "this node is draining and will exit";
     log.error({ event: "disk-failed", error: messageOf(error) }, `the disk is no longer writable: ${what}`);
-    if (!goesOn) stop();
+    if (!keepsServing) stop();
   };
   return {
     disk: diskOf(values, subfolder),

@@ -9,14 +9,14 @@ const sameSignalMs = 250;
 export interface StopRequest {
   /**
    * Resolves with the source of the first stop request: SIGINT, SIGTERM, SIGQUIT, or the argument of
-   * {@link ask}.
+   * {@link request}.
    */
-  readonly asked: Promise<string>;
+  readonly requested: Promise<string>;
   /**
    * Requests a graceful stop. The next signal still counts as the first and doesn't force an exit, because a
    * supervisor sends one anyway.
    */
-  ask(by: string): void;
+  request(by: string): void;
 }
 
 /**
@@ -25,9 +25,9 @@ export interface StopRequest {
  */
 export function listenForStop(runtime: Runtime, log: Log): StopRequest {
   let firstMs: number | undefined;
-  let ask = (_by: string): void => {};
-  const asked = new Promise<string>((resolve) => {
-    ask = resolve;
+  let request = (_by: string): void => {};
+  const requested = new Promise<string>((resolve) => {
+    request = resolve;
     const onSignal = (name: NodeJS.Signals): void => {
       const nowMs = runtime.monotonicMs();
       if (firstMs === undefined) {
@@ -40,7 +40,7 @@ export function listenForStop(runtime: Runtime, log: Log): StopRequest {
     };
     for (const signal of ["SIGINT", "SIGTERM", "SIGQUIT"] as const) process.on(signal, onSignal);
   });
-  return { asked, ask };
+  return { requested, request };
 }
 
 /**

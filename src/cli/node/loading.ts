@@ -8,15 +8,15 @@ import type { LogSink } from "../terminal/log-sink.ts";
 import { isTerminal, Progress } from "../terminal/progress.ts";
 import type { ServiceSlots } from "./service-slot.ts";
 
-const lookEveryMs = 200;
+const pollMs = 200;
 const mib = 1024 ** 2;
 
 /** See `DataOptions.loading`. */
-type Look = () => LoadProgress | undefined;
+type ProgressSource = () => LoadProgress | undefined;
 
-export function explainLoading(services: ServiceSlots, look: Look): void {
+export function explainLoading(services: ServiceSlots, getProgress: ProgressSource): void {
   services.explain(() => {
-    const progress = look();
+    const progress = getProgress();
     return progress && describeLoading(progress);
   });
 }
@@ -24,16 +24,20 @@ export function explainLoading(services: ServiceSlots, look: Look): void {
 /**
  * Does nothing without a terminal. `log` writes to the same terminal, so the bar is cleared before each line.
  */
-export async function showLoading(look: Look, log: LogSink, runtime: Runtime): Promise<void> {
+export async function showLoading(
+  getProgress: ProgressSource,
+  log: LogSink,
+  runtime: Runtime,
+): Promise<void> {
   const { stderr, env } = process;
-  if (!isTerminal(stderr, env) || look()?.totalBytes === 0) return;
+  if (!isTerminal(stderr, env) || getProgress()?.totalBytes === 0) return;
   const progress = new Progress({ stream: stderr, runtime, env });
   log.before = () => progress.clear();
-  for (let read = look(); read !== undefined; read = look()) {
+  for (let read = getProgress(); read !== undefined; read = getProgress()) {
     const { entries, readBytes, totalBytes } = read;
     const text = `MB read from the disk, ${entries.toLocaleString("en-US")} entries`;
     progress.step({ done: Math.floor(readBytes / mib), total: Math.ceil(totalBytes / mib), text });
-    await sleep(runtime, lookEveryMs);
+    await sleep(runtime, pollMs);
   }
   progress.clear();
 }

@@ -25,8 +25,8 @@ export function nodeConfig(
     peerHost,
     peerPort: values["peer-port"].port,
     advertiseHost,
-    advertiseHttp: reachedAt(http, advertiseHost),
-    advertiseRedisCluster: redisCluster === undefined ? "" : reachedAt(redisCluster, advertiseHost),
+    advertiseHttp: advertisedAddress(http, advertiseHost),
+    advertiseRedisCluster: redisCluster === undefined ? "" : advertisedAddress(redisCluster, advertiseHost),
     backups: values.backups,
     zone: values.zone,
     machine: values.machine,
@@ -46,7 +46,7 @@ export function nodeConfig(
 }
 
 /** The `host:port` at which others can reach a server. */
-export function reachedAt({ host, port }: Address, advertiseHost: string): string {
+export function advertisedAddress({ host, port }: Address, advertiseHost: string): string {
   return formatAddress({ host: isSpecific(host) ? host : advertiseHost, port });
 }
 

@@ -4,13 +4,13 @@ import type { Log } from "../../telemetry/log.ts";
 import type { Values } from "../args/options.ts";
 
 /** Whether protected mode is off, so that the servers accept clients from any address. */
-export function isOpen(values: Values): boolean {
+export function allowsRemoteClients(values: Values): boolean {
   return values.insecure || values["tls-client-auth"] === "require";
 }
 
 export function warnIfProtected(values: Values, log: Log): void {
   const { http, redis, users, "redis-password": password } = values;
-  if (isOpen(values) || users !== "") return;
+  if (allowsRemoteClients(values) || users !== "") return;
   const endpoints = [
     ...(isExposed(http.host) ? ["http"] : []),
     ...(redis !== undefined && isExposed(redis.host) && password === "" ? ["redis"] : []),

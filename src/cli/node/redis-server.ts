@@ -10,7 +10,7 @@ import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Users } from "../../users/users.ts";
 import type { Values } from "../args/options.ts";
-import { isOpen } from "./protected.ts";
+import { allowsRemoteClients } from "./protected.ts";
 import type { ServiceSlot } from "./service-slot.ts";
 
 export interface SharedResources {
@@ -57,7 +57,7 @@ export async function openRedis(
     budget,
     ...(tls !== undefined && { createServer: tlsServer({ tls, runtime, log }) }),
     users,
-    isInsecure: isOpen(values),
+    isInsecure: allowsRemoteClients(values),
     disableLua: values["disable-lua"],
     scriptTimeoutMs,
     notify: values.notify,

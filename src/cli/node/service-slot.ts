@@ -20,7 +20,7 @@ import { Via } from "../../telemetry/metrics/operations.ts";
 /**
  * A placeholder service for an HTTP or Redis server that starts before its node. Ports are bound first, so
  * that an unusable port fails the start before the node disturbs the cluster by joining. Requests fail with
- * NOT_READY until {@link fill} is called. Operations are attributed to `via`.
+ * NOT_READY until {@link attach} is called. Operations are attributed to `via`.
  */
 export class ServiceSlot implements CacheService {
   readonly nodeId: string;
@@ -30,7 +30,7 @@ export class ServiceSlot implements CacheService {
   #service: CacheService | undefined;
   #scriptSetup: ScriptSetup | undefined;
   /** Describes the node's current startup step. Returns undefined if no long step is running. */
-  #doing: () => string | undefined = () => undefined;
+  #describeStartup: () => string | undefined = () => undefined;
   readonly #awaited: () => string;
 
   /** `awaited`: see `Startup.awaited`. */
@@ -40,18 +40,18 @@ export class ServiceSlot implements CacheService {
     this.#via = via;
   }
 
-  fill(service: CacheService): void {
+  attach(service: CacheService): void {
     this.#service = service;
     if (this.#scriptSetup !== undefined) service.serveScripts?.(this.#scriptSetup);
   }
 
-  /** Sets the source of the startup description that NOT_READY errors give until {@link fill} is called. */
-  explain(doing: () => string | undefined): void {
-    this.#doing = doing;
+  /** Sets the source of the startup description that NOT_READY errors give until {@link attach} is called. */
+  explain(describeStartup: () => string | undefined): void {
+    this.#describeStartup = describeStartup;
   }
 
   get partitionCount(): number {
-    return this.#filled().partitionCount;
+    return this.#attached().partitionCount;
   }
 
   get slowLog(): CacheService["slowLog"] {
@@ -67,7 +67,7 @@ export class ServiceSlot implements CacheService {
   }
 
   requireReady(): void {
-    this.#filled().requireReady();
+    this.#attached().requireReady();
   }
 
   execute(request: Request, done: Done, deadlineMs?: number): void {
@@ -80,7 +80,7 @@ export class ServiceSlot implements CacheService {
   }
 
   watchKeys(filter: Filter): Watcher {
-    return this.#filled().watchKeys(filter);
+    return this.#attached().watchKeys(filter);
   }
 
   serveScripts(setup: ScriptSetup): void {
@@ -89,11 +89,11 @@ export class ServiceSlot implements CacheService {
   }
 
   owner(key: Buffer): OwnerReport {
-    return this.#filled().owner(key);
+    return this.#attached().owner(key);
   }
 
   stats(): StatsReport {
-    return this.#filled().stats();
+    return this.#attached().stats();
   }
 
   storageState(): StorageState | undefined {
@@ -102,33 +102,33 @@ export class ServiceSlot implements CacheService {
 
   status(): StatusReport {
     return {
-      ...this.#filled().status(),
+      ...this.#attached().status(),
       ...(this.redisPort !== undefined && { redis_port: this.redisPort }),
     };
   }
 
   async metrics(): Promise<string> {
-    return await this.#filled().metrics();
+    return await this.#attached().metrics();
   }
 
   async cluster(): Promise<ClusterReport> {
-    return await this.#filled().cluster();
+    return await this.#attached().cluster();
   }
 
   async clusterWarnings(): Promise<readonly string[]> {
-    return await this.#filled().clusterWarnings();
+    return await this.#attached().clusterWarnings();
   }
 
   async namespaceUsage(): Promise<NamespaceReport> {
-    return await this.#filled().namespaceUsage();
+    return await this.#attached().namespaceUsage();
   }
 
   async slowOperations(): Promise<SlowLogReport> {
-    return await this.#filled().slowOperations();
+    return await this.#attached().slowOperations();
   }
 
   async watch(watcher: ClusterWatcher): Promise<void> {
-    await this.#filled().watch(watcher);
+    await this.#attached().watch(watcher);
   }
 
   unwatch(watcher: ClusterWatcher): void {
@@ -136,15 +136,15 @@ export class ServiceSlot implements CacheService {
   }
 
   sign(text: string): readonly Buffer[] {
-    return this.#filled().sign(text);
+    return this.#attached().sign(text);
   }
 
   httpAddresses(): Iterable<string> {
-    return this.#filled().httpAddresses();
+    return this.#attached().httpAddresses();
   }
 
   async exportPartition(partition: number, id: string | undefined): Promise<Buffer> {
-    return await this.#filled().exportPartition(partition, id);
+    return await this.#attached().exportPartition(partition, id);
   }
 
   lookUp(key: Buffer, done: LookedUp): void {
@@ -152,7 +152,7 @@ export class ServiceSlot implements CacheService {
     else this.#service.lookUp(key, done);
   }
 
-  #filled(): CacheService {
+  #attached(): CacheService {
     if (this.#service === undefined) throw this.#notReady();
     return this.#service;
   }
@@ -160,7 +160,7 @@ export class ServiceSlot implements CacheService {
   #notReady(): RingcacheError {
     const awaited = this.#awaited();
     const joining = awaited === "" ? "joining the ring" : `joining the ring: waiting for ${awaited}`;
-    return new RingcacheError("NOT_READY", `${this.nodeId} is still ${this.#doing() ?? joining}.`);
+    return new RingcacheError("NOT_READY", `${this.nodeId} is still ${this.#describeStartup() ?? joining}.`);
   }
 }
 
@@ -168,8 +168,8 @@ export class ServiceSlot implements CacheService {
 export interface ServiceSlots {
   readonly http: ServiceSlot;
   readonly redis: ServiceSlot;
-  explain(doing: () => string | undefined): void;
-  fill(service: CacheService): void;
+  explain(describeStartup: () => string | undefined): void;
+  attach(service: CacheService): void;
 }
 
 export function slotsOf(nodeId: string, awaited?: () => string): ServiceSlots {
@@ -178,13 +178,13 @@ export function slotsOf(nodeId: string, awaited?: () => string): ServiceSlots {
   return {
     http,
     redis,
-    explain(doing) {
-      http.explain(doing);
-      redis.explain(doing);
+    explain(describeStartup) {
+      http.explain(describeStartup);
+      redis.explain(describeStartup);
     },
-    fill(service) {
-      http.fill(service);
-      redis.fill(service);
+    attach(service) {
+      http.attach(service);
+      redis.attach(service);
     },
   };
 }

@@ -14,8 +14,8 @@ const queuedBytesMax = 256 * 1024;
 const batchBytesMax = 16 * 1024;
 const retryAfterMs = 50;
 /** How long an exit may be delayed to flush the remaining lines to a slow reader. */
-const lastWordsMs = 500;
-const lastWordsRetryMs = 5;
+const exitFlushMs = 500;
+const exitFlushRetryMs = 5;
 
 interface Batch {
   readonly lines: number;
@@ -44,14 +44,14 @@ export class LogSink {
   readonly internalErrors = new InternalErrors();
   #dropped = 0;
   /** The number of dropped lines already reported to {@link recovered}. */
-  #told = 0;
+  #reportedDrops = 0;
 
   constructor(fd: 1 | 2, runtime: Runtime) {
     this.#runtime = runtime;
     const { fd: own, blocks } = openFor(fd);
     this.#fd = own;
     this.#blocks = blocks;
-    process.on("exit", () => this.#writeLastWords());
+    process.on("exit", () => this.#flushAtExit());
   }
 
   /** The total number of dropped lines. */
@@ -83,7 +83,7 @@ export class LogSink {
         write(this.#fd, rest, (error, count) => {
           this.#isBusy = false;
           if (error === null) this.#advance(batch, count);
-          else this.#giveUp(batch);
+          else this.#dropBatch(batch);
           this.#write();
         });
         return;
@@ -99,7 +99,7 @@ export class LogSink {
           });
           return;
         }
-        this.#giveUp(batch);
+        this.#dropBatch(batch);
       }
     }
   }
@@ -124,26 +124,26 @@ export class LogSink {
     if (batch.written < batch.bytes.length) return;
     this.#batch = undefined;
     this.#isCut = false;
-    if (this.#queue.length > 0 || this.#told === this.#dropped) return;
-    const lines = this.#dropped - this.#told;
-    this.#told = this.#dropped;
+    if (this.#queue.length > 0 || this.#reportedDrops === this.#dropped) return;
+    const lines = this.#dropped - this.#reportedDrops;
+    this.#reportedDrops = this.#dropped;
     this.recovered(lines);
   }
 
   /** Drops a batch because the disk is full or the reader is gone. Later lines are still attempted. */
-  #giveUp(batch: Batch): void {
+  #dropBatch(batch: Batch): void {
     this.#batch = undefined;
     this.#isCut ||= batch.written > 0;
     this.#dropped += batch.lines;
   }
 
   /** Flushes synchronously at exit, when the event loop no longer runs. */
-  #writeLastWords(): void {
-    const untilMs = this.#runtime.monotonicMs() + lastWordsMs;
+  #flushAtExit(): void {
+    const untilMs = this.#runtime.monotonicMs() + exitFlushMs;
     // Let the write on libuv's thread pool go first. The process waits for it anyway, so it isn't repeated.
     if (this.#blocks && this.#isBusy) {
       this.#batch = undefined;
-      pause(lastWordsRetryMs);
+      pause(exitFlushRetryMs);
     }
     for (;;) {
       this.#batch ??= this.#nextBatch();
@@ -154,7 +154,7 @@ export class LogSink {
         if (batch.written === batch.bytes.length) this.#batch = undefined;
       } catch (error) {
         if (!isFull(error) || this.#runtime.monotonicMs() >= untilMs) return;
-        pause(lastWordsRetryMs);
+        pause(exitFlushRetryMs);
       }
     }
   }

@@ -2,7 +2,6 @@
 import type { NodeSample } from "../../cache/reports/report.ts";
 import { formatDuration } from "./progress.ts";
 import {
-  cutterTo,
   type Fact,
   factLine,
   formatBytes,
@@ -12,35 +11,36 @@ import {
   formatShare,
   hottestKeys,
   type Member,
-  type Shown,
+  type StatusSnapshot,
   stateOf,
+  truncateTo,
   type View,
   type ViewOptions,
 } from "./status-view.ts";
 
-const briefly: ReadonlySet<string> = new Set(["node", "load", "memory"]);
+const essentialFacts: ReadonlySet<string> = new Set(["node", "load", "memory"]);
 
 /** Includes the node's hottest keys. */
-export function viewOfNode({ report, samples }: Shown, id: string, { columns }: ViewOptions): View {
-  const cut = cutterTo(columns);
+export function viewOfNode({ report, samples }: StatusSnapshot, id: string, { columns }: ViewOptions): View {
+  const cut = truncateTo(columns);
   const member = report.members.find((one) => one.id === id);
   const sample = samples[id];
   const facts: Fact[] = [
     ["node", `${id} ${member === undefined ? "has left" : stateOf(member)}`.trimEnd()],
-    ...(member === undefined ? [] : toldOf(member)),
-    ...(sample === undefined ? [] : measured(sample)),
+    ...(member === undefined ? [] : memberFacts(member)),
+    ...(sample === undefined ? [] : sampleFacts(sample)),
   ];
   const [head = "", ...rows] = hottestKeys(sample === undefined ? {} : { [id]: sample }).map(cut);
   return {
     facts: facts.map((fact) => cut(factLine(fact))),
-    brief: facts.filter(([name]) => briefly.has(name)).map((fact) => cut(factLine(fact))),
+    brief: facts.filter(([name]) => essentialFacts.has(name)).map((fact) => cut(factLine(fact))),
     head,
     rows,
     nodes: [],
   };
 }
 
-function toldOf(member: Member): Fact[] {
+function memberFacts(member: Member): Fact[] {
   return [
     ["release", member.release ?? "-"],
     ["HTTP", member.http || "-"],
@@ -50,7 +50,7 @@ function toldOf(member: Member): Fact[] {
   ];
 }
 
-function measured(sample: NodeSample): Fact[] {
+function sampleFacts(sample: NodeSample): Fact[] {
   const { latency_p50_seconds: p50, latency_p99_seconds: p99 } = sample;
   return [
     [

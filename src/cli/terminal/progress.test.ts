@@ -77,7 +77,7 @@ test("the progress line is erased before a message is printed", () => {
   const screen = new Screen(true);
   const progress = progressOn(screen, { NO_COLOR: "1" });
   progress.step({ done: 1, total: 0, text: "seeds" });
-  progress.say("seed 1 FAILED");
+  progress.print("seed 1 FAILED");
   expect(screen.written).toEqual(["\r\x1b[K1 seeds", "\r\x1b[K", "seed 1 FAILED\n"]);
 });
 

@@ -82,7 +82,7 @@ export class Progress {
   }
 
   /** Prints a permanent line. The progress line continues below it. */
-  say(line: string): void {
+  print(line: string): void {
     this.clear();
     this.#stream.write(`${line}\n`);
   }
@@ -91,7 +91,7 @@ export class Progress {
   end(step: Step): void {
     const elapsedMs = this.#runtime.monotonicMs() - (this.#fromMs ?? this.#runtime.monotonicMs());
     const { bar, facts } = this.#describe(step, elapsedMs);
-    this.say(`${bar}${facts}`);
+    this.print(`${bar}${facts}`);
   }
 
   /** Erases the progress line, when the work has ended or before other output. */

@@ -6,7 +6,7 @@ import { printable } from "./printable.ts";
 import type { Choice } from "./screen.ts";
 
 /** The data behind one rendering of the status. */
-export interface Shown {
+export interface StatusSnapshot {
   /** Includes the warnings of all nodes. */
   readonly report: StatusReport;
   /** By node id. Empty if the samples couldn't be fetched. */
@@ -51,13 +51,13 @@ export function isHealthy(report: StatusReport): boolean {
   return isComplete(report) && report.warnings.length === 0;
 }
 
-export function viewOf({ report, samples }: Shown, options: ViewOptions): View {
+export function viewOf({ report, samples }: StatusSnapshot, options: ViewOptions): View {
   const { colours, columns, choice } = options;
-  const cut = cutterTo(columns);
+  const cut = truncateTo(columns);
   const all = factsOf(report, samples);
   const isWhole = ([name]: Fact): boolean => name === "warning" && options.wrapsWarnings === true;
   const facts = all.map((fact) => (isWhole(fact) ? factLine(fact) : cut(factLine(fact))));
-  const brief = all.filter(([name]) => briefly.has(name)).map((fact) => cut(factLine(fact)));
+  const brief = all.filter(([name]) => essentialFacts.has(name)).map((fact) => cut(factLine(fact)));
   const amountOf = choice === undefined || choice === "keys" ? () => 0 : orders[choice];
   const members = [...report.members].sort(
     (a, b) =>
@@ -75,7 +75,7 @@ export function viewOf({ report, samples }: Shown, options: ViewOptions): View {
     facts: [state, ...facts.slice(1)],
     brief: [state, ...brief.slice(1)],
     head: paint(head, bold),
-    rows: rows.map((row, i) => (rankOf(members[i]!) < fine ? paint(row, yellow) : row)),
+    rows: rows.map((row, i) => (rankOf(members[i]!) < healthyRank ? paint(row, yellow) : row)),
     nodes,
   };
 }
@@ -87,13 +87,13 @@ export function factLine([name, value]: Fact): string {
 }
 
 /** Returns a function that truncates lines to `columns`, or leaves them whole if that is undefined. */
-export function cutterTo(columns: number | undefined): (line: string) => string {
+export function truncateTo(columns: number | undefined): (line: string) => string {
   return (line) =>
     columns === undefined || line.length <= columns ? line : `${line.slice(0, columns - 1)}…`;
 }
 
 /** For `--output json`: the report, the samples and a `healthy` flag. */
-export function asJson({ report, samples }: Shown): object {
+export function asJson({ report, samples }: StatusSnapshot): object {
   return { ...report, healthy: isHealthy(report), samples };
 }
 
@@ -104,14 +104,14 @@ function paint(text: string, code: number): string {
 }
 
 /** The whole view as one text. */
-export function formatStatus(shown: Shown, options: ViewOptions): string {
+export function formatStatus(shown: StatusSnapshot, options: ViewOptions): string {
   const { facts, head, rows } = viewOf(shown, { ...options, wrapsWarnings: true });
   return `${[...facts, "", head, ...rows].join("\n")}\n`;
 }
 
 function factsOf(report: StatusReport, samples: Samples): [string, string][] {
   return [
-    ["state", stateOfAll(report)],
+    ["state", clusterState(report)],
     ...awaitedDisksOf(report),
     ["platform", report.platform],
     ["coordination", report.coordination],
@@ -135,9 +135,9 @@ function awaitedDisksOf({ awaited_disks: nodes }: StatusReport): [string, string
   return [["awaited disks", `${nodes.join(", ")}: start these nodes, or see \`ringcache recover\``]];
 }
 
-const briefly: ReadonlySet<string> = new Set(["state", "awaited disks", "copies", "load"]);
+const essentialFacts: ReadonlySet<string> = new Set(["state", "awaited disks", "copies", "load"]);
 
-function stateOfAll(report: StatusReport): string {
+function clusterState(report: StatusReport): string {
   const { unowned_partitions: unowned, under_replicated_partitions: lacking } = report;
   if (unowned > 0) return `UNAVAILABLE: ${partitions(unowned)} without an owner`;
   if (lacking > 0) return `DEGRADED: ${partitions(lacking)} with too few replicas`;
@@ -206,7 +206,7 @@ function partitions(count: number): string {
 interface Column {
   readonly title: string;
   /** On a narrow terminal, the column with the highest value is dropped first. 0 is never dropped. */
-  readonly spare: number;
+  readonly dropOrder: number;
   readonly right?: boolean;
   cell(member: Member, sample: NodeSample | undefined): string;
 }
@@ -214,18 +214,28 @@ interface Column {
 const unknown = "-";
 
 const columnsOfTable: readonly Column[] = [
-  { title: "NODE", spare: 0, cell: ({ id }) => id },
-  { title: "PARTITIONS", spare: 1, right: true, cell: (member) => String(member.partitions) },
-  { title: "BACKUPS", spare: 2, right: true, cell: (member) => String(member.backups) },
-  { title: "OPS/S", spare: 0, right: true, cell: (_, sample) => formatCount(sample?.operations_per_second) },
-  { title: "HITS", spare: 3, right: true, cell: (_, sample) => formatShare(sample?.hit_ratio) },
-  { title: "P99", spare: 4, right: true, cell: (_, sample) => formatSeconds(sample?.latency_p99_seconds) },
-  { title: "MEMORY", spare: 5, right: true, cell: (_, sample) => formatMemory(sample) },
-  { title: "DISK", spare: 6, right: true, cell: (_, sample) => formatDisk(sample) },
-  { title: "ZONE", spare: 7, cell: ({ zone }) => zone || unknown },
-  { title: "HTTP", spare: 8, cell: ({ http }) => http || unknown },
-  { title: "PEER", spare: 9, cell: ({ peer }) => peer },
-  { title: "", spare: 0, cell: stateOf },
+  { title: "NODE", dropOrder: 0, cell: ({ id }) => id },
+  { title: "PARTITIONS", dropOrder: 1, right: true, cell: (member) => String(member.partitions) },
+  { title: "BACKUPS", dropOrder: 2, right: true, cell: (member) => String(member.backups) },
+  {
+    title: "OPS/S",
+    dropOrder: 0,
+    right: true,
+    cell: (_, sample) => formatCount(sample?.operations_per_second),
+  },
+  { title: "HITS", dropOrder: 3, right: true, cell: (_, sample) => formatShare(sample?.hit_ratio) },
+  {
+    title: "P99",
+    dropOrder: 4,
+    right: true,
+    cell: (_, sample) => formatSeconds(sample?.latency_p99_seconds),
+  },
+  { title: "MEMORY", dropOrder: 5, right: true, cell: (_, sample) => formatMemory(sample) },
+  { title: "DISK", dropOrder: 6, right: true, cell: (_, sample) => formatDisk(sample) },
+  { title: "ZONE", dropOrder: 7, cell: ({ zone }) => zone || unknown },
+  { title: "HTTP", dropOrder: 8, cell: ({ http }) => http || unknown },
+  { title: "PEER", dropOrder: 9, cell: ({ peer }) => peer },
+  { title: "", dropOrder: 0, cell: stateOf },
 ];
 
 /** Sort keys. The node with the highest value comes first. */
@@ -261,9 +271,9 @@ function tableOf(members: readonly Member[], samples: Samples, width: number | u
     largest(cells.map((cell) => cell.length));
   const total = (): number => shown.reduce((sum, column) => sum + widthOf(column) + 2, -2);
   while (width !== undefined && total() > width) {
-    const last = largest(shown.map(({ spare }) => spare));
+    const last = largest(shown.map(({ dropOrder }) => dropOrder));
     if (last === 0) break;
-    shown = shown.filter(({ spare }) => spare !== last);
+    shown = shown.filter(({ dropOrder }) => dropOrder !== last);
   }
   return Array.from({ length: members.length + 1 }, (_, row) =>
     shown
@@ -281,12 +291,12 @@ export function stateOf({ leaving, dead }: Member): string {
   return leaving ? "leaving" : "";
 }
 
-const fine = 3;
+const healthyRank = 3;
 
 /** Sorts unhealthy nodes first, so that they stay visible in a long list. */
 function rankOf({ leaving, dead }: Member): number {
   if (dead !== "") return dead === "silent" ? 0 : 1;
-  return leaving ? 2 : fine;
+  return leaving ? 2 : healthyRank;
 }
 
 export function formatCount(count: number | null | undefined): string {

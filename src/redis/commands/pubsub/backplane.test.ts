@@ -70,7 +70,7 @@ class Network {
       runtime,
       log,
     });
-    service.fill(cache);
+    service.attach(cache);
     const { mock } = vi.spyOn(cache.ring.peers, "call");
     const kinds: number[] = [PeerKind.meshGreeting, PeerKind.meshRequest, PeerKind.relay, PeerKind.relayed];
     const requests: Node["requests"] = () =>

@@ -18,7 +18,7 @@ afterAll(() => Promise.all([open.close(), closed.close()]));
 beforeEach(() => {
   for (const node of [open, closed]) {
     node.service.operations.length = 0;
-    node.orders.length = 0;
+    node.adminCalls.length = 0;
   }
 });
 
@@ -94,8 +94,8 @@ describe("a page of another site", () => {
     expect([
       ...open.service.operations,
       ...closed.service.operations,
-      ...open.orders,
-      ...closed.orders,
+      ...open.adminCalls,
+      ...closed.adminCalls,
     ]).toEqual([]);
   });
 
@@ -122,7 +122,7 @@ describe("a page of another site", () => {
       }
     }
     expect(new Set(answered)).toEqual(new Set(["/", "/whoami", "/health", "/ready", "/login", "/logout"]));
-    expect([...open.service.operations, ...open.orders]).toEqual([]);
+    expect([...open.service.operations, ...open.adminCalls]).toEqual([]);
   });
 });
 
