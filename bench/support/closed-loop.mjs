@@ -13,7 +13,7 @@ export function closedLoop(issue, inFlight, seconds) {
     const startedAtMs = performance.now();
     const endAtMs = startedAtMs + seconds * 1000;
     let operations = 0;
-    let underWay = inFlight;
+    let pending = inFlight;
     let over = false;
     let left = clockEvery;
     const done = (error) => {
@@ -28,7 +28,7 @@ export function closedLoop(issue, inFlight, seconds) {
         over ||= performance.now() >= endAtMs;
       }
       if (!over) issue(done);
-      else if (--underWay === 0) {
+      else if (--pending === 0) {
         const elapsedSeconds = (performance.now() - startedAtMs) / 1000;
         resolve({ operations, perSecond: operations / elapsedSeconds });
       }

@@ -29,7 +29,7 @@ function start(platform, counts) {
   });
 }
 
-function carriedOut(error) {
+function throwOnError(error) {
   if (error !== undefined) throw error;
 }
 
@@ -45,7 +45,7 @@ function run(node, name) {
   for (let i = 0; i < operationsAtOnce; i++) {
     const key = keys[i % keys.length];
     const request = name === "get" ? ofKey(Code.get, key) : setOf(key, value);
-    node.execute(request, carriedOut, undefined, redis);
+    node.execute(request, throwOnError, undefined, redis);
   }
 }
 

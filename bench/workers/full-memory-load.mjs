@@ -13,7 +13,7 @@ const valueBytesMax = 20_000;
 const ttlEvery = 8;
 const ttlSeconds = 20;
 /** The number of failure messages to keep. */
-const toldMax = 5;
+const errorMessagesMax = 5;
 const filler = "x".repeat(valueBytesMax);
 const headersEnd = Buffer.from("\r\n\r\n");
 
@@ -114,7 +114,7 @@ class Load {
       const number = this.#numbers[this.#next++ % requestCount];
       await this.#use(endpoints[turn % endpoints.length], number).catch((error) => {
         this.failed++;
-        if (this.told.length < toldMax) this.told.push(error.message);
+        if (this.told.length < errorMessagesMax) this.told.push(error.message);
       });
     }
     for (const endpoint of endpoints) endpoint.close();

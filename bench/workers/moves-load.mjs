@@ -91,27 +91,27 @@ serve({
     entries = to;
     valueBytes = sizeBytes;
     let missing = to - from;
-    let goOn = () => {};
+    let onProgress = () => {};
     const socket = await open(port, "+OK", 5, () => {
       missing--;
-      goOn();
+      onProgress();
     });
-    socket.on("close", () => goOn());
-    const leftMost = (most) =>
+    socket.on("close", () => onProgress());
+    const untilRemaining = (most) =>
       new Promise((resolve, reject) => {
-        goOn = () => {
+        onProgress = () => {
           if (failure !== undefined) reject(new Error(failure));
           else if (missing <= most) resolve();
         };
-        goOn();
+        onProgress();
       });
     const atOnce = Math.ceil(batchBytes / sizeBytes);
     for (let i = from; i < to; i += atOnce) {
       socket.write(setsOf(i, Math.min(atOnce, to - i)));
       // Keep two batches in flight.
-      await leftMost(to - i);
+      await untilRemaining(to - i);
     }
-    await leftMost(0);
+    await untilRemaining(0);
     socket.destroy();
   },
   /** Starts sending GETs to this server. */

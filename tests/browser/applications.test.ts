@@ -11,7 +11,7 @@ import type { Cache } from "../../src/index.ts";
 import { hashOf } from "../../src/users/password.ts";
 import { userLine } from "../../src/users/user-lines.ts";
 import { Application, Dashboard } from "../support/application.ts";
-import { launchBrowser, openPage, Watched } from "../support/browser.ts";
+import { launchBrowser, ObservedPage, openPage } from "../support/browser.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { ask } from "../support/command.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
@@ -42,12 +42,12 @@ async function json<T>(path: string, base = url): Promise<T> {
 }
 
 /** Opens a page. When the test ends, closes it and checks that it logged no errors. */
-async function visit(address = url, options = {}): Promise<Watched> {
+async function visit(address = url, options = {}): Promise<ObservedPage> {
   const watched = await openPage(browser, address, options);
   watched.page.on("dialog", (dialog) => dialog.accept());
   onTestFinished(async () => {
     await watched.page.close();
-    expect(watched.complaints).toEqual([]);
+    expect(watched.problems).toEqual([]);
   });
   return watched;
 }
@@ -143,7 +143,7 @@ test("the dashboard enforces --users over TLS, and warns of protected mode witho
     key,
   ).url();
   expect(secure).toMatch(/^https:\/\/127\.0\.0\.1:/);
-  const { page } = new Watched(await browser.newPage({ ignoreHTTPSErrors: true }));
+  const { page } = new ObservedPage(await browser.newPage({ ignoreHTTPSErrors: true }));
   onTestFinished(() => page.close());
   const get = (path: string, user: string): ReturnType<Page["request"]["get"]> =>
     page.request.get(secure + path, { headers: { authorization: `Basic ${btoa(`${user}:s3cret`)}` } });

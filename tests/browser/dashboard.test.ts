@@ -5,14 +5,14 @@
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { createCache } from "../../src/index.ts";
-import { launchBrowser, openPage, type Watched, whenHolds } from "../support/browser.ts";
+import { launchBrowser, type ObservedPage, openPage, whenHolds } from "../support/browser.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 
 let nats: NatsServer;
 let cluster: Cluster;
 let browser: Browser;
-let watched: Watched;
+let watched: ObservedPage;
 let page: Page;
 const nodes = new Map<string, NodeProcess>();
 let load: NodeJS.Timeout;
@@ -96,7 +96,7 @@ test("the dashboard shows the ring, node metrics and events, and loads nothing f
   }
   expect(await page.locator("#events li", { hasText: "node-3 joined" }).count()).toBe(1);
   expect([...watched.origins]).toEqual([`http://127.0.0.1:${node("node-1").httpPort}`]);
-  expect(watched.complaints).toEqual([]);
+  expect(watched.problems).toEqual([]);
   await watched.screenshot("three-nodes");
 });
 
@@ -140,7 +140,7 @@ test("a joining node appears in the ring diagram, the plots and the events", asy
   await watched.screenshot("joining");
   await settled(serving());
   await whenHolds(page, shows.healthy);
-  expect(watched.complaints).toEqual([]);
+  expect(watched.problems).toEqual([]);
 });
 
 test("shows another node's warning in place of the healthy state", async () => {
@@ -161,7 +161,7 @@ test("the ring diagram and the events show a killed node, and then the recovery"
   await watched.screenshot("after-a-death");
   await whenHolds(page, `${shows.healthy} && ${shows.event("All partitions are fully replicated again")}`);
   await silent;
-  expect(watched.complaints).toEqual([]);
+  expect(watched.problems).toEqual([]);
   await watched.screenshot("three-again");
 });
 
@@ -182,7 +182,7 @@ test("the page fails over to another node when the one that served it is killed,
   await page.locator("dl", { hasText: "Partition" }).waitFor();
   await watched.screenshot("without-its-node");
   // The browser logs failed connections itself. There must be no other errors.
-  const own = watched.complaints.filter((text) => !/^Failed to load resource: net::ERR_/.test(text));
+  const own = watched.problems.filter((text) => !/^Failed to load resource: net::ERR_/.test(text));
   expect(own).toEqual([]);
 });
 
@@ -202,7 +202,7 @@ test("the dashboard shows hit ratios by namespace and the hottest keys", async (
   await hottest.waitFor();
   expect(await hottest.locator('[data-name="Operations"]').textContent()).toMatch(/^[\d.,]+ ?k?\/s$/);
   await other.screenshot("namespaces");
-  expect(other.complaints).toEqual([]);
+  expect(other.problems).toEqual([]);
   await other.page.close();
   await cache.close();
 });
@@ -221,7 +221,7 @@ test("a node is marked as evicting only while it evicts", async () => {
     other.page,
     `${shows.event("small stopped evicting")} && !document.querySelector("#nodes").textContent.includes("evicting")`,
   );
-  expect(other.complaints).toEqual([]);
+  expect(other.problems).toEqual([]);
   await other.page.close();
 });
 

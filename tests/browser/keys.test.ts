@@ -8,7 +8,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { KeySummary, Member, ValuePage } from "../../src/http/keys/browse.ts";
 import { hashOf } from "../../src/users/password.ts";
 import { userLine } from "../../src/users/user-lines.ts";
-import { launchBrowser, Watched } from "../support/browser.ts";
+import { launchBrowser, ObservedPage } from "../support/browser.ts";
 import { ask } from "../support/command.ts";
 import { Program } from "../support/node-process.ts";
 
@@ -107,8 +107,8 @@ async function membersOf(key: string): Promise<Member[]> {
   return members;
 }
 
-async function signIn(user: string): Promise<Watched> {
-  const watched = new Watched(await browser.newPage({ viewport: { width: 1360, height: 900 } }));
+async function signIn(user: string): Promise<ObservedPage> {
+  const watched = new ObservedPage(await browser.newPage({ viewport: { width: 1360, height: 900 } }));
   const { page } = watched;
   page.on("dialog", (dialog) => dialog.accept());
   await page.request.post(`${url}/login`, { data: { user, password: "s3cret" } });
@@ -190,7 +190,7 @@ test("a reader sees odd keys and values as text, binary as hex, and collections 
   await watched.screenshot("keys-collection", true);
   await page.setViewportSize({ width: 390, height: 844 });
   await expect.poll(() => page.evaluate("document.documentElement.scrollWidth")).toBe(390);
-  expect(watched.complaints).toEqual([]);
+  expect(watched.problems).toEqual([]);
   await page.close();
 });
 
@@ -240,5 +240,5 @@ test("an admin sees slow operations with their keys as text, and without values"
   expect(await row.innerText()).toMatch(/node-1\s+redis\s+set/);
   expect(await (await call("ops", "GET", "/slowlog")).text()).not.toContain("confidential");
   await watched.screenshot("slow-log", true);
-  expect(watched.complaints).toEqual([]);
+  expect(watched.problems).toEqual([]);
 });

@@ -6,7 +6,7 @@ import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { hashOf } from "../../src/users/password.ts";
 import { userLine } from "../../src/users/user-lines.ts";
-import { launchBrowser, Watched } from "../support/browser.ts";
+import { launchBrowser, ObservedPage } from "../support/browser.ts";
 import { Program } from "../support/node-process.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "ringcache-login-"));
@@ -35,8 +35,8 @@ afterAll(async () => {
 
 test("the dashboard requires a sign-in, accepts the session on any node, and ends it at sign-out", async () => {
   const context = await browser.newContext({ viewport: { width: 1440, height: 1100 } });
-  const watched = new Watched(await context.newPage());
-  const { page, complaints } = watched;
+  const watched = new ObservedPage(await context.newPage());
+  const { page, problems } = watched;
   await page.goto(urls[0]!);
   const signIn = async (user: string, password: string): Promise<void> => {
     await page.getByLabel("Name").fill(user);
@@ -46,7 +46,7 @@ test("the dashboard requires a sign-in, accepts the session on any node, and end
   await page.getByRole("heading", { name: "Sign in" }).waitFor();
   expect(await page.locator("main").isVisible()).toBe(false);
   await watched.screenshot("login");
-  expect(complaints).toEqual([]);
+  expect(problems).toEqual([]);
   await signIn("ann", "wrong");
   await page.getByRole("alert").filter({ hasText: "Invalid user name or password" }).waitFor();
   await signIn("shop", "s3cret");
@@ -66,6 +66,6 @@ test("the dashboard requires a sign-in, accepts the session on any node, and end
   await page.getByRole("heading", { name: "Sign in" }).waitFor();
   expect(await context.cookies()).toEqual([]);
   // The browser itself logs the 401 for the wrong password.
-  expect(complaints).toEqual([expect.stringContaining("401")]);
+  expect(problems).toEqual([expect.stringContaining("401")]);
   await context.close();
 });

@@ -10,7 +10,7 @@ import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.t
 import { type HttpApi, startHttp } from "../../src/http/server.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
-import { launchBrowser, openPage, type Watched, whenHolds } from "../support/browser.ts";
+import { launchBrowser, type ObservedPage, openPage, whenHolds } from "../support/browser.ts";
 import { eventually } from "../support/node-process.ts";
 
 const count = 50;
@@ -20,7 +20,7 @@ const partitions = 128;
 const nodes = new Map<string, CacheNode>();
 let http: HttpApi | undefined;
 let browser: Browser | undefined;
-let watched: Watched;
+let watched: ObservedPage;
 let url: string;
 let load: NodeJS.Timeout;
 
@@ -142,6 +142,6 @@ test("with fifty nodes, the dashboard redraws only changes, responds to hovering
   nodes.delete("node-21");
   await dead.close();
   await gone;
-  expect(watched.complaints).toEqual([]);
+  expect(watched.problems).toEqual([]);
   await watched.screenshot("fifty-without-one");
 });

@@ -39,7 +39,7 @@ afterAll(async () => {
 });
 
 test("every control has an accessible name and works by keyboard", async () => {
-  const { page, complaints } = await openPage(browser, url);
+  const { page, problems } = await openPage(browser, url);
   const focused = (): Promise<string> =>
     page.evaluate<string>(`(() => {
       const element = document.activeElement;
@@ -99,7 +99,7 @@ test("every control has an accessible name and works by keyboard", async () => {
   await page.keyboard.type("user:1");
   await page.keyboard.press("Enter");
   await page.locator("dl", { hasText: "10778" }).waitFor();
-  expect(complaints).toEqual([]);
+  expect(problems).toEqual([]);
 });
 
 test("the content security policy allows only the dashboard's own files, which revalidate by ETag", async () => {
@@ -123,7 +123,7 @@ test("the content security policy allows only the dashboard's own files, which r
 });
 
 test("the theme follows the system unless the user chooses one, and the choice survives a reload", async () => {
-  const { page, complaints } = await openPage(browser, url, { colorScheme: "dark" });
+  const { page, problems } = await openPage(browser, url, { colorScheme: "dark" });
   const ground = (): Promise<string> =>
     page.evaluate<string>("getComputedStyle(document.body).backgroundColor");
   const button = page.locator("#theme");
@@ -140,7 +140,7 @@ test("the theme follows the system unless the user chooses one, and the choice s
   await page.reload();
   await button.waitFor();
   expect(await ground()).toBe("rgb(13, 18, 24)");
-  expect(complaints).toEqual([]);
+  expect(problems).toEqual([]);
 });
 
 test("colours meet WCAG contrast ratios in both themes", async () => {
@@ -164,7 +164,7 @@ test("colours meet WCAG contrast ratios in both themes", async () => {
     // WCAG 2: 4.5 for text, 3 for shapes.
     for (const [pair, ratio] of ratios)
       expect(ratio, `${colorScheme}: ${pair}`).toBeGreaterThan(pair.includes("hue") ? 3 : 4.5);
-    expect(watched.complaints).toEqual([]);
+    expect(watched.problems).toEqual([]);
     await watched.screenshot(`theme-${colorScheme}`, true);
   }
 });
@@ -197,7 +197,7 @@ test("a phone shows everything without scrolling sideways", async () => {
     hasTouch: true,
     isMobile: true,
   });
-  const { page, complaints } = watched;
+  const { page, problems } = watched;
   expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(390);
   for (const id of ["ring", "keys", "charts", "events", "nodes"]) {
     const box = await page.locator(`#${id}`).boundingBox();
@@ -212,7 +212,7 @@ test("a phone shows everything without scrolling sideways", async () => {
   expect(name).toBe('"p99"');
   await page.locator('.badge[data-node="node-2"]').tap();
   await whenHolds(page, `document.querySelector(".middle").textContent.includes("node-2")`);
-  expect(complaints).toEqual([]);
+  expect(problems).toEqual([]);
   await watched.screenshot("phone", true);
 });
 
@@ -233,7 +233,7 @@ test("with persistence, the dashboard shows disk usage and which nodes have each
     const find = (): string | undefined => /The dashboard: (http:\S+)/.exec(kept.stdout)?.[1];
     const address = await kept.until(find, "it says where the dashboard is", 30_000);
     const watched = await openPage(browser, address);
-    const { page, complaints } = watched;
+    const { page, problems } = watched;
     await expect.poll(() => page.locator("#disks").textContent()).toBe("64 partitions on 2 disks");
     await expect
       .poll(() => page.locator('td[data-name="Disk"]').first().textContent())
@@ -242,7 +242,7 @@ test("with persistence, the dashboard shows disk usage and which nodes have each
     expect(await slider.getAttribute("aria-valuetext")).toMatch(/, on the disks of node-\d, node-\d$/);
     await slider.focus();
     await expect.poll(() => page.locator(".middle").textContent()).toContain("on the disks of node-");
-    expect(complaints).toEqual([]);
+    expect(problems).toEqual([]);
     await watched.screenshot("disks", true);
   } finally {
     await kept.kill();

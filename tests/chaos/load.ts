@@ -102,7 +102,7 @@ export class Load {
   readonly #keys: readonly string[];
   readonly #running: Promise<void>[] = [];
   #serial = 0;
-  #turn = 0;
+  #nextNode = 0;
   #stopping = false;
 
   constructor(endpoints: readonly Endpoint[], options: LoadOptions) {
@@ -168,7 +168,7 @@ export class Load {
   #endpointFor(home: Endpoint): Endpoint | undefined {
     if (home.state === "open" || home.state === "failing") return home;
     const open = this.endpoints.filter((endpoint) => endpoint.state === "open");
-    return open[this.#turn++ % open.length];
+    return open[this.#nextNode++ % open.length];
   }
 
   /** Runs and records one operation. Returns whether it succeeded. */
@@ -251,18 +251,18 @@ function answered(
   value: string,
   { status, body }: JsonAnswer,
 ): Operation | undefined {
-  const told = (body ?? {}) as { found?: unknown; value?: unknown; deleted?: unknown; success?: unknown };
+  const fields = (body ?? {}) as { found?: unknown; value?: unknown; deleted?: unknown; success?: unknown };
   switch (kind) {
     case "get":
-      if (status === 404 && told.found === false) return { ...call, kind, result: undefined };
-      return status === 200 && typeof told.value === "string"
-        ? { ...call, kind, result: told.value }
+      if (status === 404 && fields.found === false) return { ...call, kind, result: undefined };
+      return status === 200 && typeof fields.value === "string"
+        ? { ...call, kind, result: fields.value }
         : undefined;
     case "set":
-      return status === 200 && told.success === true ? { ...call, kind, value } : undefined;
+      return status === 200 && fields.success === true ? { ...call, kind, value } : undefined;
     case "delete":
-      return status === 200 && typeof told.deleted === "boolean"
-        ? { ...call, kind, result: told.deleted }
+      return status === 200 && typeof fields.deleted === "boolean"
+        ? { ...call, kind, result: fields.deleted }
         : undefined;
   }
 }

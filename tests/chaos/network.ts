@@ -7,7 +7,7 @@ import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync } from "node:fs";
 
 /** A MAC address that no interface has. */
-const nowhere = "02:00:5e:00:53:99";
+const unusedMacAddress = "02:00:5e:00:53:99";
 
 /** Why network namespaces are unavailable here, or undefined if they work. */
 export function whyNoNetwork(): string | undefined {
@@ -104,7 +104,7 @@ export class Network {
 
   /** From now on nothing that `from` sends to `to` arrives. */
   cut(from: string, to: string): void {
-    const target = ["lladdr", nowhere, "dev", "eth0", "nud", "permanent"];
+    const target = ["lladdr", unusedMacAddress, "dev", "eth0", "nud", "permanent"];
     ip("-n", this.#namespace(from), "neigh", "replace", this.address(to), ...target);
   }
 

@@ -118,7 +118,7 @@ function growth(
 /** Runs a load on a few keys, so that the nodes allocate everything they need apart from entry memory. */
 async function warmUp(nodes: readonly NodeProcess[]): Promise<void> {
   const load = new CacheLoad(nodes, { keyCount: 100, lanes, renewEvery: 2 }).run();
-  await load.pass(warmUpRequests);
+  await load.waitForRequests(warmUpRequests);
   await load.stop();
   expect(load.failures).toEqual([]);
 }
@@ -185,26 +185,26 @@ test("full nodes stay within --max-memory without client errors while nodes join
   const isFull = async (): Promise<boolean> =>
     (await Promise.all(nodes.map((node) => node.stats()))).every(({ total_evicted }) => total_evicted > 0);
   await eventually(isFull, (full) => full || load.failures.length > 0, "all evict", 90_000);
-  await load.pass(1_000);
+  await load.waitForRequests(1_000);
   expect(load.failures).toEqual([]);
   const grown = growth(await collected(nodes), plain);
   const mostGrown = growth(watch.rss, plain);
 
   const joining = await start("node-4", limit);
   watch.add(joining);
-  load.enter(joining);
-  await load.pass(400);
-  await load.leave(leaving);
+  load.addNode(joining);
+  await load.waitForRequests(400);
+  await load.removeNode(leaving);
   watch.forget(leaving);
   await leaving.terminate();
-  await load.pass(400);
-  await load.leave(dying);
+  await load.waitForRequests(400);
+  await load.removeNode(dying);
   watch.forget(dying);
   await dying.kill();
-  await load.pass(400);
+  await load.waitForRequests(400);
   const staying = [first, joining];
   await fullyReplicated(staying);
-  await load.pass(500);
+  await load.waitForRequests(500);
   await load.stop();
   watch.end();
   const entries = await replicasMatch(staying);

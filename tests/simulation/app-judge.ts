@@ -21,9 +21,9 @@ export class Row {
   outdated = 0;
   /** Incremented at the start and end of every operation that changes the entry or cancels its load. */
   changes = 0;
-  readonly changing = new Set<Changing>();
+  readonly changing = new Set<PendingChange>();
   /** The running factories, each with the state in which it was requested. */
-  readonly making = new Set<Making>();
+  readonly factories = new Set<RunningFactory>();
   /** The highest version returned to any caller. */
   version = "";
   /** The last observation. The same value must keep its version unless the entry changed in between. */
@@ -38,20 +38,20 @@ export class Row {
   }
 }
 
-interface Changing {
+interface PendingChange {
   /** The partition's owner and ownership epoch when the change began. */
   readonly ownershipEpoch: string;
   isAlive(): boolean;
 }
 
-interface Making {
+interface RunningFactory {
   /** The state when the load was requested. See {@link Judge.stateOf}. */
   readonly since: string;
   isAlive(): boolean;
 }
 
 /** A snapshot of the guarantees that hold when a read starts. */
-export interface Asked {
+export interface ReadStart {
   readonly row: Row;
   readonly atMs: number;
   readonly gone: number;
@@ -100,7 +100,7 @@ export class Judge {
     return `${name}:${number}:${++this.#ids}`;
   }
 
-  asks(row: Row): Asked {
+  beginRead(row: Row): ReadStart {
     const { gone, outdated, changes, version } = row;
     const state = this.stateOf(row);
     return { row, atMs: this.nowMs, gone, outdated, changes, version, state };
@@ -110,7 +110,7 @@ export class Judge {
    * Checks a read's result, which is undefined for a miss. `mayBeStale` means that the caller accepts stale
    * values.
    */
-  told(asked: Asked, value: string | undefined, mayBeStale = false): void {
+  checkValue(asked: ReadStart, value: string | undefined, mayBeStale = false): void {
     const { row, gone, outdated } = asked;
     if (value === undefined) return;
     const [, name, number] = form.exec(value) ?? [];
@@ -122,10 +122,10 @@ export class Judge {
   }
 
   /**
-   * Like {@link told}, for a read without a factory. Also checks that a value found to be gone never returns.
+   * Like {@link checkValue}, for a read without a factory. Also checks that a value found to be gone never returns.
    */
-  found(asked: Asked, value: string | undefined): void {
-    this.told(asked, value);
+  checkRead(asked: ReadStart, value: string | undefined): void {
+    this.checkValue(asked, value);
     const { row, atMs } = asked;
     const { stored, ended } = row;
     if (value === undefined) {
@@ -144,7 +144,10 @@ export class Judge {
     stored.set(idOf(value), this.nowMs);
   }
 
-  versioned({ row, version: before, changes }: Asked, { value, version, isStale }: Entry<string>): void {
+  checkVersion(
+    { row, version: before, changes }: ReadStart,
+    { value, version, isStale }: Entry<string>,
+  ): void {
     if (version < before) {
       this.violation("version", `${row.name} has version ${version}, after ${before}`);
     }
@@ -185,20 +188,20 @@ export class Judge {
    * Records the start of a factory and checks that no other runs for the row. Call the returned function when
    * it ends.
    */
-  makes({ row, state }: Asked, isAlive: () => boolean): () => void {
-    const { name, making } = row;
+  beginFactory({ row, state }: ReadStart, isAlive: () => boolean): () => void {
+    const { name, factories } = row;
     const now = this.stateOf(row);
     // A change in progress cancels loads at an unknown moment, and so may one that began after this caller's
     // request.
     const isSteady = state === now && !this.#isChanging(row);
-    for (const other of making) {
+    for (const other of factories) {
       if (isSteady && other.since === now && other.isAlive()) {
         this.violation("flights", `two make ${name} at a time`);
       }
     }
-    const own: Making = { since: state, isAlive };
-    making.add(own);
-    return () => making.delete(own);
+    const own: RunningFactory = { since: state, isAlive };
+    factories.add(own);
+    return () => factories.delete(own);
   }
 
   /** A request can still arrive after its sender has died, but only at the same owner. */

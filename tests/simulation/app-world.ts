@@ -9,8 +9,8 @@ import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
 import { publishedMap } from "../support/published-map.ts";
 import { Judge, Row } from "./app-judge.ts";
 import { Application, namespace } from "./application.ts";
+import { ClientNodes } from "./client-nodes.ts";
 import { Cluster, type ClusterNode } from "./cluster.ts";
-import { Guests } from "./guests.ts";
 import { Mirror } from "./mirror.ts";
 import { Random } from "./random.ts";
 import { Simulation } from "./sim-runtime.ts";
@@ -37,7 +37,7 @@ const kinds = [
 ];
 const readyMsMax = 3_000;
 /** An invalidation reaches the replicas within this time. */
-const toldMsMax = 5;
+const replicationMsMax = 5;
 /** The delay between assigning the next owner and killing it. */
 const servesMs = [2, 10] as const;
 const takeOverMsMax = 10_000;
@@ -51,7 +51,7 @@ export class AppWorld {
   readonly #random: Random;
   readonly #cluster: Cluster;
   readonly #isCareful: boolean;
-  readonly #guests: Guests;
+  readonly #guests: ClientNodes;
   readonly #hasMirrors: boolean;
   readonly #mirrors: Mirror[] = [];
   #nodes = 0;
@@ -80,7 +80,7 @@ export class AppWorld {
     this.#cluster.network.lossAtCrash = 0.5;
     this.#cluster.onUp = (node) => this.#begin(node);
     this.#hasMirrors = new Random(seed + mirrorsSalt).chance(mirrorsChance);
-    this.#guests = new Guests({
+    this.#guests = new ClientNodes({
       cluster: this.#cluster,
       random: new Random(seed + guestsSalt),
       published: () => this.#map,
@@ -92,13 +92,13 @@ export class AppWorld {
   async run(): Promise<readonly string[]> {
     const { sim } = this;
     for (let i = 0; i < 3; i++) this.#start();
-    const isUp = (): boolean => this.#cluster.up.length === 3 && this.#isWhole();
+    const isUp = (): boolean => this.#cluster.up.length === 3 && this.#isFullyReplicated();
     if (!(await sim.runUntil(isUp, startMsMax))) this.judge.violation("start", "the nodes don't come up");
     if (new Random(sim.seed + guestsSalt).chance(guestsChance)) this.#guests.begin();
     const untilMs = sim.nowMs + faultsMs;
     while (sim.nowMs < untilMs && this.judge.violations.length === 0) {
       await sim.run(sim.nowMs + this.#random.between(...faultEveryMs));
-      await this.#disturb();
+      await this.#injectFault();
     }
     await sim.run(sim.nowMs + restMs);
     this.#isOver = true;
@@ -146,7 +146,7 @@ export class AppWorld {
     });
   }
 
-  async #disturb(): Promise<void> {
+  async #injectFault(): Promise<void> {
     const cluster = this.#cluster;
     const { nodes, up } = cluster;
     const node = up.length > 1 ? this.#random.pick(up) : undefined;
@@ -160,7 +160,7 @@ export class AppWorld {
     this.sim.trace("fault", `${kind} ${node.id}`);
     if (kind === "leave") void cluster.leave(node);
     else if (kind === "kill") {
-      if (!this.#isCareful || (this.#isWhole() && nodes.length === up.length)) cluster.kill(node);
+      if (!this.#isCareful || (this.#isFullyReplicated() && nodes.length === up.length)) cluster.kill(node);
     } else if (kind === "reset") cluster.network.reset(node.id, this.#random.pick(up).id);
     else {
       node.process.pause();
@@ -176,18 +176,18 @@ export class AppWorld {
     const { sim } = this;
     const cluster = this.#cluster;
     const isReady = (): boolean =>
-      cluster.up.length > 2 && cluster.nodes.length === cluster.up.length && this.#isWhole();
+      cluster.up.length > 2 && cluster.nodes.length === cluster.up.length && this.#isFullyReplicated();
     if (cluster.replicaCount < 2) return;
     for (let missing = 3 - cluster.nodes.length; missing > 0; missing--) this.#start();
     if (!(await sim.runUntil(isReady, readyMsMax))) return;
     const { up } = cluster;
     const ownershipEpoch = this.#ownershipEpochOf(assignment);
     const others = up.filter(({ id }) => id !== ownerIn(ownershipEpoch));
-    void this.#applicationOf(this.#random.pick(others)).endTagged(assignment);
+    void this.#applicationOf(this.#random.pick(others)).invalidateTag(assignment);
     const partition = this.#partitionOf(assignment);
     const lastWrites = (): Set<number | undefined> =>
       new Set(others.map(({ cache }) => cache!.copy(partition)?.lsn));
-    if (!(await sim.runUntil(() => lastWrites().size > 1, toldMsMax))) return;
+    if (!(await sim.runUntil(() => lastWrites().size > 1, replicationMsMax))) return;
     this.#killOwner(assignment);
     if (!(await sim.runUntil(() => this.#ownershipEpochOf(assignment) !== ownershipEpoch, takeOverMsMax)))
       return;
@@ -212,7 +212,7 @@ export class AppWorld {
     return this.#lastMap.map;
   }
 
-  #isWhole(): boolean {
+  #isFullyReplicated(): boolean {
     const map = this.#map;
     return map !== undefined && map.assignments.length > 0 && incompletePartitions(map).length === 0;
   }

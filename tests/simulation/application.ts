@@ -8,7 +8,7 @@ import { sleep } from "../../src/base/runtime.ts";
 import { invalidatedMax } from "../../src/cache/keyspace/single-flight.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import type { LoadOptions } from "../../src/library/options/load-options.ts";
-import type { Asked, Judge, Row } from "./app-judge.ts";
+import type { Judge, ReadStart, Row } from "./app-judge.ts";
 import type { ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
 
@@ -73,8 +73,8 @@ export class Application {
   }
 
   /** Changes all rows that share this row's tag, and invalidates their entries. */
-  endTagged(row: Row): Promise<void> {
-    return this.#call(() => this.#endTagged(row));
+  invalidateTag(row: Row): Promise<void> {
+    return this.#call(() => this.#invalidateTag(row));
   }
 
   async #call(act: () => Promise<void>): Promise<void> {
@@ -94,26 +94,30 @@ export class Application {
     const random = this.#options.random;
     const acts = [
       ...[this.#load, this.#load, this.#load, this.#load, this.#loadMany],
-      ...[this.#get, this.#get, this.#look, this.#look],
-      ...[this.#end, this.#end, this.#endTagged, this.#touch, this.#replace, this.#lock],
+      ...[this.#get, this.#get, this.#readEntry, this.#readEntry],
+      ...[this.#invalidate, this.#invalidate, this.#invalidateTag, this.#touch, this.#replace, this.#lock],
     ];
     if (random.chance(0.01)) return this.#clear();
-    return random.chance(0.002) ? this.#endManyTags(row) : random.pick(acts).call(this, row);
+    return random.chance(0.002) ? this.#invalidateManyTags(row) : random.pick(acts).call(this, row);
   }
 
   async #load(row: Row): Promise<void> {
     const { judge, random } = this.#options;
-    const asked = judge.asks(row);
+    const asked = judge.beginRead(row);
     const isFallible = mayFail(row);
     const revalidate = isFallible && random.chance(0.5) ? "background" : "wait";
     const options = { ...optionsOf(row), retryAfter: "300ms", revalidate } as const;
-    judge.told(asked, await this.#cache.getOrSet(row.name, () => this.#query(asked), options), isFallible);
+    judge.checkValue(
+      asked,
+      await this.#cache.getOrSet(row.name, () => this.#query(asked), options),
+      isFallible,
+    );
   }
 
   async #loadMany(): Promise<void> {
     const { judge, random } = this.#options;
     const rows = new Set([1, 2, 3].map(() => random.pick(judge.rows)));
-    const asked = [...rows].map((row) => judge.asks(row));
+    const asked = [...rows].map((row) => judge.beginRead(row));
     const { tag } = asked[0]!.row;
     const same = asked.filter(({ row }) => row.tag === tag);
     const values = await this.#cache.getOrSetMany(
@@ -126,15 +130,15 @@ export class Application {
       },
       { tags: [tag], ttl: "400ms", retryAfter: "300ms" },
     );
-    for (const one of same) judge.told(one, values.get(one.row.name), mayFail(one.row));
+    for (const one of same) judge.checkValue(one, values.get(one.row.name), mayFail(one.row));
   }
 
   /** The factory: reads the row now and returns it after a delay. */
-  async #query(asked: Asked, mayThrow = true): Promise<string> {
+  async #query(asked: ReadStart, mayThrow = true): Promise<string> {
     const { judge, random } = this.#options;
     const { row } = asked;
     const { process } = this.#node;
-    const ended = judge.makes(asked, () => !process.isCrashed);
+    const ended = judge.beginFactory(asked, () => !process.isCrashed);
     const value = judge.valueOf(row);
     try {
       const [minMs, maxMs] = random.chance(slowChance) ? slowQueryMs : queryMs;
@@ -148,29 +152,29 @@ export class Application {
 
   async #get(row: Row): Promise<void> {
     const { judge } = this.#options;
-    const asked = judge.asks(row);
-    judge.found(asked, await this.#cache.get(row.name));
+    const asked = judge.beginRead(row);
+    judge.checkRead(asked, await this.#cache.get(row.name));
   }
 
-  async #look(row: Row): Promise<void> {
+  async #readEntry(row: Row): Promise<void> {
     const { judge } = this.#options;
-    const asked = judge.asks(row);
+    const asked = judge.beginRead(row);
     const entry = await this.#cache.entry(row.name);
-    if (entry?.isStale === true) judge.told(asked, entry.value, true);
-    else judge.found(asked, entry?.value);
-    if (entry !== undefined) judge.versioned(asked, entry);
+    if (entry?.isStale === true) judge.checkValue(asked, entry.value, true);
+    else judge.checkRead(asked, entry?.value);
+    if (entry !== undefined) judge.checkVersion(asked, entry);
   }
 
   /** Changes the row, then deletes or expires its entry. */
-  async #end(row: Row): Promise<void> {
+  async #invalidate(row: Row): Promise<void> {
     const isExpired = this.#options.random.chance(0.3);
     await this.#change([row], isExpired ? "outdated" : "gone", () =>
       isExpired ? this.#cache.expire(row.name) : this.#cache.delete(row.name),
     );
   }
 
-  /** Like {@link #end}, for all rows with a tag. */
-  async #endTagged({ tag }: Row): Promise<void> {
+  /** Like {@link #invalidate}, for all rows with a tag. */
+  async #invalidateTag({ tag }: Row): Promise<void> {
     const { judge, random } = this.#options;
     const rows = judge.rows.filter((row) => row.tag === tag);
     const isExpired = random.chance(0.3);
@@ -179,11 +183,11 @@ export class Application {
   }
 
   /**
-   * Like {@link #endTagged}, then invalidates more tags than an owner tracks individually for loads in
+   * Like {@link #invalidateTag}, then invalidates more tags than an owner tracks individually for loads in
    * progress.
    */
-  async #endManyTags(row: Row): Promise<void> {
-    await this.#endTagged(row);
+  async #invalidateManyTags(row: Row): Promise<void> {
+    await this.#invalidateTag(row);
     const others = Array.from({ length: invalidatedMax }, (_, i) => this.#cache.invalidateTag(`other-${i}`));
     await Promise.allSettled(others);
   }

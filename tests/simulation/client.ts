@@ -4,24 +4,31 @@
  */
 import { RingcacheError } from "../../src/base/errors.ts";
 import type { Transport } from "../../src/peers/transport.ts";
-import { type Ask, type Asks, exec, ifStill, single, watch } from "./asks.ts";
 import type { Clients } from "./clients.ts";
 import { type ClusterNode, clusterPort, redisPort, requestDeadlineMs } from "./cluster.ts";
 import { Exchange } from "./exchange.ts";
 import { Pipeline } from "./history.ts";
-import { carryOut } from "./library.ts";
+import { executeSteps } from "./library.ts";
 import type { Step } from "./linearizability.ts";
 import type { Random } from "./random.ts";
 import { RedisClient } from "./redis-client.ts";
+import {
+  type ClientRequest,
+  exec,
+  ifUnchanged,
+  type RequestGenerator,
+  single,
+  watch,
+} from "./request-generator.ts";
 import type { SimNode } from "./sim-runtime.ts";
 
 /** The delay before a library call starts in the node's process. */
-const wayMs = 0.1;
+const libraryDelayMs = 0.1;
 const pipelineMax = 5;
 const watchChance = 0.1;
 const clusterChance = 0.2;
 /** The probability that the client disconnects before its replies arrive. */
-const goneChance = 0.01;
+const disconnectChance = 0.01;
 /** The maximum delay between reading a watched key and sending the transaction. */
 const watchMsMax = 30;
 /** The delay before a Redis Cluster client retries. */
@@ -32,16 +39,16 @@ type Then = () => void;
 export class Client {
   readonly #name: string;
   readonly #clients: Clients;
-  readonly #asks: Asks;
+  readonly #generator: RequestGenerator;
   readonly #random: Random;
   readonly #transport: Transport;
   /** Connections by process and port. */
   readonly #connections = new WeakMap<SimNode, Map<number, RedisClient>>();
 
-  constructor(name: string, clients: Clients, asks: Asks, random: Random) {
+  constructor(name: string, clients: Clients, asks: RequestGenerator, random: Random) {
     this.#name = name;
     this.#clients = clients;
-    this.#asks = asks;
+    this.#generator = asks;
     this.#random = random;
     const { clientNetwork, sim } = clients.cluster;
     this.#transport = clientNetwork.transportOf(sim.node(name));
@@ -52,27 +59,27 @@ export class Client {
     const random = this.#random;
     if (random.chance(this.#clients.bursts)) this.#burst(node, then);
     else if (random.chance(this.#clients.library))
-      this.#callLibrary(node, [this.#asks.calls((key) => this.#clients.history.lastSeen(key))], then);
-    else if (random.chance(watchChance)) this.#change(node, then);
-    else if (random.chance(clusterChance)) this.#askCluster(node, then);
+      this.#callLibrary(node, [this.#generator.calls((key) => this.#clients.history.lastSeen(key))], then);
+    else if (random.chance(watchChance)) this.#watchAndExec(node, then);
+    else if (random.chance(clusterChance)) this.#sendToCluster(node, then);
     else {
       const count = random.chance(0.5) ? 1 : random.integer(2, pipelineMax);
       this.send(
         node,
-        Array.from({ length: count }, () => this.#asks.draw()),
+        Array.from({ length: count }, () => this.#generator.draw()),
         then,
       );
-      if (random.chance(goneChance)) this.#connection(node, redisPort).destroy();
+      if (random.chance(disconnectChance)) this.#connection(node, redisPort).destroy();
     }
   }
 
   /** Sends the requests as one pipeline to the node's Redis server. */
-  send(node: ClusterNode, asks: readonly Ask[], then: Then = () => {}): void {
+  send(node: ClusterNode, asks: readonly ClientRequest[], then: Then = () => {}): void {
     let left = asks.length;
     const pipeline = new Pipeline();
     const exchanges = asks.map((ask) =>
       this.#begin(ask, node, pipeline, (exchange) => {
-        exchange.settle();
+        exchange.recordOutcome();
         if (--left === 0) then();
       }),
     );
@@ -81,10 +88,10 @@ export class Client {
 
   /** Several requests on one key, which must take effect in their order. */
   #burst(node: ClusterNode, then: Then): void {
-    const on = this.#asks.key();
+    const on = this.#generator.key();
     const steps = Array.from({ length: this.#random.integer(2, 4) }, (): Step => {
       const kind = this.#random.pick(["get", "get", "set", "set", "delete", "has"] as const);
-      return kind === "set" ? { on, kind, value: this.#asks.value() } : { on, kind };
+      return kind === "set" ? { on, kind, value: this.#generator.value() } : { on, kind };
     });
     const { library, values } = this.#clients;
     if (this.#random.chance(library))
@@ -102,13 +109,13 @@ export class Client {
   }
 
   /** An optimistic transaction: watches and reads a key, then writes unless another client has changed it. */
-  #change(node: ClusterNode, then: Then): void {
+  #watchAndExec(node: ClusterNode, then: Then): void {
     const { cluster, keys, values } = this.#clients;
     const connection = this.#connection(node, redisPort);
-    const key = this.#asks.key();
-    const look = this.#begin(watch(key), node, undefined, () => {
-      look.settle();
-      const [seen] = look.results ?? [];
+    const key = this.#generator.key();
+    const watchedRead = this.#begin(watch(key), node, undefined, () => {
+      watchedRead.recordOutcome();
+      const [seen] = watchedRead.results ?? [];
       if (seen === undefined) {
         then();
         return;
@@ -119,34 +126,44 @@ export class Client {
           return;
         }
         const steps = (keys.groupOf(key)?.keys ?? [key]).map(
-          (on): Step => ({ on, kind: "set", value: this.#asks.value() }),
+          (on): Step => ({ on, kind: "set", value: this.#generator.value() }),
         );
-        const change = this.#begin(ifStill(key, seen, exec(steps, values), values), node, undefined, () => {
-          change.settle();
-          then();
-        });
+        const change = this.#begin(
+          ifUnchanged(key, seen, exec(steps, values), values),
+          node,
+          undefined,
+          () => {
+            change.recordOutcome();
+            then();
+          },
+        );
         transmit(connection, [change]);
       });
     });
-    transmit(connection, [look]);
+    transmit(connection, [watchedRead]);
   }
 
   /** Sends one request to the Redis Cluster port and follows redirects. */
-  #askCluster(node: ClusterNode, then: Then): void {
-    const exchange = this.#begin(single(this.#asks.step(), this.#clients.values), node, undefined, () => {
-      const next = exchange.takenMs < requestDeadlineMs ? this.#redirected(exchange) : undefined;
-      if (next === undefined) {
-        exchange.settle();
-        then();
-        return;
-      }
-      // Like a real Redis Cluster client, follow MOVED immediately and retry other errors after a delay.
-      const isMoved = exchange.error?.startsWith("MOVED") === true && next !== exchange.node;
-      this.#clients.cluster.sim.schedule(isMoved ? 0 : this.#random.between(...retryMs), () => {
-        exchange.again(next);
-        transmit(this.#connection(next, clusterPort), [exchange]);
-      });
-    });
+  #sendToCluster(node: ClusterNode, then: Then): void {
+    const exchange = this.#begin(
+      single(this.#generator.step(), this.#clients.values),
+      node,
+      undefined,
+      () => {
+        const next = exchange.takenMs < requestDeadlineMs ? this.#redirected(exchange) : undefined;
+        if (next === undefined) {
+          exchange.recordOutcome();
+          then();
+          return;
+        }
+        // Like a real Redis Cluster client, follow MOVED immediately and retry other errors after a delay.
+        const isMoved = exchange.error?.startsWith("MOVED") === true && next !== exchange.node;
+        this.#clients.cluster.sim.schedule(isMoved ? 0 : this.#random.between(...retryMs), () => {
+          exchange.retryOn(next);
+          transmit(this.#connection(next, clusterPort), [exchange]);
+        });
+      },
+    );
     transmit(this.#connection(node, clusterPort), [exchange]);
   }
 
@@ -171,9 +188,9 @@ export class Client {
       if (--left === 0) then();
     };
     const exchanges = calls.map((steps) => {
-      const ask: Ask = { steps, unit: "partition", requests: [[]], repliesOf: () => undefined };
+      const ask: ClientRequest = { steps, unit: "partition", requests: [[]], repliesOf: () => undefined };
       const call = this.#begin(ask, node, pipeline, () => {
-        call.settle();
+        call.recordOutcome();
         ended();
       });
       // The caller runs in the node's process, so it pauses and crashes with the node.
@@ -181,9 +198,9 @@ export class Client {
       node.calls++;
       return call;
     });
-    process.after(wayMs, async () => {
+    process.after(libraryDelayMs, async () => {
       const outcomes = calls.map((steps) =>
-        carryOut(node.library!, steps, this.#clients.values).catch((error: unknown) => error),
+        executeSteps(node.library!, steps, this.#clients.values).catch((error: unknown) => error),
       );
       for (const [i, call] of exchanges.entries()) {
         const outcome = await outcomes[i];
@@ -197,7 +214,7 @@ export class Client {
   }
 
   #begin(
-    ask: Ask,
+    ask: ClientRequest,
     node: ClusterNode,
     pipeline: Pipeline | undefined,
     ended: (exchange: Exchange) => void,

@@ -2,13 +2,14 @@
  * Concurrent clients that use every node through the Redis protocol and the library, and record a history of
  * requests and results.
  */
-import { Asks, single } from "./asks.ts";
+
 import { Client } from "./client.ts";
 import type { Cluster } from "./cluster.ts";
 import { History } from "./history.ts";
 import { Keys, Values } from "./keys.ts";
 import type { Operation } from "./linearizability.ts";
 import type { Random } from "./random.ts";
+import { RequestGenerator, single } from "./request-generator.ts";
 
 /** The probability that a client idles for a while. */
 const napChance = 0.05;
@@ -31,7 +32,7 @@ export interface Failure {
 export interface ClientsOptions {
   readonly cluster: Cluster;
   readonly keyCount: number;
-  /** See `AsksOptions`. */
+  /** See `RequestGeneratorOptions`. */
   readonly appends: number;
   readonly hashes: boolean;
   readonly longValues: number;
@@ -91,8 +92,8 @@ export class Clients {
       const thinkMs = random.chance(napChance) ? random.between(...napMs) : random.between(0.1, thinkMsMax);
       sim.schedule(thinkMs * this.slowness, () => {
         if (this.#stopped) return;
-        const { guests, up } = this.cluster;
-        const open = [...up, ...guests.filter(({ state }) => state === "up")];
+        const { clientNodes, up } = this.cluster;
+        const open = [...up, ...clientNodes.filter(({ state }) => state === "up")];
         if (open.length === 0) next();
         else client.ask(random.pick(open), next);
       });
@@ -122,7 +123,7 @@ export class Clients {
 
   #client(name: string, random: Random): Client {
     const { appends, longValues, shortLives, invalidations } = this.#options;
-    const asks = new Asks(
+    const asks = new RequestGenerator(
       { keys: this.keys, values: this.values, appends, longValues, shortLives, invalidations },
       name,
       random,

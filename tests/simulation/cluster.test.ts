@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { casesOfTier } from "../support/tier.ts";
-import { hurry, OperatorWorld, profiles, runScenario } from "./simulator.ts";
+import { disableDiagnostics, OperatorWorld, profiles, runScenario } from "./simulator.ts";
 
-hurry();
+disableDiagnostics();
 
 /** To run more seeds: `npm run sim -- --seeds 1000`. */
 const seeds = (length: number): number[] =>

@@ -59,7 +59,7 @@ const sampleEveryMs = 10_000;
 const nearBytesMax = 4_096;
 
 /** Transient startup errors that store faults can cause. The start is retried. */
-const passingCodes = new Set([
+const transientCodes = new Set([
   "COORDINATION_TIMEOUT",
   "COORDINATION_UNAVAILABLE",
   "DEADLINE_EXCEEDED",
@@ -177,7 +177,7 @@ export class Cluster {
   }
 
   /** All running client nodes. */
-  get guests(): readonly ClusterNode[] {
+  get clientNodes(): readonly ClusterNode[] {
     return this.#nodes.filter(({ role }) => role === "client");
   }
 
@@ -203,16 +203,16 @@ export class Cluster {
 
   /**
    * Simulates SIGTERM: the node drains, finishes pending requests, leaves and exits. A node with a disk hands
-   * nothing over unless `forGood` is set, which simulates `ringcache drain`.
+   * nothing over unless `isPermanent` is set, which simulates `ringcache drain`.
    */
-  async leave(node: ClusterNode, forGood = true): Promise<void> {
+  async leave(node: ClusterNode, isPermanent = true): Promise<void> {
     const { cache, process, coordination } = node;
     if (cache === undefined || node.state !== "up") return;
     node.state = "leaving";
     this.sim.trace(node.id, "leaves");
     // Run in the node's process, so that a paused node handles the signal only when it resumes.
     await sleep(process.runtime, 0);
-    await (forGood ? cache.evacuate() : cache.drain());
+    await (isPermanent ? cache.evacuate() : cache.drain());
     while (node.calls > 0) await sleep(process.runtime, 5);
     await node.redis!.close();
     await cache.leave();
@@ -285,7 +285,7 @@ export class Cluster {
         const code = error instanceof RingcacheError ? error.code : "";
         this.sim.trace(node.id, `start failed: ${code} ${String(error)}`);
         if (refusalCodes.has(code) && this.#options.refused) this.#options.refused(id, String(error));
-        else if (!passingCodes.has(code))
+        else if (!transientCodes.has(code))
           this.#options.violation("start", `${node.id} failed to start: ${String(error)}`);
         await sleep(process.runtime, retryStartMs);
         await coordination.close();

@@ -22,8 +22,8 @@ const writeBytes = 15;
  * Changes that no caller waits for reach the disk within this time. With `everysec`, writes block once a sync
  * is two seconds late.
  */
-const underWayMs = 50;
-const unsyncedMs = 2_000 + underWayMs;
+const flushDelayMs = 50;
+const unsyncedMs = 2_000 + flushDelayMs;
 
 const failingDisk: DiskFaults = { ...calmDisk, failedSync: 0.02, failedWrite: 0.001 };
 const slowDisk: DiskFaults = { ...calmDisk, syncMs: [0.5, 5_000] };
@@ -199,12 +199,12 @@ export class DiskWorld {
     if (this.#rots) {
       for (let left = this.#random.integer(0, 2); left > 0; left--) this.#disk.rot(/^(journal|parts)/);
       // Nothing on the disk proves that the last frames were ever written, so their loss is undetectable.
-      const toldMs = this.#fsync === "never" || !isSteady ? 0 : this.#writtenAtMs - unsyncedMs;
-      return { safeBeforeMs: toldMs, endedBeforeMs: toldMs };
+      const provenMs = this.#fsync === "never" || !isSteady ? 0 : this.#writtenAtMs - unsyncedMs;
+      return { safeBeforeMs: provenMs, endedBeforeMs: provenMs };
     }
     if (end === "closed") return { safeBeforeMs: nowMs, endedBeforeMs: nowMs };
     if (end === "killed" || this.#fsync === "always") {
-      return { safeBeforeMs: nowMs, endedBeforeMs: isSteady ? nowMs - underWayMs : 0 };
+      return { safeBeforeMs: nowMs, endedBeforeMs: isSteady ? nowMs - flushDelayMs : 0 };
     }
     if (this.#fsync === "never") return { safeBeforeMs: 0, endedBeforeMs: 0 };
     // While the disk stalled, new writes were blocked. Only those already in flight are at risk.
@@ -230,10 +230,10 @@ export class DiskWorld {
     }
     // A dropped partition may reappear if the drop wasn't durable. Drop it again.
     if (life !== undefined && life !== present) life.endedAtMs = this.#sim.nowMs;
-    this.#goOn(partition, present, life === present && isWhole === true ? found : undefined);
+    this.#resumeFrom(partition, present, life === present && isWhole === true ? found : undefined);
   }
 
-  #goOn(partition: number, present: Life | undefined, found: Loaded | undefined): void {
+  #resumeFrom(partition: number, present: Life | undefined, found: Loaded | undefined): void {
     if (present === undefined || found === undefined) {
       if (present !== undefined) present.endedAtMs = this.#sim.nowMs;
       this.#present.delete(partition);

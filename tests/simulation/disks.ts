@@ -94,7 +94,7 @@ export class Disks {
   }
 
   /** Records that a node is up on the host and has loaded its disk. */
-  isUp(host: string): void {
+  markUp(host: string): void {
     this.#losses.delete(host);
     this.#endsMs.delete(host);
   }

@@ -1,17 +1,18 @@
 /** Tracks one client request from its invocation until its outcome is recorded. */
-import type { Ask } from "./asks.ts";
+
 import type { Clients } from "./clients.ts";
 import type { ClusterNode } from "./cluster.ts";
-import type { Asked, Pipeline } from "./history.ts";
+import type { Invocation, Pipeline } from "./history.ts";
 import type { Step } from "./linearizability.ts";
-import type { Asker, Reply } from "./redis-client.ts";
+import type { Reply, ReplyHandler } from "./redis-client.ts";
+import type { ClientRequest } from "./request-generator.ts";
 
 /** The suffix of error messages whose outcome is unknown. */
 const mayHaveHappened = "(it may have been carried out)";
 
-export class Exchange implements Asker, Asked {
+export class Exchange implements ReplyHandler, Invocation {
   readonly client: string;
-  readonly ask: Ask;
+  readonly ask: ClientRequest;
   readonly invokedAt: number;
   readonly pipeline: Pipeline | undefined;
   node: ClusterNode;
@@ -22,13 +23,13 @@ export class Exchange implements Asker, Asked {
   #isOver = false;
 
   /**
-   * `ended` is called when all replies have arrived or are lost. It must call {@link settle}, or
-   * {@link again} to resend.
+   * `ended` is called when all replies have arrived or are lost. It must call {@link recordOutcome}, or
+   * {@link retryOn} to resend.
    */
   constructor(
     clients: Clients,
     client: string,
-    ask: Ask,
+    ask: ClientRequest,
     node: ClusterNode,
     pipeline: Pipeline | undefined,
     ended: (exchange: Exchange) => void,
@@ -73,14 +74,14 @@ export class Exchange implements Asker, Asked {
   }
 
   /** Prepares a retry on `node`. The previous attempt must have had no effect. */
-  again(node: ClusterNode): void {
+  retryOn(node: ClusterNode): void {
     this.node = node;
     this.#replies = [];
     this.#isOver = false;
   }
 
   /** Records the outcome in the history. */
-  settle(): void {
+  recordOutcome(): void {
     const { history } = this.#clients;
     this.#close();
     if (this.#replies.length < this.ask.requests.length) {
@@ -95,7 +96,7 @@ export class Exchange implements Asker, Asked {
     const why = error ?? this.ask.repliesOf(this.#replies)?.find(isError)?.text;
     // The transaction aborted because a watched key changed.
     if (why === undefined) return;
-    this.#fail(why, why.endsWith(mayHaveHappened) || !history.isWhole(this.ask));
+    this.#fail(why, why.endsWith(mayHaveHappened) || !history.isAtomic(this.ask));
   }
 
   /** Records a successful library call. `steps` include their results. */

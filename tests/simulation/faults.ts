@@ -51,7 +51,7 @@ export class Faults {
   }
 
   run(fault: Fault): void {
-    const skipped = this.#carryOut(fault);
+    const skipped = this.#inject(fault);
     const { sim } = this.#cluster;
     if (skipped === undefined) this.#done++;
     sim.trace(
@@ -81,7 +81,7 @@ export class Faults {
   }
 
   /** Injects the fault, or returns the reason for skipping it. */
-  #carryOut(fault: Fault): string | undefined {
+  #inject(fault: Fault): string | undefined {
     const { disks, network, store } = this.#cluster;
     const { forMs } = fault;
     const isBare = this.#options.careful && disks === undefined;
@@ -212,7 +212,7 @@ export class Faults {
   #cutOff(fault: Fault, way: Way, storeToo = false): string | undefined {
     return this.#withNode(fault, (node) => {
       const others = this.#others(node).map(({ id }) => id);
-      const well = others.filter((id) => this.#health.isSound(id));
+      const well = others.filter((id) => this.#health.isHealthy(id));
       const sides = well.length <= 1 || this.#health.members <= 2 ? [[node.id], others] : [[node.id]];
       return this.#disturb(sides, fault, true, () => {
         const end = this.#cut(node.id, this.#hostsBut(node.id), way);
@@ -263,12 +263,12 @@ export class Faults {
     };
     if (count(1) === 1) {
       if (how === "reject") network.reject(host);
-      else network.leadAstray(host);
+      else network.misroute(host);
     }
     return () => {
       if (count(-1) > 0) return;
       if (how === "reject") network.accept(host);
-      else network.leadHome(host);
+      else network.restoreRoute(host);
     };
   }
 
@@ -307,7 +307,7 @@ export class Faults {
   ): string | undefined {
     const health = this.#health;
     const ids = sides.flat();
-    const isTear = sides.length > 1 && (health.members <= 2 || health.well <= 2);
+    const isTear = sides.length > 1 && (health.members <= 2 || health.healthyCount <= 2);
     const harmless = forMs <= harmlessMsMax && health.isHarmless(ids);
     const weight = Math.min(...sides.map((side) => side.length));
     const isBridged = sides.length === 2 && health.mayBridge(ids);

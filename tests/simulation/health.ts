@@ -79,8 +79,8 @@ export class Health {
   }
 
   /** The number of members that are up and not suspected of failure. */
-  get well(): number {
-    return this.#cluster.up.filter(({ id }) => this.#holds(id)).length;
+  get healthyCount(): number {
+    return this.#cluster.up.filter(({ id }) => this.#isHealthyMember(id)).length;
   }
 
   /**
@@ -144,7 +144,7 @@ export class Health {
 
   /** Whether a healthy member outside `ids` remains to receive replicas. */
   remains(ids: readonly string[]): boolean {
-    return this.#cluster.up.some(({ id }) => !ids.includes(id) && this.#holds(id));
+    return this.#cluster.up.some(({ id }) => !ids.includes(id) && this.#isHealthyMember(id));
   }
 
   /** Records the start of a failure of these nodes. Returns a function that ends it. */
@@ -171,7 +171,7 @@ export class Health {
 
   /** After a wipe only the nodes have the partition map, so none of them may fail at the same time. */
   mayWipe(): boolean {
-    return this.#failures.size === 0 && this.#cluster.store.answers;
+    return this.#failures.size === 0 && this.#cluster.store.isAvailable;
   }
 
   /**
@@ -223,7 +223,7 @@ export class Health {
   }
 
   /** Whether the other nodes may consider this one dead. */
-  mayBeGivenUp(id: string): boolean {
+  mayBeConsideredDead(id: string): boolean {
     for (const { ids, isBridged } of this.#failures) {
       // Any concurrent failure may affect the node that bridges the cut.
       if (ids.includes(id) && !(isBridged && this.#failures.size === 1)) return true;
@@ -240,7 +240,7 @@ export class Health {
   }
 
   /** Whether no current failure or store wipe affects the node. */
-  isSound(id: string): boolean {
+  isHealthy(id: string): boolean {
     for (const { ids } of this.#failures) if (ids.includes(id)) return false;
     return this.#wipe === undefined;
   }
@@ -264,7 +264,7 @@ export class Health {
   }
 
   #tick(): void {
-    if (this.#cluster.store.answers) this.#answeredSinceWipeMs += tickMs;
+    if (this.#cluster.store.isAvailable) this.#answeredSinceWipeMs += tickMs;
     this.#sample();
     this.#settle();
     this.#cluster.sim.schedule(tickMs, () => this.#tick());
@@ -273,9 +273,10 @@ export class Health {
   #sample(): void {
     const { store, nodes, replicaCount } = this.#cluster;
     for (const { isTotal } of this.#failures) if (isTotal) this.#totalAtMs = this.#nowMs;
-    if (!store.answers || this.#wipe !== undefined) this.#storeAwayAtMs = this.#nowMs;
+    if (!store.isAvailable || this.#wipe !== undefined) this.#storeAwayAtMs = this.#nowMs;
     for (const node of nodes) {
-      if (this.mayBeGivenUp(node.id) || !this.#isMember(node)) this.#impairedAtMs.set(node.id, this.#nowMs);
+      if (this.mayBeConsideredDead(node.id) || !this.#isMember(node))
+        this.#impairedAtMs.set(node.id, this.#nowMs);
     }
     if (!this.#storeIsAway) return;
     this.#published()?.assignments.forEach((assignment, partition) => {
@@ -285,7 +286,7 @@ export class Health {
         assignment.incoming === "" &&
         assignment.replicas.length === assignment.wanted.length &&
         assignment.wanted.every((id) => assignment.replicas.includes(id)) &&
-        [assignment.owner, ...assignment.replicas].every((id) => this.#holds(id)) &&
+        [assignment.owner, ...assignment.replicas].every((id) => this.#isHealthyMember(id)) &&
         // The store may have failed right after accepting the map, before any node saw it.
         nodes.some(({ cache }) => (cache?.ring.map.assignments[partition]?.term ?? 0) >= assignment.term);
       if (!steady) this.#troubledAtMs[partition] = this.#nowMs;
@@ -326,9 +327,9 @@ export class Health {
   }
 
   /** Whether the node is certainly a running, healthy member. */
-  #holds(id: string): boolean {
+  #isHealthyMember(id: string): boolean {
     const node = this.#cluster.nodes.find((each) => each.id === id);
-    return node !== undefined && this.#isMember(node) && this.isSound(id);
+    return node !== undefined && this.#isMember(node) && this.isHealthy(id);
   }
 
   #survives(assignment: Assignment, ids: readonly string[]): boolean {
@@ -336,9 +337,9 @@ export class Health {
     const named = [assignment.owner, ...assignment.replicas];
     if (!named.some((id) => ids.includes(id) && this.#mayRun(id))) return true;
     // A failing owner may have dropped a surplus replica with a map update that is still in flight.
-    const ownerStays = this.#holds(assignment.owner) && !ids.includes(assignment.owner);
+    const ownerStays = this.#isHealthyMember(assignment.owner) && !ids.includes(assignment.owner);
     const certain = ownerStays ? named : assignment.replicas.filter((id) => assignment.wanted.includes(id));
-    return certain.some((id) => !ids.includes(id) && this.#holds(id) && !this.#mayBeDropped(id));
+    return certain.some((id) => !ids.includes(id) && this.#isHealthyMember(id) && !this.#mayBeDropped(id));
   }
 
   /**

@@ -1,9 +1,10 @@
 /** Records the clients' requests and results for the linearizability checker. */
-import { type Ask, answered, valueAfter } from "./asks.ts";
+
 import type { Keys, Values } from "./keys.ts";
 import type { Operation, Step } from "./linearizability.ts";
 import type { Reply } from "./redis-client.ts";
 import type { Value } from "./register.ts";
+import { type ClientRequest, valueAfter, withResult } from "./request-generator.ts";
 
 /** Requests pipelined on one connection. Those on the same key must execute in order. */
 export class Pipeline {
@@ -35,9 +36,9 @@ function isRead({ kind }: Step): boolean {
 }
 
 /** A request with its client and invocation time. */
-export interface Asked {
+export interface Invocation {
   readonly client: string;
-  readonly ask: Ask;
+  readonly ask: ClientRequest;
   readonly invokedAt: number;
   readonly pipeline: Pipeline | undefined;
 }
@@ -59,16 +60,20 @@ export class History {
   }
 
   /** `replies`: one for each step. */
-  answered(asked: Asked, replies: readonly Reply[], completedAt: number): void {
+  answered(asked: Invocation, replies: readonly Reply[], completedAt: number): void {
     this.completed(
       asked,
-      asked.ask.steps.map((step, i) => answered(step, replies[i]!, this.#values)),
+      asked.ask.steps.map((step, i) => withResult(step, replies[i]!, this.#values)),
       completedAt,
     );
   }
 
   /** Records a successful request. `steps` include their results. */
-  completed({ client, ask, invokedAt, pipeline }: Asked, steps: readonly Step[], completedAt: number): void {
+  completed(
+    { client, ask, invokedAt, pipeline }: Invocation,
+    steps: readonly Step[],
+    completedAt: number,
+  ): void {
     for (const step of steps) {
       const after = valueAfter(step);
       if (after !== undefined) this.#lastSeen.set(step.on, after.value);
@@ -90,12 +95,12 @@ export class History {
   }
 
   /** Whether the whole request is atomic. */
-  isWhole(ask: Ask): boolean {
+  isAtomic(ask: ClientRequest): boolean {
     return this.#parts(ask, ask.steps).length === 1;
   }
 
   /** Records a request that may have executed, or may still execute. */
-  unknown({ client, ask, invokedAt }: Asked): void {
+  unknown({ client, ask, invokedAt }: Invocation): void {
     for (const [key, together] of this.#parts(ask, ask.steps)) {
       if (together.every(isRead)) continue;
       const call = { client, key, invokedAt, completedAt: undefined };
@@ -104,7 +109,7 @@ export class History {
   }
 
   /** Splits the steps into atomic groups, each with the name of its object. */
-  #parts({ unit }: Ask, steps: readonly Step[]): (readonly [key: string, steps: Step[]])[] {
+  #parts({ unit }: ClientRequest, steps: readonly Step[]): (readonly [key: string, steps: Step[]])[] {
     const parts: (readonly [string, Step[]])[] = [];
     const byUnit = new Map<string, Step[]>();
     for (const step of steps) {

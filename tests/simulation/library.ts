@@ -21,7 +21,7 @@ const tag = Buffer.from("tag");
  * Executes a single step, or an atomic invalidation of a partition's keys. Resolves with the steps and their
  * results.
  */
-export async function carryOut(
+export async function executeSteps(
   cache: Cache<string>,
   steps: readonly Step[],
   values: Values,
@@ -35,7 +35,7 @@ export async function carryOut(
     await execute(cache, atomicBatchOf([invalidate], partition));
     return steps;
   }
-  if (first.kind !== "set" || first.isTagged !== true) return [await carryOutOne(cache, first, values)];
+  if (first.kind !== "set" || first.isTagged !== true) return [await executeStep(cache, first, values)];
   const expiry = first.ttlMs ? fromNow(first.ttlMs) : 0;
   const value = latin1.encode(values.textOf(first.value));
   await execute(cache, putOf(Buffer.from(first.on), value, { expiry, tags: [tag] }));
@@ -48,7 +48,7 @@ function execute({ node }: Cache<string>, request: Request): Promise<void> {
   });
 }
 
-async function carryOutOne(cache: Cache<string>, step: Step, values: Values): Promise<Step> {
+async function executeStep(cache: Cache<string>, step: Step, values: Values): Promise<Step> {
   const { on } = step;
   switch (step.kind) {
     case "get": {

@@ -90,7 +90,7 @@ interface Candidate {
   readonly operation: Operation;
   readonly actions: readonly Action[];
   /** The key index of each action. */
-  readonly places: readonly number[];
+  readonly keyIndexes: readonly number[];
   /** The distinct key indexes. */
   readonly touched: readonly number[];
   /** Which candidates must have been taken before. */
@@ -143,15 +143,15 @@ class Search {
     const unknown = operations.filter(
       ({ completedAt, kind }) => completedAt === undefined && kind !== "get" && kind !== "has",
     );
-    const places = new Places();
+    const keyIndexes = new KeyIndexes();
     const numbers = new Map(known.map((operation, i) => [operation, i]));
     this.#candidates = [...known, ...unknown.sort(byCall)].map((operation) =>
-      places.candidate(operation, numbers),
+      keyIndexes.candidate(operation, numbers),
     );
     this.#knownCount = known.length;
     this.#taken = new Uint8Array(this.#candidates.length);
     const first = initial === undefined ? undefined : entryOf(initial);
-    this.#state = new Array<Entry | undefined>(places.count).fill(first);
+    this.#state = new Array<Entry | undefined>(keyIndexes.count).fill(first);
   }
 
   run(): Verdict {
@@ -204,11 +204,11 @@ class Search {
   #mayHaveGone({ touched, operation }: Candidate, mask: number, untilMs: number): State | undefined {
     let state = this.#state;
     for (let bit = 0; bit < touched.length; bit++) {
-      const place = touched[bit]!;
-      const entry = state[place];
+      const keyIndex = touched[bit]!;
+      const entry = state[keyIndex];
       if ((mask & (1 << bit)) !== 0) {
         if (entry === undefined || !(this.#evicts || entry.mayEndMs <= untilMs)) return undefined;
-        state = withEntry(state, place, undefined);
+        state = withEntry(state, keyIndex, undefined);
       } else if (entry !== undefined && entry.endsMs < operation.invokedAt) return undefined;
     }
     return state;
@@ -245,14 +245,14 @@ class Search {
     return true;
   }
 
-  #apply({ operation, actions, places }: Candidate, from: State): State | typeof refused {
+  #apply({ operation, actions, keyIndexes }: Candidate, from: State): State | typeof refused {
     let state = from;
     for (let i = 0; i < actions.length; i++) {
-      const place = places[i]!;
-      const before = state[place];
+      const keyIndex = keyIndexes[i]!;
+      const before = state[keyIndex];
       const after = act(before, actions[i]!, operation, this.#slack);
       if (after === refused) return refused;
-      if (after !== before) state = withEntry(state, place, after);
+      if (after !== before) state = withEntry(state, keyIndex, after);
     }
     return state;
   }
@@ -333,34 +333,34 @@ class Search {
   }
 }
 
-function withEntry(state: State, place: number, entry: Entry | undefined): State {
+function withEntry(state: State, keyIndex: number, entry: Entry | undefined): State {
   if (state.length === 1) return [entry];
   const next = [...state];
-  next[place] = entry;
+  next[keyIndex] = entry;
   return next;
 }
 
 /** Assigns an index to each key of an object. */
-class Places {
-  readonly #places = new Map<string, number>();
+class KeyIndexes {
+  readonly #indexes = new Map<string, number>();
 
   get count(): number {
-    return this.#places.size;
+    return this.#indexes.size;
   }
 
   candidate(operation: Operation, numbers: ReadonlyMap<Operation, number>): Candidate {
     const steps = operation.kind === "run" ? operation.steps : [operation];
-    const places = steps.map((step) => this.#placeOf("on" in step ? step.on : ""));
+    const keyIndexes = steps.map((step) => this.#indexOf("on" in step ? step.on : ""));
     // An operation without a response imposes no order, because it may still execute after this one.
     const after = (operation.after ?? []).flatMap((one) => numbers.get(one) ?? []);
-    return { operation, actions: steps, places, touched: [...new Set(places)], after };
+    return { operation, actions: steps, keyIndexes, touched: [...new Set(keyIndexes)], after };
   }
 
-  #placeOf(key: string): number {
-    const known = this.#places.get(key);
+  #indexOf(key: string): number {
+    const known = this.#indexes.get(key);
     if (known !== undefined) return known;
-    this.#places.set(key, this.#places.size);
-    return this.#places.size - 1;
+    this.#indexes.set(key, this.#indexes.size);
+    return this.#indexes.size - 1;
   }
 }
 

@@ -15,7 +15,7 @@ import { mutants } from "../../src/base/mutants.ts";
 import { AppWorld } from "./app-world.ts";
 import { describeOperation } from "./linearizability.ts";
 import { OperatorWorld } from "./operator-world.ts";
-import { hurry, runPool, serveAsWorker } from "./pool.ts";
+import { disableDiagnostics, runPool, serveAsWorker } from "./pool.ts";
 import { type ProfileName, profiles } from "./profiles.ts";
 import { Progress } from "./progress.ts";
 import { type Report, runScenario, type ScenarioOptions } from "./scenario.ts";
@@ -108,7 +108,7 @@ async function printShortest(failed: Report, scenario: ScenarioOptions): Promise
   const shrunk = await shrink(failed.schedule, {
     fails: async (schedule) => (await run(schedule)).violations.some((violation) => violation.kind === kind),
     runsMax: shrinkRunsMax,
-    goesOn: () => performance.now() < untilMs,
+    shouldContinue: () => performance.now() < untilMs,
   });
   const text = formatSchedule(shrunk.schedule);
   const file = `${keepIn}/sim-${seed}.txt`;
@@ -130,7 +130,7 @@ async function runWorlds(
   from: number,
   count: number,
 ): Promise<boolean> {
-  hurry();
+  disableDiagnostics();
   let failed = 0;
   for (let seed = from; seed < from + count; seed++) {
     const world = new World(seed);

@@ -26,7 +26,7 @@ export class Mirror {
     for await (const change of this.#cache.watch()) {
       if (this.#node.state !== "up") return;
       const rows = "key" in change ? [change.key] : this.#rows;
-      for (const row of rows) await this.#look(row);
+      for (const row of rows) await this.#refresh(row);
     }
   }
 
@@ -41,7 +41,7 @@ export class Mirror {
     return this.#node.state === "up" ? found.join("; ") : "";
   }
 
-  async #look(row: string): Promise<void> {
+  async #refresh(row: string): Promise<void> {
     this.#known.set(row, await this.#read(row));
   }
 

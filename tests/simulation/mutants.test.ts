@@ -7,7 +7,7 @@ import { casesOfTier } from "../support/tier.ts";
 import {
   AppWorld,
   DiskWorld,
-  hurry,
+  disableDiagnostics,
   mutants,
   OperatorWorld,
   type ProfileName,
@@ -113,7 +113,7 @@ const bugs: Record<Bug, Found> = {
   sealWhileLocked: { profile: "transactions", seeds: 100, first: 10 },
 };
 
-hurry();
+disableDiagnostics();
 
 /** Control runs that have already passed without a mutant. */
 const sound = new Set<string>();

@@ -36,10 +36,10 @@ export class Outages {
   }
 
   /**
-   * Stops one node, or returns the reason for skipping the fault. With `again`, the node restarts after
+   * Stops one node, or returns the reason for skipping the fault. With `restarts`, the node restarts after
    * `forMs`. Otherwise it restarts only if it has a disk, once all faults are healed.
    */
-  one(node: ClusterNode, end: End, again: boolean, forMs: number): string | undefined {
+  one(node: ClusterNode, end: End, restarts: boolean, forMs: number): string | undefined {
     const { careful } = this.#options;
     const { disks } = this.#cluster;
     const failure = { silent: false, weight: 1 };
@@ -51,7 +51,7 @@ export class Outages {
     const isTotal = disks !== undefined && !this.#health.mayFail([node.id], failure);
     this.#health.fail([node.id], { ...failure, isTotal })();
     this.#end(node, end);
-    if (again) this.#restart([node.id], forMs);
+    if (restarts) this.#restart([node.id], forMs);
     else if (disks !== undefined) this.#restart([node.id], Number.MAX_SAFE_INTEGER);
     return undefined;
   }

@@ -35,7 +35,7 @@ interface Task {
 
 export async function runPool(options: PoolOptions): Promise<void> {
   const { from, count, jobs, scenario, each } = options;
-  hurry();
+  disableDiagnostics();
   if (jobs === 1) {
     for (let seed = from; seed < from + count; seed++) each(outcomeOf(await runScenario(seed, scenario)));
     return;
@@ -79,7 +79,7 @@ function work({ flags, each }: PoolOptions, take: () => Task | undefined): Promi
 
 /** Runs tasks from the parent process until it disconnects. */
 export function serveAsWorker(scenario: ScenarioOptions): void {
-  hurry();
+  disableDiagnostics();
   process.on("message", (message) => {
     const { from, count } = message as Task;
     void (async () => {
@@ -92,7 +92,7 @@ export function serveAsWorker(scenario: ScenarioOptions): void {
 }
 
 /** Disables expensive diagnostics for bulk runs. Rerun a failing seed alone for details. */
-export function hurry(): void {
+export function disableDiagnostics(): void {
   // Capturing stack traces costs more than the run itself.
   Error.stackTraceLimit = 0;
   // Each node reads its RSS once per simulated second, and that system call costs more than the rest of that

@@ -27,7 +27,7 @@ export interface RunProfile extends Profile {
   readonly nodes?: readonly [min: number, max: number];
   /** See `ClusterOptions`. */
   readonly timing?: Timing;
-  /** See `AsksOptions`. */
+  /** See `RequestGeneratorOptions`. */
   readonly appends: number;
   readonly longValues: number;
   readonly shortLives: number;

@@ -5,7 +5,7 @@ import { decode, type Node as Reply } from "../support/redis-resp.ts";
 export type { Reply };
 
 /** Receives a request's replies, or learns that they are lost. */
-export interface Asker {
+export interface ReplyHandler {
   replied(reply: Reply): void;
   /** The connection closed before the reply, so the outcome is unknown. */
   lost(): void;
@@ -15,7 +15,7 @@ export class RedisClient implements StreamHandlers {
   isClosed = false;
   readonly #stream: ByteStream;
   /** The handlers still waiting for a reply, in request order. */
-  #askers: Asker[] = [];
+  #handlers: ReplyHandler[] = [];
   #received: Buffer = noBytes;
 
   constructor(transport: Transport, host: string, port: number) {
@@ -23,13 +23,13 @@ export class RedisClient implements StreamHandlers {
   }
 
   /** All requests go out in one write. Arguments are text in latin1. */
-  send(requests: readonly (readonly string[])[], askers: readonly Asker[]): void {
+  send(requests: readonly (readonly string[])[], handlers: readonly ReplyHandler[]): void {
     let text = "";
     for (const args of requests) {
       text += `*${args.length}\r\n`;
       for (const arg of args) text += `$${arg.length}\r\n${arg}\r\n`;
     }
-    this.#askers.push(...askers);
+    this.#handlers.push(...handlers);
     this.#stream.write([Buffer.from(text, "latin1")]);
   }
 
@@ -42,18 +42,18 @@ export class RedisClient implements StreamHandlers {
     let at = 0;
     for (let found = this.#decode(at); found !== undefined; found = this.#decode(at)) {
       at = found.end;
-      const asker = this.#askers.shift();
-      if (asker === undefined) throw new Error("a reply that nobody has asked for");
-      asker.replied(found.node);
+      const handler = this.#handlers.shift();
+      if (handler === undefined) throw new Error("a reply that nobody has asked for");
+      handler.replied(found.node);
     }
     this.#received = at === this.#received.length ? noBytes : this.#received.subarray(at);
   }
 
   close(): void {
     this.isClosed = true;
-    const askers = this.#askers;
-    this.#askers = [];
-    for (const asker of askers) asker.lost();
+    const handlers = this.#handlers;
+    this.#handlers = [];
+    for (const handler of handlers) handler.lost();
   }
 
   #decode(at: number): ReturnType<typeof decode> {

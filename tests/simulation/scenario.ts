@@ -7,10 +7,10 @@ import type { EvictionPolicy } from "../../src/config/config.ts";
 import type { NearConsistency } from "../../src/config/release.ts";
 import { type Fsync, fsyncPolicies } from "../../src/disk/journal-sync.ts";
 import type { PartitionMap } from "../../src/ring/partition-map/partition-map.ts";
+import { ClientNodes } from "./client-nodes.ts";
 import { Clients, type Failure } from "./clients.ts";
 import { Cluster, requestDeadlineMs } from "./cluster.ts";
 import { Faults } from "./faults.ts";
-import { Guests } from "./guests.ts";
 import { Health } from "./health.ts";
 import { Hooks } from "./hooks.ts";
 import { checkLinearizability, describeVerdict, type Operation } from "./linearizability.ts";
@@ -23,7 +23,7 @@ import { calmStore } from "./sim-store.ts";
 import { Watchdog } from "./watchdog.ts";
 
 /** The time limit for stabilizing once all faults have ended. */
-export const restWithinMs = 60_000;
+export const stableWithinMs = 60_000;
 /** How long clients keep running once the cluster is stable. */
 const calmMs = 300;
 /** After this long, a simulated operator restarts nodes that died with no other node left to observe it. */
@@ -31,12 +31,12 @@ const operatorComesMs = 25_000;
 /** Clients slow down during a longer store outage, so that a ten-minute outage is quick to simulate. */
 const longOutageMs = 10_000;
 const guestsSalt = 7_919;
-const lookEveryMs = 20;
+const checkEveryMs = 20;
 /**
  * The time allowed to drop a replica that the map doesn't list. Its holder checks with the owner only
  * periodically.
  */
-const passesWithinMs = 5_000;
+const convergesWithinMs = 5_000;
 const clientsDefault = 6;
 const thinkMsDefault = [120, 420] as const;
 /** The tolerance for expiry times. Clock offsets are measured over slow, asymmetric links. */
@@ -237,24 +237,24 @@ class Scenario {
     const sim = this.#sim;
     sim.trace("sim", `settings ${JSON.stringify(this.#settings)}`);
     this.#faults.join(this.#settings.nodes);
-    await this.#rest("at the start");
+    await this.#waitUntilStable("at the start");
     for (let i = 1; i <= this.#settings.clients; i++) this.#clients.add(`c${i}`, this.#settings.thinkMs);
 
     this.#cluster.store.faults = this.#profile.store;
     for (const fault of this.#schedule) this.#plan(fault);
-    const guests = this.#inviteGuests();
+    const guests = this.#startClientNodes();
     await sim.run(sim.nowMs + endMsOf(this.#schedule) + 500);
 
     sim.trace("sim", "all faults end");
     this.#cluster.store.faults = calmStore;
     this.#faults.heal();
     guests?.end();
-    await this.#rest("after the faults");
+    await this.#waitUntilStable("after the faults");
     await sim.run(sim.nowMs + calmMs);
     this.#clients.stop();
     await sim.runUntil(() => this.#clients.open === 0, 2 * requestDeadlineMs);
-    await this.#passes("differ", () => this.#watchdog.divergedReplica());
-    await this.#passes("copies", () => this.#watchdog.surplusReplica());
+    await this.#checkEventually("differ", () => this.#watchdog.divergedReplica());
+    await this.#checkEventually("copies", () => this.#watchdog.surplusReplica());
     this.#clients.readAll();
     await sim.runUntil(() => this.#clients.open === 0, 2 * requestDeadlineMs);
     const { open } = this.#clients;
@@ -265,19 +265,19 @@ class Scenario {
   /**
    * Client nodes use their own random generator, so that a run without them is unaffected by this feature.
    */
-  #inviteGuests(): Guests | undefined {
+  #startClientNodes(): ClientNodes | undefined {
     const random = new Random(this.#sim.seed + guestsSalt);
     if (!random.chance(this.#profile.guests)) return undefined;
     const violation = (kind: string, what: string): void => this.#violation(kind, what);
     const published = (): PartitionMap | undefined => this.#watchdog.published;
-    const guests = new Guests({ cluster: this.#cluster, random, published, violation });
+    const guests = new ClientNodes({ cluster: this.#cluster, random, published, violation });
     guests.begin();
     return guests;
   }
 
   /** Checks an invariant that may be violated briefly but must hold soon. */
-  async #passes(kind: string, what: () => string | undefined): Promise<void> {
-    await this.#sim.runUntil(() => what() === undefined, passesWithinMs);
+  async #checkEventually(kind: string, what: () => string | undefined): Promise<void> {
+    await this.#sim.runUntil(() => what() === undefined, convergesWithinMs);
     const wrong = what();
     if (wrong !== undefined) this.#violation(kind, wrong);
   }
@@ -293,20 +293,20 @@ class Scenario {
     });
   }
 
-  async #rest(when: string): Promise<void> {
-    let lookAtMs = 0;
+  async #waitUntilStable(when: string): Promise<void> {
+    let checkAtMs = 0;
     const operatorAtMs = this.#sim.nowMs + operatorComesMs;
     const atRest = (): boolean => {
-      if (this.#sim.nowMs < lookAtMs) return false;
-      lookAtMs = this.#sim.nowMs + lookEveryMs;
+      if (this.#sim.nowMs < checkAtMs) return false;
+      checkAtMs = this.#sim.nowMs + checkEveryMs;
       // The last node may have been in the middle of leaving.
       if (this.#cluster.nodes.length === 0) this.#faults.startOne();
-      if (this.#sim.nowMs > operatorAtMs) this.#startTheSilent();
+      if (this.#sim.nowMs > operatorAtMs) this.#restartSilentNodes();
       if (this.#sim.nowMs > operatorAtMs) this.#addMemory();
-      return this.#watchdog.restless() === undefined;
+      return this.#watchdog.whyUnstable() === undefined;
     };
-    if (await this.#sim.runUntil(atRest, restWithinMs)) return;
-    this.#violation("rest", `no rest ${when} within ${restWithinMs} ms: ${this.#watchdog.restless()}`);
+    if (await this.#sim.runUntil(atRest, stableWithinMs)) return;
+    this.#violation("rest", `no rest ${when} within ${stableWithinMs} ms: ${this.#watchdog.whyUnstable()}`);
   }
 
   /**
@@ -324,7 +324,7 @@ class Scenario {
    * The others can't distinguish an unobserved crash from a node that is cut off and still serving.
    * Restarting it under the same ID proves that it has stopped.
    */
-  #startTheSilent(): void {
+  #restartSilentNodes(): void {
     for (const { id, dead } of this.#watchdog.published?.members ?? []) {
       const isMissed = dead === "silent" || (dead !== "" && this.#cluster.disks !== undefined);
       if (isMissed && this.#cluster.nodes.every((node) => node.id !== id)) this.#cluster.start(id);

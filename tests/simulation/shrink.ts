@@ -9,7 +9,7 @@ export interface ShrinkOptions {
   fails(schedule: readonly Fault[]): Promise<boolean>;
   readonly runsMax: number;
   /** Called before every run. Returning false ends the search. */
-  goesOn?(): boolean;
+  shouldContinue?(): boolean;
 }
 
 export interface Shrunk {
@@ -21,7 +21,7 @@ export interface Shrunk {
 export async function shrink(schedule: readonly Fault[], options: ShrinkOptions): Promise<Shrunk> {
   let best = schedule;
   let runs = 0;
-  const spent = (): boolean => runs >= options.runsMax || options.goesOn?.() === false;
+  const spent = (): boolean => runs >= options.runsMax || options.shouldContinue?.() === false;
   const tryOut = async (candidate: readonly Fault[]): Promise<boolean> => {
     if (spent()) return false;
     runs++;

@@ -35,7 +35,7 @@ export class SimBucket implements Bucket, StoreListener {
   }
 
   get generation(): string {
-    return this.#isBetweenLives ? "" : String(this.#generation);
+    return this.#hasUnnoticedWipe ? "" : String(this.#generation);
   }
 
   get name(): string {
@@ -86,7 +86,7 @@ export class SimBucket implements Bucket, StoreListener {
     });
     this.#watches.add(watch);
     this.#client.addWatch(watch);
-    if (this.#isBetweenLives) watch.suspend();
+    if (this.#hasUnnoticedWipe) watch.suspend();
     return watch;
   }
 
@@ -96,17 +96,17 @@ export class SimBucket implements Bucket, StoreListener {
 
   wiped(): void {
     for (const watch of this.#watches) watch.suspend();
-    this.lookAgain();
+    this.checkForWipe();
   }
 
   /** Detects a wipe after a random delay, provided that the store is reachable. */
-  lookAgain(): void {
-    if (this.#noticing || !this.#isBetweenLives) return;
+  checkForWipe(): void {
+    if (this.#noticing || !this.#hasUnnoticedWipe) return;
     this.#noticing = true;
     const { node, store } = this.#client;
     node.after(store.random.between(0, noticeMsMax), () => {
       this.#noticing = false;
-      if (this.#isBetweenLives && this.#client.reaches) this.#lost();
+      if (this.#hasUnnoticedWipe && this.#client.canReachStore) this.#lost();
     });
   }
 
@@ -114,7 +114,7 @@ export class SimBucket implements Bucket, StoreListener {
     this.#state.listeners.delete(this);
   }
 
-  get #isBetweenLives(): boolean {
+  get #hasUnnoticedWipe(): boolean {
     return this.#generation !== this.#state.generation;
   }
 
@@ -127,8 +127,8 @@ export class SimBucket implements Bucket, StoreListener {
   }
 
   /** Binds a call to the current generation. It fails if the store or the client has moved to a new one. */
-  #request<T>(what: string, carryOut: () => T): Promise<T> {
-    if (this.#isBetweenLives) return Promise.reject(lostError(this.name));
+  #request<T>(what: string, execute: () => T): Promise<T> {
+    if (this.#hasUnnoticedWipe) return Promise.reject(lostError(this.name));
     const generation = this.#generation;
     return new Promise<T>((resolve, reject) => {
       const fail = (error: RingcacheError): void => {
@@ -137,7 +137,7 @@ export class SimBucket implements Bucket, StoreListener {
       this.#calls.add(fail);
       const answer = this.#client.request(what, () => {
         if (generation !== this.#state.generation) throw lostError(this.name);
-        return carryOut();
+        return execute();
       });
       answer.then((result) => {
         if (this.#calls.delete(fail)) resolve(result);

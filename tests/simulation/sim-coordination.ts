@@ -17,7 +17,7 @@ import type {
 import { requireBucketName, requireKey, requireMessage } from "../../src/coordination/names.ts";
 import { SimBucket } from "./sim-bucket.ts";
 import type { SimNode } from "./sim-runtime.ts";
-import type { Answering, SimStore, StoreClient } from "./sim-store.ts";
+import type { PresenceResponder, SimStore, StoreClient } from "./sim-store.ts";
 import type { SimWatch } from "./sim-watch.ts";
 
 const requestTimeoutMsDefault = 1_000;
@@ -30,7 +30,7 @@ const reconnectMsMax = 300;
 /** The maximum number of consecutive unanswered requests for one key while the store is reachable. */
 const unansweredMax = 2;
 
-export class SimCoordination implements Coordination, StoreClient, Answering {
+export class SimCoordination implements Coordination, StoreClient, PresenceResponder {
   readonly name = "NATS";
   readonly location = "simulation";
   readonly deafness = "";
@@ -53,7 +53,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
   #status: CoordinationStatus = "connected";
   #cutOff = false;
   /** Whether traffic flows: the client is neither cut off nor still reconnecting. */
-  #passes = true;
+  #isLinkUp = true;
   /** Whether the store still has this client's subscription. It can be lost while both are running. */
   #isSubscribed = true;
   /** Incremented on every connection change, which cancels events scheduled for an earlier connection. */
@@ -78,7 +78,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
   }
 
   asked(answer: () => void): void {
-    if (this.passes) this.node.run(answer);
+    if (this.isLinkUp) this.node.run(answer);
   }
 
   get status(): CoordinationStatus {
@@ -86,12 +86,12 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
   }
 
   /** Whether something that is sent now gets to the other side. */
-  get passes(): boolean {
-    return this.#passes && this.#status !== "closed";
+  get isLinkUp(): boolean {
+    return this.#isLinkUp && this.#status !== "closed";
   }
 
-  get reaches(): boolean {
-    return this.passes && this.store.answers;
+  get canReachStore(): boolean {
+    return this.isLinkUp && this.store.isAvailable;
   }
 
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
@@ -110,14 +110,14 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
     const receivers = this.store.channels.get(name) ?? new Set();
     this.store.channels.set(name, receivers);
     const own = (message: Uint8Array): void => {
-      if (this.passes) receive(message);
+      if (this.isLinkUp) receive(message);
     };
     receivers.add(own);
     return {
       ready: Promise.resolve(),
       send: (message) => {
         requireMessage(message);
-        if (!this.passes) return false;
+        if (!this.isLinkUp) return false;
         const copy = message.slice();
         for (const one of receivers) if (one !== own) this.store.sim.schedule(1, () => one(copy));
         return true;
@@ -128,10 +128,10 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
 
   answerAs(name: string): () => void {
     requireBucketName(name);
-    const { answering } = this.store;
-    if (this.#status !== "closed") answering.set(name, this);
+    const { responders } = this.store;
+    if (this.#status !== "closed") responders.set(name, this);
     return () => {
-      if (answering.get(name) === this) answering.delete(name);
+      if (responders.get(name) === this) responders.delete(name);
     };
   }
 
@@ -144,12 +144,12 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
       node.runtime.after(timeoutMs, () => resolve("unknown"));
       const back = (presence: Presence): void => {
         store.sim.schedule(store.delayMs(), () => {
-          if (this.passes && connection === this.#connection) node.run(() => resolve(presence));
+          if (this.isLinkUp && connection === this.#connection) node.run(() => resolve(presence));
         });
       };
       store.sim.schedule(store.delayMs(), () => {
-        if (!this.passes || store.isStopped) return;
-        const there = store.answering.get(name);
+        if (!this.isLinkUp || store.isStopped) return;
+        const there = store.responders.get(name);
         if (there?.isSubscribed !== true) back("absent");
         else store.sim.schedule(store.delayMs(), () => there.asked(() => back("present")));
       });
@@ -192,7 +192,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
 
   serverLost(): void {
     if (this.#status === "closed") return;
-    this.#passes = false;
+    this.#isLinkUp = false;
     // This also cancels a connection attempt in progress.
     const connection = ++this.#connection;
     this.node.after(this.store.random.between(0, noticeMsMax), () => {
@@ -209,17 +209,17 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
     const connection = ++this.#connection;
     this.node.after(this.store.random.between(0, reconnectMsMax), () => {
       if (connection !== this.#connection || this.#status === "closed") return;
-      this.#passes = true;
+      this.#isLinkUp = true;
       this.#isSubscribed = true;
       this.#setStatus("connected");
       for (const send of this.#unsent.splice(0)) send();
-      for (const bucket of this.#buckets) bucket.lookAgain();
+      for (const bucket of this.#buckets) bucket.checkForWipe();
       for (const watch of this.#watches) watch.reconnected();
     });
   }
 
   leaderBack(): void {
-    for (const bucket of this.#buckets) bucket.lookAgain();
+    for (const bucket of this.#buckets) bucket.checkForWipe();
     for (const watch of this.#watches) watch.kick();
   }
 
@@ -240,10 +240,10 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
   }
 
   /**
-   * Runs `carryOut` on the store at most once, and resolves with its result unless the response is lost or
+   * Runs `execute` on the store at most once, and resolves with its result unless the response is lost or
    * late.
    */
-  request<T>(what: string, carryOut: () => T): Promise<T> {
+  request<T>(what: string, execute: () => T): Promise<T> {
     const { store, node } = this;
     return new Promise<T>((resolve, reject) => {
       const fail = (error: RingcacheError): void => {
@@ -264,7 +264,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
       const answer = (deliver: () => void): void => {
         if (!spared && store.random.chance(store.faults.lostAnswer)) return;
         store.sim.schedule(store.delayMs(), () => {
-          if (!this.passes) return;
+          if (!this.isLinkUp) return;
           node.run(() => {
             this.#unanswered.delete(name);
             deliver();
@@ -273,7 +273,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
       };
       this.#send(what, spared, () => {
         try {
-          const result = carryOut();
+          const result = execute();
           answer(() => {
             if (this.#calls.delete(fail)) resolve(result);
           });
@@ -291,7 +291,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
     const { lostRequest, late, lateMsMax } = store.faults;
     store.sim.schedule(store.delayMs(), () => {
       const isLate = !spared && store.random.chance(late);
-      if (!this.passes) {
+      if (!this.isLinkUp) {
         // A client may buffer an unsent request and send it after reconnecting.
         if (isLate || store.random.chance(0.5)) this.#unsent.push(run);
         return;
@@ -311,13 +311,13 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
   #later(what: string, delayMs: number, run: () => void): void {
     this.store.sim.trace("kv", `late by ${delayMs.toFixed(0)} ms: ${what} of ${this.node.host}`);
     this.store.sim.schedule(delayMs, () => {
-      if (this.store.answers) run();
+      if (this.store.isAvailable) run();
     });
   }
 
   #unsubscribe(): void {
-    const { answering } = this.store;
-    for (const [name, one] of answering) if (one === this) answering.delete(name);
+    const { responders } = this.store;
+    for (const [name, one] of responders) if (one === this) responders.delete(name);
   }
 
   #setStatus(status: CoordinationStatus): void {

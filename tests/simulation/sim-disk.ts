@@ -152,7 +152,7 @@ export class SimDiskProcess implements Disk {
   readonly location = "the simulated disk";
   readonly #disk: SimDisk;
   readonly #runtime: Runtime;
-  readonly #underWay = new Set<() => void>();
+  readonly #pendingEffects = new Set<() => void>();
   #isDead = false;
   #descriptors = 0;
 
@@ -169,8 +169,8 @@ export class SimDiskProcess implements Disk {
   kill(): void {
     if (this.#isDead) return;
     this.#isDead = true;
-    for (const effect of this.#underWay) if (this.#disk.random.chance(0.5)) effect();
-    this.#underWay.clear();
+    for (const effect of this.#pendingEffects) if (this.#disk.random.chance(0.5)) effect();
+    this.#pendingEffects.clear();
     if (this.#disk.claimedBy === this) this.#disk.claimedBy = undefined;
   }
 
@@ -180,10 +180,10 @@ export class SimDiskProcess implements Disk {
    */
   call<T>(effect: () => T, whenKilled = (): void => {}, ms = this.#disk.faults.callMs): Promise<T> {
     return new Promise((resolve, reject) => {
-      this.#underWay.add(whenKilled);
+      this.#pendingEffects.add(whenKilled);
       this.#runtime.after(this.#disk.random.between(...ms), () => {
         if (this.#isDead) return;
-        this.#underWay.delete(whenKilled);
+        this.#pendingEffects.delete(whenKilled);
         this.#disk.calls++;
         try {
           resolve(effect());

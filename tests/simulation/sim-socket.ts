@@ -33,7 +33,7 @@ class SimServer implements PortServer {
       this.#sockets.add(socket);
       socket.on("close", () => {
         this.#sockets.delete(socket);
-        this.#tellIfClosed();
+        this.#notifyIfClosed();
       });
       this.#accept(socket);
       return socket;
@@ -54,7 +54,7 @@ class SimServer implements PortServer {
   close(closed: () => void): void {
     this.#closed = closed;
     void this.#listener?.close();
-    this.#tellIfClosed();
+    this.#notifyIfClosed();
   }
 
   on(): void {}
@@ -65,7 +65,7 @@ class SimServer implements PortServer {
 
   off(): void {}
 
-  #tellIfClosed(): void {
+  #notifyIfClosed(): void {
     if (this.#sockets.size === 0) this.#closed?.();
   }
 }

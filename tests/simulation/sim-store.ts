@@ -195,7 +195,7 @@ export class SimBucketState {
 }
 
 /** A client that responds to presence queries. */
-export interface Answering {
+export interface PresenceResponder {
   /** The server still has its subscription. */
   readonly isSubscribed: boolean;
   /** Runs `answer` in the client's process, unless the client is unreachable. */
@@ -219,7 +219,7 @@ export class SimStore {
   /** Subscribers by channel. */
   readonly channels = new Map<string, Set<(message: Uint8Array) => void>>();
   /** Presence responders by name. */
-  readonly answering = new Map<string, Answering>();
+  readonly responders = new Map<string, PresenceResponder>();
   readonly #buckets = new Map<string, SimBucketState>();
   #gapEndsAtMs = Number.NEGATIVE_INFINITY;
   #stopped = false;
@@ -239,7 +239,7 @@ export class SimStore {
     return this.#stopped;
   }
 
-  get answers(): boolean {
+  get isAvailable(): boolean {
     return !this.#stopped && this.sim.nowMs >= this.#gapEndsAtMs;
   }
 
@@ -285,7 +285,7 @@ export class SimStore {
     this.#gapEndsAtMs = Math.max(this.#gapEndsAtMs, this.sim.nowMs + durationMs);
     this.sim.trace("kv", `no leader for ${durationMs.toFixed(0)} ms`);
     this.sim.schedule(durationMs, () => {
-      if (!this.answers) return;
+      if (!this.isAvailable) return;
       this.sim.trace("kv", "a leader again");
       for (const client of this.clients) client.leaderBack();
     });

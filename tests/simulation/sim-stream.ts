@@ -5,7 +5,7 @@ import type { SimNode } from "./sim-runtime.ts";
 /** The most bytes that can be sent but not yet read: both kernels' buffers combined. */
 const windowBytes = 256 * 1024;
 
-export const closedWell: CloseReason = { refused: false, error: undefined };
+export const closedCleanly: CloseReason = { refused: false, error: undefined };
 
 export function failure(code: string, refused = false): CloseReason {
   return { refused, error: Object.assign(new Error(code), { code }) };
@@ -89,7 +89,7 @@ export class SimStream implements ByteStream {
   destroy(): void {
     if (this.#closed) return;
     this.sendClose(failure("ECONNRESET"));
-    this.close(closedWell);
+    this.close(closedCleanly);
   }
 
   /** Called when the TCP handshake has completed. */
@@ -128,7 +128,7 @@ export class SimStream implements ByteStream {
     if (this.#ending && !this.#finSent) {
       this.#finSent = true;
       this.#network.carry(this, 0, (other) => other.receiveFin());
-      if (this.#finReceived) this.close(closedWell);
+      if (this.#finReceived) this.close(closedCleanly);
     }
   }
 
@@ -155,7 +155,7 @@ export class SimStream implements ByteStream {
   receiveFin(): void {
     this.#finReceived = true;
     if (this.#finSent) {
-      this.close(closedWell);
+      this.close(closedCleanly);
       return;
     }
     this.#ending = true;

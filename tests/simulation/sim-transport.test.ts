@@ -241,11 +241,11 @@ describe("faults", () => {
     await pass(10);
     expect([rejected.closes[0]?.refused, own.heard]).toEqual([true, ["open"]]);
     network.accept("b");
-    network.leadAstray("b");
+    network.misroute("b");
     const astray = connect(a, "b");
     await pass(10);
     expect(astray.closes[0]?.refused).toBe(true);
-    network.leadHome("b");
+    network.restoreRoute("b");
     const home = connect(a, "b");
     await pass(10);
     expect(home.heard).toEqual(["open"]);

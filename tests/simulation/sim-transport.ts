@@ -6,7 +6,7 @@ import { RingcacheError } from "../../src/base/errors.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "../../src/peers/transport.ts";
 import type { Random } from "./random.ts";
 import type { SimNode, Simulation } from "./sim-runtime.ts";
-import { closedWell, failure, SimStream, type Wire } from "./sim-stream.ts";
+import { closedCleanly, failure, SimStream, type Wire } from "./sim-stream.ts";
 
 /** How bytes travel from one host to another. */
 export interface LinkProfile {
@@ -43,7 +43,7 @@ export class SimNetwork implements Wire {
   /** Hosts whose firewall rejects traffic as if the port were closed. */
   readonly #rejecting = new Set<string>();
   /** Hosts whose address leads every other machine to itself, as 127.0.0.1 does. */
-  readonly #astray = new Set<string>();
+  readonly #misrouted = new Set<string>();
   /** Connection attempts waiting for a cut to heal. */
   #waiting: { readonly path: string; readonly run: () => void }[] = [];
   #nextPort = 40_000;
@@ -96,7 +96,7 @@ export class SimNetwork implements Wire {
     for (const stream of [...this.#stuck]) this.#unstick(stream);
     const waiting = this.#waiting;
     this.#waiting = [];
-    for (const { path, run } of waiting) this.#whenWhole(path, run);
+    for (const { path, run } of waiting) this.#whenHealed(path, run);
   }
 
   /**
@@ -124,13 +124,13 @@ export class SimNetwork implements Wire {
   }
 
   /** Makes other hosts connect to themselves when they use this host's address. */
-  leadAstray(host: string): void {
-    this.#astray.add(host);
+  misroute(host: string): void {
+    this.#misrouted.add(host);
     this.#breakAll(host);
   }
 
-  leadHome(host: string): void {
-    this.#astray.delete(host);
+  restoreRoute(host: string): void {
+    this.#misrouted.delete(host);
   }
 
   #breakAll(host: string): void {
@@ -211,13 +211,13 @@ export class SimNetwork implements Wire {
   }
 
   #connect(node: SimNode, asked: string, port: number, handlers: StreamHandlers): ByteStream {
-    const host = this.#astray.has(asked) ? node.host : asked;
+    const host = this.#misrouted.has(asked) ? node.host : asked;
     const near = new SimStream(this, node, host, port);
     near.handlers = handlers;
     this.#streams.add(near);
     // The kernels complete the handshake even if a process is paused.
     this.#after(node.host, host, () => {
-      this.#whenWhole(`${node.host}>${host}`, () => {
+      this.#whenHealed(`${node.host}>${host}`, () => {
         const bound = this.#isRejected(node.host, host) ? undefined : this.#bound.get(`${host}:${port}`);
         if (bound === undefined) this.#refuse(near);
         else if (!near.isClosed) this.#accept(near, bound);
@@ -246,7 +246,7 @@ export class SimNetwork implements Wire {
   #refuse(near: SimStream): void {
     const { remoteHost, node } = near;
     this.#after(remoteHost, node.host, () => {
-      this.#whenWhole(`${remoteHost}>${node.host}`, () => near.close(failure("ECONNREFUSED", true)));
+      this.#whenHealed(`${remoteHost}>${node.host}`, () => near.close(failure("ECONNREFUSED", true)));
     });
   }
 
@@ -263,7 +263,7 @@ export class SimNetwork implements Wire {
     return this.#profiles.get(`${from}>${to}`) ?? this.profile;
   }
 
-  #whenWhole(path: string, run: () => void): void {
+  #whenHealed(path: string, run: () => void): void {
     if (this.#cuts.has(path)) this.#waiting.push({ path, run });
     else run();
   }
@@ -282,8 +282,8 @@ export class SimNetwork implements Wire {
       // Closing a socket with unread data resets the connection and discards its outgoing data.
       const isReset = this.#random.chance(this.lossAtCrash);
       if (isReset) stream.lostUpTo = stream.sent;
-      stream.sendClose(isReset ? failure("ECONNRESET") : closedWell);
-      stream.close(closedWell);
+      stream.sendClose(isReset ? failure("ECONNRESET") : closedCleanly);
+      stream.close(closedCleanly);
     }
   }
 }

@@ -24,7 +24,7 @@ export class SimWatch implements Watch {
   /** The bucket has lost its data, and the `lost` handler has yet to be called. */
   #suspended = false;
   /** Counts bucket generations. Deliveries in flight from an earlier one are discarded. */
-  #life = 0;
+  #generation = 0;
   #arrivesAtMs = 0;
 
   constructor(client: SimCoordination, bucket: SimBucketState, handlers: WatchHandlers, onEnd: () => void) {
@@ -43,10 +43,10 @@ export class SimWatch implements Watch {
     this.#schedule();
     // Changes missing from a stale initial snapshot are delivered later.
     if (ageMs > 0) {
-      const life = this.#life;
+      const generation = this.#generation;
       this.#client.node.after(faults.staleMsMax, () => {
-        if (!this.#over && life === this.#life)
-          this.#again((change) => change.revision > (this.#deliveredRevision.get(change.key) ?? 0));
+        if (!this.#over && generation === this.#generation)
+          this.#requeue((change) => change.revision > (this.#deliveredRevision.get(change.key) ?? 0));
       });
     }
   }
@@ -61,7 +61,7 @@ export class SimWatch implements Watch {
   /** Discards pending changes and delivers nothing until {@link lost}. */
   suspend(): void {
     this.#suspended = true;
-    this.#life++;
+    this.#generation++;
     this.#pending.clear();
   }
 
@@ -87,7 +87,7 @@ export class SimWatch implements Watch {
     if (this.#suspended) return;
     const { random, faults } = this.#client.store;
     const redelivers = random.chance(faults.redelivery);
-    this.#again((change) => {
+    this.#requeue((change) => {
       const delivered = this.#deliveredRevision.get(change.key) ?? 0;
       return change.revision > delivered || (redelivers && change.revision === delivered);
     });
@@ -123,7 +123,7 @@ export class SimWatch implements Watch {
   }
 
   /** Queues the current values that match `wanted` again. */
-  #again(wanted: (change: Change) => boolean): void {
+  #requeue(wanted: (change: Change) => boolean): void {
     for (const change of this.#bucket.allAt(this.#client.store.sim.nowMs)) {
       if (wanted(change)) this.push(change);
     }
@@ -136,7 +136,7 @@ export class SimWatch implements Watch {
     sim.schedule(random.between(0, faults.watchLagMsMax), () => {
       this.#flushing = false;
       // Nothing is lost: `kick`, `reconnected` or `resume` comes once the store can be reached.
-      if (this.#over || this.#suspended || this.#paused || !this.#client.reaches) return;
+      if (this.#over || this.#suspended || this.#paused || !this.#client.canReachStore) return;
       this.#send();
     });
   }
@@ -146,13 +146,13 @@ export class SimWatch implements Watch {
     const { sim, random } = store;
     const batch = [...this.#pending.values()].slice(0, random.integer(1, Math.max(this.#pending.size, 1)));
     for (const { key } of batch) this.#pending.delete(key);
-    const life = this.#life;
+    const generation = this.#generation;
     this.#arrivesAtMs = Math.max(this.#arrivesAtMs, sim.nowMs + store.delayMs());
     sim.schedule(this.#arrivesAtMs - sim.nowMs, () => {
-      if (life !== this.#life) return;
-      if (this.#client.passes) {
+      if (generation !== this.#generation) return;
+      if (this.#client.isLinkUp) {
         node.run(() => {
-          if (life === this.#life) this.#deliver(batch);
+          if (generation === this.#generation) this.#deliver(batch);
         });
         return;
       }

@@ -6,7 +6,7 @@ export { mutants } from "../../src/base/mutants.ts";
 export { AppWorld } from "./app-world.ts";
 export { DiskWorld } from "./disk-world.ts";
 export { OperatorWorld } from "./operator-world.ts";
-export { hurry } from "./pool.ts";
+export { disableDiagnostics } from "./pool.ts";
 export { everything, type ProfileName, profiles } from "./profiles.ts";
 export { slowJournalCleanup, unreportedDiskFailure } from "./races.ts";
 export { runScenario } from "./scenario.ts";

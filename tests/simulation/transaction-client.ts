@@ -2,7 +2,7 @@
 import { sleep } from "../../src/base/runtime.ts";
 import { type Cluster, type ClusterNode, redisPort } from "./cluster.ts";
 import type { Random } from "./random.ts";
-import { type Asker, RedisClient, type Reply } from "./redis-client.ts";
+import { RedisClient, type Reply, type ReplyHandler } from "./redis-client.ts";
 import type { Atomic, Command, State, Value } from "./serializability.ts";
 import type { SimNode } from "./sim-runtime.ts";
 
@@ -238,7 +238,7 @@ export class TransactionClient {
   /** Undefined in place of each reply that the end of the connection cut off. */
   async #send(requests: readonly Command[]): Promise<(Reply | undefined)[]> {
     if (this.#connection.isClosed) return [];
-    const askers: Asker[] = [];
+    const askers: ReplyHandler[] = [];
     const replies = requests.map(
       () =>
         new Promise<Reply | undefined>((replied) => askers.push({ replied, lost: () => replied(undefined) })),

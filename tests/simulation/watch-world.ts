@@ -50,7 +50,7 @@ export class WatchWorld {
     const { sim } = this;
     const cluster = this.#cluster;
     for (let i = 1; i <= nodes; i++) cluster.start(`n${i}`);
-    const isUp = (): boolean => cluster.up.length === nodes && this.#isWhole();
+    const isUp = (): boolean => cluster.up.length === nodes && this.#isFullyReplicated();
     if (!(await sim.runUntil(isUp, startMsMax))) return ["start: the nodes don't come up"];
     const readers = cluster.up.map((node) => new Reader(node, this.#names));
     for (const reader of readers) void reader.run();
@@ -60,13 +60,13 @@ export class WatchWorld {
       sim.schedule(i * everyMs, () => this.#post(`${i}`.padEnd(length, "-")));
     }
     await sim.run(sim.nowMs + this.#random.between(0, noticesMax * everyMs));
-    this.#disturb(this.#random.pick(cluster.up));
+    this.#injectFault(this.#random.pick(cluster.up));
     await sim.run(sim.nowMs + calmMs);
     const missed = await sim.settle(Promise.all(readers.map((reader) => reader.missed())), readMsMax);
     return [...this.#violations, ...missed.filter((text) => text !== "")];
   }
 
-  #isWhole(): boolean {
+  #isFullyReplicated(): boolean {
     const bucket = `${this.#cluster.clusterName}-ring`;
     const get = (key: string): Uint8Array | undefined => this.#cluster.store.peek(bucket, key);
     const bytes = get("table");
@@ -82,7 +82,7 @@ export class WatchWorld {
     node.process.run(() => void node.library!.set(name, "").catch(() => {}));
   }
 
-  #disturb(node: ClusterNode): void {
+  #injectFault(node: ClusterNode): void {
     const { network, up } = this.#cluster;
     const what = this.#random.pick(["kill", "pause", "reset"] as const);
     this.sim.trace("fault", `${what} ${node.id}`);

@@ -22,7 +22,7 @@ import { describeMap } from "./map-text.ts";
 import type { Rollback } from "./rollbacks.ts";
 
 /** Not every change of who serves emits an event, so all nodes are also checked periodically. */
-const lookEveryEvents = 64;
+const checkEveryEvents = 64;
 const compareEveryEvents = 256;
 /** The allowed overshoot of the memory limit: one request and its replicated writes. */
 const overBytesMax = 80 * 1024;
@@ -64,10 +64,10 @@ export class Watchdog {
     this.#watchMap(cluster);
     cluster.onUp = (node) => this.#watchNode(node);
     cluster.sim.onEvent = (events) => {
-      if (this.#dirty || events % lookEveryEvents === 0) this.#look();
+      if (this.#dirty || events % checkEveryEvents === 0) this.#checkOwnersAndQueues();
       if (events % compareEveryEvents !== 0) return;
       this.#checkReplicas();
-      if (options.refusesWhenFull) this.#lookAtMemory();
+      if (options.refusesWhenFull) this.#checkMemory();
     };
   }
 
@@ -77,7 +77,7 @@ export class Watchdog {
   }
 
   /** Why the cluster isn't stable yet, or undefined if it is. */
-  restless(): string | undefined {
+  whyUnstable(): string | undefined {
     const { nodes, up } = this.#cluster;
     const map = this.#published;
     if (map === undefined || this.#wiped) return "no table";
@@ -146,7 +146,7 @@ export class Watchdog {
   }
 
   #watchNode(node: ClusterNode): void {
-    this.#cluster.disks?.isUp(node.id);
+    this.#cluster.disks?.markUp(node.id);
     const { ring } = node.cache!;
     const mark = (): void => {
       this.#dirty = true;
@@ -155,13 +155,13 @@ export class Watchdog {
     ring.on("lease", mark);
     ring.on("map", (map, before) => {
       mark();
-      this.#neverBack(before, map, `at ${node.id}`);
+      this.#checkMonotonic(before, map, `at ${node.id}`);
     });
     mark();
   }
 
   /** Checks that no two processes serve the same partition, and that every queue is within its bound. */
-  #look(): void {
+  #checkOwnersAndQueues(): void {
     this.#dirty = false;
     const { nodes, partitions } = this.#cluster;
     const running = nodes.filter((node) => node.cache !== undefined && !node.process.isCrashed);
@@ -190,7 +190,7 @@ export class Watchdog {
     }
   }
 
-  #lookAtMemory(): void {
+  #checkMemory(): void {
     for (const { id, cache } of this.#cluster.up) {
       const { memory_bytes: usedBytes, memory_max_bytes: maxBytes } = cache!.stats();
       if (usedBytes <= maxBytes + overBytesMax) continue;
@@ -218,14 +218,14 @@ export class Watchdog {
 
   /** Visits the replicas of every partition that its assigned owner is serving. */
   #eachReplica(
-    look: (partition: number, owner: ReplicaState, id: string, replica: ReplicaState | undefined) => void,
+    visit: (partition: number, owner: ReplicaState, id: string, replica: ReplicaState | undefined) => void,
   ): void {
     const nodes = new Map(this.#cluster.up.map(({ id, cache }) => [id, cache!]));
     for (const [partition, { owner, replicas }] of (this.#published?.assignments ?? []).entries()) {
       const node = nodes.get(owner);
       const state = node?.ring.serves(partition) === true ? node.copy(partition) : undefined;
       if (state === undefined) continue;
-      for (const id of replicas) look(partition, state, id, nodes.get(id)?.copy(partition));
+      for (const id of replicas) visit(partition, state, id, nodes.get(id)?.copy(partition));
     }
   }
 
@@ -247,7 +247,7 @@ export class Watchdog {
     if (map.epoch !== before.epoch + 1 && !(this.#everWiped && map.epoch > before.epoch)) {
       this.#violation("epoch", `epoch ${before.epoch} was followed by ${map.epoch}`);
     }
-    this.#neverBack(before, map, "as published");
+    this.#checkMonotonic(before, map, "as published");
     const lost = lostPartitions(map, before);
     if (this.#cluster.disks !== undefined) {
       // Either none of their data was on a disk yet, or the history check will detect the loss.
@@ -259,7 +259,7 @@ export class Watchdog {
     map.assignments.forEach((assignment, partition) => {
       this.#assignmentChanged(before.assignments[partition]!, assignment, partition, before, map);
     });
-    if (this.#options.careful) for (const member of before.members) this.#death(member, map);
+    if (this.#options.careful) for (const member of before.members) this.#checkDeath(member, map);
   }
 
   /**
@@ -327,7 +327,7 @@ export class Watchdog {
     const gone = droppedHolders(was, assignment, before, map);
     if (gone.length === 0) return;
     // A node that may be cut off from some peers is allowed to continue with the rest.
-    const excused = (id: string): boolean => this.health?.isSound(id) === false || !this.#runs(id);
+    const excused = (id: string): boolean => this.health?.isHealthy(id) === false || !this.#runs(id);
     const complete = was.wanted.every((id) => [assignment.owner, ...assignment.replicas].includes(id));
     if (!complete && !excused(was.owner) && !gone.every(excused)) {
       this.#violation("copies", `${what}: the copies of ${gone} went without others in their place`);
@@ -363,13 +363,13 @@ export class Watchdog {
   }
 
   /** Checks that a node that was merely slow isn't declared dead. */
-  #death(member: Member, map: PartitionMap): void {
+  #checkDeath(member: Member, map: PartitionMap): void {
     const now = memberOf(map, member.id);
     if (member.dead !== "" || member.leaving) return;
     if (now?.incarnation === member.incarnation && now.dead === "") return;
     const node = this.#cluster.nodes.find(({ id }) => id === member.id);
     const lives = node?.state === "up" && node.cache!.ring.incarnation === member.incarnation;
-    if (lives && this.health?.mayBeGivenUp(member.id) !== true) {
+    if (lives && this.health?.mayBeConsideredDead(member.id) !== true) {
       this.#violation("death", `table ${map.epoch} takes ${member.id} for dead by mistake`);
     }
   }
@@ -378,7 +378,7 @@ export class Watchdog {
     return this.#cluster.nodes.some((node) => node.id === id && node.cache !== undefined);
   }
 
-  #neverBack(before: PartitionMap, after: PartitionMap, where: string): void {
+  #checkMonotonic(before: PartitionMap, after: PartitionMap, where: string): void {
     if (after.epoch <= before.epoch)
       this.#violation("epoch", `epoch ${before.epoch} to ${after.epoch} ${where}`);
     after.assignments.forEach((assignment, partition) => {

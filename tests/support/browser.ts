@@ -18,19 +18,19 @@ export function launchBrowser(): Promise<Browser> {
 }
 
 /** An open page with a record of its console problems and requests. */
-export class Watched {
+export class ObservedPage {
   readonly page: Page;
   /** Console errors and warnings, and uncaught exceptions. */
-  readonly complaints: string[] = [];
+  readonly problems: string[] = [];
   /** The origins of all requests that the page has made. */
   readonly origins: Set<string> = new Set();
 
   constructor(page: Page) {
     this.page = page;
     page.on("console", (message) => {
-      if (["error", "warning"].includes(message.type())) this.complaints.push(message.text());
+      if (["error", "warning"].includes(message.type())) this.problems.push(message.text());
     });
-    page.on("pageerror", (error) => this.complaints.push(String(error.stack)));
+    page.on("pageerror", (error) => this.problems.push(String(error.stack)));
     page.on("request", (request) => this.origins.add(new URL(request.url()).origin));
   }
 
@@ -45,9 +45,9 @@ export async function openPage(
   browser: Browser,
   url: string,
   options: BrowserContextOptions = {},
-): Promise<Watched> {
+): Promise<ObservedPage> {
   const context = await browser.newContext({ viewport: { width: 1440, height: 1100 }, ...options });
-  const watched = new Watched(await context.newPage());
+  const watched = new ObservedPage(await context.newPage());
   await watched.page.goto(url);
   await watched.page.locator("#connection", { hasText: "Live" }).waitFor();
   return watched;

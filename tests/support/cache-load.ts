@@ -25,7 +25,7 @@ export interface CacheLoadOptions {
 interface Endpoint {
   readonly node: NodeProcess;
   readonly http: HttpClient;
-  underWay: number;
+  pending: number;
 }
 
 export class CacheLoad {
@@ -36,14 +36,14 @@ export class CacheLoad {
   readonly #options: CacheLoadOptions;
   readonly #cumulative: Float64Array;
   readonly #endpoints: Endpoint[] = [];
-  #turn = 0;
+  #nextNode = 0;
   #over = false;
   #lanes: Promise<void>[] = [];
 
   constructor(endpoints: readonly NodeProcess[], options: CacheLoadOptions) {
     this.#options = options;
     this.#cumulative = zipf(options.keyCount);
-    for (const node of endpoints) this.enter(node);
+    for (const node of endpoints) this.addNode(node);
   }
 
   run(): this {
@@ -58,35 +58,35 @@ export class CacheLoad {
   }
 
   /** Resolves after `requests` more requests have completed, or at the first failure. */
-  async pass(requests: number): Promise<void> {
+  async waitForRequests(requests: number): Promise<void> {
     const target = this.requests + requests;
     while (this.requests < target && this.failures.length === 0) await pause(20);
   }
 
   /** Adds the node to the rotation. */
-  enter(node: NodeProcess): void {
-    this.#endpoints.push({ node, http: new HttpClient(node.httpPort, this.#options.lanes), underWay: 0 });
+  addNode(node: NodeProcess): void {
+    this.#endpoints.push({ node, http: new HttpClient(node.httpPort, this.#options.lanes), pending: 0 });
   }
 
   /** Removes the node from the rotation and waits for its pending requests. */
-  async leave(node: NodeProcess): Promise<void> {
+  async removeNode(node: NodeProcess): Promise<void> {
     const at = this.#endpoints.findIndex((endpoint) => endpoint.node === node);
     const [endpoint] = this.#endpoints.splice(at, 1);
-    while (endpoint!.underWay > 0) await pause(5);
+    while (endpoint!.pending > 0) await pause(5);
     endpoint!.http.close();
   }
 
   async #lane(): Promise<void> {
     while (!this.#over) {
-      const endpoint = this.#endpoints[this.#turn++ % this.#endpoints.length]!;
+      const endpoint = this.#endpoints[this.#nextNode++ % this.#endpoints.length]!;
       const number = this.#next();
-      endpoint.underWay++;
+      endpoint.pending++;
       try {
         await this.#use(endpoint.http, number);
       } catch (error) {
         this.failures.push(`${endpoint.node.id}, key ${number}: ${String(error).slice(0, 300)}`);
       }
-      endpoint.underWay--;
+      endpoint.pending--;
     }
   }
 

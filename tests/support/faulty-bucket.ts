@@ -39,7 +39,7 @@ export class FaultyBucket implements Bucket {
   readonly #bucket: Bucket;
   #late: (() => Promise<WriteResult>)[] = [];
   #held: (() => void)[] = [];
-  #untold: (() => void)[] = [];
+  #unreportedLosses: (() => void)[] = [];
   /** Undelivered changes by watch and key. */
   readonly #missed = new Map<WatchHandlers, Map<string, () => void>>();
 
@@ -52,7 +52,7 @@ export class FaultyBucket implements Bucket {
   }
 
   get generation(): string {
-    return this.#untold.length > 0 ? "" : this.#bucket.generation;
+    return this.#unreportedLosses.length > 0 ? "" : this.#bucket.generation;
   }
 
   get deaf(): boolean {
@@ -62,18 +62,18 @@ export class FaultyBucket implements Bucket {
   set deaf(deaf: boolean) {
     this.#deaf = deaf;
     if (deaf) return;
-    for (const tell of this.#untold.splice(0)) tell();
+    for (const deliver of this.#unreportedLosses.splice(0)) deliver();
     // Defer delivery, because a data loss that is about to be reported discards the missed changes.
     setImmediate(() => {
       if (this.#deaf) return;
       const missed = [...this.#missed.values()].flatMap((changes) => [...changes.values()]);
       this.#missed.clear();
-      for (const tell of missed) tell();
+      for (const deliver of missed) deliver();
     });
   }
 
   async get(key: string): Promise<Entry | undefined> {
-    if (this.cutOff || this.#untold.length > 0) throw noAnswer();
+    if (this.cutOff || this.#unreportedLosses.length > 0) throw noAnswer();
     return this.staleGets.length > 0 ? this.staleGets.shift() : this.#bucket.get(key);
   }
 
@@ -110,7 +110,7 @@ export class FaultyBucket implements Bucket {
         // Pending writes and changes belong to the previous generation.
         this.#late = [];
         this.#missed.delete(handlers);
-        if (this.deaf) this.#untold.push(() => handlers.lost());
+        if (this.deaf) this.#unreportedLosses.push(() => handlers.lost());
         else handlers.lost();
       },
     });
@@ -132,7 +132,7 @@ export class FaultyBucket implements Bucket {
 
   async #write(run: () => Promise<WriteResult>): Promise<WriteResult> {
     this.writes++;
-    if (this.cutOff || this.#untold.length > 0) throw noAnswer();
+    if (this.cutOff || this.#unreportedLosses.length > 0) throw noAnswer();
     switch (this.faults.shift() ?? "none") {
       case "conflict":
         return { written: false };

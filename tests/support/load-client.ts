@@ -21,7 +21,7 @@ export class LoadClient {
   movedAway = 0;
   longestMs = 0;
   /** Picks the next node when the current one is shutting down. */
-  readonly #another: () => NodeProcess;
+  readonly #pickNode: () => NodeProcess;
   #node: NodeProcess;
   #http: HttpClient;
   /** The acknowledged value of each key. Keys not listed must be absent. */
@@ -30,11 +30,11 @@ export class LoadClient {
   #version = 0;
   #stopping = false;
   #running: Promise<void>[] = [];
-  #underWay = new Map<HttpClient, number>();
+  #pending = new Map<HttpClient, number>();
 
   constructor(name: string, node: NodeProcess, another: () => NodeProcess) {
     this.name = name;
-    this.#another = another;
+    this.#pickNode = another;
     this.#node = node;
     this.#http = new HttpClient(node.httpPort, lanes);
   }
@@ -62,8 +62,8 @@ export class LoadClient {
     const before = this.#http;
     this.#node = node;
     this.#http = new HttpClient(node.httpPort, lanes);
-    while ((this.#underWay.get(before) ?? 0) > 0) await pause(5);
-    this.#underWay.delete(before);
+    while ((this.#pending.get(before) ?? 0) > 0) await pause(5);
+    this.#pending.delete(before);
     before.close();
   }
 
@@ -100,7 +100,7 @@ export class LoadClient {
 
   async #operate(key: string, i: number): Promise<void> {
     const http = this.#http;
-    this.#underWay.set(http, (this.#underWay.get(http) ?? 0) + 1);
+    this.#pending.set(http, (this.#pending.get(http) ?? 0) + 1);
     try {
       const dice = Math.random();
       if (dice < 0.05) await this.#setBrief(http, i);
@@ -108,7 +108,7 @@ export class LoadClient {
       else if (dice < 0.9) await this.#get(http, key);
       else await this.#delete(http, key);
     } finally {
-      this.#underWay.set(http, this.#underWay.get(http)! - 1);
+      this.#pending.set(http, this.#pending.get(http)! - 1);
     }
   }
 
@@ -120,7 +120,7 @@ export class LoadClient {
     const answer = await sent;
     if (answer.closes && http === this.#http) {
       this.movedAway++;
-      void this.moveTo(this.#another());
+      void this.moveTo(this.#pickNode());
     }
     return answer;
   }

@@ -192,7 +192,7 @@ export class Owner {
   }
 
   /** Returns and clears the recorded events. */
-  taken(): string[] {
+  takeEvents(): string[] {
     return this.events.splice(0);
   }
 
@@ -225,7 +225,7 @@ export class Owner {
   }
 
   /** Adds hooks that only record their calls. */
-  noteHooks(): void {
+  recordHooks(): void {
     this.own.push((of) => void this.events.push(`own ${of.join()}`));
     this.release.push((of) => void this.events.push(`release ${of.join()}`));
   }

@@ -36,7 +36,7 @@ export function encodedResult(result: Result): Buffer {
 }
 
 /** Embeds the bytes in a larger buffer, as in a client's request, to catch reads outside the span. */
-function amidOthers({ buffer }: Span): Span {
+function embedded({ buffer }: Span): Span {
   const around = bytes("\n");
   return new Span().of(Buffer.concat([around, buffer, around]), 1, 1 + buffer.length);
 }
@@ -59,7 +59,7 @@ export class PartitionPair {
     const sent = decodeOperations(encodedOperations(parts));
     const results = execute(
       space,
-      atomicBatchOf(sent.map((part) => ({ ...part, values: part.values.map(amidOthers) }))),
+      atomicBatchOf(sent.map((part) => ({ ...part, values: part.values.map(embedded) }))),
     );
     const { answer, effects } = decodeEffects(encodeEffects(encodedResult(results), space.effects));
     expect(effects).toHaveLength(space.changes);

@@ -35,13 +35,13 @@ test.each(releases)("a cluster mixed with $version replies as Redis does", async
   const old = await start("old", "old");
   const others = [await start("other-0", "old"), await start("other-1", "old")];
   await settled([old, ...others]);
-  await playThrough(old, exchange([old], others, ["new", "new"]));
+  await playThrough(old, restartAs([old], others, ["new", "new"]));
   const [first, second] = others as [NodeProcess, NodeProcess];
-  await playThrough(first, exchange([first], [second, old], ["old", "new"]));
+  await playThrough(first, restartAs([first], [second, old], ["old", "new"]));
 });
 
 /** Restarts the nodes in `others` one at a time, each on the corresponding release. */
-async function exchange(
+async function restartAs(
   stay: readonly NodeProcess[],
   others: NodeProcess[],
   releases: readonly ("old" | "new")[],

@@ -25,7 +25,7 @@ export function programOf(commit: string): string {
 }
 
 /** A copy of this tree's build that claims to be another release, such as a future one. */
-export function releaseThatSays(about: About): string {
+export function fakeRelease(about: About): string {
   const folder = join(root, ".artefacts", "upgrade", about.release, "dist");
   cpSync(join(root, "dist"), folder, { recursive: true });
   const said = /(?<=\bconst thisRelease = )\{.*?\}(?=;)/s;

@@ -4,7 +4,7 @@ import { thisRelease } from "../../src/config/release.ts";
 import type { Endpoint } from "../chaos/load.ts";
 import { onStage, type Stage } from "../chaos/stage.ts";
 import { eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
-import { programOf, releases, releaseThatSays } from "./releases.ts";
+import { fakeRelease, programOf, releases } from "./releases.ts";
 
 /** Only distinguishes a hung partition from a busy machine. */
 const gapMsMax = 10_000;
@@ -92,8 +92,8 @@ async function refusesOthers(stage: Stage, previousRelease: string, version: str
   const said = /runs ringcache (\S+?),? .*ringcache (\S+) /;
   const cases = [
     [previousRelease, version],
-    [releaseThatSays({ release: "0.1.9", protocols: [2, 3], level: 1 }), "0.1.9"],
-    [releaseThatSays({ release: "9.0.0", protocols: [8, 9], level: 9 }), "9.0.0"],
+    [fakeRelease({ release: "0.1.9", protocols: [2, 3], level: 1 }), "0.1.9"],
+    [fakeRelease({ release: "9.0.0", protocols: [8, 9], level: 9 }), "9.0.0"],
   ] as const;
   const ends = cases.map(async ([script, release]) => {
     const node = stage.cluster.spawn(`other-${release}`, { script, args: ["--start-timeout", "8s"] });

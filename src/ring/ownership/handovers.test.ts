@@ -27,20 +27,20 @@ describe("a partition that is handed over", () => {
     for (const step of ["fill", "seal"] as const) node.host.manual.add(step);
     await node.publish({ 0: { owner: "a" } });
     const finish = node.slowHook("release");
-    node.taken();
+    node.takeEvents();
     // Even with no replicas wanted, the incoming owner is a replica for a while.
     await node.publish({ 0: { incoming: "b" } });
-    expect(node.taken()).toEqual(["fill 0 b"]);
+    expect(node.takeEvents()).toEqual(["fill 0 b"]);
     expect(node.ownership.movesInProgress).toBe(1);
     await node.host.end("fill 0 b");
     await sealed();
     expect(node.assignment(0)).toMatchObject({ owner: "a", replicas: ["b"], incoming: "b" });
-    expect(node.taken()).toEqual(["backups 0 b1", "seal 0"]);
+    expect(node.takeEvents()).toEqual(["backups 0 b1", "seal 0"]);
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.ownership.holds(0)).toBe(true);
     await node.host.end("seal 0");
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["release 0"]);
+    expect(node.takeEvents()).toEqual(["release 0"]);
     expect(node.assignment(0).owner).toBe("a");
     finish();
     await until(() => node.assignment(0).owner === "b", "handed over");
@@ -52,13 +52,19 @@ describe("a partition that is handed over", () => {
       term: epoch,
     });
     expect(node.assignment(0)).toMatchObject({ incoming: "", wait: false });
-    expect(node.taken()).toEqual(["release 0 done", "hand 0"]);
+    expect(node.takeEvents()).toEqual(["release 0 done", "hand 0"]);
     expect(node.ownership.holds(0)).toBe(false);
     expect(node.ownership.movesInProgress).toBe(0);
     // The partition is handed back, and the surplus replica is then dropped.
     await node.publish({ 0: { owner: "a", replicas: ["b"], came: "handover" } });
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
-    expect(node.taken()).toEqual(["keep 0 handover", "backups 0 b1", "ready 0", "activate 0", "backups 0 -"]);
+    expect(node.takeEvents()).toEqual([
+      "keep 0 handover",
+      "backups 0 b1",
+      "ready 0",
+      "activate 0",
+      "backups 0 -",
+    ]);
   });
 
   test("is batched into one map with up to seven others, one target node at a time", async () => {
@@ -96,7 +102,7 @@ describe("a partition that is handed over", () => {
     node.dead.add("c1");
     await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
     await until(() => node.assignment(0).owner === "b", "handed over");
-    expect(node.taken().slice(-4)).toEqual(["activate 0", "backups 0 b1", "seal 0", "hand 0"]);
+    expect(node.takeEvents().slice(-4)).toEqual(["activate 0", "backups 0 b1", "seal 0", "hand 0"]);
   });
 
   test.each([
@@ -111,23 +117,23 @@ describe("a partition that is handed over", () => {
     await node.runtime.advance(1_000);
     expect(node.assignment(0).owner).toBe("a");
     expect(node.ownership.isActive(0)).toBe(true);
-    expect(node.taken()).not.toContain("seal 0");
+    expect(node.takeEvents()).not.toContain("seal 0");
   });
 });
 
 describe("a move that is cancelled", () => {
   test("while the partition is sealed resumes serving without running a hook", async () => {
-    node.noteHooks();
+    node.recordHooks();
     node.host.manual.add("seal");
     await node.publish({ 0: { ...moving, wanted: ["b"] } });
     await sealed();
-    node.taken();
+    node.takeEvents();
     await node.publish({ 0: { incoming: "" } });
-    expect(node.taken()).toEqual(["unseal 0"]);
+    expect(node.takeEvents()).toEqual(["unseal 0"]);
     expect(node.ownership.isActive(0)).toBe(true);
     await node.host.end("seal 0");
     await node.runtime.advance(2_000);
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     expect(node.assignment(0).owner).toBe("a");
   });
 
@@ -135,25 +141,25 @@ describe("a move that is cancelled", () => {
     node.host.manual.add("seal");
     await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
     await sealed();
-    node.taken();
+    node.takeEvents();
     await node.publish({ 0: { incoming: "c" } });
     await until(() => node.events.filter((event) => event === "seal 0").length === 1, "sealed again");
     await node.host.end("seal 0");
     await until(() => node.assignment(0).owner === "c", "handed over");
-    expect(node.taken()).toEqual(["unseal 0", "seal 0", "hand 0"]);
+    expect(node.takeEvents()).toEqual(["unseal 0", "seal 0", "hand 0"]);
   });
 
   test("while another partition of its batch is being sealed doesn't run onRelease", async () => {
-    node.noteHooks();
+    node.recordHooks();
     node.host.manual.add("seal");
     await node.publish({ 0: { ...moving, wanted: ["b"] }, 1: moving });
     await sealed(1);
     await node.host.end("seal 0");
-    node.taken();
+    node.takeEvents();
     await node.publish({ 0: { incoming: "" } });
     await node.host.end("seal 1");
     await until(() => node.assignment(1).owner === "b", "the other is handed over");
-    expect(node.taken()).toEqual(["unseal 0", "release 1", "hand 1"]);
+    expect(node.takeEvents()).toEqual(["unseal 0", "release 1", "hand 1"]);
     expect(node.ownership.isActive(0)).toBe(true);
   });
 
@@ -170,18 +176,18 @@ describe("a move that is cancelled", () => {
         finish();
         await until(() => node.bucket.writes === 1, "the handover was tried");
       }
-      node.taken();
+      node.takeEvents();
       await node.publish({ 0: { incoming: "" } });
       expect(node.ownership.holds(0)).toBe(true);
       finish();
       await node.runtime.advance(1_000);
-      expect(node.taken().slice(-2)).toEqual(["own 0", "unseal 0"]);
+      expect(node.takeEvents().slice(-2)).toEqual(["own 0", "unseal 0"]);
       expect(node.ownership.isActive(0)).toBe(true);
       expect(node.assignment(0).owner).toBe("a");
       // `onRelease` runs again when the partition finally moves.
       await node.publish({ 0: { owner: "c" } });
       await node.runtime.settle();
-      expect(node.taken().slice(0, 2)).toEqual(["drop 0", "release 0"]);
+      expect(node.takeEvents().slice(0, 2)).toEqual(["drop 0", "release 0"]);
     },
   );
 
@@ -189,10 +195,10 @@ describe("a move that is cancelled", () => {
     node.host.manual.add("seal");
     await node.publish({ 0: { ...moving, wanted: ["c"] } });
     await sealed();
-    node.taken();
+    node.takeEvents();
     node.dead.add("b1");
     node.ownership.check();
-    expect(node.taken()).toEqual(["unseal 0", "fill 0 c"]);
+    expect(node.takeEvents()).toEqual(["unseal 0", "fill 0 c"]);
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped, c is added");
     expect(node.ownership.isActive(0)).toBe(true);
   });
@@ -206,24 +212,24 @@ describe("a partition that can't be sealed", () => {
     node.host.manual.add("seal");
     await node.publish({ 0: moving });
     await sealed();
-    node.taken();
+    node.takeEvents();
     await fail();
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["unseal 0"]);
+    expect(node.takeEvents()).toEqual(["unseal 0"]);
     expect(node.ownership.isActive(0)).toBe(true);
     await node.runtime.advance(160);
     await sealed();
-    node.taken();
+    node.takeEvents();
     await fail();
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["unseal 0"]);
+    expect(node.takeEvents()).toEqual(["unseal 0"]);
     await node.runtime.advance(160);
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     await node.runtime.advance(200);
     await sealed();
     await node.host.end("seal 0");
     await until(() => node.assignment(0).owner === "b", "handed over");
-    expect(node.taken()).toEqual(["seal 0", "hand 0"]);
+    expect(node.takeEvents()).toEqual(["seal 0", "hand 0"]);
   });
 });
 
@@ -232,16 +238,16 @@ describe("a handover whose map write is unanswered", () => {
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: moving });
     await until(() => node.bucket.writes >= 1, "it was sent");
-    node.taken();
+    node.takeEvents();
     node.dead.add("b1");
     node.ownership.check();
     await node.runtime.advance(5_000);
     expect(node.bucket.writes).toBeGreaterThan(3);
     expect(node.ownership.isActive(0)).toBe(false);
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     await node.bucket.deliverLate();
     await until(() => node.assignment(0).owner === "b", "it is known");
-    expect(node.taken()).toEqual(["hand 0"]);
+    expect(node.takeEvents()).toEqual(["hand 0"]);
   });
 
   test("completes without a second write if the first was stored", async () => {
@@ -250,18 +256,18 @@ describe("a handover whose map write is unanswered", () => {
     await until(() => node.assignment(0).owner === "b", "handed over");
     await node.runtime.advance(1_000);
     expect(node.bucket.writes).toBe(1);
-    expect(node.taken().at(-1)).toBe("hand 0");
+    expect(node.takeEvents().at(-1)).toBe("hand 0");
   });
 
   test("is retried on the map that it conflicted with, and stays sealed throughout", async () => {
     node.bucket.faults.push("conflict", "lost");
     await node.publish({ 0: moving });
     await until(() => node.bucket.writes === 1, "it was sent");
-    node.taken();
+    node.takeEvents();
     await node.publish({ 1: { owner: "c" } });
     await node.runtime.advance(1_000);
     expect(node.assignment(0).owner).toBe("b");
-    expect(node.taken()).toEqual(["hand 0"]);
+    expect(node.takeEvents()).toEqual(["hand 0"]);
   });
 
   test("resumes serving if its change was never sent because another publication hangs", async () => {
@@ -279,7 +285,7 @@ describe("a handover whose map write is unanswered", () => {
     expect(node.ownership.active()).toEqual([0, 1]);
     await node.runtime.advance(5_000);
     // Once it is known that nothing can be published, nothing is sealed any more.
-    expect(node.taken().filter((event) => event === "seal 0")).toHaveLength(1);
+    expect(node.takeEvents().filter((event) => event === "seal 0")).toHaveLength(1);
     node.bucket.cutOff = false;
     node.host.manual.clear();
     await node.runtime.advance(2_000);
@@ -302,17 +308,17 @@ describe("a handover whose map write is unanswered", () => {
 describe("after a handover whose map this node never saw", () => {
   /** The change is stored, but this node sees only the map after it. */
   async function unseen(assignment: Parameters<Owner["publish"]>[0][0]): Promise<string[]> {
-    node.noteHooks();
+    node.recordHooks();
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
     await until(() => node.planner.map.assignments[0]!.owner === "b", "the others know");
-    node.taken();
+    node.takeEvents();
     node.bucket.deaf = false;
     await node.publish({ 0: assignment! }, [a, { ...b, dead: "gone" }, c, d]);
-    return node.taken();
+    return node.takeEvents();
   }
 
   test("this node serves its retained data again if it is promoted", async () => {
@@ -330,14 +336,14 @@ describe("after a handover whose map this node never saw", () => {
 
 describe("a handover during which this node", () => {
   test("is declared dead drops the partition and isn't retried", async () => {
-    node.noteHooks();
+    node.recordHooks();
     node.bucket.faults.push("lost");
     await node.publish({ 0: moving, 1: { owner: "a" } });
     await until(() => node.bucket.writes === 1, "it was sent");
-    node.taken();
+    node.takeEvents();
     node.ownership.loseAll(member("a", "a2"));
     await node.runtime.advance(5_000);
-    expect(node.taken()).toEqual(["drop 0", "drop 1", "release 1"]);
+    expect(node.takeEvents()).toEqual(["drop 0", "drop 1", "release 1"]);
     expect(node.bucket.writes).toBe(1);
     expect(node.assignment(0).owner).toBe("a");
   });
@@ -346,33 +352,36 @@ describe("a handover during which this node", () => {
     node.bucket.faults.push("lost", "lost");
     await node.publish({ 0: moving });
     await until(() => node.bucket.writes === 1, "it was sent");
-    node.taken();
+    node.takeEvents();
     const promoted = { owner: "b", replicas: [], came: "promotion" } as const;
     await node.publish({ 0: promoted }, [{ ...a, dead: "silent" }, b, c, d]);
-    expect(node.taken()).toEqual(["drop 0"]);
+    expect(node.takeEvents()).toEqual(["drop 0"]);
   });
 
   test("stops: onRelease doesn't run twice", async () => {
-    node.noteHooks();
+    node.recordHooks();
     await node.publish({ 1: { owner: "a" } });
     node.bucket.cutOff = true;
     await node.publish({ 0: moving });
     await until(() => node.bucket.writes === 1, "it was sent");
     await node.ownership.stop();
-    expect(node.taken().filter((event) => event.startsWith("release"))).toEqual(["release 0", "release 1"]);
+    expect(node.takeEvents().filter((event) => event.startsWith("release"))).toEqual([
+      "release 0",
+      "release 1",
+    ]);
     await node.runtime.advance(5_000);
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
   });
 
   test("stops while sealing hands nothing over", async () => {
-    node.noteHooks();
+    node.recordHooks();
     node.host.manual.add("seal");
     await node.publish({ 0: moving });
     await sealed();
     await node.ownership.stop();
     await node.host.end("seal 0");
     await node.runtime.advance(5_000);
-    expect(node.taken().filter((event) => event.startsWith("release"))).toEqual(["release 0"]);
+    expect(node.takeEvents().filter((event) => event.startsWith("release"))).toEqual(["release 0"]);
     expect(node.bucket.writes).toBe(0);
   });
 });

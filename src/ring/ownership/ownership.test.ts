@@ -13,12 +13,12 @@ afterEach(() => node.stop());
 describe("a newly assigned partition", () => {
   test("is served once its replicas are up to date, and only if this incarnation is its live owner", async () => {
     await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] }, 1: { owner: "b" } });
-    expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "activate 0"]);
+    expect(node.takeEvents()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "activate 0"]);
     expect([0, 1].map((partition) => node.ownership.isActive(partition))).toEqual([true, false]);
     await node.publish({ 2: { owner: "a" } }, [member("a", "a2"), b, c]);
-    expect(node.taken()).toEqual(["drop 0"]);
+    expect(node.takeEvents()).toEqual(["drop 0"]);
     await node.publish({}, [{ ...a, dead: "silent" }, b, c]);
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     expect(node.ownership.active()).toEqual([]);
   });
 
@@ -40,7 +40,7 @@ describe("a newly assigned partition", () => {
     });
     node.own.push((of) => void node.events.push(`second ${of.join()}`));
     await node.publish({ 0: { owner: "a", came: "promotion" }, 1: { owner: "a", came: "handover" } });
-    expect(node.taken()).toEqual([
+    expect(node.takeEvents()).toEqual([
       "keep 0 promotion",
       "backups 0 -",
       "keep 1 handover",
@@ -51,21 +51,21 @@ describe("a newly assigned partition", () => {
     expect(node.ownership.holds(0)).toBe(true);
     // A move is planned meanwhile, but no sync starts before the partition is served.
     await node.publish({ 0: { incoming: "b" } });
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     node.host.manual.add("fill");
     finish();
     await node.runtime.settle();
-    expect(node.taken()).toEqual([
+    expect(node.takeEvents()).toEqual([
       ...["own 0,1 done", "second 0,1", "ready 0", "ready 1", "activate 0", "fill 0 b", "activate 1"],
     ]);
   });
 
   test("is ignored by a node that has left, which would otherwise empty its replicas", async () => {
     await node.publish({ 0: { owner: "a", replicas: ["b"] }, 1: { owner: "b", replicas: ["a", "c"] } });
-    node.taken();
+    node.takeEvents();
     node.hasLeft = true;
     await node.publish({ 1: { owner: "a", replicas: ["c"], came: "promotion" } });
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     expect([0, 1].map((partition) => node.ownership.holds(partition))).toEqual([true, false]);
   });
 
@@ -73,10 +73,10 @@ describe("a newly assigned partition", () => {
     node.host.manual.add("ready");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
     await node.publish({ 0: { replicas: ["b", "c"] } });
-    expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1", "ready 0", "backups 0 b1,c1"]);
+    expect(node.takeEvents()).toEqual(["keep 0 empty", "backups 0 b1", "ready 0", "backups 0 b1,c1"]);
     await node.host.end("ready 0");
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["ready 0"]);
+    expect(node.takeEvents()).toEqual(["ready 0"]);
     await node.host.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");
   });
@@ -103,7 +103,7 @@ describe("a newly assigned partition", () => {
     await node.publish({ 0: { owner: "a" } });
     await node.publish({ 0: { owner: "b" } });
     await node.publish({ 0: { owner: "a" } });
-    expect(node.taken()).toEqual([
+    expect(node.takeEvents()).toEqual([
       "keep 0 empty",
       "backups 0 -",
       "own 0",
@@ -113,26 +113,26 @@ describe("a newly assigned partition", () => {
     ]);
     gates[0]!();
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["release 0", "own 0"]);
+    expect(node.takeEvents()).toEqual(["release 0", "own 0"]);
     expect(node.ownership.isActive(0)).toBe(false);
     gates[1]!();
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["ready 0", "activate 0"]);
+    expect(node.takeEvents()).toEqual(["ready 0", "activate 0"]);
   });
 });
 
 describe("a partition whose previous owner may still be serving", () => {
   test("delays activation and onOwn until the takeover delay has passed or is lifted", async () => {
-    node.noteHooks();
+    node.recordHooks();
     node.waitMs = 500;
     await node.publish({ 0: { owner: "a", wait: true }, 1: { owner: "a" } });
-    expect(node.taken().slice(-3)).toEqual(["own 1", "ready 1", "activate 1"]);
+    expect(node.takeEvents().slice(-3)).toEqual(["own 1", "ready 1", "activate 1"]);
     node.waitMs = 300;
     await node.runtime.advance(501);
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     node.waitMs = 0;
     await node.runtime.advance(301);
-    expect(node.taken()).toEqual(["own 0", "ready 0", "activate 0"]);
+    expect(node.takeEvents()).toEqual(["own 0", "ready 0", "activate 0"]);
 
     node.waitMs = Number.POSITIVE_INFINITY;
     await node.publish({ 2: { owner: "a", wait: true }, 3: { owner: "a", wait: true } });
@@ -141,44 +141,50 @@ describe("a partition whose previous owner may still be serving", () => {
     node.waitMs = 0;
     node.ownership.check();
     await node.runtime.settle();
-    expect(node.taken().slice(-5)).toEqual(["own 2,3", "ready 2", "ready 3", "activate 2", "activate 3"]);
+    expect(node.takeEvents().slice(-5)).toEqual([
+      "own 2,3",
+      "ready 2",
+      "ready 3",
+      "activate 2",
+      "activate 3",
+    ]);
   });
 
   test("doesn't run onRelease if it is reassigned before onOwn", async () => {
-    node.noteHooks();
+    node.recordHooks();
     node.waitMs = 500;
     await node.publish({ 0: { owner: "a", wait: true } });
     await node.publish({ 0: { owner: "b", wait: false } });
     node.waitMs = 0;
     await node.runtime.advance(1_000);
-    expect(node.taken()).toEqual(["keep 0 empty", "backups 0 -", "drop 0"]);
+    expect(node.takeEvents()).toEqual(["keep 0 empty", "backups 0 -", "drop 0"]);
   });
 });
 
 describe("a partition that is taken away", () => {
   test("is dropped, and its onRelease runs once", async () => {
-    node.noteHooks();
+    node.recordHooks();
     await node.publish({ 0: { owner: "a" }, 1: { owner: "a" } });
-    node.taken();
+    node.takeEvents();
     await node.publish({ 0: { owner: "b" } });
-    expect(node.taken()).toEqual(["drop 0", "release 0"]);
+    expect(node.takeEvents()).toEqual(["drop 0", "release 0"]);
     node.ownership.loseAll(member("a", "a2"));
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["drop 1", "release 1"]);
+    expect(node.takeEvents()).toEqual(["drop 1", "release 1"]);
     expect(node.ownership.active()).toEqual([]);
     // A map with the old incarnation assigns this node nothing. One with the new incarnation does.
     await node.publish({ 2: { owner: "a" } });
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     await node.publish({ 1: { owner: "a", since: 99 } }, [member("a", "a2"), b, c, d]);
-    expect(node.taken().slice(0, 1)).toEqual(["keep 1 empty"]);
+    expect(node.takeEvents().slice(0, 1)).toEqual(["keep 1 empty"]);
   });
 
   test("and given back in maps that this node missed is activated again", async () => {
-    node.noteHooks();
+    node.recordHooks();
     await node.publish({ 0: { owner: "a" } });
-    node.taken();
+    node.takeEvents();
     await node.publish({ 0: { owner: "a", since: 50, term: 50 } });
-    expect(node.taken()).toEqual([
+    expect(node.takeEvents()).toEqual([
       ...["drop 0", "keep 0 empty", "backups 0 -", "release 0", "own 0", "ready 0", "activate 0"],
     ]);
   });
@@ -187,16 +193,16 @@ describe("a partition that is taken away", () => {
     node.host.manual.add("fill");
     const assignment = { owner: "a", wanted: ["b", "c"] };
     await node.publish({ 0: assignment, 1: assignment, 2: assignment });
-    node.taken();
+    node.takeEvents();
     // Both additions to partition 1 are still unanswered when it is taken away.
     node.bucket.faults.push("late");
     await Promise.all([node.host.end("fill 1 b"), node.host.end("fill 1 c")]);
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.bucket.cutOff = true;
     await node.publish({ 0: { owner: "d" }, 1: { owner: "b", came: "promotion" } });
-    expect(node.taken()).toEqual(["forget 0 b", "forget 0 c", "drop 0", "forget 1 c", "drop 1"]);
+    expect(node.takeEvents()).toEqual(["forget 0 b", "forget 0 c", "drop 0", "forget 1 c", "drop 1"]);
     node.ownership.loseAll(member("a", "a2"));
-    expect(node.taken()).toEqual(["forget 2 b", "forget 2 c", "drop 2"]);
+    expect(node.takeEvents()).toEqual(["forget 2 b", "forget 2 c", "drop 2"]);
   });
 
   test("by fencing publishes no more changes, and doesn't cancel a sync whose target may have been added", async () => {
@@ -205,22 +211,22 @@ describe("a partition that is taken away", () => {
     node.bucket.faults.push("late");
     await node.host.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
-    node.taken();
+    node.takeEvents();
     node.ownership.loseAll(member("a", "a2"));
     node.dead.add("c1");
     node.ownership.check();
-    expect(node.taken()).toEqual(["drop 0"]);
+    expect(node.takeEvents()).toEqual(["drop 0"]);
     await node.runtime.advance(5_000);
     expect(node.bucket.writes).toBe(1);
     await node.bucket.deliverLate();
     await until(() => node.assignment(0).replicas.join() === "c,b", "the addition is known");
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
   });
 });
 
 describe("a node that stops", () => {
   test("runs onRelease only for partitions that had onOwn, and publishes no more changes", async () => {
-    node.noteHooks();
+    node.recordHooks();
     node.waitMs = 500;
     node.host.manual.add("fill");
     await node.publish({
@@ -228,7 +234,7 @@ describe("a node that stops", () => {
       1: { owner: "a" },
       2: { owner: "a", wait: true },
     });
-    node.taken();
+    node.takeEvents();
     const stopped = node.ownership.stop();
     await node.host.end("fill 0 b");
     await stopped;
@@ -236,7 +242,7 @@ describe("a node that stops", () => {
     node.ownership.check();
     await node.publish({ 3: { owner: "a" } });
     await node.runtime.advance(10_000);
-    expect(node.taken()).toEqual(["release 0,1"]);
+    expect(node.takeEvents()).toEqual(["release 0,1"]);
     expect(node.bucket.writes).toBe(0);
     expect(node.ownership.holds(0)).toBe(false);
   });
@@ -245,10 +251,10 @@ describe("a node that stops", () => {
     const finish = node.slowHook("own");
     node.release.push((of) => void node.events.push(`release ${of.join()}`));
     await node.publish({ 0: { owner: "a" } });
-    node.taken();
+    node.takeEvents();
     const stopped = node.ownership.stop();
     finish();
     await stopped;
-    expect(node.taken()).toEqual(["own 0 done", "release 0"]);
+    expect(node.takeEvents()).toEqual(["own 0 done", "release 0"]);
   });
 });

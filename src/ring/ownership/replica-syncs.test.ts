@@ -11,20 +11,20 @@ beforeEach(async () => {
 
 afterEach(() => node.stop());
 
-const syncs = (): string[] => node.taken().filter((event) => event.startsWith("fill"));
+const syncs = (): string[] => node.takeEvents().filter((event) => event.startsWith("fill"));
 
 describe("a missing replica", () => {
   test("is synced and added before surplus replicas are dropped", async () => {
     node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", replicas: ["d"], wanted: ["b", "c"] } });
-    expect(node.taken().slice(-3)).toEqual(["activate 0", "fill 0 b", "fill 0 c"]);
+    expect(node.takeEvents().slice(-3)).toEqual(["activate 0", "fill 0 b", "fill 0 c"]);
     await node.host.end("fill 0 b");
     await until(() => node.assignment(0).replicas.join() === "d,b", "b is added");
-    expect(node.taken()).toEqual(["backups 0 d1,b1"]);
+    expect(node.takeEvents()).toEqual(["backups 0 d1,b1"]);
     await node.host.end("fill 0 c");
     await until(() => node.assignment(0).replicas.join() === "b,c", "c is added, d is dropped");
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["backups 0 d1,b1,c1", "backups 0 b1,c1"]);
+    expect(node.takeEvents()).toEqual(["backups 0 d1,b1,c1", "backups 0 b1,c1"]);
     const { term } = node.assignment(0);
     expect(term).toBe(node.mapStore.map.epoch);
     expect(node.assignment(0).since).toBe(1);
@@ -66,11 +66,11 @@ describe("a missing replica", () => {
   ])("has its running sync cancelled when %s", async (_why, change) => {
     node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
-    node.taken();
+    node.takeEvents();
     await change();
     node.ownership.check();
     await node.runtime.settle();
-    expect(node.taken().slice(0, 1)).toEqual(["forget 0 b"]);
+    expect(node.takeEvents().slice(0, 1)).toEqual(["forget 0 b"]);
     await node.runtime.advance(1_000);
     expect(node.assignment(0).replicas).toEqual([]);
     expect(node.ownership.isActive(0)).toBe(true);
@@ -88,7 +88,7 @@ describe("a missing replica", () => {
   test("isn't cancelled while its addition to the map is undecided, even if it is no longer wanted", async () => {
     node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] }, 1: { owner: "a", wanted: ["b"] } });
-    node.taken();
+    node.takeEvents();
     node.bucket.faults.push("late", "lost");
     await node.host.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
@@ -96,12 +96,12 @@ describe("a missing replica", () => {
     node.dead.add("b1");
     node.ownership.check();
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["forget 1 b"]);
+    expect(node.takeEvents()).toEqual(["forget 1 b"]);
     await node.bucket.deliverLate();
-    await until(() => node.taken().includes("backups 0 b1"), "the addition is known");
+    await until(() => node.takeEvents().includes("backups 0 b1"), "the addition is known");
     await node.runtime.advance(1_000);
     await until(() => node.assignment(0).replicas.length === 0, "it is dropped");
-    expect(node.taken().filter((event) => event.startsWith("forget"))).toEqual([]);
+    expect(node.takeEvents().filter((event) => event.startsWith("forget"))).toEqual([]);
   });
 
   test("is cancelled when a competing map no longer wants it", async () => {
@@ -110,9 +110,9 @@ describe("a missing replica", () => {
     node.bucket.faults.push("lost");
     await node.host.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was tried");
-    node.taken();
+    node.takeEvents();
     await node.publish({ 0: { wanted: ["c"] } });
-    expect(node.taken()).toEqual(["forget 0 b", "fill 0 c"]);
+    expect(node.takeEvents()).toEqual(["forget 0 b", "fill 0 c"]);
     await node.runtime.advance(1_000);
     expect(node.assignment(0).replicas).toEqual([]);
   });
@@ -123,7 +123,7 @@ describe("a missing replica", () => {
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     await node.publish({ 0: { wanted: [] } });
     await node.publish({ 0: { wanted: ["b"] } });
-    expect(node.taken().slice(-3)).toEqual(["fill 0 b", "forget 0 b", "fill 0 b"]);
+    expect(node.takeEvents().slice(-3)).toEqual(["fill 0 b", "forget 0 b", "fill 0 b"]);
     await node.host.endFirst("fill 0 b");
     await node.runtime.advance(1_000);
     expect(node.assignment(0).replicas).toEqual([]);
@@ -136,11 +136,11 @@ describe("a missing replica", () => {
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["c"] } });
     await node.host.end("fill 0 c", new Error("unreachable"));
     await node.publish({ 0: { incoming: "b" } });
-    expect(node.taken().slice(-1)).toEqual(["seal 0"]);
+    expect(node.takeEvents().slice(-1)).toEqual(["seal 0"]);
     await node.runtime.advance(500);
-    expect(node.taken()).toEqual([]);
+    expect(node.takeEvents()).toEqual([]);
     await node.publish({ 0: { incoming: "" } });
-    expect(node.taken()).toEqual(["unseal 0", "fill 0 c"]);
+    expect(node.takeEvents()).toEqual(["unseal 0", "fill 0 c"]);
   });
 
   test("is queued behind eight running syncs, with moves and unreplicated partitions first", async () => {
@@ -194,7 +194,7 @@ describe("a dead replica", () => {
     await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] } });
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped");
     await node.runtime.settle();
-    expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "backups 0 c1"]);
+    expect(node.takeEvents()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "backups 0 c1"]);
     await node.host.end("ready 0");
     await node.host.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");
@@ -211,7 +211,7 @@ describe("a dead replica", () => {
     const assignment = { owner: "a", replicas: ["b"], wanted: ["b"] };
     await node.publish({ 0: assignment, 1: assignment, 2: { owner: "c", replicas: ["b"] } });
     const writes = node.bucket.writes;
-    node.taken();
+    node.takeEvents();
     node.host.manual.add("fill");
     await change();
     node.ownership.check();
@@ -219,7 +219,7 @@ describe("a dead replica", () => {
     await node.runtime.settle();
     expect(node.assignment(2).replicas).toEqual(["b"]);
     expect(node.bucket.writes).toBe(writes + 1);
-    expect(node.taken().slice(0, 2)).toEqual(["backups 0 -", "backups 1 -"]);
+    expect(node.takeEvents().slice(0, 2)).toEqual(["backups 0 -", "backups 1 -"]);
     expect(node.ownership.isActive(0)).toBe(true);
   });
 
@@ -227,24 +227,24 @@ describe("a dead replica", () => {
     node.host.manual.add("seal");
     await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b"], incoming: "c" } });
     await until(() => node.events.includes("seal 0"), "sealed");
-    node.taken();
+    node.takeEvents();
     node.dead.add("b1");
     node.ownership.check();
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped");
     expect(node.ownership.isActive(0)).toBe(false);
     await node.host.end("seal 0");
     await until(() => node.assignment(0).owner === "c", "handed over");
-    expect(node.taken()).toEqual(["backups 0 c1", "hand 0"]);
+    expect(node.takeEvents()).toEqual(["backups 0 c1", "hand 0"]);
   });
 
   test("isn't confused with a new incarnation of its id, which is synced after the drop", async () => {
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
-    node.taken();
+    node.takeEvents();
     node.bucket.faults.push("late");
     await node.publish({ 0: { replicas: ["b", "c"] } }, [a, member("b", "b2"), c, d]);
-    expect(node.taken()).toEqual(["backups 0 b1,c1"]);
+    expect(node.takeEvents()).toEqual(["backups 0 b1,c1"]);
     await node.bucket.deliverLate();
-    await until(() => node.taken().includes("fill 0 b"), "the new one is filled");
+    await until(() => node.takeEvents().includes("fill 0 b"), "the new one is filled");
   });
 
   test("is identified by its incarnation even if it was added in a map that this node missed", async () => {
@@ -257,11 +257,11 @@ describe("a dead replica", () => {
     await node.bucket.deliverLate();
     await until(() => node.planner.map.assignments[0]!.replicas.length === 1, "the others know");
     node.bucket.deaf = false;
-    node.taken();
+    node.takeEvents();
     await node.publish({}, [a, member("b", "b2"), c, d]);
-    expect(node.taken()).toEqual(["backups 0 b1"]);
+    expect(node.takeEvents()).toEqual(["backups 0 b1"]);
     await node.runtime.advance(20_000);
-    expect(node.taken().slice(0, 2)).toEqual(["backups 0 -", "fill 0 b"]);
+    expect(node.takeEvents().slice(0, 2)).toEqual(["backups 0 -", "fill 0 b"]);
   });
 
   test("is dropped once, and drops that arise during a publication are batched into the next", async () => {

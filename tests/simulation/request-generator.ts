@@ -8,7 +8,7 @@ import type { Value } from "./register.ts";
 /** The unit of atomicity: a single step, all steps in one slot, or all steps in one partition. */
 export type Unit = "step" | "slot" | "partition";
 
-export interface Ask {
+export interface ClientRequest {
   readonly steps: readonly Step[];
   readonly unit: Unit;
   readonly requests: readonly (readonly string[])[];
@@ -34,7 +34,7 @@ const longLives = 0.3;
 const shortTtlMs = [100, 5_000] as const;
 const longValueBytes = [100, 20_000] as const;
 
-export interface AsksOptions {
+export interface RequestGeneratorOptions {
   readonly keys: Keys;
   readonly values: Values;
   /** The probability of an append. An append that is duplicated or lost shows in every later read. */
@@ -48,21 +48,21 @@ export interface AsksOptions {
 }
 
 /** Generates one client's random requests. */
-export class Asks {
-  readonly #options: AsksOptions;
+export class RequestGenerator {
+  readonly #options: RequestGeneratorOptions;
   readonly #client: string;
   readonly #random: Random;
   #serial = 0;
   /** The members added so far to the hash and to the sorted set. */
   readonly #members: readonly [string[], string[]] = [[], []];
 
-  constructor(options: AsksOptions, client: string, random: Random) {
+  constructor(options: RequestGeneratorOptions, client: string, random: Random) {
     this.#options = options;
     this.#client = client;
     this.#random = random;
   }
 
-  draw(): Ask {
+  draw(): ClientRequest {
     if (this.#random.chance(manyChance)) return this.#many();
     const { values } = this.#options;
     const step = this.step();
@@ -175,7 +175,7 @@ export class Asks {
     return random.chance(longLives) ? longTtlMs : 0;
   }
 
-  #many(): Ask {
+  #many(): ClientRequest {
     const random = this.#random;
     const { values } = this.#options;
     const kind = random.pick(manyKinds);
@@ -203,7 +203,7 @@ export class Asks {
   }
 }
 
-export function single(step: Step, values: Values): Ask {
+export function single(step: Step, values: Values): ClientRequest {
   return {
     steps: [step],
     unit: "step",
@@ -212,7 +212,7 @@ export function single(step: Step, values: Values): Ask {
   };
 }
 
-function mget(keys: readonly string[]): Ask {
+function mget(keys: readonly string[]): ClientRequest {
   return {
     steps: keys.map((on) => ({ on, kind: "get" })),
     unit: "slot",
@@ -221,7 +221,7 @@ function mget(keys: readonly string[]): Ask {
   };
 }
 
-function mset(steps: readonly Step[], values: Values): Ask {
+function mset(steps: readonly Step[], values: Values): ClientRequest {
   const pairs = steps.flatMap((step) => [step.on, values.textOf((step as { value: string }).value)]);
   return {
     steps,
@@ -232,7 +232,7 @@ function mset(steps: readonly Step[], values: Values): Ask {
 }
 
 /** DEL returns only a total, so the result for each key is unknown. */
-function del(keys: readonly string[]): Ask {
+function del(keys: readonly string[]): ClientRequest {
   return {
     steps: keys.map((on) => ({ on, kind: "drop" })),
     unit: "slot",
@@ -242,7 +242,7 @@ function del(keys: readonly string[]): Ask {
 }
 
 /** SET with GET: replaces the value and returns the old one. */
-function swap(on: string, value: string, values: Values): Ask {
+function swap(on: string, value: string, values: Values): ClientRequest {
   return {
     steps: [
       { on, kind: "get" },
@@ -254,7 +254,7 @@ function swap(on: string, value: string, values: Values): Ask {
   };
 }
 
-export function exec(steps: readonly Step[], values: Values): Ask {
+export function exec(steps: readonly Step[], values: Values): ClientRequest {
   return {
     steps,
     unit: "partition",
@@ -264,7 +264,7 @@ export function exec(steps: readonly Step[], values: Values): Ask {
 }
 
 /** Adds the WATCH condition to a transaction: if it executes, `key` must still have the value `seen`. */
-export function ifStill(key: string, seen: Reply, ask: Ask, values: Values): Ask {
+export function ifUnchanged(key: string, seen: Reply, ask: ClientRequest, values: Values): ClientRequest {
   const expected = seen.text === undefined ? undefined : values.nameOf(seen.text);
   return {
     ...ask,
@@ -277,7 +277,7 @@ export function ifStill(key: string, seen: Reply, ask: Ask, values: Values): Ask
 }
 
 /** WATCH and GET. The next EXEC aborts if the key no longer has the value that GET returned. */
-export function watch(key: string): Ask {
+export function watch(key: string): ClientRequest {
   return {
     steps: [{ on: key, kind: "get" }],
     unit: "step",
@@ -334,7 +334,7 @@ function expiry(ttlMs = 0): string[] {
 }
 
 /** Adds the result from a reply to its step. */
-export function answered(step: Step, { text, elements }: Reply, values: Values): Step {
+export function withResult(step: Step, { text, elements }: Reply, values: Values): Step {
   switch (step.kind) {
     case "get":
       if (elements !== undefined) {

@@ -3,26 +3,26 @@ import type { PartitionMap } from "../../src/ring/partition-map/partition-map.ts
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
 
-const guestsMax = 3;
+const clientNodesMax = 3;
 const betweenMs = [200, 2_000] as const;
 const staysMs = [300, 9_000] as const;
 const disturbedMs = [10, 1_500] as const;
 const ends = ["leave", "leave", "kill"] as const;
 const disturbances = ["none", "none", "pause", "reset", "cut from the store"] as const;
 
-export interface GuestsOptions {
+export interface ClientNodesOptions {
   readonly cluster: Cluster;
   readonly random: Random;
   readonly published: () => PartitionMap | undefined;
   violation(kind: string, what: string): void;
 }
 
-export class Guests {
-  readonly #options: GuestsOptions;
+export class ClientNodes {
+  readonly #options: ClientNodesOptions;
   #count = 0;
   #isOver = false;
 
-  constructor(options: GuestsOptions) {
+  constructor(options: ClientNodesOptions) {
     this.#options = options;
   }
 
@@ -31,7 +31,7 @@ export class Guests {
     const { cluster, random } = this.#options;
     cluster.sim.schedule(random.between(...betweenMs), () => {
       if (this.#isOver) return;
-      if (cluster.guests.length < guestsMax) this.#invite();
+      if (cluster.clientNodes.length < clientNodesMax) this.#startOne();
       this.begin();
     });
   }
@@ -41,17 +41,17 @@ export class Guests {
     this.#isOver = true;
   }
 
-  #invite(): void {
+  #startOne(): void {
     const { cluster, random } = this.#options;
     const { sim } = cluster;
     const guest = cluster.start(`g${++this.#count}`, "client");
     const stayMs = random.between(...staysMs);
     sim.schedule(random.between(0, stayMs), () => this.#disturb(guest));
     const isKilled = random.pick(ends) === "kill";
-    sim.schedule(stayMs, () => this.#see(guest, isKilled));
+    sim.schedule(stayMs, () => this.#stopOne(guest, isKilled));
   }
 
-  #see(guest: ClusterNode, isKilled: boolean): void {
+  #stopOne(guest: ClusterNode, isKilled: boolean): void {
     const { cluster, published, violation } = this.#options;
     if (published()?.members.some(({ id }) => id === guest.id)) {
       violation("guest", `${guest.id} is a client, and in the table`);
