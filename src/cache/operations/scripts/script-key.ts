@@ -1,0 +1,116 @@
+import { Type } from "../../../storage/extension.ts";
+import { integerMax, integerOf } from "../../../storage/integer.ts";
+import { type Key, type Span, spanOf } from "../../../storage/span.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { expiresAtMsMax } from "../../keyspace/limits.ts";
+import { Code, type Operation } from "../../keyspace/operation.ts";
+import { isFailure, type Result, wrongType } from "../../keyspace/result.ts";
+import { hasMembers } from "../types/collections.ts";
+import { rename } from "../types/keys.ts";
+import { add, deltaOf, type Execute } from "../types/strings.ts";
+import { type Access, notAnInteger, ScriptError } from "./script-error.ts";
+
+export const secondMs = 1_000;
+
+/** Text must be in Redis's strict integer syntax; a number must have no fraction. */
+export type Integer = string | number;
+
+export function bytesOf(text: string): Span {
+  return spanOf(Buffer.from(text, "latin1"));
+}
+
+/** One key of a script call. Methods throw a {@link ScriptError} with the message of the equivalent Redis command. */
+export class ScriptKey {
+  readonly #space: Keyspace;
+  readonly #key: Key;
+  readonly #index: number;
+
+  constructor(space: Keyspace, key: Key, index: number) {
+    this.#space = space;
+    this.#key = key;
+    this.#index = index;
+  }
+
+  exists(): boolean {
+    return this.#space.lookUp(this.#key);
+  }
+
+  get(): string | undefined {
+    const value = this.#space.read(this.#key);
+    if (this.#space.type !== Type.string) throw this.error("read", wrongType.failure);
+    return value?.latin1;
+  }
+
+  /** The value and the PTTL, as reply items. */
+  getWithTtl(): Result[] {
+    const value = this.get();
+    return [value === undefined ? null : bytesOf(value), this.pttl()];
+  }
+
+  hasMember(type: number, name: string): boolean {
+    const [found] = this.execute("read", hasMembers, { values: [bytesOf(name)], flags: type }) as number[];
+    return found === 1;
+  }
+
+  /** Remaining milliseconds; -1 if the key has no TTL, -2 if it does not exist. */
+  pttl(): number {
+    const entry = this.#space.peek(this.#key);
+    if (entry === undefined) return -2;
+    return entry.expiresAtMs === 0 ? -1 : entry.expiresAtMs - this.#space.nowMs;
+  }
+
+  set(value: string, ttl?: Integer, unitMs = 1): void {
+    this.#space.set(this.#key, bytesOf(value), ttl === undefined ? 0 : this.#expiryOf("set", ttl, unitMs));
+  }
+
+  /** Validates the TTL even if the key exists, as SET NX does. */
+  setIfAbsent(value: string, ttl: Integer, unitMs = 1): void {
+    const expiresAtMs = this.#expiryOf("set", ttl, unitMs);
+    if (this.#space.peek(this.#key) === undefined) this.#space.set(this.#key, bytesOf(value), expiresAtMs);
+  }
+
+  increment(amount: Integer): number {
+    const { numbers, values = [] } = deltaOf(this.#integerOf("update", amount));
+    return Number(this.execute("update", add, { values: values.map(spanOf), numbers }));
+  }
+
+  /** A TTL of zero or less deletes the key. */
+  expire(ttl: Integer, unitMs = 1): void {
+    this.#space.touch(this.#key, this.#expiryOf("expire", ttl, unitMs));
+  }
+
+  /** Returns the number of keys deleted. */
+  delete(): number {
+    return Number(this.#space.delete(this.#key));
+  }
+
+  renameTo(target: ScriptKey): void {
+    this.execute("update", rename, { keys: [this.#key, target.#key] });
+  }
+
+  execute(access: Access, execute: Execute, given: Partial<Operation>): Result {
+    const operation = { code: Code.script, keys: [this.#key], values: [], numbers: [], flags: 0, ...given };
+    const result = execute(this.#space, operation);
+    if (isFailure(result)) throw this.error(access, result.failure);
+    return result;
+  }
+
+  error(access: Access, message: string): ScriptError {
+    return new ScriptError(message, access, this.#index);
+  }
+
+  #integerOf(access: Access, value: Integer): bigint {
+    const integer = integerOf(Buffer.from(String(value), "latin1"));
+    if (integer === undefined) throw this.error(access, notAnInteger);
+    return integer;
+  }
+
+  #expiryOf(command: "set" | "expire", ttl: Integer, unitMs: number): number {
+    const { nowMs } = this.#space;
+    const ttlMs = this.#integerOf(command, ttl) * BigInt(unitMs);
+    if ((command === "set" && ttlMs <= 0n) || ttlMs > integerMax - BigInt(Math.ceil(nowMs))) {
+      throw this.error(command, `ERR invalid expire time in '${command}' command`);
+    }
+    return Math.min(Math.max(nowMs + Number(ttlMs), 1), expiresAtMsMax);
+  }
+}
