@@ -107,7 +107,7 @@ test("every folder of src has a layer", () => {
 
 test("no folder has more than 25 source files", () => {
   expect(
-    folders.filter((folder) => shipped.filter(({ path }) => dirname(path) === folder).length > 25),
+    folders.filter((folder) => shipped.filter(({ path }) => dirname(path) === folder).length > 15),
   ).toEqual([]);
 });
 
@@ -121,9 +121,9 @@ test("imports point downwards, between nested folders too", () => {
   expect(upwards).toEqual([]);
 });
 
-/** Files each of which leads to all the others by its imports, found by Tarjan's algorithm. */
-function circlesOf(imports: ReadonlyMap<string, readonly string[]>): string[][] {
-  const circles: string[][] = [];
+/** The strongly connected components of the import graph, by Tarjan's algorithm. */
+function componentsOf(imports: ReadonlyMap<string, readonly string[]>): string[][] {
+  const components: string[][] = [];
   const numbers = new Map<string, number>();
   const lowest = new Map<string, number>();
   const open: string[] = [];
@@ -135,15 +135,17 @@ function circlesOf(imports: ReadonlyMap<string, readonly string[]>): string[][] 
       if (!numbers.has(target)) visit(target);
       if (open.includes(target)) lowest.set(file, Math.min(lowest.get(file)!, lowest.get(target)!));
     }
-    if (lowest.get(file) === numbers.get(file)) circles.push(open.splice(open.indexOf(file)));
+    if (lowest.get(file) === numbers.get(file)) components.push(open.splice(open.indexOf(file)));
   };
   for (const file of imports.keys()) if (!numbers.has(file)) visit(file);
-  return circles;
+  return components;
 }
 
-test("no more than two files import each other in a circle", () => {
-  const imports = new Map(shipped.map((source) => [source.path, importsOf(source)]));
-  expect(circlesOf(imports).filter(({ length }) => length > 2)).toEqual([]);
+test("no files import each other in a cycle, even for types", () => {
+  const imports = new Map(
+    [...shipped, ...sourcesUnder("src", /\.js$/)].map((source) => [source.path, importsOf(source)]),
+  );
+  expect(componentsOf(imports).filter(({ length }) => length > 1)).toEqual([]);
 });
 
 test("what ships imports no test and nothing outside src", () => {

@@ -6,11 +6,17 @@
  * once.
  */
 import { RingcacheError } from "../base/errors.ts";
-import type { LinkContext } from "./context.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { Log } from "../telemetry/log.ts";
 import type { FrameWriter } from "./frame-writer.ts";
 import { FrameType, Refusal, unknownRequest } from "./frames.ts";
 import type { CallHandler, PeerIdentity } from "./messages.ts";
 import type { PendingCalls } from "./pending.ts";
+
+interface HandlerContext {
+  readonly runtime: Runtime;
+  readonly log: Log;
+}
 
 export interface CarrierUser {
   /** The connection has closed. Nothing written since its last flush was sent. */
@@ -38,7 +44,7 @@ export function usesPeerConnection(self: PeerIdentity, peer: PeerIdentity): bool
  * call.
  */
 export function deliverAnswer(
-  context: LinkContext,
+  context: HandlerContext,
   calls: PendingCalls,
   type: FrameType,
   callId: number,
@@ -57,7 +63,7 @@ export function deliverAnswer(
 }
 
 /** Fails a call asynchronously, because `call` must never invoke its handler synchronously. */
-export function failSoon(context: LinkContext, handler: CallHandler, error: RingcacheError): void {
+export function failSoon(context: HandlerContext, handler: CallHandler, error: RingcacheError): void {
   context.runtime.soon(() => {
     try {
       handler.failed(error);

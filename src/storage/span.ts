@@ -161,3 +161,12 @@ export function equalBytes(bytes: Buffer, at: number, span: Span): boolean {
 
 /** A Buffer like nearly all other bytes, so that code which reads spans sees one hidden class. */
 const noBytes: Uint8Array = Buffer.allocUnsafeSlow(0);
+
+/**
+ * Whether the span equals these bytes. Compares backwards, because related keys and names tend to differ at the end.
+ */
+export function spanEquals(span: Span, bytes: Uint8Array, from: number, to: number): boolean {
+  if (span.to - span.from !== to - from) return false;
+  for (let i = span.to - 1, at = to - 1; at >= from; i--, at--) if (span.bytes[i] !== bytes[at]) return false;
+  return true;
+}

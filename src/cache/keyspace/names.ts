@@ -1,6 +1,6 @@
 /** A set of member names to search for, so that one pass over a collection finds them all. */
 import { type HashSeed, hashOf } from "../../storage/hash.ts";
-import type { Span } from "../../storage/span.ts";
+import { type Span, spanEquals } from "../../storage/span.ts";
 import type { Members } from "./packed.ts";
 
 /** Up to this many names, a linear search is faster than hashing. */
@@ -63,7 +63,7 @@ export class Names {
   indexOf(bytes: Uint8Array, from: number, to: number): number {
     const table = this.#table;
     if (table !== undefined) return table[this.#slotOf(table, bytes, from, to)]! - 1;
-    for (let i = 0; i < this.length; i++) if (isSame(this.at(i), bytes, from, to)) return i;
+    for (let i = 0; i < this.length; i++) if (spanEquals(this.at(i), bytes, from, to)) return i;
     return -1;
   }
 
@@ -79,18 +79,9 @@ export class Names {
   #slotOf(table: Int32Array, bytes: Uint8Array, from: number, to: number): number {
     const mask = table.length - 1;
     let at = hashOf(bytes, from, to, this.#seed) & mask;
-    while (table[at] !== 0 && !isSame(this.at(table[at]! - 1), bytes, from, to)) at = (at + 1) & mask;
+    while (table[at] !== 0 && !spanEquals(this.at(table[at]! - 1), bytes, from, to)) at = (at + 1) & mask;
     return at;
   }
-}
-
-/**
- * Whether the span equals these bytes. Compares backwards, because related names tend to differ at the end.
- */
-export function isSame(span: Span, bytes: Uint8Array, from: number, to: number): boolean {
-  if (span.to - span.from !== to - from) return false;
-  for (let i = span.to - 1, at = to - 1; at >= from; i--, at--) if (span.bytes[i] !== bytes[at]) return false;
-  return true;
 }
 
 /** Compares like `memcmp`, with a prefix sorting first. Negative if `a` comes before `b`. */

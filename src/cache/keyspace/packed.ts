@@ -9,10 +9,9 @@
 
 import { int32At, putUint32, uint32At } from "../../storage/big-endian.ts";
 import { Flag, Type, timeBytes } from "../../storage/extension.ts";
-import { copyBytes, Span } from "../../storage/span.ts";
+import { copyBytes, Span, spanEquals } from "../../storage/span.ts";
 import { flagsBytes } from "./entry.ts";
 import { valueSizeBytesMax } from "./limits.ts";
-import { isSame } from "./names.ts";
 import type { Failure } from "./result.ts";
 
 /**
@@ -173,7 +172,7 @@ export class Members {
     for (;;) {
       this.skip(this.#to, length, lastByte);
       if (!this.next()) return false;
-      if (isSame(name, this.bytes, this.nameFrom, this.nameTo)) return true;
+      if (spanEquals(name, this.bytes, this.nameFrom, this.nameTo)) return true;
     }
   }
 

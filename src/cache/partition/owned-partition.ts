@@ -33,7 +33,6 @@ import { LoadWaiters } from "./load-waiters.ts";
 import type { Partition } from "./partition.ts";
 import { Progress } from "./progress.ts";
 import { SlotLocks } from "./slot-locks.ts";
-import type { Sweeps } from "./sweeps.ts";
 import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
 
 /**
@@ -85,7 +84,7 @@ export class OwnedPartition implements StreamOwner {
   serving = false;
   /** Shared by the node's partitions. Undefined if hot keys are not tracked. */
   hotKeys: HotKeys | undefined;
-  sweeps: Sweeps | undefined;
+  sweeps: { readonly isSleeping: boolean; wake(): void } | undefined;
   /** Counts of expired and evicted entries. */
   expired = 0;
   evicted = 0;

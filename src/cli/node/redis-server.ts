@@ -38,7 +38,7 @@ export async function openRedis(
   // Imported on demand, so that a node without a Redis server starts faster.
   const [{ startRedis }, { tlsServer }] = await Promise.all([
     import("../../redis/server/server.ts"),
-    import("../../redis/resp/client-socket.ts"),
+    import("../../redis/resp/socket-servers.ts"),
   ]);
   const above = ({ host, port }: Address): Address => ({ host, port: port === 0 ? 0 : port + nth });
   if (cluster === "auto" && nth === 0) {

@@ -7,7 +7,7 @@ import * as format from "./format.js";
 import { bow, center, inwards, point, replicaFloor } from "./geometry.js";
 import { identityOf, patternFill } from "./identity.js";
 import { loadOf } from "./model.js";
-import { svg } from "./ring.js";
+import { svg } from "./svg.js";
 
 /** @typedef {import("./model.js").Model} Model */
 /** @typedef {import("./selection.js").Selection} Selection */

@@ -4,6 +4,7 @@
  * problem markers outside. The nodes and the moves between them are in the centre. The SVG is built directly,
  * with one path per node and band, so that 16,384 partitions need only a few hundred elements.
  */
+
 import {
   band,
   marks,
@@ -20,22 +21,15 @@ import { identityOf, patternCount, patternFill } from "./identity.js";
 import { livingIds, stateOfAssignment } from "./model.js";
 import { NodeBadges } from "./ring-nodes.js";
 import { describePartition, middleOf } from "./ring-text.js";
+import { svg } from "./svg.js";
 
 /** @typedef {import("./model.js").Model} Model */
 /** @typedef {import("./selection.js").Selection} Selection */
 
-const svgNamespace = "http://www.w3.org/2000/svg";
 /** The partition counts above which there is no room for owner numbers and for separator lines. */
 const numberedMax = 96;
 const separatedMax = 256;
 const flashMs = 1_500;
-
-/** @param {string} name @param {Record<string, string | number>} [attributes] */
-export function svg(name, attributes = {}) {
-  const element = document.createElementNS(svgNamespace, name);
-  for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, String(value));
-  return element;
-}
 
 export class RingPicture {
   /** @type {Model} */ #model;

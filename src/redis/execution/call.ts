@@ -13,9 +13,8 @@ import { spanOf } from "../../storage/span.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { keyPositions } from "../registry/key-positions.ts";
 import { ReplyWriter } from "../resp/writer.ts";
-import type { RedisContext } from "./context.ts";
 import { ReplyGroup } from "./reply-group.ts";
-import type { Queued, Session } from "./session.ts";
+import type { Queued, RedisContext, Session } from "./session.ts";
 import { logSlow, slowThresholdMs } from "./slow-commands.ts";
 import { writeFailure, writeResult } from "./write-result.ts";
 

@@ -2,7 +2,7 @@
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { mastersOf } from "../cluster/cluster-map.ts";
 import { keyBytesMax } from "../resp/limits.ts";
-import type { RedisContext } from "./context.ts";
+import type { RedisContext } from "./session.ts";
 
 /**
  * Returns undefined if this node serves the request. A request for a partition that is being moved waits for

@@ -13,9 +13,8 @@ import type { CommandCounts } from "../registry/command-counts.ts";
 import type { CommandTable } from "../registry/command-table.ts";
 import type { BufferPool } from "../resp/buffer-pool.ts";
 import type { RedisLimits } from "../resp/limits.ts";
-import type { KeyTracking, Session } from "./session.ts";
 
-export interface RedisContext {
+export interface ServerContext {
   readonly service: CacheService;
   /** Undefined until the node has joined. */
   readonly ring: RingView | undefined;
@@ -46,10 +45,6 @@ export interface RedisContext {
   /** The host and port on which this server listens, as a client sees them. */
   readonly host: string;
   readonly port: number;
-  /** Keyed by client ID. */
-  readonly sessions: ReadonlyMap<number, Session>;
-  /** The keys read by clients that use CLIENT TRACKING. */
-  readonly tracked: KeyTracking;
   readonly statistics: Statistics;
   readonly counts: CommandCounts;
   /** Enables test-only commands (DEBUG SLEEP). */
@@ -57,7 +52,7 @@ export interface RedisContext {
 }
 
 /** The port on which a connection was accepted. */
-export function portOf({ port, clusterPort }: RedisContext, isOnClusterPort: boolean): number {
+export function portOf({ port, clusterPort }: ServerContext, isOnClusterPort: boolean): number {
   return isOnClusterPort ? clusterPort! : port;
 }
 

@@ -6,8 +6,7 @@ import { databasesLevel } from "../../cache/operations/table.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { copyDatabases, parseDatabase } from "../registry/stored-keys.ts";
 import { notAnInteger } from "../resp/numbers.ts";
-import type { RedisContext } from "./context.ts";
-import type { Session } from "./session.ts";
+import type { RedisContext, Session } from "./session.ts";
 
 const oneDatabase = "ERR this cache has one database, 0; use key prefixes";
 const noDatabaseSelected = "ERR no database is selected: SELECT or SWAPDB failed on this connection";

@@ -11,9 +11,8 @@ import type { Transactions } from "../../cache/transactions/transactions.ts";
 import { keyPositions } from "../registry/key-positions.ts";
 import { ReplyWriter } from "../resp/writer.ts";
 import type { Attempt, Call, Handler } from "./call.ts";
-import type { RedisContext } from "./context.ts";
 import { ReplyBuffer } from "./reply-buffer.ts";
-import type { Queued } from "./session.ts";
+import type { Queued, RedisContext } from "./session.ts";
 
 const mib = 1024 * 1024;
 /** Beyond these, locks would stall most other clients or keep too much memory from eviction. */

@@ -1,7 +1,7 @@
 /** Delays commands that need the other nodes until this one has joined. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Call, Handler } from "./call.ts";
-import type { RedisContext } from "./context.ts";
+import type { RedisContext } from "./session.ts";
 
 /** How long a command waits for this node to join its cluster. */
 const joinWaitMs = 5_000;

@@ -10,7 +10,8 @@ import type { Listener } from "../../cache/protocol/answers.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { copyBytes, Span } from "../../storage/span.ts";
-import type { Call } from "./call.ts";
+import type { ReplyWriter } from "../resp/writer.ts";
+import type { RedisContext, Session } from "./session.ts";
 import { logSlow, slowThresholdMs } from "./slow-commands.ts";
 import { type Reply, writeFailure } from "./write-result.ts";
 
@@ -19,8 +20,19 @@ const alreadyExecuted = -1;
 /** The size of the pooled buffer in which small values wait for earlier replies. */
 const stashBytes = 8 * 1024;
 
+/** The call that holds the group's place in its connection's reply order. */
+interface GroupCall {
+  readonly session: Session;
+  readonly context: RedisContext;
+  readonly caller: { callWaits(): void };
+  readonly out: ReplyWriter;
+  readonly isClusterAware: boolean;
+  startedMs: number;
+  end(): void;
+}
+
 export class ReplyGroup implements Listener {
-  readonly #call: Call;
+  readonly #call: GroupCall;
   /** Whether more requests may join. */
   #isOpen = false;
   /** The number of requests, and the number of replies written. */
@@ -49,7 +61,7 @@ export class ReplyGroup implements Listener {
   hasWrites = false;
 
   /** Once all replies are written, the group can be reused by calling {@link begin}. */
-  constructor(call: Call) {
+  constructor(call: GroupCall) {
     this.#call = call;
   }
 

@@ -4,7 +4,7 @@ import type { RingcacheError } from "../../base/errors.ts";
 import { detached, type Result } from "../../cache/keyspace/result.ts";
 import { errorText } from "../resp/error-text.ts";
 import type { Call } from "./call.ts";
-import type { Plan } from "./reply-plan.ts";
+import type { Plan } from "./plan.ts";
 import { writeValue, writeWhole } from "./write-result.ts";
 
 /** The reply is that of one plan, an array of the plans' replies, or some items of an array whose header is written. */

@@ -12,26 +12,10 @@ import type { RingView } from "../cluster/ring-view.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import type { Call, Handler } from "./call.ts";
 import { eachResult } from "./chunked-operations.ts";
-import type { OperationList } from "./operation-list.ts";
+import type { Plan } from "./plan.ts";
 import { PlanWriter } from "./reply-plan-writer.ts";
 import type { Session } from "./session.ts";
 import { type Target, writeResult, writeWhole } from "./write-result.ts";
-
-export interface Plan {
-  readonly operations: OperationList;
-  /**
-   * Writes one complete reply. With `values`, the reply is an array of all results, written as they arrive,
-   * in which keys of other types than string count as missing.
-   */
-  readonly reply: ((out: ReplyWriter, results: readonly Result[]) => void) | "values";
-  /**
-   * Its one operation may exceed a limit, depending on the data. It has then changed nothing, and the command's `across`
-   * handler takes over. Later requests for its keys wait for it.
-   */
-  readonly mayEscalate?: true;
-  /** A side effect that runs after the reply is written. It receives no results if the reply is `values`. */
-  readonly after?: (call: Call, results: readonly Result[]) => void;
-}
 
 /**
  * Returns a request's plan or an error message. Returns undefined if the request has no plan because it needs

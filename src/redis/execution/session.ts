@@ -4,7 +4,15 @@ import { everybody, type User } from "../../users/user.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import type { ClientSocket } from "../resp/client-socket.ts";
 import { type Protocol, ReplyWriter } from "../resp/writer.ts";
-import type { RedisContext } from "./context.ts";
+import type { ServerContext } from "./context.ts";
+
+/** The server's shared state, including its client sessions. */
+export interface RedisContext extends ServerContext {
+  /** Keyed by client ID. */
+  readonly sessions: ReadonlyMap<number, Session>;
+  /** The keys read by clients that use CLIENT TRACKING. */
+  readonly tracked: KeyTracking;
+}
 
 export interface Queued {
   readonly spec: CommandSpec;

@@ -5,7 +5,7 @@ import { isWrongType, ok, type Result } from "../../cache/keyspace/result.ts";
 import { Span } from "../../storage/span.ts";
 import { errorText } from "../resp/error-text.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
-import type { RedisContext } from "./context.ts";
+import type { RedisContext } from "./session.ts";
 
 /**
  * Writes an operation's result as a complete reply. `isStable`: the result's bytes remain unchanged until the

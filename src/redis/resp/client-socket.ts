@@ -1,11 +1,7 @@
 /**
  * The socket and listener interfaces that the Redis server needs. The simulator has its own implementations.
  */
-import { Server } from "node:net";
-import { Server as TlsServer } from "node:tls";
 import type { PortServer } from "../../net/listening.ts";
-import { type SecurePortOptions, securePort, serverOptions } from "../../net/tls/secure-port.ts";
-import { ResetTolerantSocket } from "./reset-tolerant-socket.ts";
 import type { Output } from "./writer.ts";
 
 export interface ClientSocket extends Output {
@@ -29,18 +25,3 @@ export interface ClientSocket extends Output {
 
 /** Creates the listener for one port. */
 export type CreateServer = (accept: (socket: ClientSocket) => void) => PortServer;
-
-/** Connections may be half-open, so that a client that has finished sending still gets its replies. */
-const tcpOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 };
-
-export const tcpServer: CreateServer = (accept) =>
-  new Server(tcpOptions, (socket) => accept(new ResetTolerantSocket(socket)));
-
-export function tlsServer(options: Omit<SecurePortOptions, "api">): CreateServer {
-  return (accept) => {
-    const server = new TlsServer({ ...tcpOptions, ...serverOptions(options.tls) }, (socket) =>
-      accept(new ResetTolerantSocket(socket)),
-    );
-    return securePort(server, { ...options, api: "redis" });
-  };
-}

@@ -20,7 +20,7 @@ import { execute, fits, mayChange } from "../../cache/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";
-import type { Plan } from "../execution/reply-plan.ts";
+import type { Plan } from "../execution/plan.ts";
 import { writeValue } from "../execution/write-result.ts";
 import { errorReply } from "../lua/conversions.ts";
 import { Engine } from "../lua/engine.ts";

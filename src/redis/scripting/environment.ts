@@ -1,7 +1,7 @@
 /** What a script sees of its node, wherever it runs. */
 import type { CommandDefinitions } from "../execution/command-definition.ts";
-import type { RedisContext } from "../execution/context.ts";
 import { commandOf } from "../execution/dispatch.ts";
+import type { RedisContext } from "../execution/session.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 
 const warningLevel = 3;

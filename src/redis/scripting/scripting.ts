@@ -3,7 +3,7 @@ import { keptAlive, sleep } from "../../base/runtime.ts";
 import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Call } from "../execution/call.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
-import type { RedisContext } from "../execution/context.ts";
+import type { RedisContext } from "../execution/session.ts";
 import { Engine } from "../lua/engine.ts";
 import { luaModule } from "../lua/module.ts";
 import { OwnerRunner } from "./at-owner.ts";

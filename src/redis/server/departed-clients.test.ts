@@ -10,7 +10,7 @@ import { certificate, privateKey } from "../../../tests/support/tls-certificate.
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
 import { silentLog as log } from "../../telemetry/log.ts";
-import { tlsServer } from "../resp/client-socket.ts";
+import { tlsServer } from "../resp/socket-servers.ts";
 import { type RedisOptions, type RedisServer, startRedis } from "./server.ts";
 
 const pollOptions = { timeout: 20_000 };

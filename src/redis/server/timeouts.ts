@@ -3,7 +3,7 @@
  * all connections avoids any cost per request.
  */
 import type { Timer } from "../../base/runtime.ts";
-import type { RedisContext } from "../execution/context.ts";
+import type { RedisContext } from "../execution/session.ts";
 import type { Connection } from "./connection.ts";
 
 interface Progress {

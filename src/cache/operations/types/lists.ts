@@ -1,9 +1,8 @@
 /** Operations on lists. Results and failures match the corresponding Redis commands. */
 import { Type } from "../../../storage/extension.ts";
-import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { type Key, Span, spanEquals, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
-import { isSame } from "../../keyspace/names.ts";
 import { Code, type Operation } from "../../keyspace/operation.ts";
 import {
   answerMembersMax,
@@ -89,7 +88,7 @@ class List {
       const page = new Members(Type.list, this.slice(first, first + end - seen));
       const ranks: number[] = [];
       for (let rank = first + page.skip(end, value.length); page.next(); ) {
-        if (isSame(value, page.bytes, page.nameFrom, page.nameTo)) ranks.push(rank);
+        if (spanEquals(value, page.bytes, page.nameFrom, page.nameTo)) ranks.push(rank);
         rank += 1 + page.skip(end, value.length);
       }
       yield* isReverse ? ranks.reverse() : ranks;

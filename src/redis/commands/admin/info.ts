@@ -3,8 +3,8 @@
 import { cpuSeconds, residentBytes } from "../../../base/machine.ts";
 import type { EvictionPolicy } from "../../../config/config.ts";
 import { nodeIdOf } from "../../cluster/cluster-map.ts";
-import { portOf, type RedisContext } from "../../execution/context.ts";
-import type { Session } from "../../execution/session.ts";
+import { portOf } from "../../execution/context.ts";
+import type { RedisContext, Session } from "../../execution/session.ts";
 import { redisVersion } from "../../registry/version.ts";
 import { scriptingOf } from "../../scripting/scripting.ts";
 import { hubOf } from "../pubsub/hub.ts";

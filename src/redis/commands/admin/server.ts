@@ -4,7 +4,7 @@ import { integerOf } from "../../../storage/integer.ts";
 import { textOf } from "../../execution/arguments.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import type { RedisContext } from "../../execution/context.ts";
+import type { RedisContext } from "../../execution/session.ts";
 import { infoText } from "./info.ts";
 
 /**

@@ -9,8 +9,7 @@ import { messageOf } from "../../../base/errors.ts";
 import { ChangeKind } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
 import { clientKey } from "../../../storage/databases.ts";
-import type { RedisContext } from "../../execution/context.ts";
-import type { KeyTracking, Queued, Session, Tracking } from "../../execution/session.ts";
+import type { KeyTracking, Queued, RedisContext, Session, Tracking } from "../../execution/session.ts";
 import { keyPositions } from "../../registry/key-positions.ts";
 
 /** Approximate memory overhead of a tracked key (excluding its name) and of each client that has read it. */

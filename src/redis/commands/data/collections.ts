@@ -9,7 +9,8 @@ import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
 import { type Key, keyOf, Span } from "../../../storage/span.ts";
 import type { OperationDecoder } from "../../execution/command-definition.ts";
-import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import type { Plan } from "../../execution/plan.ts";
+import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { doubleText, longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
 

@@ -12,7 +12,7 @@ import type { Timer } from "../../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../../peers/messages.ts";
 import { meshLevel } from "../../../ring/mesh/mesh.ts";
 import type { RingView } from "../../cluster/ring-view.ts";
-import type { RedisContext } from "../../execution/context.ts";
+import type { RedisContext } from "../../execution/session.ts";
 import type { Announcements } from "./announcements.ts";
 import { BatchReply, decodeBatch, RequestType } from "./batch.ts";
 import { Outbox, stallMs } from "./outbox.ts";

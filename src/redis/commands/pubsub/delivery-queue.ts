@@ -1,5 +1,5 @@
 /** Delivers messages in order and in chunks: one message may have thousands of subscribers and patterns to match. */
-import type { RedisContext } from "../../execution/context.ts";
+import type { RedisContext } from "../../execution/session.ts";
 import type { PatternMatcher } from "./pattern-matcher.ts";
 import type { Publication } from "./topics.ts";
 

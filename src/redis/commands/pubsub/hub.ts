@@ -4,8 +4,7 @@
  */
 
 import { keptAlive, settledWithin } from "../../../base/runtime.ts";
-import type { RedisContext } from "../../execution/context.ts";
-import type { Session } from "../../execution/session.ts";
+import type { RedisContext, Session } from "../../execution/session.ts";
 import { Announcements } from "./announcements.ts";
 import { Backplane } from "./backplane.ts";
 import { type Action, DeliveryQueue, queuedBytesMax, queuedSizeBytes } from "./delivery-queue.ts";

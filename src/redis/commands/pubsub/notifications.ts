@@ -7,8 +7,7 @@ import { messageOf } from "../../../base/errors.ts";
 import { ChangeKind } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
 import { clientKey, databaseCount, databaseOf } from "../../../storage/databases.ts";
-import type { RedisContext } from "../../execution/context.ts";
-import type { Session } from "../../execution/session.ts";
+import type { RedisContext, Session } from "../../execution/session.ts";
 import type { Publication } from "./topics.ts";
 
 /** The supported letters of `notify-keyspace-events`, with the events that each selects. */

@@ -6,7 +6,7 @@
 import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import type { RedisContext } from "../../execution/context.ts";
+import type { RedisContext } from "../../execution/session.ts";
 import { writeEach } from "../../execution/write-each.ts";
 import { longPattern } from "../../resp/numbers.ts";
 import { hubOf } from "./hub.ts";

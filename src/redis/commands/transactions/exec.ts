@@ -13,7 +13,8 @@ import { eachResult, isOneSlot, ofOnePartition } from "../../execution/chunked-o
 import { upgradeIncomplete } from "../../execution/feature-level.ts";
 import { isolate, transactionsOf } from "../../execution/isolation.ts";
 import { joined, type OperationList } from "../../execution/operation-list.ts";
-import { type Plan, planOf } from "../../execution/reply-plan.ts";
+import type { Plan } from "../../execution/plan.ts";
+import { planOf } from "../../execution/reply-plan.ts";
 import { PlanWriter } from "../../execution/reply-plan-writer.ts";
 import type { Queued } from "../../execution/session.ts";
 import type { CommandSpec } from "../../registry/command-table.ts";

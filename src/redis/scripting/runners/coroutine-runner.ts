@@ -1,5 +1,5 @@
 /** Runs a script on the main thread, as a coroutine that yields at each command. Thousands can be suspended at once. */
-import type { RedisContext } from "../../execution/context.ts";
+import type { RedisContext } from "../../execution/session.ts";
 import type { Engine } from "../../lua/engine.ts";
 import { stepsMax } from "../../lua/instance.ts";
 import { Run, type ScriptCommand, type ScriptHost } from "../../lua/run.ts";

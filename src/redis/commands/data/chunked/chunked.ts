@@ -8,7 +8,8 @@ import { touchedMax } from "../../../../cache/operations/types/large.ts";
 import type { Span } from "../../../../storage/span.ts";
 import type { Call, Handler } from "../../../execution/call.ts";
 import type { Isolation } from "../../../execution/isolation.ts";
-import { type Plan, type Planner, planOf, writeReply } from "../../../execution/reply-plan.ts";
+import type { Plan } from "../../../execution/plan.ts";
+import { type Planner, planOf, writeReply } from "../../../execution/reply-plan.ts";
 import { ChunkWriter, checked, type Steps, stepwise } from "../../../execution/steps.ts";
 import { pageBytes, pageMembers } from "./pages.ts";
 

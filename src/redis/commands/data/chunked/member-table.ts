@@ -1,10 +1,10 @@
 /** Distinct names with scores. It has no object per member and never rehashes, so a million members cause no long pause. */
 import type { Runtime } from "../../../../base/runtime.ts";
-import { compareNames, isSame } from "../../../../cache/keyspace/names.ts";
+import { compareNames } from "../../../../cache/keyspace/names.ts";
 import { Edit } from "../../../../cache/keyspace/packed.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { type HashSeed, hashOf } from "../../../../storage/hash.ts";
-import { Span, spanOf } from "../../../../storage/span.ts";
+import { Span, spanEquals, spanOf } from "../../../../storage/span.ts";
 import type { Steps } from "../../../execution/steps.ts";
 import { pageBytes, pageMembers, pagesOf } from "./pages.ts";
 
@@ -38,7 +38,7 @@ export class MemberTable {
   indexOf(name: Span): number {
     const offsets = this.#offsets;
     let i = this.#buckets[this.#bucketOf(name)]!;
-    while (i >= 0 && !isSame(name, this.#names.bytes, offsets[i]!, offsets[i + 1]!)) i = this.#next[i]!;
+    while (i >= 0 && !spanEquals(name, this.#names.bytes, offsets[i]!, offsets[i + 1]!)) i = this.#next[i]!;
     return i;
   }
 
