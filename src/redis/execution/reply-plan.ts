@@ -11,7 +11,7 @@ import { thisRelease } from "../../config/release.ts";
 import type { RingView } from "../cluster/ring-view.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import type { Call, Handler } from "./call.ts";
-import { eachResult } from "./chunked-operations.ts";
+import { eachResult } from "./multi-key.ts";
 import type { Plan } from "./plan.ts";
 import { PlanWriter } from "./reply-plan-writer.ts";
 import type { Session } from "./session.ts";

@@ -5,9 +5,9 @@
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { clientKey } from "../../storage/databases.ts";
 import type { Call, Handler } from "../execution/call.ts";
-import { eachResult } from "../execution/chunked-operations.ts";
 import { commandOf, refusal } from "../execution/dispatch.ts";
 import { limitFailure } from "../execution/isolation.ts";
+import { eachResult } from "../execution/multi-key.ts";
 import { joined } from "../execution/operation-list.ts";
 import { permissionRefusal } from "../execution/permission.ts";
 import type { Plan } from "../execution/plan.ts";

@@ -9,9 +9,9 @@ import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Type, typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { type Key, keyOf, Span } from "../../../storage/span.ts";
-import { ByPartition, fitsOneOperation, sumOf } from "../../execution/by-partition.ts";
 import type { Handler } from "../../execution/call.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
+import { executeOnKeys, fitsOneOperation } from "../../execution/multi-key.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { writeResult } from "../../execution/write-result.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
@@ -25,18 +25,10 @@ function counted(code: Code): Planner {
 }
 
 function countedAcrossPartitions(code: Code): Handler {
-  return (call) => {
-    const { args } = call;
-    const make = (places: readonly number[]): Operation =>
-      operation(
-        code,
-        places.map((i) => args[i]!),
-      );
-    new ByPartition(call, 1, make, (error, counts) => {
-      if (error === undefined) call.integer(sumOf(counts));
-      else call.fail(error);
-    }).begin();
-  };
+  return (call) =>
+    executeOnKeys(call, code, 1, (error, count) =>
+      error === undefined ? call.integer(count) : call.fail(error),
+    );
 }
 
 const expireFlags: Readonly<Record<string, number>> = {

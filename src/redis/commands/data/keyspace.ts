@@ -13,10 +13,10 @@ import { integerOf } from "../../../storage/integer.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import type { Span } from "../../../storage/span.ts";
 import type { PartitionSet } from "../../cluster/mastership.ts";
-import { type Ended, executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { isolated } from "../../execution/isolation.ts";
+import { type Ended, executeAtomicBatch } from "../../execution/multi-key.ts";
 import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
 

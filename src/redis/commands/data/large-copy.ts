@@ -13,8 +13,8 @@ import { onlyIfNew } from "../../../cache/operations/types/keys.ts";
 import { additionOf } from "../../../cache/operations/types/staging.ts";
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
-import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
+import { executeAtomicBatch } from "../../execution/multi-key.ts";
 import { pageBytes, pageMembers, pagesOf } from "./chunked/pages.ts";
 
 /** If this node dies, the partial copy expires after this time. */

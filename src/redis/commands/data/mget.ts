@@ -9,8 +9,8 @@ import type { Listener } from "../../../cache/protocol/answers.ts";
 import type { Batch } from "../../../cache/routing/batch.ts";
 import { unordered } from "../../../cache/routing/key-order.ts";
 import { Span } from "../../../storage/span.ts";
-import { fitsOneOperation } from "../../execution/by-partition.ts";
 import type { Call, Handler } from "../../execution/call.ts";
+import { fitsOneOperation } from "../../execution/multi-key.ts";
 import { writeValue } from "../../execution/write-result.ts";
 
 /** Limits on the total size of all values, and of the values that this node owns. */

@@ -11,9 +11,9 @@ import { foundOf, putOf, storedOf } from "../../../cache/operations/types/entrie
 import { SetFlag } from "../../../cache/operations/types/strings.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
 import type { Span } from "../../../storage/span.ts";
-import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
+import { executeAtomicBatch } from "../../execution/multi-key.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { ask, labelled, runSteps, type Steps } from "../../execution/steps.ts";

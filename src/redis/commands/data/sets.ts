@@ -6,9 +6,9 @@ import { Aggregate, Combination } from "../../../cache/operations/types/combine.
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";
-import { executeAtomicBatch } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
+import { executeAtomicBatch } from "../../execution/multi-key.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { countedKeys, keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";

@@ -7,10 +7,9 @@ import { isFailure } from "../../../cache/keyspace/result.ts";
 import { setEachLevel } from "../../../cache/operations/table.ts";
 import { boundedNumber, deltaOf, SetFlag } from "../../../cache/operations/types/strings.ts";
 import { integerMin, integerOf, smallIntegerAt } from "../../../storage/integer.ts";
-import { ByPartition, fitsOneOperation, sumOf } from "../../execution/by-partition.ts";
 import type { Call } from "../../execution/call.ts";
-import { runEach } from "../../execution/chunked-operations.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
+import { eachResult, executeOnKeys, fitsOneOperation, operationOnKeys } from "../../execution/multi-key.ts";
 import { forEachKey } from "../../execution/operation-list.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { writeResult } from "../../execution/write-result.ts";
@@ -126,26 +125,10 @@ const add =
     return planOfOne(operation(Code.add, [key!], deltaOf(sign * delta)));
   };
 
-/**
- * For commands whose arguments are key-value pairs: one operation on all pairs, or only on those at the
- * indexes in `places`.
- */
-function ofPairs(code: Code, args: readonly Buffer[], places?: readonly number[]): Operation {
-  const keys: Buffer[] = [];
-  const values: Buffer[] = [];
-  const add = (i: number): void => {
-    keys.push(args[i]!);
-    values.push(args[i + 1]!);
-  };
-  if (places !== undefined) places.forEach(add);
-  else for (let i = 1; i < args.length; i += 2) add(i);
-  return operation(code, keys, { values });
-}
-
 const mset: Planner = (args, _nowMs, ring) => {
   if (args.length % 2 === 0) return "ERR wrong number of arguments for 'mset' command";
   if (ring.featureLevel >= setEachLevel) {
-    return fitsOneOperation(args, 2) ? planOfOne(ofPairs(Code.setEach, args)) : undefined;
+    return fitsOneOperation(args, 2) ? planOfOne(operationOnKeys(Code.setEach, args, 2)) : undefined;
   }
   return {
     operations: forEachKey(args, setOf, 2),
@@ -161,8 +144,8 @@ const mset: Planner = (args, _nowMs, ring) => {
 function setAcrossPartitions(call: Call, ended: (error: RingcacheError | undefined) => void): void {
   const { args, context } = call;
   const isKnown = (context.ring?.featureLevel ?? setEachLevel) >= setEachLevel;
-  if (!isKnown) runEach(call, forEachKey(args, setOf, 2), ended);
-  else new ByPartition(call, 2, (places) => ofPairs(Code.setEach, args, places), ended).begin();
+  if (!isKnown) eachResult(call, forEachKey(args, setOf, 2), () => {}, ended);
+  else executeOnKeys(call, Code.setEach, 2, ended);
 }
 
 const msetAcrossPartitions = (call: Call): void =>
@@ -170,22 +153,16 @@ const msetAcrossPartitions = (call: Call): void =>
 
 const msetnx: Planner = (args) => {
   if (args.length % 2 === 0) return "ERR wrong number of arguments for 'msetnx' command";
-  return fitsOneOperation(args, 2) ? planOfOne(ofPairs(Code.setAll, args)) : undefined;
+  return fitsOneOperation(args, 2) ? planOfOne(operationOnKeys(Code.setAll, args, 2)) : undefined;
 };
 
 /** For keys in several slots: checks that none of them exists, and then sets them. */
 function msetnxAcrossPartitions(call: Call): void {
-  const { args } = call;
-  const exist = (places: readonly number[]): Operation =>
-    operation(
-      Code.exists,
-      places.map((i) => args[i]!),
-    );
-  new ByPartition(call, 2, exist, (error, counts) => {
+  executeOnKeys(call, Code.exists, 2, (error, count) => {
     if (error !== undefined) call.fail(error);
-    else if (sumOf(counts) > 0) call.integer(0);
+    else if (count > 0) call.integer(0);
     else setAcrossPartitions(call, (failed) => (failed === undefined ? call.integer(1) : call.fail(failed)));
-  }).begin();
+  });
 }
 
 const getrange: Planner = ([, key, from, to]) => {

@@ -3,10 +3,10 @@
 import { Code, ofKey } from "../../../cache/keyspace/operation.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
 import type { Call } from "../../execution/call.ts";
-import { eachResult } from "../../execution/chunked-operations.ts";
 import { clusterRefusal } from "../../execution/cluster-refusal.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { transactionsOf } from "../../execution/isolation.ts";
+import { eachResult } from "../../execution/multi-key.ts";
 import { forEachKey } from "../../execution/operation-list.ts";
 import type { Session, Transaction } from "../../execution/session.ts";
 import { keysFrom } from "../../registry/command-metadata.ts";

@@ -2,7 +2,7 @@ import { nameOf } from "../../../cache/keyspace/key-name.ts";
 import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
 import type { Call } from "../../execution/call.ts";
-import { eachResult } from "../../execution/chunked-operations.ts";
+import { eachResult } from "../../execution/multi-key.ts";
 import type { OperationList } from "../../execution/operation-list.ts";
 
 /** Heap overhead per key: a map entry and two strings. */

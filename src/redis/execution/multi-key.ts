@@ -1,17 +1,22 @@
 /**
- * Executes operations that need not be atomic in chunks. No node spends long on one chunk, only a few
- * megabytes of results are in flight, and the next round waits until the client has read the results of the
- * previous one.
+ * Executes commands on several keys. There are three entry points, by what the command needs:
+ *
+ * - {@link executeAtomicBatch}: operations of one partition, applied together.
+ * - {@link eachResult}: one result per operation, in order, as for MGET or EXEC. Results may be large, so only a
+ *   few megabytes are in flight, and the next round waits until the client has read the previous one.
+ * - {@link executeOnKeys}: the same operation on every key, and only a total, as for DEL or MSET. Order across
+ *   partitions doesn't matter, so hundreds of keys share one operation.
+ *
+ * Large requests run in chunks, so even a hundred thousand keys don't block other clients. Isolation across
+ * partitions is the caller's job: see `isolation.ts`.
  */
-
 import type { RingcacheError } from "../../base/errors.ts";
-import { Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
 import { detached, type Result } from "../../cache/keyspace/result.ts";
 import { atomicBatchOperationsMax } from "../../cache/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { type Key, Span } from "../../storage/span.ts";
 import { keyBytesMax } from "../resp/limits.ts";
-import { type Ended, executeAtomicBatch } from "./atomic-batch.ts";
 import type { Call } from "./call.ts";
 import type { OperationList } from "./operation-list.ts";
 
@@ -23,7 +28,7 @@ const mib = 1024 * 1024;
 const operationsMax = 4_096;
 /** About a millisecond of work. */
 const operationsPerChunk = 1_024;
-/** A request with at most this many operations is fast enough to bypass the scheduler. */
+/** A request with at most this many operations or keys is fast enough to bypass the scheduler. */
 const fewOperations = 256;
 /**
  * Limits on the bytes that a round sends, and on results buffered behind earlier ones. A single operation may
@@ -33,6 +38,23 @@ const requestBytesMax = 4 * mib;
 const resultBytesMax = 8 * mib;
 /** The cost of an operation to its node, excluding its keys and values; see `costOf`. */
 const operationBytes = 256;
+
+export type Ended = (error: RingcacheError | undefined, results: readonly Result[]) => void;
+
+/**
+ * All keys must be in one partition. `partition` names it if the operations have no keys. A guard or limit
+ * operation may end the batch early, which yields fewer results than operations.
+ */
+export function executeAtomicBatch(
+  call: Call,
+  operations: readonly Operation[],
+  ended: Ended,
+  partition?: number,
+): void {
+  call.execute(atomicBatchOf(operations, partition), (error, results) =>
+    ended(error, error === undefined ? (results as readonly Result[]) : []),
+  );
+}
 
 /**
  * Executes the operations: atomically if all their keys are in one slot, otherwise in per-partition chunks.
@@ -107,23 +129,13 @@ function slotOfKey({ bytes, from, to }: Key): number {
   return slotOf(bytes, from, to);
 }
 
-/** Like {@link eachResult}, but collects the results, which must be small. */
-export function runEach(call: Call, operations: OperationList, ended: Ended): void {
-  const all: Result[] = [];
-  eachResult(
-    call,
-    operations,
-    (result) => all.push(result),
-    (error) => ended(error, all),
-  );
-}
-
 /** Operations of one partition that are sent as one batch, and the indexes of their results. */
 interface Group {
   readonly operations: Operation[];
   readonly indexes: number[];
 }
 
+/** Implements {@link eachResult} across partitions, in rounds. */
 class ChunkedOperations {
   readonly #call: Call;
   readonly #operations: OperationList;
@@ -296,4 +308,168 @@ function requestBytesOf({ keys, values }: Operation): number {
 
 function sizeOf(result: Result): number {
   return result instanceof Span ? result.length : 0;
+}
+
+/** Keys per operation: about a millisecond of work, both here and at the partition's owner. */
+const keysMax = 512;
+/** The limit for all operations in flight. Other clients' requests queue behind them on the peer links. */
+const inFlightKeysMax = 2_048;
+const sizeBytesMax = mib;
+/** The limit for all operations in flight. A single operation may exceed it. */
+const inFlightBytesMax = 16 * mib;
+
+type Counted = (error: RingcacheError | undefined, count: number) => void;
+
+/**
+ * Executes the operation `code` on the request's keys, which are every `step`th argument after the command name.
+ * `ended` receives the sum of the numeric results. After a failure no further operations start, but others may
+ * already have executed.
+ */
+export function executeOnKeys(call: Call, code: Code, step: 1 | 2, ended: Counted): void {
+  new KeysByPartition(call, step, code, ended).begin();
+}
+
+/** One operation on all of a request's keys, or on those at `indexes`. A set operation also takes the value after each key. */
+export function operationOnKeys(
+  code: Code,
+  args: readonly Buffer[],
+  step: 1 | 2,
+  indexes?: readonly number[],
+): Operation {
+  const keys: Buffer[] = [];
+  const values: Buffer[] = [];
+  const add = (i: number): void => {
+    keys.push(args[i]!);
+    if (code === Code.setEach || code === Code.setAll) values.push(args[i + 1]!);
+  };
+  if (indexes !== undefined) indexes.forEach(add);
+  else for (let i = 1; i < args.length; i += step) add(i);
+  return operation(code, keys, { values });
+}
+
+/**
+ * Whether the request's keys (every `step`th argument after the command name) are all in one slot and few
+ * enough for a single operation.
+ */
+export function fitsOneOperation(args: readonly Buffer[], step: 1 | 2 = 1): boolean {
+  if (args.length > atomicBatchOperationsMax * step) return false;
+  const slot = slotOf(args[1]!);
+  let keyBytes = args[1]!.length;
+  for (let i = 1 + step; i < args.length; i += step) {
+    keyBytes += args[i]!.length;
+    if (keyBytes > keyBytesMax || slotOf(args[i]!) !== slot) return false;
+  }
+  return true;
+}
+
+/** The request's keys in one partition, as indexes into its arguments. */
+interface PartitionKeys {
+  readonly indexes: number[];
+  /** How many of the keys have been sent. */
+  done: number;
+}
+
+/** Implements {@link executeOnKeys}. */
+class KeysByPartition {
+  readonly #call: Call;
+  readonly #args: readonly Buffer[];
+  readonly #step: 1 | 2;
+  readonly #code: Code;
+  readonly #ended: Counted;
+  readonly #keysByPartition = new Map<number, PartitionKeys>();
+  /**
+   * Partitions whose next operation may be sent. Each has at most one in flight, which preserves the order of
+   * its keys.
+   */
+  readonly #ready: PartitionKeys[] = [];
+  #count = 0;
+  #inFlightKeys = 0;
+  #inFlightBytes = 0;
+  #isWorking = false;
+  #error: RingcacheError | undefined;
+
+  constructor(call: Call, step: 1 | 2, code: Code, ended: Counted) {
+    this.#call = call;
+    this.#args = call.args;
+    this.#step = step;
+    this.#code = code;
+    this.#ended = ended;
+  }
+
+  begin(): void {
+    this.#schedule(() => this.#groupKeys(1));
+  }
+
+  #schedule(work: () => void): void {
+    if (this.#args.length <= fewOperations * this.#step) work();
+    else this.#call.work(work);
+  }
+
+  /** Groups the keys from index `from` onward by partition, in chunks. */
+  #groupKeys(from: number): void {
+    const { ring } = this.#call.context;
+    const end = Math.min(from + 4 * keysMax * this.#step, this.#args.length);
+    let i = from;
+    for (let keyBytes = 0; i < end && keyBytes < sizeBytesMax; i += this.#step) {
+      keyBytes += this.#args[i]!.length;
+      const partition = ring?.partitionFor(this.#args[i]!) ?? 0;
+      let group = this.#keysByPartition.get(partition);
+      if (group === undefined) {
+        group = { indexes: [], done: 0 };
+        this.#keysByPartition.set(partition, group);
+        this.#ready.push(group);
+      }
+      group.indexes.push(i);
+    }
+    if (i < this.#args.length) this.#schedule(() => this.#groupKeys(i));
+    else this.#sendMore();
+  }
+
+  /** Starts as many operations as the in-flight limits allow, and ends the request when none are left. */
+  #sendMore(): void {
+    if (this.#isWorking) return;
+    // Only reads are abandoned: the writes of a disconnected client are still completed.
+    if (this.#call.isAbandoned) this.#ready.length = 0;
+    if (this.#ready.length === 0) {
+      if (this.#inFlightKeys === 0) this.#ended(this.#error, this.#count);
+      return;
+    }
+    if (this.#inFlightKeys >= inFlightKeysMax || this.#inFlightBytes >= inFlightBytesMax) return;
+    this.#isWorking = true;
+    this.#schedule(() => {
+      const group = this.#ready.shift();
+      if (group !== undefined) this.#send(group);
+      this.#isWorking = false;
+      this.#sendMore();
+    });
+  }
+
+  #send(group: PartitionKeys): void {
+    const { indexes, done } = group;
+    let sizeBytes = 0;
+    let end = done;
+    while (end < indexes.length && end - done < keysMax && sizeBytes < sizeBytesMax) {
+      const index = indexes[end++]!;
+      for (let i = index; i < index + this.#step; i++) sizeBytes += this.#args[i]!.length;
+    }
+    group.done = end;
+    this.#inFlightKeys += end - done;
+    this.#inFlightBytes += sizeBytes;
+    this.#call.execute(
+      operationOnKeys(this.#code, this.#args, this.#step, indexes.slice(done, end)),
+      (error, result) => {
+        this.#inFlightKeys -= end - done;
+        this.#inFlightBytes -= sizeBytes;
+        if (error === undefined && typeof result === "number") this.#count += result;
+        this.#answered(group, error);
+      },
+    );
+  }
+
+  #answered(group: PartitionKeys, error: RingcacheError | undefined): void {
+    this.#error ??= error;
+    if (this.#error !== undefined) this.#ready.length = 0;
+    else if (group.done < group.indexes.length) this.#ready.push(group);
+    this.#sendMore();
+  }
 }
