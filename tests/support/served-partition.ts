@@ -31,8 +31,8 @@ export class ServedPartition {
   addReplica(): ReplicaStream {
     const link = { unconfirmedBytes: 0, add: () => {} } as unknown as ReplicaLink;
     const stream = new ReplicaStream(this.owned, 1, b, link);
-    stream.required = true;
     stream.startAt(this.owned.data.lsn);
+    stream.becomeCandidate();
     this.owned.follow(stream);
     return stream;
   }

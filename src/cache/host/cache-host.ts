@@ -279,18 +279,17 @@ export class CacheHost implements PartitionHost {
     if (owned === undefined) return;
     owned.term = term;
     for (const stream of owned.streams) {
-      if (stream.named && !replicas.some((member) => stream.leadsTo(member))) owned.unfollow(stream);
+      if (stream.role === "assigned" && !replicas.some((member) => stream.leadsTo(member)))
+        owned.unfollow(stream);
     }
     for (const member of replicas) {
       let stream = owned.streams.find((one) => one.leadsTo(member));
       if (stream === undefined) {
         stream = this.#stream(owned, member);
-        stream.required = true;
         if (ring.featureLevel >= readLeaseLevel) stream.readLease.inherit(runtime.monotonicMs());
         void resume(this.#transfer(owned, stream));
       }
-      stream.required = true;
-      stream.named = true;
+      stream.becomeAssigned();
     }
     owned.progressed();
   }
@@ -333,7 +332,7 @@ export class CacheHost implements PartitionHost {
     try {
       if (stores.eviction === "none" || owned.data.store.exemptBytes > 0) await reserve(transfer);
       await readers.introductions.introduceAllTo(to);
-      if (stream.closed) throw ownershipLostError(partition);
+      if (stream.state === "closed") throw ownershipLostError(partition);
       await syncReplica(transfer);
     } catch (error) {
       owned.unfollow(stream);
@@ -344,7 +343,7 @@ export class CacheHost implements PartitionHost {
   forget(partition: number, to: Member): void {
     const owned = this.#options.partitions.find(partition);
     const stream = owned?.streams.find((one) => one.leadsTo(to));
-    if (stream !== undefined && !stream.named) owned!.unfollow(stream);
+    if (stream !== undefined && stream.role !== "assigned") owned!.unfollow(stream);
   }
 
   drain(partition: number): Promise<void> | undefined {

@@ -120,8 +120,8 @@ class Node {
       link.replicas.set(partition, replicaStore);
       replica.replicas.push({ store: replicaStore, owner: this.member });
       const stream = new ReplicaStream(owned, partition + 1, replica.member, link as unknown as ReplicaLink);
-      stream.required = true;
       stream.startAt(0);
+      stream.becomeCandidate();
       owned.follow(stream);
     }
     owned.serving = true;
@@ -508,7 +508,11 @@ describe("with eviction off", () => {
     const b = network.add("b");
     const owned = a.own(0, b);
     const syncing = a.own(1, b);
-    syncing.streams[0]!.required = false;
+    const synced = syncing.streams[0]!;
+    const learner = new ReplicaStream(syncing, synced.session, synced.to, synced.link);
+    learner.startAt(0);
+    syncing.unfollow(synced);
+    syncing.follow(learner);
     a.hear(b, true, 0);
     expect([a.add(owned), a.add(syncing)]).toEqual(["MEMORY_FULL", "OK"]);
     await network.runtime.advance(999);

@@ -220,7 +220,7 @@ export class OwnedPartition implements StreamOwner {
 
   /** The required replicas that have reported that they lack the partition's data. */
   get broken(): readonly ReplicaStream[] {
-    return this.streams.filter((stream) => stream.required && stream.broken);
+    return this.streams.filter((stream) => stream.required && stream.state === "refused");
   }
 
   /**

@@ -58,7 +58,7 @@ export class LeaseGrantor {
       const owned = ring.serves(partition) ? this.#partitions.get(partition) : undefined;
       const stream = owned?.streams.find((one) => one.session === session && one.leadsTo(request.from));
       // The next owner knows only the replicas that the map lists.
-      const isListed = stream?.named === true && stream.required && stream.live && !stream.broken;
+      const isListed = stream?.role === "assigned" && stream.state === "streaming";
       if (!isListed || !stream.readLease.grant(leaseMs, this.#runtime.monotonicMs(), ring.map.epoch))
         continue;
       const { data, visible } = owned!;
@@ -88,12 +88,12 @@ export class LeaseGrantor {
     let kept = 0;
     for (const dirty of list) {
       const { partition, visible } = dirty.owned;
-      const { closed, readLease, session } = dirty.stream;
-      if (!closed && visible > readLease.announcedLsn) {
+      const { state, readLease, session } = dirty.stream;
+      if (state !== "closed" && visible > readLease.announcedLsn) {
         readLease.announcedLsn = visible;
         watermarks.push({ partition, session, visible });
       }
-      dirty.isListed = !closed && readLease.announcedLsn < readLease.dirtyLsn;
+      dirty.isListed = state !== "closed" && readLease.announcedLsn < readLease.dirtyLsn;
       if (dirty.isListed) list[kept++] = dirty;
     }
     list.length = kept;

@@ -64,5 +64,5 @@ export function onlyReplica(followers: readonly Follower[]): ReplicaStream | und
     if (only !== undefined) return undefined;
     only = follower;
   }
-  return only instanceof ReplicaStream && only.named ? only : undefined;
+  return only instanceof ReplicaStream && only.role === "assigned" ? only : undefined;
 }

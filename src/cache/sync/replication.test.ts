@@ -234,7 +234,7 @@ class Owner {
 
   async resume(to: Member): Promise<ReplicaStream> {
     const stream = this.stream(to);
-    stream.required = true;
+    stream.becomeAssigned();
     await resume({ peers: this.peers, runtime, owned: this.owned, stream, ...shared() });
     return stream;
   }
@@ -319,7 +319,7 @@ describe("replication of a partition", () => {
     const [key, value] = [keyOf(Buffer.from("k")), spanOf(Buffer.alloc(0))];
     const write = { kind: 9, completes: false, key, value, expiresAtMs: 0, dedupRecord: undefined };
     stream.write(partition, lsn + 1, lsn, write);
-    while (!stream.broken) await tick();
+    while (stream.state !== "refused") await tick();
     expect(contents(node.replica!)).toEqual(["k=v@0"]);
     expect(node.replica!.lsn).toBe(lsn);
   });
@@ -332,7 +332,7 @@ describe("replication of a partition", () => {
     const stream = await owner.syncReplica(node.member);
     node.replica!.store.delete(Buffer.from("k"), 0);
     void owner.run(append("k", "+"));
-    while (!stream.broken) await tick();
+    while (stream.state !== "refused") await tick();
     expect(contents(node.replica!)).toEqual([]);
   });
 
@@ -368,7 +368,7 @@ describe("replication of a partition", () => {
     };
     const toB = await owner.syncReplica(b.member);
     await write("not named by the table yet", "b-1");
-    toB.named = true;
+    toB.becomeAssigned();
     await write("complete", "b-1");
     await write("another router's", "c-1");
     await write("of an incarnation before", "b-0");
@@ -381,7 +381,7 @@ describe("replication of a partition", () => {
       [5, true],
     ]);
     const toC = await owner.syncReplica(c.member);
-    toC.named = true;
+    toC.becomeAssigned();
     sequence = 5;
     await write("waits for two", "b-1");
     await write("waits for two", "c-1");
@@ -398,7 +398,7 @@ describe("replication of a partition", () => {
     const network = new Network();
     const b = network.add("b");
     const owner = new Owner(network, "a", 1);
-    (await owner.syncReplica(b.member)).named = true;
+    (await owner.syncReplica(b.member)).becomeAssigned();
     let lost = 0;
     // The acknowledgement is lost, so the write is resent.
     network.trouble = () => (lost++ === 0 ? "unanswered" : "none");
@@ -490,7 +490,7 @@ describe("replication of a partition", () => {
     node.since = 2;
     let settled = false;
     void owner.run(set("k", "v")).then(() => (settled = true));
-    while (!stream.broken) await tick();
+    while (stream.state !== "refused") await tick();
     expect(settled).toBe(false);
     expect(contents(node.replica!)).toEqual([]);
     const begin = {

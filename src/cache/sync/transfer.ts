@@ -131,16 +131,15 @@ async function runSync(options: TransferOptions): Promise<void> {
   else await sendChanged(store, snapshot, found!.lsn, [...removed, ...found!.keys]);
   await snapshot.final();
   if (before !== "none") snapshot.rejoined(removed === undefined ? "fill" : "delta");
-  stream.required = true;
+  stream.becomeCandidate();
   // Wait until the snapshot's writes are on the other replicas too. This replica's tail doesn't cover those
   // writes, so if it became the owner, it couldn't repair replicas that lack them.
   const { lsn } = owned.data;
   // Also wait for the writes that were committed without this replica. They are acknowledged, but may still
   // be in flight to it.
   const has = (): boolean => stream.acked >= lsn && owned.committedLsn >= lsn;
-  const isOwned = await owned.until(() => stream.closed || stream.broken || has());
-  if (!isOwned || stream.closed || stream.broken)
-    throw new RingcacheError("CLOSED", "the replica sync was cancelled");
+  const isOwned = await owned.until(() => stream.hasEnded || has());
+  if (!isOwned || stream.hasEnded) throw new RingcacheError("CLOSED", "the replica sync was cancelled");
   // Every replica in the map must have the whole partition on its disk, because a stopped cluster restarts
   // from those disks.
   if (hasDisk(stream.to)) await saved(options);
@@ -198,7 +197,7 @@ async function saved({ peers, owned, stream, runtime }: TransferOptions): Promis
   const question = encodeMessage({ step: TransferStage.saved, partition, since, session, body: noBytes });
   while (!(await peers.requestPromise(to, PeerKind.handoff, question, messageTimeoutMs)).equals(yes)) {
     await sleep(runtime, savedPollMs);
-    if (stream.closed || stream.broken) throw new RingcacheError("CLOSED", "the replica sync was cancelled");
+    if (stream.hasEnded) throw new RingcacheError("CLOSED", "the replica sync was cancelled");
   }
 }
 
@@ -353,7 +352,7 @@ class Snapshot {
 
   get #isOver(): boolean {
     const { stream } = this.#options;
-    return this.#failure !== undefined || stream.closed || stream.broken;
+    return this.#failure !== undefined || stream.hasEnded;
   }
 
   #check(): void {
@@ -372,7 +371,7 @@ class Snapshot {
  */
 export async function resume(options: TransferOptions): Promise<void> {
   const { stream, runtime } = options;
-  while (!stream.closed && !stream.broken) {
+  while (!stream.hasEnded) {
     try {
       if (await attempt(options)) return;
     } catch {
@@ -390,7 +389,7 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
     return peers.requestPromise(to, PeerKind.handoff, message, resumeTimeoutMs);
   };
   const answer = await ask(TransferStage.resume, encodeBorn(data.born ?? since));
-  if (stream.closed) return false;
+  if (stream.hasEnded) return false;
   if (answer[0] === Position.none || answer[0] === Position.known) stream.readLease.resumed();
   if (answer[0] === Position.none) {
     stream.refused();
@@ -404,7 +403,7 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
       if (!(await ask(TransferStage.fix, body)).equals(yes)) return false;
       sent++;
       // If ownership has ended, the store may be empty, and further repairs would delete every key.
-      if (stream.closed) return false;
+      if (stream.hasEnded) return false;
     }
     const fixed = encodeFixed({ lsn: data.lsn, fixes: sent });
     if (!(await ask(TransferStage.fixed, fixed)).equals(yes)) return false;
@@ -412,7 +411,7 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
     // Not awaited, because the first write has the same effect on the replica.
     ask(TransferStage.matched, noBytes).catch(() => undefined);
   }
-  if (stream.closed) return false;
+  if (stream.hasEnded) return false;
   stream.startAt(data.lsn);
   owned.progressed();
   return true;

@@ -69,8 +69,8 @@ test("a feed starts with a gap, and reports a change once all replicas have it",
   expect(first.told).toEqual(["set k"]);
   const link = { unconfirmedBytes: 0, add: () => {} } as unknown as ReplicaLink;
   const replica = new ReplicaStream(owned, 1, b, link);
-  replica.required = true;
   replica.startAt(owned.data.lsn);
+  replica.becomeCandidate();
   owned.follow(replica);
   const second = ask("go on", 1);
   write("k", "");
