@@ -107,7 +107,7 @@ test("every folder of src has a layer", () => {
 
 test("no folder has more than 25 source files", () => {
   expect(
-    folders.filter((folder) => shipped.filter(({ path }) => dirname(path) === folder).length > 15),
+    folders.filter((folder) => shipped.filter(({ path }) => dirname(path) === folder).length > 25),
   ).toEqual([]);
 });
 
