@@ -232,7 +232,7 @@ export const clusterCommands = defineCommands("cluster", {
     handle: clustered(info),
   },
   "cluster|myid": {
-    summary: "Reports how CLUSTER NODES identifies this node",
+    summary: "Reports this node's ID as listed in CLUSTER NODES",
     since: "3.0.0",
     arity: 2,
     flags: "stale",
@@ -319,7 +319,7 @@ export const clusterCommands = defineCommands("cluster", {
     }),
   },
   "cluster|getkeysinslot": {
-    summary: "Names this node's keys in one slot, up to a limit",
+    summary: "Lists this node's keys in one slot, up to a limit",
     syntax: "<slot> <count>",
     since: "3.0.0",
     arity: 4,

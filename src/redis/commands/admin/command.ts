@@ -212,7 +212,7 @@ export const commandCommands = defineCommands("server", {
     },
   },
   "command|list": {
-    summary: "Names the supported commands, optionally filtered",
+    summary: "Lists the supported commands, optionally filtered",
     syntax: "[FILTERBY (ACLCAT <cat>|PATTERN <pattern>|MODULE <module>)]",
     since: "7.0.0",
     arity: -2,

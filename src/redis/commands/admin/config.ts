@@ -117,7 +117,7 @@ export const configCommands = defineCommands("server", {
     handle: onceJoined(setParameters),
   },
   "config|resetstat": {
-    summary: "Restarts this node's INFO counters at zero",
+    summary: "Resets this node's INFO counters",
     since: "2.0.0",
     arity: 2,
     flags: "admin noscript loading stale",

@@ -63,7 +63,7 @@ export const serverCommands = defineCommands("server", {
     },
   },
   time: {
-    summary: "Reads this node's clock as epoch seconds and microseconds",
+    summary: "Reads this node's clock as a Unix time in seconds and microseconds",
     since: "2.6.0",
     arity: 1,
     flags: "loading stale fast",
@@ -79,7 +79,8 @@ export const serverCommands = defineCommands("server", {
     },
   },
   lastsave: {
-    summary: "Reports when all writes were last on this node's disk, or else its start, in epoch seconds",
+    summary:
+      "Reports the Unix time of this node's last complete disk sync, or of its start if there was none",
     since: "1.0.0",
     arity: 1,
     flags: "loading stale fast",
@@ -128,7 +129,7 @@ export const serverCommands = defineCommands("server", {
     },
   },
   debug: {
-    summary: "Diagnostic subcommands for test tools",
+    summary: "Disabled, as in a default Redis",
     since: "1.0.0",
     arity: -2,
     flags: "admin noscript loading stale",

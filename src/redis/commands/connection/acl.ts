@@ -25,7 +25,7 @@ function describe({ name, rights: { role, keys, channels } }: User): string {
 
 export const aclCommands = defineCommands("server", {
   "acl|whoami": {
-    summary: "Names the user this connection is authenticated as",
+    summary: "Reports the user this connection is authenticated as",
     since: "6.0.0",
     arity: 2,
     flags: "noscript loading stale",
@@ -46,7 +46,7 @@ export const aclCommands = defineCommands("server", {
     },
   },
   "acl|cat": {
-    summary: "Names the permission categories, or the commands of one",
+    summary: "Lists the permission categories, or the commands of one",
     syntax: "[<category>]",
     since: "6.0.0",
     arity: -2,

@@ -138,7 +138,7 @@ function flagsOf({ subscriptions, transaction, tracking, noEvict, noTouch }: Ses
 
 export const clientCommands = defineCommands("connection", {
   "client|id": {
-    summary: "Reports the number that identifies this connection on its node",
+    summary: "Reports this connection's ID, which is unique on its node",
     since: "5.0.0",
     arity: 2,
     flags: "noscript loading stale",
@@ -146,7 +146,7 @@ export const clientCommands = defineCommands("connection", {
     handle: (call) => call.integer(call.session.id),
   },
   "client|getname": {
-    summary: "Reads the label set with CLIENT SETNAME",
+    summary: "Reads the name set with CLIENT SETNAME",
     since: "2.6.9",
     arity: 2,
     flags: "noscript loading stale",
@@ -154,7 +154,7 @@ export const clientCommands = defineCommands("connection", {
     handle: (call) => (call.session.name === "" ? call.null() : latin1(call, call.session.name)),
   },
   "client|setname": {
-    summary: "Labels this connection in CLIENT LIST",
+    summary: "Sets this connection's name for CLIENT LIST",
     syntax: "<name>",
     since: "2.6.9",
     arity: 3,
@@ -217,7 +217,7 @@ export const clientCommands = defineCommands("connection", {
     handle: list,
   },
   "client|no-evict": {
-    summary: "Switches this connection's no-evict flag",
+    summary: "Sets this connection's no-evict flag, which has no effect",
     syntax: "(ON|OFF)",
     since: "7.0.0",
     arity: 3,
@@ -234,7 +234,7 @@ export const clientCommands = defineCommands("connection", {
     },
   },
   "client|no-touch": {
-    summary: "Switches this connection's no-touch flag",
+    summary: "Sets this connection's no-touch flag, which has no effect",
     syntax: "(ON|OFF)",
     since: "7.2.0",
     arity: 3,

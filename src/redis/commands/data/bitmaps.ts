@@ -167,7 +167,7 @@ export const bitmapCommands = defineCommands(
       plan: oneBit,
     },
     bitcount: {
-      summary: "Counts the ones in a string or a range of it",
+      summary: "Counts the set bits in a string or a range of it",
       since: "2.6.0",
       arity: -2,
       flags: "readonly",
@@ -176,7 +176,7 @@ export const bitmapCommands = defineCommands(
       ...chunked(count, bitCounts),
     },
     bitpos: {
-      summary: "Locates the first one or zero in a string or a range of it",
+      summary: "Finds the first set or clear bit in a string or a range of it",
       since: "2.8.7",
       arity: -3,
       flags: "readonly",

@@ -118,7 +118,7 @@ export const fieldExpiryCommands = defineCommands("hash", {
     plan: expire("hpexpire", 1, true),
   },
   hexpireat: {
-    summary: "Makes hash fields expire at a time in epoch seconds",
+    summary: "Makes hash fields expire at a Unix time in seconds",
     since: "7.4.0",
     arity: -6,
     flags: "write denyoom fast",
@@ -127,7 +127,7 @@ export const fieldExpiryCommands = defineCommands("hash", {
     plan: expire("hexpireat", 1_000, false),
   },
   hpexpireat: {
-    summary: "Makes hash fields expire at a time in epoch milliseconds",
+    summary: "Makes hash fields expire at a Unix time in milliseconds",
     since: "7.4.0",
     arity: -6,
     flags: "write denyoom fast",
@@ -163,7 +163,7 @@ export const fieldExpiryCommands = defineCommands("hash", {
     ...variadic(expiry(false, 1)),
   },
   hexpiretime: {
-    summary: "Reports when hash fields expire, in epoch seconds",
+    summary: "Reports when hash fields expire, as a Unix time in seconds",
     since: "7.4.0",
     arity: -5,
     flags: "readonly fast",
@@ -172,7 +172,7 @@ export const fieldExpiryCommands = defineCommands("hash", {
     ...variadic(expiry(true, 1_000)),
   },
   hpexpiretime: {
-    summary: "Reports when hash fields expire, in epoch milliseconds",
+    summary: "Reports when hash fields expire, as a Unix time in milliseconds",
     since: "7.4.0",
     arity: -5,
     flags: "readonly fast",

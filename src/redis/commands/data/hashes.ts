@@ -112,7 +112,7 @@ export const hashCommands = defineCommands("hash", {
     ...variadic(remove(Type.hash)),
   },
   hexists: {
-    summary: "Tests a hash for a field",
+    summary: "Checks whether a hash has a field",
     since: "2.0.0",
     arity: 3,
     flags: "readonly fast",

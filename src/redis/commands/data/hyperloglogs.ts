@@ -88,7 +88,7 @@ export const hyperLogLogCommands = defineCommands(
       across: stepwise(countAcrossPartitions),
     },
     pfmerge: {
-      summary: "Adds the elements of other HyperLogLogs to one",
+      summary: "Merges HyperLogLogs into a destination key",
       since: "2.8.9",
       arity: -2,
       flags: "write denyoom",

@@ -144,7 +144,7 @@ export const keyCommands = defineCommands("generic", {
     isolation: "perKey",
   },
   type: {
-    summary: "Names the data type of a value",
+    summary: "Reports the data type of a value",
     since: "1.0.0",
     arity: 2,
     flags: "readonly fast",
@@ -175,7 +175,7 @@ export const keyCommands = defineCommands("generic", {
     plan: expire("pexpire", 1, true),
   },
   expireat: {
-    summary: "Makes a key expire at a time in epoch seconds",
+    summary: "Makes a key expire at a Unix time in seconds",
     since: "1.2.0",
     arity: -3,
     flags: "write fast",
@@ -184,7 +184,7 @@ export const keyCommands = defineCommands("generic", {
     plan: expire("expireat", 1_000, false),
   },
   pexpireat: {
-    summary: "Makes a key expire at a time in epoch milliseconds",
+    summary: "Makes a key expire at a Unix time in milliseconds",
     since: "2.6.0",
     arity: -3,
     flags: "write fast",
@@ -213,7 +213,7 @@ export const keyCommands = defineCommands("generic", {
     ...expiry(false, (ms) => ms),
   },
   expiretime: {
-    summary: "Reports when a key expires, in epoch seconds",
+    summary: "Reports when a key expires, as a Unix time in seconds",
     since: "7.0.0",
     arity: 2,
     flags: "readonly fast",
@@ -222,7 +222,7 @@ export const keyCommands = defineCommands("generic", {
     ...expiry(true, inSeconds),
   },
   pexpiretime: {
-    summary: "Reports when a key expires, in epoch milliseconds",
+    summary: "Reports when a key expires, as a Unix time in milliseconds",
     since: "7.0.0",
     arity: 2,
     flags: "readonly fast",
@@ -240,7 +240,7 @@ export const keyCommands = defineCommands("generic", {
     plan: ([, key]) => planOfOne(operation(Code.expire, [key!], { numbers: [0] })),
   },
   move: {
-    summary: "Transfers a key to another database unless it exists there",
+    summary: "Moves a key to another database unless it exists there",
     since: "1.0.0",
     arity: 3,
     flags: "write fast",
@@ -256,7 +256,7 @@ export const keyCommands = defineCommands("generic", {
     },
   },
   "object|encoding": {
-    summary: "Names the encoding that Redis would use for a value",
+    summary: "Reports the encoding that Redis would use for a value",
     syntax: "<key>",
     since: "2.2.3",
     arity: 3,
@@ -278,7 +278,7 @@ export const keyCommands = defineCommands("generic", {
     },
   },
   "object|freq": {
-    summary: "Reports how often an entry is used, as eviction counts it",
+    summary: "Reports an entry's access frequency, from 0 to 3",
     syntax: "<key>",
     since: "4.0.0",
     arity: 3,

@@ -336,7 +336,7 @@ function randomkey(call: Call): void {
 
 export const keyspaceCommands = defineCommands("generic", {
   keys: {
-    summary: "Names, in one reply, every key that fits a glob",
+    summary: "Lists all keys that match a glob pattern, in one reply",
     since: "1.0.0",
     arity: 2,
     flags: "readonly",
@@ -367,7 +367,7 @@ export const keyspaceCommands = defineCommands("generic", {
     handle: dbsize,
   },
   randomkey: {
-    summary: "Names one key, chosen at random",
+    summary: "Picks a random key",
     since: "1.0.0",
     arity: 1,
     flags: "readonly",
@@ -402,7 +402,7 @@ export const keyspaceCommands = defineCommands("generic", {
     handle: flush,
   },
   swapdb: {
-    summary: "Accepts only database 0",
+    summary: "Not supported, except as the no-op SWAPDB 0 0",
     group: "server",
     since: "4.0.0",
     arity: 3,

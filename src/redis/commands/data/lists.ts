@@ -219,7 +219,7 @@ export const listCommands = defineCommands("list", {
     ...variadic(push(last | ifPresent)),
   },
   lpop: {
-    summary: "Takes items from a list's head",
+    summary: "Pops items from a list's head",
     since: "1.0.0",
     arity: -2,
     flags: "write fast",
@@ -228,7 +228,7 @@ export const listCommands = defineCommands("list", {
     plan: pop("lpop", 0),
   },
   rpop: {
-    summary: "Takes items from a list's tail",
+    summary: "Pops items from a list's tail",
     since: "1.0.0",
     arity: -2,
     flags: "write fast",
@@ -291,7 +291,7 @@ export const listCommands = defineCommands("list", {
     ),
   },
   linsert: {
-    summary: "Places a list item next to the first occurrence of a pivot",
+    summary: "Inserts a list item before or after the first occurrence of a pivot",
     since: "2.2.0",
     arity: 5,
     flags: "write denyoom",
@@ -300,7 +300,7 @@ export const listCommands = defineCommands("list", {
     plan: insert,
   },
   lrem: {
-    summary: "Drops occurrences of a value from a list",
+    summary: "Removes occurrences of a value from a list",
     since: "1.0.0",
     arity: 4,
     flags: "write",
@@ -318,7 +318,7 @@ export const listCommands = defineCommands("list", {
     plan: find,
   },
   lmove: {
-    summary: "Transfers an item from either end of one list to either end of another",
+    summary: "Moves an item from either end of one list to either end of another",
     since: "6.2.0",
     arity: 5,
     flags: "write denyoom",
@@ -340,7 +340,7 @@ export const listCommands = defineCommands("list", {
     across: moveAcrossPartitions,
   },
   lmpop: {
-    summary: "Takes items from the first non-empty list of several",
+    summary: "Pops items from the first non-empty list of several",
     since: "7.0.0",
     arity: -4,
     flags: "write movablekeys",

@@ -171,7 +171,7 @@ const planCopy: Planner = (args, _nowMs, ring) => {
 
 export const moveCommands = defineCommands("generic", {
   rename: {
-    summary: "Moves a value to another name, replacing what is there",
+    summary: "Renames a key, replacing any key with the new name",
     since: "1.0.0",
     arity: 3,
     flags: "write",
@@ -182,7 +182,7 @@ export const moveCommands = defineCommands("generic", {
     across: moveAcrossPartitions(false, () => false),
   },
   renamenx: {
-    summary: "Moves a value to another name unless that name is taken",
+    summary: "Renames a key unless the new name exists",
     since: "1.0.0",
     arity: 3,
     flags: "write fast",
@@ -193,7 +193,7 @@ export const moveCommands = defineCommands("generic", {
     across: moveAcrossPartitions(false, () => true),
   },
   copy: {
-    summary: "Duplicates a value and its TTL under another name",
+    summary: "Copies a value and its TTL to another key",
     since: "6.2.0",
     arity: -3,
     flags: "write denyoom",

@@ -178,7 +178,7 @@ export const setCommands = defineCommands("set", {
     ...combining((args) => cardinality(Type.set, args)),
   },
   sadd: {
-    summary: "Puts members into a set and counts the new ones",
+    summary: "Adds members to a set and counts the new ones",
     since: "1.0.0",
     arity: -3,
     flags: "write denyoom fast",
@@ -188,7 +188,7 @@ export const setCommands = defineCommands("set", {
     decoder: { code: Code.setAdd, values: 1 },
   },
   srem: {
-    summary: "Drops the named members of a set",
+    summary: "Removes the named members of a set",
     since: "1.0.0",
     arity: -3,
     flags: "write fast",
@@ -197,7 +197,7 @@ export const setCommands = defineCommands("set", {
     ...variadic(remove(Type.set)),
   },
   sismember: {
-    summary: "Tests a set for a member",
+    summary: "Checks whether a set has a member",
     since: "1.0.0",
     arity: 3,
     flags: "readonly fast",
@@ -206,7 +206,7 @@ export const setCommands = defineCommands("set", {
     plan: has(Type.set),
   },
   smismember: {
-    summary: "Tests a set for each of several members",
+    summary: "Like SISMEMBER, for several members",
     since: "6.2.0",
     arity: -3,
     flags: "readonly fast",
@@ -236,7 +236,7 @@ export const setCommands = defineCommands("set", {
     plan: size(Type.set),
   },
   spop: {
-    summary: "Takes members out of a set at random",
+    summary: "Pops random members from a set",
     since: "1.0.0",
     arity: -2,
     flags: "write fast",
@@ -256,7 +256,7 @@ export const setCommands = defineCommands("set", {
     ...chunked(random(Type.set), samples),
   },
   smove: {
-    summary: "Transfers a member between two sets",
+    summary: "Moves a member between two sets",
     since: "1.0.0",
     arity: 4,
     flags: "write fast",

@@ -179,7 +179,7 @@ const storeInPartition: Planner = (args, nowMs, ring, runtime) => {
 
 export const sortedRangeCommands = defineCommands("sorted-set", {
   zrange: {
-    summary: "Reads the members between two ranks, scores or names",
+    summary: "Reads the members in a rank, score or lexicographic range",
     since: "1.2.0",
     arity: -4,
     flags: "readonly",
@@ -217,7 +217,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     plan: range(byScore, reverse),
   },
   zrangebylex: {
-    summary: "Reads the members between two names in byte order",
+    summary: "Reads the members in a lexicographic range",
     since: "2.8.9",
     arity: -4,
     flags: "readonly",
@@ -255,7 +255,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     plan: between(Code.sortedRange, byScore),
   },
   zlexcount: {
-    summary: "Counts the members between two names in byte order",
+    summary: "Counts the members in a lexicographic range",
     since: "2.8.9",
     arity: 4,
     flags: "readonly fast",
@@ -264,7 +264,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     plan: between(Code.sortedRange, byName),
   },
   zremrangebyrank: {
-    summary: "Drops the members between two ranks",
+    summary: "Removes the members between two ranks",
     since: "2.0.0",
     arity: 4,
     flags: "write",
@@ -273,7 +273,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     ...chunked(between(Code.sortedTake, 0), rangeRemovals),
   },
   zremrangebyscore: {
-    summary: "Drops the members between two scores",
+    summary: "Removes the members between two scores",
     since: "1.2.0",
     arity: 4,
     flags: "write",
@@ -282,7 +282,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     ...chunked(between(Code.sortedTake, byScore), rangeRemovals),
   },
   zremrangebylex: {
-    summary: "Drops the members between two names in byte order",
+    summary: "Removes the members in a lexicographic range",
     since: "2.8.9",
     arity: 4,
     flags: "write",
@@ -291,7 +291,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     ...chunked(between(Code.sortedTake, byName), rangeRemovals),
   },
   zpopmin: {
-    summary: "Takes members from the low end of a sorted set",
+    summary: "Pops the members with the lowest scores",
     since: "5.0.0",
     arity: -2,
     flags: "write fast",
@@ -300,7 +300,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     ...chunked(pop(0), sortedPops),
   },
   zpopmax: {
-    summary: "Takes members from the high end of a sorted set",
+    summary: "Pops the members with the highest scores",
     since: "5.0.0",
     arity: -2,
     flags: "write fast",
@@ -309,7 +309,7 @@ export const sortedRangeCommands = defineCommands("sorted-set", {
     ...chunked(pop(reverse), sortedPops),
   },
   zmpop: {
-    summary: "Takes members from the first non-empty sorted set of several",
+    summary: "Pops members from the first non-empty sorted set of several",
     since: "7.0.0",
     arity: -4,
     flags: "write movablekeys",

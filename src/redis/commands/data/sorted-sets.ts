@@ -113,7 +113,7 @@ function writeRankAndScore(out: ReplyWriter, [place, scores]: readonly Result[])
 
 export const sortedSetCommands = defineCommands("sorted-set", {
   zadd: {
-    summary: "Writes scored members into a sorted set",
+    summary: "Adds members to a sorted set or updates their scores",
     since: "1.2.0",
     arity: -4,
     flags: "write denyoom fast",
@@ -133,7 +133,7 @@ export const sortedSetCommands = defineCommands("sorted-set", {
     decoder: { operation: addDecoder(AddFlag.add), reply: writeScoreOf },
   },
   zrem: {
-    summary: "Drops the named members of a sorted set",
+    summary: "Removes the named members of a sorted set",
     since: "1.2.0",
     arity: -3,
     flags: "write fast",

@@ -238,7 +238,7 @@ export const stringCommands = defineCommands("string", {
       ),
   },
   getset: {
-    summary: "Swaps a string for a new one and replies with the previous one",
+    summary: "Writes a string and replies with the previous value",
     since: "1.0.0",
     arity: 3,
     flags: "write denyoom fast",
@@ -302,7 +302,7 @@ export const stringCommands = defineCommands("string", {
     across: msetnxAcrossPartitions,
   },
   append: {
-    summary: "Extends a string at its end and replies with the new length",
+    summary: "Appends to a string and replies with the new length",
     since: "2.0.0",
     arity: 3,
     flags: "write denyoom fast",

@@ -126,7 +126,7 @@ function subscribers(of: Channels): (call: Call) => void {
 
 export const pubsubCountCommands = defineCommands("pubsub", {
   "pubsub|channels": {
-    summary: "Names the channels that have subscribers",
+    summary: "Lists the channels that have subscribers",
     syntax: "[<pattern>]",
     since: "2.8.0",
     arity: -2,
@@ -166,7 +166,7 @@ export const pubsubCountCommands = defineCommands("pubsub", {
     handle: subscribers("shards"),
   },
   "pubsub|numpat": {
-    summary: "Counts the distinct globs subscribed to",
+    summary: "Counts the distinct patterns that have subscribers",
     since: "2.8.0",
     arity: 2,
     flags: "pubsub loading stale",

@@ -95,7 +95,7 @@ function publish(isShard: boolean): Handler {
 
 export const pubsubCommands = defineCommands("pubsub", {
   subscribe: {
-    summary: "Starts receiving from the named channels",
+    summary: "Subscribes to the named channels",
     since: "2.0.0",
     arity: -2,
     flags: "pubsub noscript loading stale",
@@ -106,7 +106,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     handle: subscribe("subscribe", "channels"),
   },
   psubscribe: {
-    summary: "Starts receiving from every channel that fits a glob",
+    summary: "Subscribes to all channels that match a glob pattern",
     since: "2.0.0",
     arity: -2,
     flags: "pubsub noscript loading stale",
