@@ -27,7 +27,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "failures",
     "recovery",
   ),
-  Reference: docs("api", "options", "errors", "logs", "metrics", "benchmarks"),
+  Reference: docs("api", "redis-commands", "options", "errors", "logs", "metrics", "benchmarks"),
   Internals: docs(
     "architecture",
     "internals/ring",
