@@ -11,7 +11,6 @@ const docs = (...names: string[]): string[] => names.map((name) => `docs/${name}
 export const menu: Readonly<Record<string, readonly string[]>> = {
   Usage: ["README.md", ...docs("library", "recipes", "redis", "migrating", "http")],
   Operations: docs(
-    "operations",
     "deployment",
     "coordination",
     "nats",

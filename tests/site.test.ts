@@ -52,9 +52,9 @@ test("site links point to the page, or to GitHub for files that aren't pages", (
   expect(siteLink("README.md", "docs/http.md", {})).toBe("/http.md");
   expect(siteLink("docs/http.md", "#ready", {})).toBe("#ready");
   expect(siteLink("docs/http.md", "https://nats.io/", {})).toBe("https://nats.io/");
-  expect(siteLink("docs/operations.md", "../deploy/Dockerfile", {})).toBeUndefined();
+  expect(siteLink("docs/deployment.md", "../deploy/Dockerfile", {})).toBeUndefined();
   const env = { GITHUB_REPOSITORY: "somebody/cache", GITHUB_SHA: "abc" };
-  expect(siteLink("docs/operations.md", "../deploy/Dockerfile", env)).toBe(
+  expect(siteLink("docs/deployment.md", "../deploy/Dockerfile", env)).toBe(
     "https://github.com/somebody/cache/blob/abc/deploy/Dockerfile",
   );
 });
