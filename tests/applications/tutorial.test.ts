@@ -142,6 +142,9 @@ async function watchAndDeploy(tutorial: Tutorial): Promise<void> {
   await tutorial.runNext();
   await tutorial.newProcesses(4, before);
   expect(await tutorial.runNext()).toEqual(["version 2", "all cached\n"]);
+  // The old processes exit by themselves, not at PM2's kill timeout.
+  const log = () => readFileSync(join(tutorial.dir, "pm2/pm2.log"), "utf8");
+  await expect.poll(() => log().match(/exited with code \[0\] via signal \[SIGINT\]/g)).toHaveLength(4);
   await dashboard.interrupt();
 }
 
