@@ -10,16 +10,16 @@ const built = (name: string): string => JSON.stringify(new URL(`../../../build/$
 // Socket files work everywhere, so Linux also tests the macOS variant.
 test.each([...new Set([process.platform, "darwin" as const])])(
   "with the sockets of %s, a paused process is never absent, and a killed one is",
-  async (clusterName) => {
+  async (os) => {
     const name = randomUUID();
     const program = `
       import { systemRuntime } from ${built("base/runtime")};
       import { LocalPresence } from ${built("coordination/folder/presence")};
-      new LocalPresence(systemRuntime, "${clusterName}").answerAs("${name}");
+      new LocalPresence(systemRuntime, "${os}").registerPresence("${name}");
       process.stdin.resume();
       console.log("ready");`;
     const child = spawn(process.execPath, ["--input-type=module", "-e", program]);
-    const presence = new LocalPresence(runtime, clusterName);
+    const presence = new LocalPresence(runtime, os);
     onTestFinished(() => {
       child.kill("SIGKILL");
       presence.close();
