@@ -76,3 +76,10 @@ test("a large result is freed when a write to any partition shows that it is obs
   for (const dedupRecords of [second, copy]) dedupRecords.clear();
   expect(answers.sizeBytes).toBe(0);
 });
+
+test("recording a second execution of a write violates an invariant and keeps the first result", () => {
+  const records = new DedupRecords();
+  records.recordExecution("a", 1, 1, true);
+  expect(() => records.recordExecution("a", 1, 1, false)).toThrow("executed twice");
+  expect(records.find("a", 1)).toBe(true);
+});

@@ -8,6 +8,7 @@
  * broken link can be distinguished from a new write.
  */
 
+import { invariant } from "../../base/invariant.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
 
 /** A router can't have more writes in flight, because its links and its waiting room are bounded. */
@@ -96,6 +97,7 @@ class Origin {
 
   /** Removes the record with the lowest number. */
   shift(): WriteAnswer {
+    invariant(this.size > 0, "a deduplication record was removed from an empty list");
     const answer = this.#answers[this.#from]!;
     this.#answers[this.#from++] = false;
     const { size } = this;
@@ -150,6 +152,12 @@ export class DedupRecords {
     return sequence < known.oldest ? "over" : (known.get(sequence) ?? "new");
   }
 
+  /** Like {@link record}, for the owner that has just executed the write. A replica may receive a record repeatedly. */
+  recordExecution(origin: string, sequence: number, oldest: number, found: WriteAnswer): void {
+    invariant(this.find(origin, sequence) === "new", "a write was executed twice");
+    this.record(origin, sequence, oldest, found);
+  }
+
   /** If `found` is a buffer, it is kept without copying, so it must not be reused. */
   record(origin: string, sequence: number, oldest: number, found: WriteAnswer): void {
     let known = this.#origins.get(origin);
@@ -177,6 +185,7 @@ export class DedupRecords {
   #count(found: boolean | Buffer, sign: 1 | -1): void {
     if (typeof found === "boolean" || found.length < largeBytesMin) return;
     this.largeBytes += sign * found.length;
+    invariant(this.largeBytes >= 0, "a deduplication record was released twice");
     this.#answers.changed(this, sign * found.length);
   }
 

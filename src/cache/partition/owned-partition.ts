@@ -361,7 +361,12 @@ export class OwnedPartition implements StreamOwner {
     let written: WriteAnswer | undefined;
     if (dedupRecord !== undefined) {
       written = writeAnswerOf(request, result, !hasChanged && dedupRecord.keepsResult);
-      data.dedupRecords.record(dedupRecord.origin, dedupRecord.sequence, dedupRecord.oldest, written);
+      data.dedupRecords.recordExecution(
+        dedupRecord.origin,
+        dedupRecord.sequence,
+        dedupRecord.oldest,
+        written,
+      );
     }
     if (hasChanged) this.#changed(space.effects, dedupRecord, written, undefined, commitsLater);
     else if (dedupRecord?.keepsResult === true) this.#replicateResult(dedupRecord, written!);

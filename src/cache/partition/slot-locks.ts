@@ -2,6 +2,7 @@
  * The slot locks of one owned partition. They exist only in the owner's memory. Blocked requests wait in the router's
  * waiting room, which retries them in arrival order whenever a lock is released.
  */
+import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import { Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { mayOverflow } from "../keyspace/rollback.ts";
@@ -174,6 +175,7 @@ export class SlotLocks {
   }
 
   #grant(name: string, nowMs: number, lsn: number, leaseMs: number): SlotLock {
+    invariant(!this.isDraining, "a lock was granted during a handover");
     const { since, newUndoLog } = this.#options;
     const token = since * tokensPerEpoch + (this.#grants++ % tokensPerEpoch) + 1;
     const lock: SlotLock = {
@@ -194,6 +196,7 @@ export class SlotLocks {
 
   #extend(lock: SlotLock, slots: readonly number[]): void {
     for (const slot of slots) {
+      invariant((this.#bySlot.get(slot) ?? lock) === lock, "a slot was locked by two holders");
       lock.slots.add(slot);
       this.#bySlot.set(slot, lock);
     }
@@ -217,6 +220,7 @@ export class SlotLocks {
     this.#byName.delete(name);
     for (const slot of slots) this.#bySlot.delete(slot);
     this.isEmpty = this.#byName.size === 0;
+    invariant(!this.isEmpty || this.#bySlot.size === 0, "a slot is locked without a holder");
     // Requests that are still blocked add their slots again, in order.
     if (this.#wanted.size > 0) this.#wanted.clear();
     this.#options.released();

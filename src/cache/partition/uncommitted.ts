@@ -1,5 +1,7 @@
 /** A partition's uncommitted writes and the replies that wait for them. Nothing is allocated per write. */
+
 import type { RingcacheError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
 import type { Result } from "../keyspace/result.ts";
 import type { Answer } from "../protocol/answers.ts";
 
@@ -57,6 +59,7 @@ export class Uncommitted {
 
   /** Queues a write to a key with this hash. LSNs must not decrease. */
   add(lsn: number, hash: number): void {
+    invariant(lsn >= (this.#last?.lsn ?? 0), "uncommitted writes are out of order");
     const item = spare.pop() ?? new QueueItem();
     item.lsn = lsn;
     item.hash = hash;

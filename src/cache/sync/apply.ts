@@ -1,4 +1,5 @@
 /** Applies writes to a replica, whether they come from its owner or from the journal. */
+import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import { Span } from "../../storage/span.ts";
 import { decodeEffects, type Effect, EffectKind, patchOf } from "../keyspace/effects.ts";
@@ -14,6 +15,7 @@ import type { Replica } from "./replica.ts";
  * undefined and changes nothing if the replica can't apply it: see {@link isApplicable}.
  */
 export function applyWrite(replica: Replica, write: Write, isWhole: boolean): WriteAnswer | undefined {
+  invariant(write.lsn > replica.lsn, "a replica applied a write twice");
   let answer: WriteAnswer = true;
   if (write.kind !== atomicBatchKind) {
     if (!isApplicable(replica, write, isWhole)) return undefined;

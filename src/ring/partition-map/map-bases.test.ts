@@ -52,7 +52,7 @@ function move(partition: number, owner: string): (map: PartitionMap) => Partitio
     if (map.assignments[partition]!.owner === owner) return undefined;
     const epoch = map.epoch + 1;
     const assignments = map.assignments.map((assignment, at) =>
-      at === partition ? { ...assignment, owner, term: epoch } : assignment,
+      at === partition ? { ...assignment, owner, replicas: [assignment.owner], term: epoch } : assignment,
     );
     return { ...map, epoch, assignments };
   };

@@ -178,3 +178,22 @@ test("a closed store publishes nothing more, not even what was waiting for an an
   await runtime.advance(5_000);
   await Promise.all(refused);
 });
+
+test.each([
+  ["epoch did not increase", { epoch: 1 }, {}],
+  ["partition count changed", { assignments: [] }, {}],
+  ["holds a partition twice", {}, { owner: "a", replicas: ["a"] }],
+  ["term decreased", {}, { term: 0 }],
+  ["ownership epoch decreased", {}, { since: -1 }],
+])("an invalid map is not published, and later ones are: %s", async (message, ofMap, ofAssignment) => {
+  const { mapStore } = await newMapStore("a");
+  await mapStore.publish(addOne({ left: 1 }));
+  const invalid = mapStore.publish((map) => {
+    const assignments = map.assignments.map((assignment) => ({ ...assignment, ...ofAssignment }));
+    return { ...map, epoch: 2, assignments, ...ofMap };
+  });
+  await expect(invalid).rejects.toThrow(message);
+  expect((await newMapStore("b")).mapStore.map.epoch).toBe(1);
+  await mapStore.publish(addOne({ left: 1 }));
+  expect(mapStore.map.epoch).toBe(2);
+});

@@ -16,6 +16,7 @@ import type { Bucket, Watch } from "../../coordination/coordination.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { addClaim } from "./claim.ts";
 import { MapBases, mapKey } from "./map-bases.ts";
+import { assertSuccessor } from "./map-invariants.ts";
 import { encodeMap } from "./map-wire.ts";
 import { announceNewerMap, decodeNewerMap, isAheadOf, type NewerMap, newerMapKey } from "./newer-map.ts";
 import {
@@ -317,6 +318,7 @@ export class MapStore {
       const life = this.#storeLosses;
       const next = change(this.#map);
       if (next === undefined) return;
+      assertSuccessor(next, this.#map);
       const history = this.#map.epoch > 0 ? this.#map.history : undefined;
       const { id = this.#options.history, restoredFrom = 0 } = history ?? {};
       const map = { ...next, writer: this.#nextWriter(), ...withHistory({ id, restoredFrom }) };
