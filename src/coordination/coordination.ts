@@ -167,7 +167,10 @@ export interface Coordination {
    */
   openChannel?(name: string, receive: (message: Uint8Array) => void): Channel;
   readonly vantage: Vantage;
-  /** Although connected, {@link seek} may keep answering `unknown` for a process that has ended, as behind a pooler. */
+  /**
+   * True if {@link seek} may keep returning `unknown` for a process that has ended, even while the store is
+   * connected. This happens behind a PostgreSQL transaction pooler.
+   */
   readonly mayLackPresence?: boolean;
   /**
    * Makes {@link seek} report `name` as present until the returned function is called. Names may contain

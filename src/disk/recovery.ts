@@ -40,7 +40,10 @@ export interface PartitionLoader {
    * false. If a write doesn't follow its partition's last one, call `broken` instead of applying it.
    */
   writes(bytes: Buffer, counts: (partition: number) => boolean, broken: (partition: number) => void): void;
-  /** The same frames again, once there is damage. Writes that were applied already must be skipped. */
+  /**
+   * Rescues intact writes once damage has been found. Receives each frame after {@link writes} has, and also
+   * the frames that follow a torn write. Writes that were applied already must be skipped.
+   */
   salvage(bytes: Buffer, modeOf: (partition: number) => SalvageMode): void;
   note(partition: number, bytes: Buffer): void;
   /** Discards everything loaded for the partition. */
@@ -263,8 +266,8 @@ export class Recovery implements JournalVisitor, ReadProgress {
   };
 
   /**
-   * Marks the partition incomplete, so that its writes from `to` on are ignored. The next process must reach
-   * the same result, so the journal file with the gap is kept.
+   * Marks the partition incomplete, so that its writes from `to` on are only salvaged, not replayed. The next
+   * process must reach the same result, so the journal file with the gap is kept.
    */
   #end(partition: number, held: Held, to: number): void {
     held.isWhole = false;

@@ -19,7 +19,7 @@ export const FrameType = {
   refusal: 6,
   large: 7,
   part: 8,
-  /** A reply that more will follow. From protocol version 4. */
+  /** A reply that is followed by more replies to the same call. From protocol version 4. */
   partial: 9,
   /** A request that gets no reply. From protocol version 4. */
   notice: 10,

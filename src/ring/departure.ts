@@ -62,7 +62,8 @@ export class Departure {
       await this.#handOver();
     if (this.state !== "leaving") return false;
     await this.#resign();
-    // Stay up until the map omits this node, so that callers are redirected to the map meanwhile.
+    // Stay up until the map omits this node, so that callers that still route here are told to look up the
+    // new owner.
     const { config } = this.#options;
     if (config.role === "member" && this.hasOthers()) {
       await this.#waitFor(() => this.#member === undefined, config.leaseMs, "the partition map").catch(

@@ -250,7 +250,10 @@ export class Ring extends RingEmitter {
     return this.peers.self.incarnation;
   }
 
-  /** The latest partition map that this node knows. For internal use; applications read the getter below. */
+  /**
+   * The latest partition map that this node knows. For internal use; applications use the public getter
+   * below, which converts it with {@link releasedMapOf}.
+   */
   get map(): PartitionMap {
     return this.#mapStore.map;
   }

@@ -1,8 +1,8 @@
 /**
  * Chooses entries to evict, using S3-FIFO (Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need
  * for cache eviction", SOSP'23). New entries start in the small queue. They move to the main queue if they
- * are accessed there, or return soon after being evicted. The main queue evicts its oldest entry unless it
- * was accessed since the last pass.
+ * are accessed there at least twice, or return soon after being evicted. The main queue evicts its oldest
+ * entry unless it was accessed since the last pass.
  */
 import type { EvictionPolicy } from "../config/config.ts";
 import type { Entries } from "./entries.ts";
@@ -77,7 +77,8 @@ export class Evictor {
 
   /**
    * Visits up to `limit` records and returns how many; 0 if there are none or eviction is disabled. Stops at
-   * a pinned entry, which it requeues.
+   * an entry for which `isPinned` returns true, and requeues it without counting it. `isPinned` is
+   * independent of `Flag.pinned`.
    */
   step(
     limit: number,

@@ -366,7 +366,8 @@ export class PartitionStore {
 
   /**
    * Visits up to `limit` of the oldest entries and evicts the least valuable, calling `evicted` with each key
-   * (a view, valid during the call). Returns the number visited; 0 if there are none.
+   * (a view, valid during the call). Returns the number visited; 0 if there are none, eviction is disabled,
+   * or `isPinned` returns true for the first.
    */
   evict(
     limit: number,

@@ -86,7 +86,7 @@ class PostgresCoordination implements Coordination {
     // A node is marked dead on the revision of its last renewal, which the feed may not have polled yet.
     // Behind a pooler, this also fetches the resulting partition map sooner.
     this.#presence = new PostgresPresence({ connection, graceMs, suspected: () => this.#feed.hint() });
-    // The marker rows are lost together with the buckets.
+    // The presence marker rows (see `presence.ts`) are lost together with the buckets, so rewrite them.
     this.#feed.onLoss = () => this.#presence.publish();
     const changes = changesChannel(connection.target.schema);
     connection.onNotification = (channel, payload) => {

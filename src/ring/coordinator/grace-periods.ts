@@ -42,7 +42,10 @@ export class GracePeriods {
     this.#options = options;
   }
 
-  /** A cluster that is down doesn't restart from a map that is known to be rolled back. A running one is never held up. */
+  /**
+   * Whether planning must wait for a node whose data folder has a newer map. A cluster that is down doesn't
+   * restart from a map that is known to be rolled back. A running one is never held up.
+   */
   awaitsNewerMap(
     map: PartitionMap,
     members: readonly Member[],

@@ -30,7 +30,10 @@ export interface LeaderElectionOptions {
   stored?(error?: unknown): void;
   /** The process is known to be dead. */
   isProven(holder: PeerIdentity): boolean;
-  /** Declares the member dead if its lease ran out. */
+  /**
+   * Tries to declare the member dead if its lease has expired, its crash is proven, or its record seems to be
+   * gone.
+   */
   markIfDead(member: Member): Promise<void>;
   /** Whether this node should leave the key to a better candidate. */
   isLeftToOthers(): boolean;

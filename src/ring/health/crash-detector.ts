@@ -183,8 +183,9 @@ export class CrashDetector {
   }
 
   /**
-   * Whether the kernel of this machine proves that the process has ended: nothing listens under its name or on its port, unless this node
-   * now has that port. Another incarnation on the port is no proof, because it may be the same process, fenced and about to offer its data.
+   * Whether the kernel of this machine proves that the process has ended: the store reports it absent, and
+   * its port, if it has one, refuses connections or now belongs to this node. Another incarnation on the port
+   * is no proof, because it may be the same process, fenced and about to offer its data.
    */
   async hasExited(peer: PeerAddress): Promise<boolean> {
     const { address, coordination, peers, clusterName } = this.#options;
@@ -205,7 +206,10 @@ export class CrashDetector {
     }
   }
 
-  /** A client has no port that could be a second witness. */
+  /**
+   * Whether to try {@link hasExited} on this peer. Excludes clients, which have no port at which to confirm
+   * their absence from the store.
+   */
   #isLocal(member: Member): boolean {
     return this.#options.coordination.vantage.isLocal === true && !hasNoAddress(member);
   }

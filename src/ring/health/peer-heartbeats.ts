@@ -120,7 +120,7 @@ export class PeerHeartbeats {
       answer[0] = this.#grant(request.from, request.payload);
       answer.writeDoubleBE(runtime.wallMs(), 1);
       request.reply(answer);
-      // Both are awake now, and this goes out with the answer.
+      // Ping back now if a ping is due: both nodes are awake, and it shares a socket write with the reply.
       const state = this.#states.get(request.from.id);
       if (state !== undefined && this.#isDue(state)) this.#ping(state);
     });

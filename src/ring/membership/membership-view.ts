@@ -44,7 +44,7 @@ export interface SeenRecord {
 /** The status that a live member publishes in its record. */
 export interface MemberReport extends PeerIdentity, Reach {
   readonly refusals: readonly Refusal[];
-  /** The last map that the member knows, if the store has lost it. */
+  /** Identifies the last map that the member knows, whether or not the store has lost it. */
   readonly lastMap: LastMap | undefined;
   readonly settings: SharedSettings | undefined;
   /** The partition data that the member offers from before a restart or a pause. */

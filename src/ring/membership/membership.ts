@@ -47,7 +47,10 @@ export interface MembershipOptions extends MembershipViewOptions, SharingOptions
   reach?(): Pick<MemberRecord, "unreachable" | "unknown" | "cut" | "refusals">;
   /** The data on this node's disk, which is published until the node is admitted. */
   disk?(): DiskReport | undefined;
-  /** The last map that this node knows, while the store has lost it. */
+  /**
+   * Identifies the last map that this node knows. Published with every renewal, in case the store loses the
+   * map.
+   */
   lastMap?(): LastMap | undefined;
   /**
    * Whether the map lists this incarnation as alive. Called if the store lost the records and this node's

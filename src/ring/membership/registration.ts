@@ -31,7 +31,10 @@ export interface Registration {
    * process's predecessor.
    */
   isPast(record: MemberRecord): boolean;
-  /** How long a member must be silent before its lease has certainly run out; undefined: its record can't be read. */
+  /**
+   * How long a member must be silent before its lease has certainly run out. `record` is undefined if it is
+   * unreadable.
+   */
   waitMs(record: MemberRecord | undefined): number;
   isStopped(): boolean;
 }

@@ -48,7 +48,7 @@ interface Participant {
   keptUntilMs: number;
 }
 
-/** Maps and sets are by incarnation. */
+/** All `Map` and `Set` fields are keyed by incarnation. */
 export class Mesh {
   readonly #ring: MeshRing;
   readonly #runtime: Runtime;
@@ -93,7 +93,10 @@ export class Mesh {
     return this.isStarted && this.#awaited.size === 0;
   }
 
-  /** From now on, hearing of another participant starts this one: that proves that the cluster uses the mesh. */
+  /**
+   * Sets the listener. This node then starts as soon as it knows of another participant, which proves that
+   * the cluster uses the mesh.
+   */
   attach(listener: MeshListener): void {
     this.#listener = listener;
     if (this.#participants.size > 0) this.start();

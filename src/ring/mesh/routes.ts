@@ -89,7 +89,7 @@ export class Routes {
     };
   }
 
-  /** Abandons the requests to all other nodes. */
+  /** Abandons the requests to every node for which `isKept` returns false. */
   retain(isKept: (incarnation: string) => boolean): void {
     for (const [incarnation, { pending }] of this.#destinations) {
       if (isKept(incarnation)) continue;

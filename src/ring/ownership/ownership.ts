@@ -165,9 +165,9 @@ export class Ownership {
   }
 
   /**
-   * The members one of which would have to be an active partition's next owner. With a peer lease from each,
-   * this node is the only owner even without its store lease. An empty list means that peer leases aren't
-   * enough. Covers the map's replicas and both outcomes of a change that was sent but is still undecided.
+   * The members that could become an active partition's next owner. With a peer lease from each, this node is
+   * the only owner even without its store lease. An empty list means that peer leases aren't enough. Covers
+   * the map's replicas and both outcomes of a change that was sent but is still undecided.
    */
   grantors(partition: number): readonly Member[] {
     const ownershipEpoch = this.#ownershipEpochs[partition];

@@ -220,6 +220,7 @@ export class MapStore {
 
   /**
    * A linearizable read: resolves once this node has a map that was the latest at some point after the call.
+   * It republishes the map with the next epoch, because only a compare-and-set is never stale.
    */
   confirm(): Promise<void> {
     const restorations = this.#restorations;

@@ -71,8 +71,8 @@ export interface PartitionMap {
    */
   readonly writer: string;
   /**
-   * Added by {@link MapStore} on publication. Absent in a cluster's first maps, in handwritten ones, and in
-   * the unpublished result of a plan or change.
+   * Added by {@link MapStore} on publication. Absent in the empty map of epoch 0, in maps published without a
+   * cluster id, and in handwritten ones. An unpublished plan or change need not carry it.
    */
   readonly history?: History;
   /** What members may send to each other and store: see {@link featureLevelOf}. Only the coordinator raises it. */

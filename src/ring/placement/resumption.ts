@@ -48,8 +48,9 @@ function assignedReplicas(
 }
 
 /**
- * Data from any other node may lack acknowledged writes, so it never stands in for a missing holder unless
- * the operator says so. It does beat a holder's data that is even older, which must have been rolled back.
+ * Returns a filter for the candidates other than the holders in `named`. Their data may lack acknowledged
+ * writes, so it never stands in for a missing holder unless the operator says so. It does beat a holder's
+ * data that is even older, which must have been rolled back.
  */
 function competes(
   assignment: Assignment,

@@ -112,7 +112,7 @@ export async function cancelRecovery(
   return request.cluster;
 }
 
-/** Returns the members' records. */
+/** Throws COORDINATION_REFUSED if a member may still be running. Otherwise returns the members' records. */
 async function requireStopped(
   coordination: Coordination,
   clusterName: string,
