@@ -140,6 +140,9 @@ export const defaultNodeConfig: NodeConfig = {
   slowLogThresholdMs: defaultSlowLogThresholdMs,
 };
 
-/** What a node does when its attic is full: refuse to start, or delete the data that would be moved there. */
+/**
+ * What a node does when its attic is full: refuse to start, or delete the data that would be moved there. The
+ * attic is the folder for replicas that can't be served but may hold the only copy of acknowledged writes.
+ */
 export const atticPolicies = ["refuse", "discard"] as const;
 export type AtticPolicy = (typeof atticPolicies)[number];

@@ -35,7 +35,7 @@ export interface PendingRead extends Omit<EntryValidity, "bucket"> {
   readonly askedAtMs: number;
   /** See `NearNeighbours.orderOf`. */
   readonly order: number;
-  /** Set if this node's replica tracks the key. Otherwise the owner assigns it. */
+  /** The key's invalidation bucket, if this node's replica tracks the key. Otherwise the owner assigns it. */
   readonly bucket: number | undefined;
 }
 

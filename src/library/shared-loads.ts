@@ -32,7 +32,7 @@ import { type CallOptions, type Executor, run } from "./options/calls.ts";
 
 /**
  * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its
- * request.
+ * request. `full` means that the load can't be shared, and the caller must run the factory itself.
  */
 export type Outcome =
   | { readonly kind: "found"; readonly found: Found }

@@ -1,7 +1,7 @@
 /**
  * One limit for a node's memory other than entries: partly received requests, unsent replies and queues.
- * Large holders report their usage. Above the limit, the client that holds the most is disconnected, as with
- * Redis's `maxmemory-clients`.
+ * Large holders report their usage. Above the limit, the clients that hold the most are disconnected, as with
+ * Redis's `maxmemory-clients`. Among clients of similar size, the longest-stalled one goes first.
  */
 
 import type { Runtime } from "../base/runtime.ts";

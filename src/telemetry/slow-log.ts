@@ -4,7 +4,7 @@ import type { Runtime } from "../base/runtime.ts";
 /** The default length of the log. */
 export const slowEntriesMax = 128;
 export const slowKeyBytesMax = 128;
-/** Per interface, as in Redis. */
+/** The length of each interface's latency history, as in Redis's LATENCY HISTORY. */
 const spikesMax = 160;
 
 export interface SlowOperation {

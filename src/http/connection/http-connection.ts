@@ -69,7 +69,7 @@ export class HttpConnection implements BufferHolder {
   readonly #runtime: Runtime;
   readonly #budget: BufferBudget;
   readonly #handle: (res: HttpResponse) => void;
-  /** Later requests wait until the large response has been sent. */
+  /** Whether a response buffers a lot of data. Later requests wait until it has been sent. */
   #hasLargeResponse = false;
   /** A request that takes several steps, which pipelined requests must not overtake. */
   #barrier: HttpResponse | undefined;

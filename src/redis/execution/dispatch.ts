@@ -13,7 +13,7 @@ import { databaseRefusal, hasDatabases } from "./database.ts";
 import { permissionRefusal } from "./permission.ts";
 import type { Session } from "./session.ts";
 
-/** A request with more arguments counts as long. */
+/** A request with more arguments is not taken from the parser into a request batch. */
 export const argumentsMax = 64;
 /** The maximum length of a name or argument that is quoted in an error. */
 const quotedMax = 128;
@@ -33,8 +33,9 @@ export function commandOf(
 }
 
 /**
- * Whether {@link admissionError} can object only to a data command's keys. Then requests join a batch unchecked, because the
- * batch hands back any whose keys are invalid or belong to another master.
+ * Whether {@link admissionError} can reject this session's data commands only because of their keys. If so,
+ * its requests join a batch unchecked, because the batch returns any request whose keys are invalid or belong
+ * to another master.
  */
 export function isUnrestricted({
   user,

@@ -26,7 +26,7 @@ const keyOverheadBytes = 64;
 /**
  * How a command that takes several steps is isolated.
  * - `strict`: its writes depend on its reads, so it restarts or fails if it loses a lock.
- * - `resumable`: once it has written, it finishes without a lost lock.
+ * - `resumable`: once it has written, it finishes even if it loses a lock.
  * - `bulk`: the same, and it takes no locks if it is very large.
  */
 export type Isolation = "strict" | "resumable" | "bulk";

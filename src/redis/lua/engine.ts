@@ -6,7 +6,10 @@ import { type InstanceOptions, stepsMax } from "./instance.ts";
 import { Interpreter } from "./interpreter.ts";
 import type { Run } from "./run.ts";
 
-/** WebAssembly memory never shrinks, and one script's garbage must not count against the next. */
+/**
+ * An interpreter whose memory has grown beyond this is discarded: WebAssembly memory never shrinks, and one
+ * script's garbage must not count against the next.
+ */
 const keptBytesMax = 32 * 1024 * 1024;
 
 const compileStepsMax = 3 * stepsMax;

@@ -53,7 +53,7 @@ export interface InstanceOptions {
 /** Emscripten implements `longjmp`, and so Lua's errors, by throwing through JavaScript. */
 const longjmp = Symbol("longjmp");
 
-/** Lua cannot catch it. The instance is unusable afterwards. */
+/** Thrown when a script exceeds a limit. Lua cannot catch it, and the instance is unusable afterwards. */
 export class LimitExceeded extends Error {}
 
 export class Instance {

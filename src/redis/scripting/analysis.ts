@@ -17,7 +17,10 @@ const token =
   /(?:--)?\[(=*)\[.*?\]\1\]|--[^\r\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\w+|\.{2,3}|[=~<>]=|\S/gs;
 const libraries = new Set(["redis", "server"]);
 const indirect = new Set(["_G", "load", "loadstring", "acl_check_cmd"]);
-/** Their work depends on the data, and a script in a request batch cannot escalate. */
+/**
+ * Keywords and functions whose running time depends on the data. A script that uses one is kept out of
+ * request batches, where it could not escalate (see `at-owner.ts`).
+ */
 const repeating = new Set([
   "for",
   "while",
@@ -67,7 +70,10 @@ export function analyze(source: Buffer, definitions: CommandDefinitions): Analys
   return keys.areConstant() ? { usesDeclaredKeys: true, isShort, mayAdd } : unknown;
 }
 
-/** Locks must be released and extended when memory is full, too. */
+/**
+ * Write commands that don't count as adding data. Scripts that release or extend an application's lock must
+ * work even when memory is full.
+ */
 const freeing = /^(del|unlink|getdel|p?expire(at)?|persist|hdel|srem|zrem)$/;
 
 /** Follows `KEYS[n]`, and names declared as `local name = KEYS[n]`. */

@@ -1,6 +1,7 @@
 /**
- * Runs a script as one operation at the owner of its keys. It may use only data commands on its declared keys: slot locks,
- * replication waits and the user's permissions were checked for exactly those. Otherwise it is rolled back and escalates.
+ * Runs a script as one operation at the owner of its keys. It may use only data commands on its declared
+ * keys: slot locks, replication waits and the user's permissions were checked for exactly those. Otherwise it
+ * is rolled back and escalates, which means that it runs again under slot locks (see `under-locks.ts`).
  */
 import type { Keyspace, ScriptRunner } from "../../cache/keyspace/keyspace.ts";
 import { Code, type Operation } from "../../cache/keyspace/operation.ts";

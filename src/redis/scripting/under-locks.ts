@@ -1,6 +1,7 @@
 /**
- * Runs a script at its client's node under slot locks, within `--script-timeout`. It starts as a coroutine. If it needs a
- * worker thread, its transaction is rolled back and rerun there.
+ * Runs a script under slot locks, within `--script-timeout`, at its client's node or at the owner to which it
+ * was forwarded. It normally starts as a coroutine. If it needs a worker thread, its transaction is rolled
+ * back and rerun there.
  */
 import type { Attempts, Transaction } from "../../cache/transactions/transaction.ts";
 import { clientKey } from "../../storage/databases.ts";

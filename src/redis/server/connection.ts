@@ -66,7 +66,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   readonly #written = (): void => {
     if (this.#paused || this.unanswered > 0) this.#pace.schedule();
   };
-  /** A request that waits for earlier ones. `sent`: its arguments with the client's keys. */
+  /** A request that waits for earlier ones. `sent` has its arguments before database prefixes were added. */
   #held: (Queued & { readonly sent: readonly Buffer[] }) | undefined;
   /** Whether all earlier requests had been answered and sent when this tick began. */
   #wasIdle = false;

@@ -359,7 +359,8 @@ export class RequestBatch {
   }
 
   /**
-   * Routes the request to its owner. Returns false for a cluster-aware client, which is redirected instead.
+   * Routes the request to its owner. Returns false if it must be dispatched individually instead: the client
+   * is cluster-aware, or the key is empty or too long.
    */
   #route(i: number, first: number, connection: Requester): boolean {
     const operation = this.#batch.operation(first);

@@ -142,8 +142,8 @@ class Hub {
   }
 
   /**
-   * Sends a message without a {@link refusalOf refusal} to the subscribers of all nodes. Calls `then` once the publisher may
-   * continue; the buffers must not change before.
+   * Sends a message to the subscribers of all nodes. The caller must have checked it with {@link refusalOf}.
+   * Calls `then` once the publisher may continue; the buffers must not change until then.
    */
   publish(publication: Publication, then: (receivers: Receivers) => void): void {
     this.whenConnected(() => {

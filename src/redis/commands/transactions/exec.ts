@@ -35,7 +35,7 @@ export class Exec {
   readonly #watched: WatchedKeys;
   /** By position in the queue; undefined: the request has no plan. */
   readonly #plans: (Plan | string | undefined)[] = [];
-  /** The feature level is checked once per command. */
+  /** Whether all members support slot locks. The feature level is checked only once per EXEC. */
   readonly #hasLocks: boolean;
 
   constructor(call: Call, queued: readonly Queued[], watched: WatchedKeys) {
@@ -118,7 +118,10 @@ export class Exec {
     else isolate(this.#call, { isolation, requests: this.#queued, watched: watched.keys(), handler });
   }
 
-  /** Counts the calls of the requests that bypass their handlers. */
+  /**
+   * Groups the queued requests into steps. Consecutive plans that pass `mayJoin` form one step. They bypass
+   * their handlers, so their calls are counted here.
+   */
   #steps(mayJoin: (plan: Plan) => boolean): Step[] {
     const steps: Step[] = [];
     for (const [i, request] of this.#queued.entries()) {
@@ -157,7 +160,10 @@ function isDeferred({ hasKeys, coversKeyspace, group }: CommandSpec): boolean {
   return !hasKeys && !coversKeyspace && group !== "scripting";
 }
 
-/** Scripts that are sent together share their owner's budget, and can't escalate. */
+/**
+ * Whether the plan runs a script. Under locks, each script is sent separately: scripts that are sent together
+ * share one step budget at their owner, and can't escalate (see `scripting/at-owner.ts`).
+ */
 function isLua({ operations }: Plan): boolean {
   const code = operations.at(0)?.code;
   return code === Code.evaluate || code === Code.evaluateWithoutAdding;
