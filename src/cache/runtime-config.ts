@@ -27,7 +27,7 @@ export interface ClusterSettings {
   readonly slowLogEntriesMax?: number | undefined;
 }
 
-/** A property that is present but undefined returns to the nodes' own options. */
+/** A property that is present but undefined resets that setting to each node's own option. */
 export interface Settings extends ClusterSettings {
   /** Applies only to this node, until it restarts. */
   readonly maxMemoryBytes?: number | undefined;

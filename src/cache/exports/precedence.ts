@@ -21,9 +21,15 @@ export class Precedence {
   readonly #log: RestoreLog;
   /** The copy's writes up to this LSN are in the live partition's past, or in that of a restored copy. */
   readonly #supersededLsn: number;
-  /** The same for keys that are live. A repeated restore brings back only keys that have gone missing. */
+  /**
+   * For keys that are live, an earlier restore has resolved the conflicts with the copy's writes up to this
+   * LSN. A repeated restore brings back only keys that have gone missing.
+   */
   readonly #resolvedLsn: number;
-  /** The same for keys that are not live: a newer copy with undecided conflicts still shows which keys were deleted. */
+  /**
+   * Like `#supersededLsn`, for keys that are not live: a newer copy with undecided conflicts still shows
+   * which keys were deleted.
+   */
   readonly #deletedLsn: number;
   /** The live partition's writes up to this LSN are in the copy's past. */
   readonly #sharedLsn: number;

@@ -1,8 +1,9 @@
 /**
  * Admits a replica sync only if the entries that this node can't evict still fit afterwards: all entries with
- * `--eviction none`, otherwise the exempt ones. Without this check, the survivors of a failure rebuild every replica and
- * run out of memory. The one exception is the last copy of a partition whose holders are leaving, which would be lost.
- * That only has to fit in the process's container: a node that is killed for its memory loses its own partitions too.
+ * `--eviction none`, otherwise the exempt ones. Without this check, the survivors of a failure rebuild every
+ * replica and run out of memory. The one exception is the last copy of a partition whose holders are leaving,
+ * which would be lost. That copy may exceed the memory limit, but must still fit in the process's container:
+ * a node that is killed for its memory loses its own partitions too.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import {

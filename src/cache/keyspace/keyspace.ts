@@ -48,7 +48,7 @@ export interface ScriptRunner {
   run(space: Keyspace, operation: Operation): Result;
 }
 
-/** Shared: the first effect replaces it. */
+/** Shared, so it must stay empty: a request's first effect replaces it with a new array. */
 const noEffects: Effect[] = [];
 const noCompletedLoads: readonly CompletedLoad[] = [];
 const nothing = new Span();

@@ -139,7 +139,7 @@ export const Code = {
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 
-/** The `code` of a {@link AtomicBatch}. */
+/** The `code` of an {@link AtomicBatch}. */
 export const atomicBatchCode = 0;
 
 export interface Operation {

@@ -60,7 +60,7 @@ export class Source {
 export interface EntryValidity {
   readonly source: Source;
   readonly partition: number;
-  /** The key's bucket ID, from `placeOf`. */
+  /** The key's bucket ID, from `bucketIdOf`. */
   readonly bucket: number;
   /** The value of {@link NearReader.now} just before the entry was requested. */
   readonly requestedAt: number;

@@ -41,7 +41,7 @@ const reviewEveryMs = 5_000;
 export interface LocalReader extends ReaderSession {
   /** The session ID for reads of this node's own partitions. */
   readonly ownSession: number;
-  /** See `placeOf`. */
+  /** Takes bucket IDs from `bucketIdOf`. */
   dropBuckets(buckets: readonly number[]): void;
   dropPartitions(partitions: readonly number[]): void;
 }

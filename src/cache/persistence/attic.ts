@@ -139,7 +139,10 @@ export class Attic {
     }
   }
 
-  /** False: there is no room, and the content may be discarded. `write` returns the size in bytes. */
+  /**
+   * Adds a file to the attic. Returns false if there is no room and `mayDiscard` is set. `write` returns the
+   * size in bytes.
+   */
   async #store(path: string, write: (draft: DiskFile) => Promise<number>): Promise<boolean> {
     const { disk, mayDiscard, sizeBytesMax } = this.#options;
     if (mayDiscard && this.sizeBytes >= sizeBytesMax) return false;

@@ -1,8 +1,8 @@
 /**
- * 0.1.0 exchanges expiries as timestamps; later releases exchange TTLs (see `../expiry.ts`). While a 0.1.0
- * node may be a member, requests are rewritten into forms that mean the same to every release. The choice
- * doesn't depend on the receiver: a retry may reach another owner, which answers from the deduplication
- * record of the first attempt.
+ * 0.1.0 exchanges expiries as timestamps; later releases exchange TTLs (see `../keyspace/expiry.ts`). While a
+ * 0.1.0 node may be a member, requests are rewritten into forms that mean the same to every release. The
+ * choice doesn't depend on the receiver: a retry may reach another owner, which answers from the
+ * deduplication record of the first attempt.
  */
 import { expiryAt, ttlMsAt } from "../keyspace/expiry.ts";
 import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";

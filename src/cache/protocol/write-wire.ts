@@ -44,7 +44,7 @@ export interface DedupRecord {
   /** See `RequestHeader`. */
   readonly sequence: number;
   readonly oldest: number;
-  /** See `SentRequest`. It stays on the owner. */
+  /** See `SentRequest`. This flag is not sent to replicas. */
   readonly keepsResult?: boolean | undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
  * The owner's side of reads at replicas: it issues read leases, announces watermarks, and learns which keys
- * were read.
+ * were read. A watermark is the LSN up to which a replica may show writes: see `OwnedPartition.visible`.
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";

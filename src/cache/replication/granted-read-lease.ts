@@ -1,6 +1,6 @@
 /**
- * The owner's side of one replica's read lease. The replica answers reads by itself while the lease runs, so no write may
- * commit without it: its drop is published only after the lease has ended.
+ * The owner's side of one replica's read lease. The replica answers reads by itself while the lease runs, so
+ * no write may commit without it: it is dropped from the partition map only after the lease has ended.
  */
 import { driftFactor, readLeaseMs } from "../protocol/leases.ts";
 

@@ -169,7 +169,8 @@ export class Lane {
       timeoutMs = Math.max(timeoutMs, record.leftMs + callGraceMs);
     }
     putFrameHeader(scratch, ring.map.epoch, unanswered.oldest);
-    // A lone write is a sign of light load, and its answer takes two round trips.
+    // Don't hold the next frame behind a lone write: it is a sign of light load, and its answer takes two
+    // round trips (to the owner, and from there to the replicas).
     this.#isBusy = records.length > 1 || !records[0]!.isWrite;
     ring.peers.call(
       this.owner,

@@ -174,7 +174,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     // It was sent with a later write, which the replica may have by now. Only the owner has kept its result.
     if (this.sequence > 0) return false;
     if (this.isFirst) {
-      // The router has just tried.
+      // For a new operation, `Router.execute` has just tried the replica.
       const lease = this.#state === "new" ? undefined : replicas?.find(this.request, this.partition);
       if (lease === undefined) return false;
       this.#leave();

@@ -1,8 +1,9 @@
 /**
- * Executes each request where its key is owned: here in the same tick, or on the owner over its peer link. While a
- * partition moves or has no owner that may serve, its requests wait up to their deadline. A node that turns out not to
- * own a partition says so, and the origin's router asks the next. Writes are numbered, so one whose link broke can be
- * sent again, wherever its partition is by then, and is executed once.
+ * Executes each request where its key is owned: here in the same tick, or on the owner over its peer link.
+ * While a partition moves or has no owner that may serve, its requests wait up to their deadline. A node that
+ * turns out not to own a partition says so, and the origin's router retries with the current owner. Writes
+ * are numbered, so one whose link broke can be sent again, wherever its partition is by then, and is executed
+ * once.
  */
 
 import { RingcacheError } from "../../base/errors.ts";

@@ -150,7 +150,10 @@ export class Replicas {
     return this.#replicas.get(partition);
   }
 
-  /** Every change of the map goes through here, because a replica that is replaced must answer no more reads. */
+  /**
+   * Every change to `#replicas` goes through here, because a replica that is replaced must answer no more
+   * reads.
+   */
   #set(partition: number, replica: Replica | undefined): void {
     this.#replicas.get(partition)?.endReads();
     if (replica === undefined) this.#replicas.delete(partition);

@@ -26,7 +26,7 @@ const rollbackInPages = operation(Code.rollback, [], { numbers: [2_048] });
 export interface LockContext {
   readonly runtime: Runtime;
   readonly leaseMs: number;
-  /** This node has left the cluster, so its locks have the short lease. */
+  /** This node has left the cluster, so its locks expire unless renewed within {@link departedLeaseMs}. */
   readonly hasLeft: boolean;
   /** All members know `TokenOptions`. */
   readonly hasTokenOptions: boolean;
@@ -151,7 +151,7 @@ export class LockSet {
     }
   }
 
-  /** `timeMicros`: the latest time that its scripts have seen, or 0. */
+  /** Releases all locks. `timeMicros` is the latest time that the transaction's scripts have seen, or 0. */
   release(timeMicros: number): void {
     this.#renewal?.cancel();
     this.#unlockFrom(0, timeMicros);

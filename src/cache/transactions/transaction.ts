@@ -89,7 +89,10 @@ export class Transaction {
     this.#partitionOf = partitionOf;
   }
 
-  /** Declares that writes depend on earlier reads. Otherwise, a transaction that loses a lock after writing finishes without it. */
+  /**
+   * Declares that writes depend on earlier reads, so losing a lock ends the attempt. By default, a
+   * transaction that loses a lock after writing finishes without that lock.
+   */
   requireIsolation(): void {
     this.#isResumable = false;
     if (this.#lost.size > 0) this.#restart(lockLost());
