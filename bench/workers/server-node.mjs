@@ -20,7 +20,7 @@ serve({
   async start(metrics) {
     const slots = slotsOf("node-1");
     ofProcess = metrics
-      ? new ProcessExposition({ log: { dropped: 0, internalErrors: { count: 0 } }, servers: [] })
+      ? new ProcessExposition(runtime, { log: { dropped: 0, internalErrors: { count: 0 } }, servers: [] })
       : undefined;
     const http = await startHttp({ ...address, service: slots.http, log, runtime });
     const redis = await startRedis({
