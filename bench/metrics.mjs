@@ -72,7 +72,7 @@ async function withoutSockets(gets) {
   for (const name of ["get", "set"]) {
     await worker.call("turns", name, callTurns);
     const lists = await worker.call("turns", name, callTurns);
-    const what = `a ${name} as a door hands it over, without the door`;
+    const what = `a ${name} executed directly, without a server`;
     compared.push(
       compare({ name: what, unit: "ns", field: "nanos", subject: lists.with, baseline: lists.without }),
     );

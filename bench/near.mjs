@@ -84,9 +84,9 @@ async function reads(plan) {
     });
   return [
     against("peek, against get of lru-cache", measured.peek, measured.lru, 0.5),
-    against("get with a near copy, against fetch of lru-cache", measured.get, measured.fetch, 0.5),
+    against("get with a near cache, against fetch of lru-cache", measured.get, measured.fetch, 0.5),
     against("the same, against get of cache-manager", measured.get, measured.manager, 2.5),
-    against("getOrSet with a near copy, against bentocache", measured.getOrSet, measured.bento, 20),
+    against("getOrSet with a near cache, against bentocache", measured.getOrSet, measured.bento, 20),
   ];
 }
 
@@ -158,7 +158,7 @@ async function takeOvers() {
       rounds[kind].push(await takeOverMs(await startNats(), kind === "near"));
     }
   }
-  const name = "from kill -9 until another node writes, with near copies against without";
+  const name = "from kill -9 until another node writes, with near caches against without";
   return [
     compare({
       name,

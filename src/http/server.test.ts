@@ -379,7 +379,7 @@ describe("when the cache service fails, the HTTP server", () => {
 
   it("returns INTERNAL for an unexpected exception and stays up", async () => {
     service.stats = () => {
-      throw new TypeError("a defect");
+      throw new TypeError("a bug");
     };
     const answer = await rawRequest(http.port, "GET /stats HTTP/1.1\r\n\r\n");
     expect([answer.status, JSON.parse(answer.body).error.code]).toEqual([500, "INTERNAL"]);

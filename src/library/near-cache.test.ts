@@ -27,7 +27,7 @@ test("a value stays in the near cache until any node changes it", async () => {
   await until(async () => {
     await Promise.all([one, two, three].map((cache) => cache.get("user")));
     return [one, two, three].every((cache) => cache.peek("user") !== undefined);
-  }, "each has a near copy");
+  }, "each has a near-cache entry");
   expect(two.peek("user")).toEqual({ name: "Ada" });
   for (const [i, writer] of [one, two, three].entries()) {
     await writer.set("user", { name: `Ada ${i}` });

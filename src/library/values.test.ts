@@ -67,8 +67,8 @@ test("iteration omits locks, cached misses and stale entries, but not entries na
   await cache.getOrSet("missing", () => undefined, { negativeTtl: "1h" });
   await cache.set("stale", 1, { stale: "1h" });
   await cache.expire("stale");
-  await cache.set("lock:door", 1);
-  expect([await all(cache.keys()), await all(cache.entries())]).toEqual([["lock:door"], [["lock:door", 1]]]);
+  await cache.set("lock:job", 1);
+  expect([await all(cache.keys()), await all(cache.entries())]).toEqual([["lock:job"], [["lock:job", 1]]]);
 });
 
 test("loading the same key is recursion only within one cluster", async () => {

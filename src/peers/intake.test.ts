@@ -4,7 +4,7 @@ import { encodeFrame, FrameDecoder, FrameType } from "./frames.ts";
 import { Intake } from "./intake.ts";
 
 test.each([
-  ["in pieces of any size", 333],
+  ["in chunks of any size", 333],
   // One tick may have many reads.
   ["one in each read", encodeFrame(FrameType.request, 1, 0, Buffer.alloc(30)).length],
   // TLS delivers at most 16 KiB at a time, so this is how large frames arrive.

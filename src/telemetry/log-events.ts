@@ -807,7 +807,7 @@ export const logEvents = {
   },
   "redis-http": {
     level: "warn",
-    fields: { client: "partition number" },
+    fields: { client: "client ID" },
     meaning: "The Redis port received an HTTP request, possibly from a browser, and closed the connection.",
   },
   "buffers-full": {
@@ -822,7 +822,7 @@ export const logEvents = {
   },
   "redis-output": {
     level: "warn",
-    fields: { client: "partition number", unsent: "unread bytes" },
+    fields: { client: "client ID", unsent: "unread bytes" },
     meaning: "A Redis client was disconnected because it wasn't reading its replies.",
   },
   "link-closed": {

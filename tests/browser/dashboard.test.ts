@@ -188,7 +188,7 @@ test("the page fails over to another node when the one that served it is killed,
 
 test("the dashboard shows hit ratios by namespace and the hottest keys", async () => {
   const platform = "shop";
-  const endpoint = await cluster.start("door", { args: ["--platform", platform, "--max-memory", "64mb"] });
+  const endpoint = await cluster.start("edge", { args: ["--platform", platform, "--max-memory", "64mb"] });
   const cache = await createCache({ nats: nats.url, platform, node: "web-1", maxMemory: "64mb" });
   const users = cache.namespace<string>("users");
   await users.set("1", "Alice");

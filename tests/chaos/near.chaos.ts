@@ -19,7 +19,7 @@ import { Network, whyNoNetwork } from "./network.ts";
 import { pause } from "./stage.ts";
 
 const script = fileURLToPath(new URL("../support/near-child.mjs", import.meta.url));
-const title = "near copies while processes join, hang and die, and the network is cut";
+const title = "near caches while processes join, hang and die, and the network is cut";
 const keys = 24;
 const lastsMs = 60_000;
 const startMsMax = 30_000;
@@ -160,7 +160,7 @@ test(title, async () => {
     const errors = seen.flatMap((one) => one.errors);
     const verdict = checkLinearizability(history);
     console.log(
-      `chaos: ${title}: ${history.length} operations, ${near} of them answered by near copies, ${errors.length} errors, ${describeVerdict(verdict)}`,
+      `chaos: ${title}: ${history.length} operations, ${near} of them answered by near caches, ${errors.length} errors, ${describeVerdict(verdict)}`,
     );
     if (!verdict.ok) saveLogs(all, history);
     expect(describeVerdict(verdict)).toBe("linearizable");

@@ -182,7 +182,7 @@ test("a client doesn't create a cluster: it waits for the first member and adopt
 });
 
 test("a node with --role client serves HTTP and Redis as a sidecar", async () => {
-  const endpoint = await cluster.start("door", { args: ["--role", "client", "--redis", "127.0.0.1:0"] });
+  const endpoint = await cluster.start("edge", { args: ["--role", "client", "--redis", "127.0.0.1:0"] });
   expect((await endpoint.http.request("GET", "/ready")).status).toBe(200);
   await endpoint.http.set("by http", "v");
   const port = Number(/:(\d+)$/.exec(String(endpoint.events("serving")[0]!.redis))![1]);
@@ -192,13 +192,13 @@ test("a node with --role client serves HTTP and Redis as a sidecar", async () =>
   const url = `http://127.0.0.1:${endpoint.httpPort}`;
   const status = cluster.add(new Program(["status", "--url", url]));
   await status.exited;
-  expect(status.stdout).toMatch(/^clients +1: door$/m);
+  expect(status.stdout).toMatch(/^clients +1: edge$/m);
   expect(await (await fetch(`${url}/metrics`)).text()).toMatch(/^ringcache_cluster_clients(\{.*\})? 1$/m);
   const refused = cluster.add(new Program(["start", "--role", "client", "--data", "/tmp/none"]));
   expect(await refused.exited).toMatchObject({ code: 2 });
   expect(refused.stderr).toContain("remove --data");
   const drain = cluster.add(new Program(["drain", "--url", url]));
   expect(await drain.exited).toEqual({ code: 0, signal: null });
-  expect(drain.stdout).toBe("door has left: it was a client and held no data.\n");
+  expect(drain.stdout).toBe("edge has left: it was a client and held no data.\n");
   expect(await endpoint.exited).toEqual({ code: 0, signal: null });
 });

@@ -2,7 +2,7 @@
 import fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { Code } from "../../src/cache/keyspace/operation.ts";
-import { table } from "../../src/cache/operations/table.ts";
+import { operationTable } from "../../src/cache/operations/table.ts";
 import { commandDefinitions } from "../../src/redis/commands/index.ts";
 import { CommandTable } from "../../src/redis/registry/command-table.ts";
 import { includes, type Role, roles } from "../../src/users/role.ts";
@@ -61,8 +61,8 @@ describe("every Redis command", () => {
           "read",
           steps.map(({ args }) => args),
         );
-        const changing = node.service.operations.filter(({ code }) => table[code]!.may !== "read");
-        expect(changing.map(({ code }) => table[code]!.name)).toEqual([]);
+        const changing = node.service.operations.filter(({ code }) => operationTable[code]!.may !== "read");
+        expect(changing.map(({ code }) => operationTable[code]!.name)).toEqual([]);
       }),
       { numRuns: runs },
     );
@@ -176,7 +176,7 @@ describe("every HTTP route", () => {
       if ((await ask(role, request)) === 403) refused.add(request.path.split("?")[0]!);
     expect([...refused].sort()).toEqual(paths);
     if (role !== "admin") expect(node.adminCalls).toEqual([]);
-    const may = new Set(node.service.operations.map(({ code }) => table[code]!.may));
+    const may = new Set(node.service.operations.map(({ code }) => operationTable[code]!.may));
     expect([...may].sort()).toEqual(role === "read" ? ["read"] : ["add", "free", "read"]);
   });
 

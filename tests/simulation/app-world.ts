@@ -64,11 +64,11 @@ export class AppWorld {
     this.sim = sim;
     this.#random = random;
     this.#isCareful = random.chance(0.5);
-    const assignments = Array.from({ length: random.integer(2, rowsMax) }, (_, i) => {
+    const rows = Array.from({ length: random.integer(2, rowsMax) }, (_, i) => {
       return new Row(`row-${i}`, `tag-${i % tagsMax}`);
     });
     const nowMs = (): number => sim.nowMs;
-    this.judge = new Judge(assignments, nowMs, (assignment) => this.#ownershipEpochOf(assignment));
+    this.judge = new Judge(rows, nowMs, (row) => this.#ownershipEpochOf(row));
     this.#cluster = new Cluster(sim, {
       partitions: random.integer(1, 4),
       backups: random.pick([1, 2]),
@@ -172,7 +172,7 @@ export class AppWorld {
    * Kills the row's owner when an invalidation has reached only one of its two replicas, then kills the
    * successor soon after it takes over.
    */
-  async #killOwners(assignment: Row): Promise<void> {
+  async #killOwners(row: Row): Promise<void> {
     const { sim } = this;
     const cluster = this.#cluster;
     const isReady = (): boolean =>
@@ -181,24 +181,23 @@ export class AppWorld {
     for (let missing = 3 - cluster.nodes.length; missing > 0; missing--) this.#start();
     if (!(await sim.runUntil(isReady, readyMsMax))) return;
     const { up } = cluster;
-    const ownershipEpoch = this.#ownershipEpochOf(assignment);
+    const ownershipEpoch = this.#ownershipEpochOf(row);
     const others = up.filter(({ id }) => id !== ownerIn(ownershipEpoch));
-    void this.#applicationOf(this.#random.pick(others)).invalidateTag(assignment);
-    const partition = this.#partitionOf(assignment);
+    void this.#applicationOf(this.#random.pick(others)).invalidateTag(row);
+    const partition = this.#partitionOf(row);
     const lastWrites = (): Set<number | undefined> =>
       new Set(others.map(({ cache }) => cache!.copy(partition)?.lsn));
     if (!(await sim.runUntil(() => lastWrites().size > 1, replicationMsMax))) return;
-    this.#killOwner(assignment);
-    if (!(await sim.runUntil(() => this.#ownershipEpochOf(assignment) !== ownershipEpoch, takeOverMsMax)))
-      return;
+    this.#killOwner(row);
+    if (!(await sim.runUntil(() => this.#ownershipEpochOf(row) !== ownershipEpoch, takeOverMsMax))) return;
     await sim.run(sim.nowMs + this.#random.between(...servesMs));
-    this.#killOwner(assignment);
+    this.#killOwner(row);
   }
 
-  #killOwner(assignment: Row): void {
-    const owner = ownerIn(this.#ownershipEpochOf(assignment));
+  #killOwner(row: Row): void {
+    const owner = ownerIn(this.#ownershipEpochOf(row));
     const node = this.#cluster.up.find(({ id }) => id === owner);
-    this.sim.trace("fault", `kill ${owner}, the owner of ${assignment.name}`);
+    this.sim.trace("fault", `kill ${owner}, the owner of ${row.name}`);
     if (node !== undefined) this.#cluster.kill(node);
   }
 

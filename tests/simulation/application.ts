@@ -84,7 +84,7 @@ export class Application {
       await act();
     } catch (error) {
       // A failed operation proves nothing, but any other exception, such as an undecodable value, is a bug.
-      if (!(error instanceof RingcacheError)) this.#options.judge.violation("defect", String(error));
+      if (!(error instanceof RingcacheError)) this.#options.judge.violation("internal", String(error));
     } finally {
       node.calls--;
     }

@@ -337,7 +337,7 @@ export class Cluster {
         if (event !== undefined && damageEvents.has(event))
           this.#options.violation("disk", `${id}: ${message}`);
         if (event === "defect-survived")
-          this.#options.violation("defect", `${id}: ${message}: ${(fields as { err?: Error }).err?.stack}`);
+          this.#options.violation("internal", `${id}: ${message}: ${(fields as { err?: Error }).err?.stack}`);
         const lives = ({ state, cache }: ClusterNode): boolean =>
           state === "up" && cache?.ring.incarnation === incarnation;
         if (event === "peer-process-gone" && this.#nodes.some(lives))

@@ -210,7 +210,7 @@ class Scenario {
     try {
       await this.#phases();
     } catch (error) {
-      this.#violation("defect", error instanceof Error ? (error.stack ?? error.message) : String(error));
+      this.#violation("internal", error instanceof Error ? (error.stack ?? error.message) : String(error));
     }
     const { operations: history, failures, longestWaitMs } = this.#clients;
     return {

@@ -95,9 +95,9 @@ describe("the virtual clock", () => {
   test("an exception in an event rejects the run", async () => {
     const sim = new Simulation(1);
     sim.schedule(1, () => {
-      throw new Error("a defect");
+      throw new Error("a bug");
     });
-    await expect(sim.run(2)).rejects.toThrow("a defect");
+    await expect(sim.run(2)).rejects.toThrow("a bug");
   });
 
   test("settle returns a promise's outcome, or throws at the time limit", async () => {

@@ -179,7 +179,7 @@ export class Watchdog {
         const ownershipEpoch = `${partition}/${ring.map.assignments[partition]!.since}`;
         const other = this.#ownershipEpochs.get(ownershipEpoch) ?? ring.incarnation;
         if (other !== ring.incarnation)
-          this.#violation("owners", `two nodes serve in reign ${ownershipEpoch}, ${id} too`);
+          this.#violation("owners", `two nodes serve in ownership epoch ${ownershipEpoch}, ${id} too`);
         else this.#ownershipEpochs.set(ownershipEpoch, other);
       }
     }
@@ -302,7 +302,7 @@ export class Watchdog {
       if (assignment.term !== map.epoch) this.#violation("term", `${what}: changed, but not its term`);
     }
     if (ownershipEpoch && assignment.since !== map.epoch)
-      this.#violation("term", `${what}: a reign began, but not now`);
+      this.#violation("term", `${what}: a new ownership epoch differs from the map epoch`);
     if (ownershipEpoch && assignment.came !== "empty") {
       if (assignment.came === "handover") {
         this.handoffs++;

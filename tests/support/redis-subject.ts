@@ -46,7 +46,7 @@ async function startRealRedis(): Promise<RedisSubject> {
 /** A Redis port from the node's `serving` log line. */
 export function redisPort(node: NodeProcess, api: "redis" | "redisCluster" = "redis"): number {
   const address = node.events("serving")[0]?.[api];
-  if (typeof address !== "string") throw new Error(`${node.id} says nothing of a Redis door`);
+  if (typeof address !== "string") throw new Error(`${node.id} reported no Redis address`);
   return Number(address.slice(address.lastIndexOf(":") + 1));
 }
 

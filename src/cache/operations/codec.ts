@@ -2,7 +2,7 @@
 import { unknownRequest } from "../../peers/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";
-import { table } from "./table.ts";
+import { operationTable } from "./table.ts";
 import { asTime } from "./types/keys.ts";
 import { deltaOf, integerBytes } from "./types/strings.ts";
 
@@ -59,7 +59,7 @@ export function putOperations(bytes: Buffer, from: number, operations: readonly 
 function flagsOf(operations: readonly Operation[]): number {
   let flags = 0;
   for (const { code } of operations) {
-    const may = table[code]?.may;
+    const may = operationTable[code]?.may;
     if (may === "add") return changesFlag | addsFlag;
     if (may === "free") flags = changesFlag;
   }
@@ -67,7 +67,7 @@ function flagsOf(operations: readonly Operation[]): number {
 }
 
 function formOf({ code }: { readonly code: Code }): string {
-  return table[code]!.form;
+  return operationTable[code]!.form;
 }
 
 function letterAt(form: string, i: number): string {
@@ -105,7 +105,7 @@ export function decodeOperations(bytes: Buffer): Operation[] {
   const operations: Operation[] = [];
   for (let i = 0; i < count; i++) {
     const code = bytes.readUInt8(at) as Code;
-    if (table[code] === undefined) throw unknownRequest("this node");
+    if (operationTable[code] === undefined) throw unknownRequest("this node");
     const keyCount = bytes.readUInt32BE(at + 1);
     const argumentCount = bytes.readUInt32BE(at + 5);
     at += operationBytes;

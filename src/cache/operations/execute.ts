@@ -20,7 +20,7 @@ import {
 import { detached, type Failure, isOverLimit, type Result } from "../keyspace/result.ts";
 import { Savepoint } from "../keyspace/rollback.ts";
 import { headerBytes, Lengths } from "./cost.ts";
-import { table } from "./table.ts";
+import { operationTable } from "./table.ts";
 
 const mib = 1024 * 1024;
 /**
@@ -50,19 +50,19 @@ export function partsOf(request: Request): readonly Operation[] {
 export function kindOf(request: Request): Kind {
   return request.code === atomicBatchCode
     ? (request.kind ?? Kind.run)
-    : (table[request.code]?.kind ?? Kind.run);
+    : (operationTable[request.code]?.kind ?? Kind.run);
 }
 
 /** Whether the request may change something. */
 export function mayChange(request: Request): boolean {
   if (request.code === atomicBatchCode) return request.parts.some(mayChange);
-  return table[request.code]?.may !== "read";
+  return operationTable[request.code]?.may !== "read";
 }
 
 /** Whether the request may need memory. */
 export function mayAdd(request: Request): boolean {
   if (request.code === atomicBatchCode) return request.parts.some(mayAdd);
-  return table[request.code]?.may === "add";
+  return operationTable[request.code]?.may === "add";
 }
 
 /** The result is valid until the next request. The result of an atomic batch is a list. */
@@ -74,7 +74,7 @@ function executeOne(space: Keyspace, operation: Operation): Result {
   const { keys } = operation;
   for (let i = 0; i < keys.length; i++) if (isReserved(keys[i]!)) return reserved;
   space.by = operation;
-  return table[operation.code]!.execute(space, operation);
+  return operationTable[operation.code]!.execute(space, operation);
 }
 
 /**
@@ -144,7 +144,7 @@ export function costOf(parts: readonly Operation[], store: PartitionStore, nowMs
   let sizeBytes = 0;
   for (const part of parts) {
     if (part.code === Code.limit) return sizeBytes + part.numbers[0]!;
-    sizeBytes += headerBytes + (table[part.code]?.cost(lengths, part) ?? 0);
+    sizeBytes += headerBytes + (operationTable[part.code]?.cost(lengths, part) ?? 0);
     if (sizeBytes > atomicBatchSizeBytesMax) break;
     if (part.code !== Code.setBitFields && mayChange(part)) lengths.hasOnlySetBits = false;
   }

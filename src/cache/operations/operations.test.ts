@@ -14,7 +14,7 @@ import { decodeResult, type Result } from "../keyspace/result.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { decodeOperations } from "./codec.ts";
 import { mayAdd, mayChange } from "./execute.ts";
-import { table } from "./table.ts";
+import { operationTable } from "./table.ts";
 import { addDecimals } from "./types/decimal.ts";
 import { ExpireFlag } from "./types/keys.ts";
 import { deltaOf, SetFlag } from "./types/strings.ts";
@@ -228,7 +228,7 @@ test("operations and results survive encoding, and truncated operations throw", 
   }));
   // Generates each operation's arguments from the letters of its form.
   const given = fc.constantFrom(...Object.values(Code)).chain((code) => {
-    const form = table[code]!.form;
+    const form = operationTable[code]!.form;
     const count = (letter: string): number => [...form].filter((one) => one === letter).length;
     return fc.record({
       code: fc.constant(code),

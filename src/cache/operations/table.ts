@@ -210,7 +210,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
 };
 
 /** Indexed by code. A missing code belongs to a later release, and is rejected during decoding. */
-export const table: readonly (Row | undefined)[] = Object.entries(Code).reduce<(Row | undefined)[]>(
+export const operationTable: readonly (Row | undefined)[] = Object.entries(Code).reduce<(Row | undefined)[]>(
   (all, [name, code]) => {
     all[code] = { name, ...rows[name as keyof typeof Code] };
     return all;
@@ -219,4 +219,7 @@ export const table: readonly (Row | undefined)[] = Object.entries(Code).reduce<(
 );
 
 /** The feature level from which every operation is available. */
-export const operationsLevelMax: number = table.reduce((max, row) => Math.max(max, row?.level ?? 0), 0);
+export const operationsLevelMax: number = operationTable.reduce(
+  (max, row) => Math.max(max, row?.level ?? 0),
+  0,
+);

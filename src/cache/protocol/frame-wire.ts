@@ -24,7 +24,7 @@ import {
   type Request,
 } from "../keyspace/operation.ts";
 import { putResult, type Result, ResultReader } from "../keyspace/result.ts";
-import { table } from "../operations/table.ts";
+import { operationTable } from "../operations/table.ts";
 import { AnswerCode, type SentRequest } from "./wire.ts";
 
 /**
@@ -169,7 +169,7 @@ export class OperationReader {
 
   /** Reads the part of an operation that follows its header. */
   body(code: number, flags: number, numberCount: number, keyCount: number, valueCount: number): Operation {
-    if (table[code] === undefined) throw unknownRequest("this node");
+    if (operationTable[code] === undefined) throw unknownRequest("this node");
     const numbers = numberCount === 0 ? undefined : new Array<number>(numberCount);
     for (let i = 0; i < numberCount; i++) numbers![i] = this.#bytes.readDoubleBE(this.skip(8));
     const keys = new Array<Key>(keyCount);

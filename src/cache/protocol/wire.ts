@@ -17,7 +17,7 @@ import {
 import { decodeOperations, operationsSizeBytes, putOperations } from "../operations/codec.ts";
 import { partsOf } from "../operations/execute.ts";
 import { makesCollections } from "../operations/scripts/scripts.ts";
-import { collectionsLevel, table } from "../operations/table.ts";
+import { collectionsLevel, operationTable } from "../operations/table.ts";
 
 /** Messages up to this size are encoded into one reused buffer. */
 const scratchBytes = 64 * 1024;
@@ -94,7 +94,7 @@ export interface RequestHeader {
   readonly leftMs: number;
   /**
    * The sender's sequence number for this write, starting at 1. It is 0 for a read, which may safely execute
-   * twice.
+   * twice, unless the read has been sent with {@link SentRequest.keepsResult}.
    */
   readonly sequence: number;
   /** The sequence number of the sender's oldest unanswered write. */
@@ -180,7 +180,7 @@ export function levelOf(request: Request): number {
   if (formOf(request) !== Form.atomicBatch) return level;
   for (const { code, values } of partsOf(request)) {
     const isOfCollections = code === Code.script && makesCollections(values[0]!.latin1);
-    level = Math.max(level, isOfCollections ? collectionsLevel : (table[code]?.level ?? 0));
+    level = Math.max(level, isOfCollections ? collectionsLevel : (operationTable[code]?.level ?? 0));
   }
   return level;
 }

@@ -11,7 +11,7 @@ import { WarmUp } from "../../storage/warm-up.ts";
 import type { Via } from "../../telemetry/metrics/operations.ts";
 import { batchOperationsMax, keySizeBytesMax, noBytes } from "../keyspace/limits.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";
-import { table } from "../operations/table.ts";
+import { operationTable } from "../operations/table.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { ClientAnswer } from "./client-answer.ts";
@@ -56,7 +56,7 @@ class Current implements Operation {
 
 const noValues: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
-const takesNumber = table.map((assignment) => /[ni]/.test(assignment?.form ?? ""));
+const takesNumber = operationTable.map((definition) => /[ni]/.test(definition?.form ?? ""));
 
 export class Batch {
   /** The number of operations added. */

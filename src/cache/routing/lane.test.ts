@@ -16,7 +16,7 @@ import { Via } from "../../telemetry/metrics/operations.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
 import { atomicBatchCode, Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
 import { ok } from "../keyspace/result.ts";
-import { table } from "../operations/table.ts";
+import { operationTable } from "../operations/table.ts";
 import { decodeRequest } from "../protocol/wire.ts";
 
 let cluster: MemoryCluster;
@@ -57,7 +57,7 @@ function stopClock() {
  * An operation with the arguments that its form requires. Some of these fail, which also counts as a reply.
  */
 function sampleOf(code: Code, key: Buffer): Operation {
-  const letters = [...table[code]!.form];
+  const letters = [...operationTable[code]!.form];
   const numbers = letters.filter((letter) => letter === "n" || letter === "i").map(() => 0);
   return operation(code, [key], { numbers, values: letters.includes("v") ? [Buffer.from("1")] : [] });
 }

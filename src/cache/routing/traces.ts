@@ -9,7 +9,7 @@ import type { Attributes, OpenSpan, Spans } from "../../telemetry/tracing.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, partsOf } from "../operations/execute.ts";
-import { table } from "../operations/table.ts";
+import { operationTable } from "../operations/table.ts";
 import type { AwaitedReplica } from "../protocol/answers.ts";
 import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
 
@@ -146,7 +146,7 @@ function batchAttributes(request: Request): Attributes {
   const kinds = new Set<string>();
   for (const { code } of parts) {
     if (kinds.size === batchNamesMax) break;
-    kinds.add(table[code]?.name ?? "");
+    kinds.add(operationTable[code]?.name ?? "");
   }
   const attributes = { "ringcache.steps": [...kinds] };
   return parts.length > 1 ? { ...attributes, "db.operation.batch.size": parts.length } : attributes;

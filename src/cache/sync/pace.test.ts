@@ -12,7 +12,7 @@ class Loop {
   } as unknown as Runtime;
 
   /** Runs a tick in which other work takes `othersMs`. */
-  async turn(othersMs: number): Promise<void> {
+  async tick(othersMs: number): Promise<void> {
     this.nowMs += othersMs;
     const fns = this.#soon;
     this.#soon = [];
@@ -27,7 +27,7 @@ function startSyncs(loop: Loop, syncs: number, chunkMs: number, isHurried = fals
   const done = { chunks: 0 };
   const sync = async (): Promise<void> => {
     for (;;) {
-      await pace.turn();
+      await pace.acquire();
       const fromMs = loop.nowMs;
       loop.nowMs += chunkMs;
       done.chunks++;
@@ -42,7 +42,7 @@ test("on an idle node, syncs together work for a millisecond per tick, however m
   for (const syncs of [1, 8]) {
     const loop = new Loop();
     const done = startSyncs(loop, syncs, 0.25);
-    for (let i = 0; i < 100; i++) await loop.turn(0.01);
+    for (let i = 0; i < 100; i++) await loop.tick(0.01);
     expect(done.chunks / 400).toBeCloseTo(1, 1);
   }
 });
@@ -54,7 +54,7 @@ test("on a busy node, syncs get half of the time, or four fifths while a node le
   ] as const) {
     const loop = new Loop();
     const done = startSyncs(loop, 8, 0.5, isHurried);
-    for (let i = 0; i < 1_000; i++) await loop.turn(0.25);
+    for (let i = 0; i < 1_000; i++) await loop.tick(0.25);
     expect((done.chunks * 0.5) / loop.nowMs).toBeCloseTo(share, 1);
   }
 });

@@ -42,7 +42,7 @@ export class Pace {
   }
 
   /** Resolves when the caller may process one chunk. It must then report its time with {@link worked}. */
-  async turn(): Promise<void> {
+  async acquire(): Promise<void> {
     if (this.#leftMs > 0) return;
     await new Promise<void>((resolve) => {
       this.#waiting.push(resolve);

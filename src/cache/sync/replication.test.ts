@@ -531,7 +531,7 @@ const step = fc.oneof(
   { weight: 6, arbitrary: fc.tuple(fc.constant("set" as const), key) },
   { weight: 3, arbitrary: fc.tuple(fc.constant("append" as const), key) },
   { weight: 2, arbitrary: fc.tuple(fc.constant("delete" as const), key) },
-  { weight: 2, arbitrary: fc.tuple(fc.constant("turn" as const), key) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant("tick" as const), key) },
 );
 
 function command([kind, name]: readonly ["set" | "append" | "delete", string], i: number): Operation {
@@ -554,7 +554,7 @@ test("a delta sync makes a restarted node's replica identical, whatever was writ
         const stream = await owner.syncReplica(member);
         const play = async (steps: typeof before): Promise<void> => {
           for (const [i, [kind, name]] of steps.entries()) {
-            if (kind === "turn") await tick();
+            if (kind === "tick") await tick();
             else void owner.run(command([kind, name], i));
           }
         };
@@ -598,7 +598,7 @@ test("a sync produces an identical replica despite concurrent writes and broken 
         const synced = owner.syncReplica(node.member);
         const answers: Promise<unknown>[] = [];
         for (const [i, [kind, name]] of steps.entries()) {
-          if (kind === "turn") await tick();
+          if (kind === "tick") await tick();
           else answers.push(owner.run(command([kind, name], i)));
         }
         await synced;
@@ -632,7 +632,7 @@ test("a failover loses no acknowledged write and leaves the other replica identi
         /** By key, the possible values: those of the last acknowledged write and all later ones. */
         const possible = new Map<string, { step: number; value: string | undefined }[]>();
         for (const [i, [kind, name]] of steps.entries()) {
-          if (kind === "turn") await tick();
+          if (kind === "tick") await tick();
           else {
             const now = command([kind, name], i);
             const before = possible.get(name) ?? [{ step: -1, value: undefined }];

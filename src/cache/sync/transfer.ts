@@ -1,6 +1,6 @@
 /**
- * The owner's side of replica syncs. {@link fill} creates a replica while the partition keeps serving, and
- * {@link resume} takes over a replica of the previous owner. Each attempt is one session, and any failure
+ * The owner's side of replica syncs. {@link syncReplica} creates a replica while the partition keeps serving,
+ * and {@link resume} takes over a replica of the previous owner. Each attempt is one session, and any failure
  * ends it.
  */
 import { crc32 } from "node:zlib";
@@ -80,7 +80,7 @@ export async function syncReplica(options: TransferOptions): Promise<void> {
   }
 }
 
-/** Reserves memory on the member before a {@link fill}. Rejects with MEMORY_FULL if it has no room. */
+/** Reserves memory on the member before {@link syncReplica}. Rejects with MEMORY_FULL if it has no room. */
 export async function reserve(options: TransferOptions): Promise<void> {
   const { peers, owned, stream } = options;
   const { to, session } = stream;
@@ -274,7 +274,7 @@ class Snapshot {
     const { pace, stream } = this.#options;
     pace.worked(this.#fromMs);
     await stream.link.syncWindow.enter();
-    await pace.turn();
+    await pace.acquire();
     stream.link.syncWindow.leave(this.#isOver);
     this.#check();
     this.#fromMs = this.#options.runtime.monotonicMs();

@@ -32,18 +32,18 @@ test("json: one object per event, with its fields", async () => {
 test("human: one line per event, even if it includes an error", async () => {
   const lines = await linesOf({ level: "info", format: "human" }, (log) => {
     log.info({ event: "serving", http: "h:1", platform: { a: [1, 2] }, coordination: "n" }, "serving");
-    log.error({ event: "defect", err: new Error("broken") }, "a defect");
+    log.error({ event: "defect", err: new Error("broken") }, "a bug");
   });
   expect(lines).toHaveLength(2);
   expect(lines[0]).toMatch(/INFO.*serving.*"event":"serving"/);
-  expect(lines[1]).toMatch(/ERROR.*a defect.*broken/);
+  expect(lines[1]).toMatch(/ERROR.*a bug.*broken/);
 });
 
 test("a repeated internal error is logged only once", async () => {
   const lines = await linesOf({ level: "info", format: "json" }, (log) => {
     const child = log.child({ node: "node-1" });
     for (const what of ["a", "b", "a", "a"]) {
-      child.error({ event: "defect-survived", where: "http", err: new Error(what) }, "a defect");
+      child.error({ event: "defect-survived", where: "http", err: new Error(what) }, "a bug");
     }
   });
   expect(lines.map((line) => JSON.parse(line).err.message)).toEqual(["a", "b"]);

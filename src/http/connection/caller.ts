@@ -2,7 +2,7 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Code } from "../../cache/keyspace/operation.ts";
-import { table } from "../../cache/operations/table.ts";
+import { operationTable } from "../../cache/operations/table.ts";
 import type { Role } from "../../users/role.ts";
 import type { SignIn } from "../../users/sign-outs.ts";
 import type { User } from "../../users/user.ts";
@@ -89,5 +89,5 @@ export class SignedIn implements Caller {
 
 /** The role required to execute the operation. */
 export function roleFor(code: Code): Role {
-  return table[code]!.may === "read" ? "read" : "write";
+  return operationTable[code]!.may === "read" ? "read" : "write";
 }

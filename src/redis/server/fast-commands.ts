@@ -4,7 +4,7 @@ import { invariant } from "../../base/invariant.ts";
 import { fromNow } from "../../cache/keyspace/expiry.ts";
 import { Code } from "../../cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../../cache/keyspace/result.ts";
-import { table } from "../../cache/operations/table.ts";
+import { operationTable } from "../../cache/operations/table.ts";
 import { smallIntegerAt } from "../../storage/integer.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import type { FastDecoder, OperationDecoder } from "../execution/command-definition.ts";
@@ -33,7 +33,7 @@ export class FastCommand {
     this.name = Buffer.from(name);
     this.reply = new PlainReply(name);
     this.code = code;
-    this.level = table[code]!.level ?? 0;
+    this.level = operationTable[code]!.level ?? 0;
     this.values = values ?? 0;
     this.sign = sign ?? 0;
     this.hasAmount = hasAmount === true;

@@ -84,7 +84,7 @@ describe("a newly assigned partition", () => {
   test("is retried if its replicas can't be brought up to date", async () => {
     node.host.manual.add("ready");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
-    await node.host.end("ready 0", new Error("a defect"));
+    await node.host.end("ready 0", new Error("a bug"));
     await node.runtime.advance(200);
     await node.host.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");

@@ -107,7 +107,7 @@ describe("a change is ignored", () => {
     ["by an earlier incarnation", mapOf(), { ...a, incarnation: "a0" }, change("drop", b)],
     ["by the dead", mapOf({}, [{ ...a, dead: "silent" }, b, c, d]), a, change("drop", b)],
     ["by another than the owner", mapOf(), c, change("drop", b)],
-    ["of another reign", mapOf(), a, change("drop", b, 2)],
+    ["of another ownership epoch", mapOf(), a, change("drop", b, 2)],
     ["of a partition that isn't there", mapOf(), a, { ...change("drop", b), partition: 2 }],
     ["add: it is a backup", mapOf(), a, change("add", b)],
     ["add: it is the owner", mapOf({ wanted: ["a"] }), a, change("add", a)],

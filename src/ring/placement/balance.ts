@@ -62,7 +62,7 @@ function surplusOf(
     // Giving up a partition is cheaper for a member that hasn't received its data yet.
     return owned[i]! > share ? 2 : 1;
   });
-  return count.map((rows, i) => rows - shares[i]!);
+  return count.map((owned, i) => owned - shares[i]!);
 }
 
 function isMoving({ owner, target }: Layout, partition: number): boolean {

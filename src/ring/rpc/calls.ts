@@ -29,7 +29,7 @@ export const PeerKind = {
   writes: 20,
   operations: 21,
   readLease: 22,
-  /** These two are notices. */
+  /** The next two kinds are notices, which get no reply. */
   watermarks: 23,
   readHints: 24,
   meshGreeting: 25,
@@ -103,8 +103,8 @@ export class Calls {
   async broadcast(method: string, payload: unknown, timeoutMs: number): Promise<BroadcastResult[]> {
     const nodes = this.#ring.map.members.map((member) => member.id);
     const calls = nodes.map((node) => this.call(node, method, payload, timeoutMs));
-    const settled = await Promise.allSettled(calls);
-    return settled.map((result, i) =>
+    const results = await Promise.allSettled(calls);
+    return results.map((result, i) =>
       result.status === "fulfilled"
         ? { node: nodes[i]!, ok: true, payload: result.value }
         : { node: nodes[i]!, ok: false, error: result.reason as Error },
