@@ -1,17 +1,10 @@
-/**
- * The house rules that a machine can check. Regenerate the reference pages with
- * `npx vitest run tests/tidy.test.ts -u`.
- */
+/** The project rules that can be checked automatically. */
+
 import { readdirSync, readFileSync } from "node:fs";
 import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { errorTable } from "../src/base/errors.ts";
-import { type Option, optionNames, options } from "../src/cli/args/options.ts";
-import { type LogEventEntry, logEvents } from "../src/telemetry/log-events.ts";
-import { processMetrics } from "../src/telemetry/metrics/process.ts";
-import { metricTable } from "../src/telemetry/metrics/table.ts";
-import { apiPage } from "./support/api-page.ts";
+import { logEvents } from "../src/telemetry/log-events.ts";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
@@ -148,7 +141,7 @@ test("no files import each other in a cycle, even for types", () => {
   expect(componentsOf(imports).filter(({ length }) => length > 1)).toEqual([]);
 });
 
-test("what ships imports no test and nothing outside src", () => {
+test("shipped code imports no tests and nothing outside src", () => {
   const wrong = shipped.flatMap((source) =>
     importsOf(source)
       .filter((target) => target.endsWith(".test.ts") || !target.startsWith("src/"))
@@ -157,7 +150,7 @@ test("what ships imports no test and nothing outside src", () => {
   expect(wrong).toEqual([]);
 });
 
-test("time and chance come from the runtime", () => {
+test("time and randomness come from the runtime", () => {
   const elsewhere = shipped.filter(({ path }) => path !== "src/base/runtime.ts");
   const pattern =
     /\bDate\b(?!\s*:)|\b(set|clear)(Timeout|Interval|Immediate)\b(?!\s*[(]?\s*:)|\bMath\.random\b|\bperformance\b|\bprocess\.(hrtime|uptime|nextTick)\b|\bAbortSignal\.timeout\b/;
@@ -168,18 +161,18 @@ test("time and chance come from the runtime", () => {
   expect(timers.map(({ path }) => path)).toEqual([]);
 });
 
-test("only addresses.ts puts hosts and ports together: IPv6 addresses need brackets", () => {
+test("only addresses.ts joins hosts and ports: IPv6 addresses need brackets", () => {
   const elsewhere = shipped.filter(({ path }) => path !== "src/net/addresses.ts");
   // CLUSTER NODES has none, as in Redis.
   expect(linesThatMatch(elsewhere, /host\}:\$\{(?!port\}@)/i)).toEqual([]);
 });
 
-test("only machine.ts asks the system for something that may fail while a node runs", () => {
+test("only machine.ts makes system calls that may fail while a node runs", () => {
   const elsewhere = shipped.filter(({ path }) => path !== "src/base/machine.ts");
   const questions =
     /\bprocess\.(memoryUsage|resourceUsage|cpuUsage|constrainedMemory|availableMemory|report|cwd|get(Active)?\w+)\b/;
   expect(linesThatMatch(elsewhere, questions)).toEqual([]);
-  // These do it before the node serves: a failure then is one of the start.
+  // These run before the node serves requests, so a failure only aborts startup.
   const atTheStart = [
     "src/cli/args/environment.ts",
     "src/cli/args/variable.ts",
@@ -192,7 +185,7 @@ test("only machine.ts asks the system for something that may fail while a node r
   ];
   // Each of its writes is expected to fail.
   const prepared = ["src/cli/terminal/log-sink.ts", "src/disk/node-disk.ts"];
-  // While it can't read a file it goes on with what that held last.
+  // They keep a file's previous content while it is unreadable.
   prepared.push("src/coordination/nats/credentials.ts", "src/net/tls/live-files.ts");
   // A failure is reported as one of the coordination store.
   prepared.push(
@@ -222,16 +215,16 @@ test("only machine.ts asks the system for something that may fail while a node r
   prepared.push("src/adapters/next/build-identity.ts");
   // A thread that can't be started fails one script.
   prepared.push("src/redis/scripting/runners/thread.ts", "src/redis/scripting/runners/thread-program.ts");
-  // Of os it takes a constant.
+  // It uses only a constant of `os`.
   prepared.push("src/library/lifecycle/shutdown-signals.ts");
-  // Of v8 it takes what works on bytes alone.
+  // It uses only the serializer of `v8`.
   prepared.push("src/library/encoding/serializers.ts");
   const modules = /from "(node:)?(os|fs|fs\/promises|child_process|dns|dns\/promises|v8|worker_threads)"/;
   const asking = elsewhere.filter(({ text }) => modules.test(text.replace(/^import type .*$/gm, "")));
   expect(
     asking.map(({ path }) => path).filter((path) => ![...atTheStart, ...prepared].includes(path)),
   ).toEqual([]);
-  // What is imported late needs descriptors late, and Node doesn't try again.
+  // A dynamic import fails if file descriptors have run out, and Node doesn't retry it.
   const importing = linesThatMatch(elsewhere, /\bawait import\(|[^.\w]import\([^)]*\)\.then/);
   expect(
     importing.filter(
@@ -243,10 +236,10 @@ test("only machine.ts asks the system for something that may fail while a node r
   ).toEqual([]);
 });
 
-test("only what Node documents of itself is used", () => {
+test("only documented Node APIs are used", () => {
   const scripts = ["bench", "scripts", "deploy"].flatMap((folder) => sourcesUnder(folder, /\.(mjs|js|ts)$/));
   const undocumented = [
-    // What Node's objects keep to themselves.
+    // Private members of Node's objects.
     "\\._[a-zA-Z]",
     "\\b_(handle|events|httpMessage|tickCallback|readableState|writableState)\\b",
     "\\.(latin1|utf8|ascii|hex|base64|ucs2)(Slice|Write)\\(",
@@ -257,21 +250,21 @@ test("only what Node documents of itself is used", () => {
 });
 
 test("only listening.ts opens a port: none is shared with another process", () => {
-  // A name that only this machine's processes see, to claim a folder or to answer probes, is no port.
+  // These listen on local sockets, to lock a folder or to answer presence probes.
   const local = ["src/disk/node-disk.ts", "src/coordination/folder/presence.ts"];
   const elsewhere = shipped.filter(({ path }) => !["src/net/listening.ts", ...local].includes(path));
   expect(linesThatMatch(elsewhere, /\blisten\(\s*(\{|\d|port)/)).toEqual([]);
 });
 
-test("no call takes an array of any length as its arguments", () => {
-  // Some 120,000 of them are more than the stack holds. These are known to be few.
+test("no call spreads an unbounded array into its arguments", () => {
+  // About 120,000 arguments overflow the stack. These arrays are known to be short.
   const few = /\.\.\.\(?(args|parts|before|\w+Policies|drainSources|clientAuths|peerTlsModes)\b/;
   const spread = /[\w$\])]\((?:[^()[\]{}]*,\s*)?\.\.\.(?!\w+\??:)/;
   expect(linesThatMatch(shipped, spread).filter((line) => !few.test(line))).toEqual([]);
 });
 
-test("everything has a name: no default exports", () => {
-  // But where those who import it expect one.
+test("there are no default exports", () => {
+  // unstorage drivers are default exports by convention.
   const sources = everySource.filter(({ path }) => path !== "src/adapters/unstorage.ts");
   expect(linesThatMatch(sources, /\bexport\s+default\b|\bas\s+default\b/)).toEqual([]);
 });
@@ -280,20 +273,73 @@ test("no export can be reassigned, because the bundle copies exports between chu
   expect(linesThatMatch(shipped, /^export (let|var) /)).toEqual([]);
 });
 
-test("no type is given up, no check is silenced", () => {
+test("no type error is suppressed", () => {
   // The words are put together here so that this file doesn't contain them.
   const silenced = new RegExp(`@ts-${"(ignore|nocheck)"}`);
   const found = everySource.filter(({ text }) => silenced.test(text)).map(({ path }) => path);
   expect(found).toEqual([]);
 });
 
-test("no test is left out", () => {
+/** Splits identifiers, so that a pattern for a word also finds it inside a name. */
+const wordsOf = (text: string): string => text.replace(/([a-z\d])([A-Z])/g, "$1 $2").replaceAll("_", " ");
+
+/** The glossary in `docs/architecture.md` has the terms to use instead. */
+const retiredWords =
+  /\b(door|(door)?keeper|lineage|receipt|reign|office|standing|sighting|contacts|burial|bur(y|ied|ies)|onlooker|absences|landing|piece|tidier|outlet|patience|defect|planted|near cop(y|ie))s?\b/i;
+/** These have ordinary meanings elsewhere, so they are refused only in the identifiers of the core. */
+const retiredInCore = /\b(table|row|backup(?!s)|fill(?!\()|settled|turn|evidence)s?\b/i;
+const core = /^src\/(ring|cache\/(host|partition|replica-reads|replication|routing|sync))\//;
+
+/** Released names that contain a retired word, and the files that may use them. */
+const releasedNames: readonly [name: RegExp, files: RegExp][] = [
+  // Log events, a metric and a trace attribute.
+  [/["`]defect["`]|defect-survived|door-(failed|full)|ringcache_defects_total|ringcache\.door/g, /./],
+  // A log field and metric label.
+  [/\b(doors?|defect)\b/g, /^src\/telemetry\/(log-events|metrics\/(data-metrics|process))\.ts/],
+  [/\bdoors?[:=]|line\.door/g, /client-listener|secure-port|protected|(users|descriptors|metrics)\./],
+  // Fields on the wire and on disk.
+  [/\b(lineage|settled)\b/g, /(ancestry|transfer)-wire|saved-partitions|attic-merge\.test|store-service/],
+  [/\bstanding\b/g, /reports\/cluster-(view|warnings)\.ts/],
+  [/\blastTable\b/g, /^src\/ring\//],
+  [/\brows\b/g, /map-wire/],
+  // Exports and their members.
+  [/\b(Table|Row|table|rows|errorTable)\b/g, /^src\/ring\/(index|ring|ring-options|.*released-map)\.ts/],
+  [/\bfill:/g, /sync\/transfer|cache-host/],
+];
+
+function retiredWordsIn(sources: readonly Source[], retired: RegExp): string[] {
+  return sources.flatMap(({ path, text }) =>
+    releasedNames
+      .reduce((rest, [name, files]) => (files.test(path) ? rest.replace(name, "") : rest), `${path}\n${text}`)
+      .split("\n")
+      .flatMap((line, i) => (retired.test(wordsOf(line)) ? [`${path}:${i}: ${line.trim()}`] : [])),
+  );
+}
+
+test("retired words appear only in released names", () => {
+  expect(retiredWordsIn([{ path: "src/door.ts", text: "endReign()" }], retiredWords)).toHaveLength(2);
+  const sources = ["src", "tests", "bench", "scripts"]
+    .flatMap((folder) => sourcesUnder(folder, /\.(ts|mjs|js)$/))
+    .filter(({ path }) => path !== "tests/tidy.test.ts");
+  expect(retiredWordsIn(sources, retiredWords)).toEqual([]);
+});
+
+test("identifiers in the core use the glossary's terms", () => {
+  // Promises, lookup tables and message texts.
+  const ordinary = /\b(allSettled|settledWithin|crcTable|operationTable)\b|`.*`/g;
+  const code = shipped
+    .filter(({ path }) => core.test(path))
+    .map(({ path, text }) => ({ path, text: codeOf(text).replace(ordinary, "") }));
+  expect(retiredWordsIn(code, retiredInCore)).toEqual([]);
+});
+
+test("no test is skipped or focused", () => {
   const pattern =
     /\b(test|it|describe|suite|bench)(\.\w+)*\.(only|skip|todo|skipIf|runIf|fails)\b|\bx(it|describe)\(/;
   expect(linesThatMatch(tests, pattern)).toEqual([]);
 });
 
-test("no path of somebody's machine", () => {
+test("no file contains a machine-specific path", () => {
   const pattern = new RegExp(`(^|[\\s"'\`(=:])/${"(work|home|root|Users|mnt)"}/`);
   const files = [
     ...["src", "tests", "scripts", "docs", "bench", ".ci"].flatMap((folder) => {
@@ -315,179 +361,12 @@ test("no path of somebody's machine", () => {
   expect(found).toEqual([]);
 });
 
-const generatedFrom = (source: string): string =>
-  `This page is generated from \`${source}\` by \`npx vitest run tests/tidy.test.ts -u\`.`;
-
-test("docs/errors.md is the table of errors", async () => {
-  const rows = Object.entries(errorTable).map(
-    ([code, { status, meaning }]) => `| \`${code}\` | ${status} | ${meaning} |`,
-  );
-  const page = [
-    "# Errors",
-    "",
-    "Every error has a stable `code`. In the library it is a `RingcacheError` with `code`, `message`, `outcome` and,",
-    'where there is one, `cause`. Over HTTP it is `{"error":{"code","message"}}` with the status below.',
-    "`outcome` is `none` if the operation did not take effect and never will, `unknown` if it may have or still may.",
-    "",
-    generatedFrom("src/base/errors.ts"),
-    "",
-    "| code | HTTP status | meaning |",
-    "|---|---|---|",
-    ...rows,
-    "",
-  ].join("\n");
-  await expect(page).toMatchFileSnapshot("../docs/errors.md");
-});
-
-test("every event of the log is in its table, and every one there is logged", () => {
-  // That name, level and fields of a call are those of the table is the compiler's to check.
+test("the logged events are exactly those in the event table", () => {
+  // The compiler checks each call's level and fields against the table.
   const logged = shipped
     .filter(({ path }) => path !== "src/telemetry/log-events.ts")
     .flatMap(({ text }) => [...text.matchAll(/\bevent: "([a-z-]+)"/g)].map((match) => match[1]!));
   expect([...new Set(logged)].sort()).toEqual(Object.keys(logEvents).sort());
-});
-
-test("docs/logs.md is the table of log events", async () => {
-  const rows = Object.entries(logEvents).map(([event, entry]) => {
-    const { level, fields, meaning }: LogEventEntry = entry;
-    const described = Object.entries(fields).map(([name, what]) => `\`${name.replace("?", "")}\`: ${what}`);
-    return `| \`${event}\` | ${level} | ${described.join("; ")} | ${meaning} |`.replaceAll("|  |", "| |");
-  });
-  const page = [
-    "# Logs",
-    "",
-    "A node writes one line per event to stdout, as JSON or, on a terminal or with `--log-format human`, as text. Normal",
-    "requests and connections are not logged. `--log-level` sets the minimum level; `silent` disables logging.",
-    "",
-    "```json",
-    '{"level":"warn","time":"2026-11-27T20:15:04.482Z","node":"node-1","event":"node-died","member":"node-3","proof":"process","msg":"node-3 is dead: its process is gone"}',
-    "```",
-    "",
-    "Every line has `level`, `time` (UTC, with milliseconds), `event` and `msg`. All but process-wide events also have `node`.",
-    "Event names and fields are stable, although more may be added. The text in `msg` may change. Logs never contain keys,",
-    "values or passwords. A field named `error` holds a message; `err` holds `type`, `message` and `stack`.",
-    "",
-    "Logging never blocks a node. If output cannot be written (a full disk, a stalled reader), up to 256 KiB is buffered.",
-    "Further lines are dropped and counted in `ringcache_log_dropped_total`, and `log-dropped` is logged when output resumes.",
-    "",
-    "The library sends the same events to the logger in its `log` option, and logs nothing without one.",
-    "",
-    "Alert on `partitions-lost`, `partitions-orphaned` and `copy-missing`, which mean that data is lost or unavailable, and on",
-    "`drain-incomplete`, `isolated`, `fenced`, `nats-closed`, `defect` and `defect-survived`. An occasional `…-retry` or",
-    "`…-unanswered` event is harmless; investigate if they repeat.",
-    "",
-    generatedFrom("src/telemetry/log-events.ts"),
-    "",
-    "| event | level | fields | meaning |",
-    "|---|---|---|---|",
-    ...rows,
-    "",
-  ].join("\n");
-  await expect(page).toMatchFileSnapshot("../docs/logs.md");
-});
-
-/** One row of the page: what the option is, and how its value is written. */
-function optionRow(name: string, option: Option<unknown>): string {
-  const { kind, env, commands, description, defaultIn = {} } = option;
-  const preset = (text: string): string => (text === "" || kind.placeholder === "" ? "" : `\`${text}\``);
-  const presets = [
-    preset(option.default),
-    ...Object.entries(defaultIn).map(([command, text]) => `${preset(text)} in \`${command}\``),
-  ].join(", ");
-  const cells = [
-    `\`--${name}\``,
-    description,
-    presets,
-    kind.bound,
-    kind.unit,
-    env === undefined ? "" : `\`${env}\``,
-    commands.map((command) => `\`${command}\``).join(" "),
-  ];
-  return `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`.replaceAll("|  |", "| |");
-}
-
-test("docs/options.md is the table of options", async () => {
-  const page = [
-    "# Options",
-    "",
-    "Write an option as `--name VALUE` or `--name=VALUE`, with one dash or two. If an option is repeated, the last value wins.",
-    "The command line overrides environment variables, and an empty variable counts as unset. Everything after `--` is a",
-    "positional argument.",
-    "",
-    "| value | examples | notes |",
-    "|---|---|---|",
-    "| size | `512mb`, `512M`, `512Mi`, `1 GiB`, `1.5g`, `1073741824`, `50%` | Every unit is a power of 1024. A plain number is bytes. |",
-    "| duration | `500ms`, `1.5s`, `5 min`, `1m30s`, `1h`, `7 days` | Needs a unit, except in `--ttl`, where a plain number is seconds. `1M` is refused as ambiguous. |",
-    "| boolean | `true`, `1`, `yes`, `on`; `false`, `0`, `no`, `off` | On the command line: `--insecure` or `--insecure=false`. |",
-    "| choice | `info`, `INFO` | Redis's `allkeys-lru`, `noeviction` and, for `--fsync`, `no` are accepted too. |",
-    "",
-    "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",
-    "trailing line break is removed. An unknown `RINGCACHE_` variable causes a warning on stderr.",
-    "",
-    "**Files of `node --env-file`** are read a second time, to restore settings that Node's parser drops. A line that is not",
-    "`NAME=VALUE`, or a value that a quote or an unquoted `#` cuts short, causes a warning.",
-    "",
-    "**Text files** may be UTF-8 or, with a byte order mark, UTF-16, and may have CRLF line endings. An empty password file",
-    "is rejected.",
-    "",
-    "**Passwords** belong in environment variables or files, because the process list shows the command line until the",
-    "program has started. To use a file, such as a Docker or Kubernetes secret, append `_FILE` to the variable name:",
-    "`RINGCACHE_NATS_FILE` names a file that contains the value of `RINGCACHE_NATS`. Errors, logs and reports never show",
-    "passwords.",
-    "",
-    "**Exit codes** are 2 for a usage error and 1 if the command fails, for example because a port is in use or the store is",
-    "unreachable. The reason is printed on stderr.",
-    "",
-    generatedFrom("src/cli/args/options.ts"),
-    "",
-    "| option | description | default | valid values | unit | environment | commands |",
-    "|---|---|---|---|---|---|---|",
-    ...optionNames.map((name) => optionRow(name, options[name])),
-    "",
-  ].join("\n");
-  await expect(page).toMatchFileSnapshot("../docs/options.md");
-});
-
-test("docs/metrics.md is the table of metrics", async () => {
-  const cell = (words: string): string => words.replaceAll("|", "\\|");
-  const head = ["| metric | labels | description | advice |", "|---|---|---|---|"];
-  const chapters = Object.entries(metricTable).flatMap(([chapter, rows]) => [
-    `## ${chapter}`,
-    "",
-    ...head,
-    ...rows.map(({ name, type, labels, help, advice }) => {
-      const names = labels.map((label) => `\`${label}\``).join(" ");
-      return `| \`${name}\` (${type}) | ${names} | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |");
-    }),
-    "",
-  ]);
-  const ofProcess = Object.entries(processMetrics).map(([name, { help, advice }]) =>
-    `| \`${name}\` | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |"),
-  );
-  const page = [
-    "# Metrics",
-    "",
-    "Every node serves these metrics in the Prometheus text format at `GET /metrics`. Labels never contain keys or client",
-    "addresses. For alerts and dashboards, see [Monitoring](monitoring.md).",
-    "",
-    generatedFrom("src/telemetry/metrics/"),
-    "",
-    ...chapters,
-    "## Process",
-    "",
-    "These metrics come from prom-client. There is one set per process, even if it runs several nodes, as `ringcache dev`",
-    "does. Event loop lag and garbage collection are measured from the first scrape. Some metrics exist only on Linux.",
-    "",
-    "| metric | description | advice |",
-    "|---|---|---|",
-    ...ofProcess,
-    "",
-  ].join("\n");
-  await expect(page).toMatchFileSnapshot("../docs/metrics.md");
-});
-
-test("docs/api.md is what the library's types say", async () => {
-  await expect(apiPage(root)).toMatchFileSnapshot("../docs/api.md");
 });
 
 test("docs/dependencies.md gives the reason for every dependency, and for no other", () => {

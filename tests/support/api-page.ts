@@ -94,7 +94,7 @@ export function apiPage(root: string): string {
     "Import these declarations from `ringcache`. `createCache`, `Cache` and their main options come first; the rest is in",
     "alphabetical order. See the [library guide](library.md) for concepts and the [recipes](recipes.md) for examples.",
     "",
-    "This page is generated from the type declarations by `npm run build && npx vitest run tests/tidy.test.ts -u`.",
+    "This page is generated from the type declarations by `npm run build && npx vitest run tests/reference-pages.test.ts -u`.",
     "",
     ...chapters,
   ].join("\n");
