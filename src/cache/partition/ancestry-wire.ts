@@ -1,6 +1,6 @@
 /** An ancestor as JSON, in checkpoints, attic files and peer messages. These formats fix the field names. */
 import type { Position } from "../../ring/partition-map/position.ts";
-import type { Ancestor } from "./ancestry.ts";
+import type { Ancestor, ReplicaPosition } from "./ancestry.ts";
 
 export interface WireAncestor extends Position {
   /** The replication ID. */
@@ -9,8 +9,17 @@ export interface WireAncestor extends Position {
   readonly settled: number;
 }
 
-export function ancestorToWire({ replicationId, epoch, lsn, committedLsn }: Ancestor): WireAncestor {
-  return { lineage: replicationId, epoch, lsn, settled: committedLsn };
+/** Attic file names are a hash of this, so the order of the fields is fixed too. */
+export function positionToWire({
+  replicationId,
+  epoch,
+  lsn,
+}: ReplicaPosition): Omit<WireAncestor, "settled"> {
+  return { lineage: replicationId, epoch, lsn };
+}
+
+export function ancestorToWire(ancestor: Ancestor): WireAncestor {
+  return { ...positionToWire(ancestor), settled: ancestor.committedLsn };
 }
 
 export function ancestorFromWire(wire: WireAncestor): Ancestor {

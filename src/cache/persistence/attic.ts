@@ -2,6 +2,7 @@
  * Keeps replicas that can't be served but may hold the only trace of acknowledged writes. They become backup
  * files in `attic/`, which only the operator restores or deletes.
  */
+
 import { createHash } from "node:crypto";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -13,6 +14,7 @@ import { type JournalFile, journalPath } from "../../disk/journal-reader.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { type ExportMetadata, freeInvalidated, imagesOf } from "../exports/exported-partition.ts";
 import { originOf } from "../exports/origin.ts";
+import { positionToWire } from "../partition/ancestry-wire.ts";
 import { positionOf } from "../partition/partition.ts";
 import type { Replica } from "../sync/replica.ts";
 
@@ -211,6 +213,6 @@ export class Attic {
 
 /** Derived from the positions, so that repeating the move after a crash writes the same file. */
 function idOf(replicas: ReplicaList): string {
-  const positions = replicas.map(([partition, replica]) => [partition, positionOf(replica)]);
+  const positions = replicas.map(([partition, replica]) => [partition, positionToWire(positionOf(replica))]);
   return createHash("sha256").update(JSON.stringify(positions)).digest("hex").slice(0, 16);
 }
