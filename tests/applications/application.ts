@@ -21,7 +21,7 @@ export async function startApplication(
   onTestFinished(() => program.kill().then(() => {}));
   const origin = await program.until(
     () => /http:\/\/[\d.]+:\d+/.exec(program.stdout)?.[0],
-    "it listens",
+    "the application is listening",
     90_000,
   );
   return { program, origin, ask: async (path) => await (await fetch(`${origin}/${path}`)).json() };

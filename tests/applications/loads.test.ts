@@ -20,7 +20,9 @@ test("in three processes no load returns a value from before a finished forced r
   onTestFinished(() => Promise.all(programs.map((program) => program.kill())).then(() => {}));
   const lines = (index: number) =>
     Promise.all(
-      programs.map((one) => one.until(() => one.stdout.split("\n").slice(0, -1)[index], "a line", 120_000)),
+      programs.map((one) =>
+        one.until(() => one.stdout.split("\n").slice(0, -1)[index], "the loader prints a line", 120_000),
+      ),
     );
   await lines(0);
   for (const program of programs) program.send("go");

@@ -114,7 +114,11 @@ test("without a cluster, the dashboard says what it waits for, then serves one t
   expect((await impatient.exited).code).toBe(1);
   expect(impatient.stderr).toMatch(hint);
   const waiting = dashboard("--platform", "later");
-  await waiting.until(() => hint.exec(waiting.stdout) ?? undefined, "it says what it waits for", 30_000);
+  await waiting.until(
+    () => hint.exec(waiting.stdout) ?? undefined,
+    "the dashboard reports what it is waiting for",
+    30_000,
+  );
   const first = await application({ platform: "later", node: "first", partitions: 8 });
   const { page } = await visit(await waiting.url());
   await page.locator('.badge[data-node="first"]').waitFor();

@@ -45,7 +45,11 @@ beforeAll(async () => {
     "--users",
     file,
   ]);
-  const started = dev.until(() => dev.stdout.includes("Ctrl-C stops it") || undefined, "it serves", 30_000);
+  const started = dev.until(
+    () => dev.stdout.includes("Ctrl-C stops it") || undefined,
+    "the server is ready",
+    30_000,
+  );
   [browser] = await Promise.all([launchBrowser(), started]);
   url = /http:\/\/127\.0\.0\.1:\d+/.exec(dev.stdout)![0];
   redis = new Redis(/redis:\/\/127\.0\.0\.1:\d+/.exec(dev.stdout)![0], {

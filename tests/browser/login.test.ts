@@ -25,7 +25,7 @@ beforeAll(async () => {
     dev.stdout.includes("Ctrl-C stops it")
       ? dev.stdout.match(/http:\/\/127\.0\.0\.1:\d+(?=\n)/g)!
       : undefined;
-  [urls, browser] = await Promise.all([dev.until(find, "it serves", 30_000), launchBrowser()]);
+  [urls, browser] = await Promise.all([dev.until(find, "the server is ready", 30_000), launchBrowser()]);
 });
 afterAll(async () => {
   await browser?.close();

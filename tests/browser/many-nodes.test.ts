@@ -62,7 +62,7 @@ beforeAll(async () => {
     members.length === count &&
     members.every((member) => member.partitions >= Math.floor(partitions / count)) &&
     unsettled_partitions === 0;
-  await eventually(async () => service.status(), isWhole, "every node has its share", 240_000);
+  await eventually(async () => service.status(), isWhole, "every node owns its share of partitions", 240_000);
   // Imported from dist, because the build copies the page's libraries there.
   const built = new URL("../../dist/dashboard/pages.js", import.meta.url).href;
   const { dashboardPages }: typeof import("../../src/dashboard/pages.ts") = await import(built);

@@ -25,7 +25,7 @@ beforeAll(async () => {
   ]);
   const find = (): string | undefined => /The dashboard: (http:\S+)/.exec(dev.stdout)?.[1];
   [url, browser] = await Promise.all([
-    dev.until(find, "it says where the dashboard is", 30_000),
+    dev.until(find, "the dashboard URL is printed", 30_000),
     launchBrowser(),
   ]);
 });
@@ -231,7 +231,7 @@ test("with persistence, the dashboard shows disk usage and which nodes have each
   ]);
   try {
     const find = (): string | undefined => /The dashboard: (http:\S+)/.exec(kept.stdout)?.[1];
-    const address = await kept.until(find, "it says where the dashboard is", 30_000);
+    const address = await kept.until(find, "the dashboard URL is printed", 30_000);
     const watched = await openPage(browser, address);
     const { page, problems } = watched;
     await expect.poll(() => page.locator("#disks").textContent()).toBe("64 partitions on 2 disks");

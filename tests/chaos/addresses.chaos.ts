@@ -49,8 +49,8 @@ async function expectAll(...nodes: NodeProcess[]): Promise<void> {
 }
 
 const surroundings: readonly (readonly [string, NetworkOptions])[] = [
-  ["each machine has Docker's bridge before its network", { bridge: "docker0" }],
-  ["machines have addresses of IPv6 only", { ipv6: true }],
+  ["each machine lists Docker's bridge as its first interface", { bridge: "docker0" }],
+  ["machines have only IPv6 addresses", { ipv6: true }],
 ];
 
 for (const [title, options] of surroundings) {

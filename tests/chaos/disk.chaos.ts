@@ -105,11 +105,11 @@ test("one full disk of three blocks only writes to its partitions, allows reads 
   await eventually(
     () => two.status(),
     ({ warnings }) => warnings.length === 0,
-    "the disk has room again",
+    "the disk has free space again",
     60_000,
   );
   // The other nodes learn of it slightly later.
-  await eventually(tried, ({ length }) => length === 0, "everything is taken again");
+  await eventually(tried, ({ length }) => length === 0, "all writes are accepted again");
   const { entries, backup_entries: replicaEntries } = await two.stats();
   await two.kill();
   const back = await cluster.start("node-2", { args: small });
@@ -147,7 +147,7 @@ test("a node refuses another process's or node's data folder, and reports NOT_RE
   const { error } = await eventually(
     ready,
     (body) => body.error?.message.includes(" left") === true,
-    "it says how long it takes",
+    "the node reports the remaining load time",
     60_000,
   );
   expect(error).toMatchObject({
@@ -309,7 +309,7 @@ test("with --disk-error go-on, a node whose disk fails keeps serving from memory
   await eventually(
     () => node.status(),
     (status) => status.on_disks === undefined,
-    "nobody counts on that disk any more",
+    "no partition depends on that disk any more",
   );
 });
 

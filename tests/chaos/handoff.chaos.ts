@@ -13,7 +13,7 @@ async function joining(stage: Stage): Promise<NodeProcess> {
   await eventually(
     () => stage.nodes[0]!.status(),
     (status) => status.moving_partitions > 0 && status.members.some(({ id }) => id === fourth.id),
-    "partitions are on the move",
+    "partitions are moving",
   );
   return fourth;
 }

@@ -18,18 +18,18 @@ test.each<[string, Operation[], (string | undefined)[]]>([
   ["never written", [], [undefined]],
   ["only read", [get("x", 1, 2)], [undefined]],
   ["one write", [set("a", 1, 2)], ["a"]],
-  ["the last of two", [set("a", 1, 2), set("b", 3, 4)], ["b"]],
+  ["two sequential writes", [set("a", 1, 2), set("b", 3, 4)], ["b"]],
   ["a delete after a write", [set("a", 1, 2), remove(3, 4)], [undefined]],
-  ["two at once", [set("a", 1, 4), set("b", 3, 5)], ["a", "b"]],
-  ["two at once, the earlier call ends later", [set("a", 1, 9), set("b", 3, 5)], ["a", "b"]],
+  ["two concurrent writes", [set("a", 1, 4), set("b", 3, 5)], ["a", "b"]],
+  ["two concurrent writes, of which the first completes last", [set("a", 1, 9), set("b", 3, 5)], ["a", "b"]],
   [
-    "three, the first over before the last began",
+    "three writes, of which the first completes before the last starts",
     [set("a", 1, 2), set("b", 1, 5), set("c", 3, 6)],
     ["b", "c"],
   ],
-  ["an unknown one long before", [set("a", 1), set("b", 3, 4)], ["a", "b"]],
-  ["only an unknown one", [set("a", 1)], ["a", undefined]],
-  ["a read that came later", [set("a", 1, 2), get("a", 3, 4)], ["a"]],
+  ["an earlier write with an unknown outcome", [set("a", 1), set("b", 3, 4)], ["a", "b"]],
+  ["only a write with an unknown outcome", [set("a", 1)], ["a", undefined]],
+  ["a read after the write", [set("a", 1, 2), get("a", 3, 4)], ["a"]],
 ])("admissible final values of a key: %s", (_, history, expected) => {
   expect([...admissible(history)].sort()).toEqual([...expected].sort());
 });

@@ -63,7 +63,7 @@ logfile=""
       writeFileSync(this.#commands, "lazyfs::clear-cache\n");
       const { buffer, bytesRead } = await answers.read(Buffer.alloc(100), 0, 100, null);
       const answer = buffer.toString("latin1", 0, bytesRead);
-      if (!answer.includes("finished::clear-cache")) throw new Error(`LazyFS says ${answer}`);
+      if (!answer.includes("finished::clear-cache")) throw new Error(`LazyFS replied ${answer}`);
     } finally {
       await answers.close();
     }

@@ -71,19 +71,19 @@ const cases: readonly Case[] = [
     begin: (network, victim) => cut(network, [victim, "nats"], ["nats", victim]),
   },
   {
-    title: "a node's peers don't hear it, but it hears them",
+    title: "packets from a node to its peers are dropped",
     begin: (network, victim, peers) => cut(network, ...peers.map((peer) => [victim, peer] as const)),
   },
   {
-    title: "a node doesn't hear its peers, but they hear it",
+    title: "packets to a node from its peers are dropped",
     begin: (network, victim, peers) => cut(network, ...peers.map((peer) => [peer, victim] as const)),
   },
   {
-    title: "a firewall rejects what a node's peers send to it",
+    title: "a firewall rejects traffic to a node from its peers",
     begin: (network, victim, peers) => reject(network, victim, peers),
   },
   {
-    title: "a firewall rejects all that is sent to a node, by NATS too",
+    title: "a firewall rejects all traffic to a node, including from NATS",
     begin: (network, victim, peers) => reject(network, victim, [...peers, "nats"]),
   },
 ];
@@ -153,7 +153,7 @@ test.concurrent("two nodes that can't reach each other keep serving and replicat
       eventually(
         () => third.status(),
         isWhole,
-        "no copy is missing, though two can't make any for each other",
+        "no replica is missing, although two nodes can't replicate to each other",
       ),
     ]);
     end();

@@ -11,8 +11,8 @@ const unusedMacAddress = "02:00:5e:00:53:99";
 
 /** Why network namespaces are unavailable here, or undefined if they work. */
 export function whyNoNetwork(): string | undefined {
-  if (process.platform !== "linux") return `network namespaces are Linux's; this is ${process.platform}`;
-  if (process.getuid?.() !== 0) return "making network namespaces needs root";
+  if (process.platform !== "linux") return `network namespaces need Linux; this is ${process.platform}`;
+  if (process.getuid?.() !== 0) return "creating network namespaces needs root";
   const version = spawnSync("ip", ["-V"], { encoding: "utf8" });
   if (version.error !== undefined) return "there is no `ip` (Debian's package iproute2)";
   try {

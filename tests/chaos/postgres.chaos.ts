@@ -64,7 +64,7 @@ async function killOne(stage: Stage): Promise<{ survivors: NodeProcess[]; proof:
 
 test.concurrent("no node is declared dead when PostgreSQL restarts, crashes or freezes", async () => {
   const server = await startPostgresStore();
-  await scenario("restarts, a crash and a standstill", server, async (stage) => {
+  await scenario("restarts, a crash and a freeze", server, async (stage) => {
     await server.restart();
     await expectStatus(stage, "connected");
     await server.kill();

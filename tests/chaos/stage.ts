@@ -106,7 +106,7 @@ export class Stage {
     const { coordinator } = await eventually(
       () => this.endpoints[0]!.node.status(),
       (status) => this.endpoints.some((endpoint) => endpoint.id === status.coordinator),
-      "one of the nodes coordinates",
+      "a coordinator is elected",
     );
     return this.endpoints.find((endpoint) => endpoint.id === coordinator)!;
   }
@@ -175,7 +175,7 @@ export class Stage {
       `${suite}: ${title}: ${load.operations} operations, ${load.errors.length} errors` +
         `${besides.length > 0 ? ` (besides ${besides.join(", ")})` : ""}, ${lost.length} lost, ` +
         `${verdict.ok ? "linearizable" : "NOT LINEARIZABLE"}, longest gap ${Math.round(gap.ms)} ms ` +
-        `(partition ${gap.partition}; ${Math.round(usual.ms)} ms without a fault), whole again after ${Math.round(restoredMs)} ms`,
+        `(partition ${gap.partition}; ${Math.round(usual.ms)} ms without a fault), recovered after ${Math.round(restoredMs)} ms`,
     );
     expect(lost.slice(0, 10)).toEqual([]);
     expect(describeVerdict(verdict)).toBe("linearizable");
@@ -197,7 +197,7 @@ export class Stage {
       spread(status.members.map((member) => member.partitions)) <= 1 &&
       spread(status.members.map((member) => member.backups)) <= 1;
     for (const node of nodes)
-      await eventually(() => node.status(), isWhole, `${node.id} sees all copies`, restoredMsMax);
+      await eventually(() => node.status(), isWhole, `${node.id} reports no missing replicas`, restoredMsMax);
     await settled(nodes, restoredMsMax);
   }
 

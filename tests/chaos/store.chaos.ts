@@ -21,7 +21,7 @@ async function expectDisconnected(stage: Stage): Promise<void> {
     await eventually(
       () => node.status(),
       (status) => status.coordination === "disconnected",
-      `${node.id} notices that the store is away`,
+      `${node.id} detects the store outage`,
     );
   }
 }
@@ -49,7 +49,7 @@ test.concurrent("clients don't notice when NATS freezes", async () => {
 test.concurrent.each(backends)(
   "clients don't notice an outage of the coordination store: $name",
   async ({ name, start }) => {
-    await onStage({ title: `the store is away: ${name}`, thinkMs, gapMsMax, store: start }, async (stage) => {
+    await onStage({ title: `store outage: ${name}`, thinkMs, gapMsMax, store: start }, async (stage) => {
       await stage.store.terminate();
       await Promise.all([pause(awayMs), expectDisconnected(stage)]);
       await stage.store.restart();
@@ -70,7 +70,7 @@ test.each(backends)("the store fails and comes back without its data: $name", as
     await eventually(
       () => first!.status(),
       (status) => status.epoch > epoch && status.coordination === "connected",
-      "the table is written back with a higher epoch",
+      "the partition map is restored with a higher epoch",
     );
     await expectNobodyDead(stage);
     // A join proves that the restored map can be updated.

@@ -206,7 +206,7 @@ export function coordinationContract(
         }
       });
 
-      itWithTtl("collects entries after the bucket's TTL, and lets them be created again", async () => {
+      itWithTtl("expires entries after the bucket's TTL, and lets them be created again", async () => {
         const short = await one.openBucket(`contract-${serial}-ttl`, { ttlMs: 300 });
         const first = written(await short.create("a", bytes("1")));
         expect(await short.create("a", bytes("2"))).toEqual({ written: false });
@@ -217,7 +217,7 @@ export function coordinationContract(
         expect(text((await short.get("a"))?.value)).toBe("3");
       });
 
-      itWithTtl("starts an entry's TTL anew with every write", async () => {
+      itWithTtl("resets an entry's TTL on every write", async () => {
         const short = await one.openBucket(`contract-${serial}-ttl`, { ttlMs: 1_000 });
         let revision = written(await short.create("a", bytes("1")));
         written(await short.create("still", bytes("1")));
@@ -307,14 +307,14 @@ export function coordinationContract(
         expect(later.events).toEqual(["b=1", "current", "c=1"]);
       });
 
-      itWithTtl("tells one who comes later nothing of what is too old by then", async () => {
+      itWithTtl("doesn't deliver expired entries to a new watch", async () => {
         const [mine, theirs] = await Promise.all(
           [one, two].map((each) => each.openBucket(`contract-${serial}-ttl`, { ttlMs: 200 })),
         );
         const first = await new Recorder(theirs!).isCurrent();
         await mine!.create("a", bytes("1"));
         await first.sees("a=1");
-        await until(async () => (await mine!.get("a")) === undefined, "the entry is collected");
+        await until(async () => (await mine!.get("a")) === undefined, "the entry expires");
         const later = await new Recorder(theirs!).isCurrent();
         // Some servers leave a delete marker for an expired entry.
         expect(later.events.filter((event) => event !== "a=-")).toEqual(["current"]);
@@ -395,7 +395,7 @@ export function coordinationContract(
         await until(async () => {
           if (!seen.events.includes("lost")) await bucket.update("a", bytes("2"), revision).catch(() => {});
           return seen.events.includes("lost");
-        }, "the loss is told");
+        }, "the data loss is reported");
         written(await bucket.create("a", bytes("3")));
         seen.watch.resume();
         await seen.sees("a=3");
@@ -457,7 +457,10 @@ export function coordinationContract(
           const witness = new Recorder(bucket);
           await witness.isCurrent();
           await setup.destroyBucket(bucket.name);
-          await until(() => seen.events.filter((event) => event === "lost").length === round, "told again");
+          await until(
+            () => seen.events.filter((event) => event === "lost").length === round,
+            "the data loss is reported again",
+          );
           await witness.sees("lost");
           witness.watch.stop();
         }
@@ -479,9 +482,9 @@ export function coordinationContract(
         channels[1]!.send(bytes("from two"));
         await until(
           () => heard[1]!.at(-1) === large && heard[2]!.includes(large) && heard[0]!.length > 0,
-          "all is heard",
+          "all messages are received",
         );
-        await until(() => heard[2]!.includes("from two"), "the second is heard");
+        await until(() => heard[2]!.includes("from two"), "the second sender's message is received");
         const others = (i: number) => heard[i]!.filter((one) => one !== "from two");
         expect(heard[0]).toEqual(["from two"]);
         expect(others(1)).toEqual(["a", "", "b", large]);
@@ -502,7 +505,7 @@ export function coordinationContract(
           first.send(bytes("unheard"));
           second.send(bytes("heard"));
           return heard.length > 0;
-        }, "the second is heard");
+        }, "the second sender's message is received");
         expect(new Set(heard)).toEqual(new Set(["second heard"]));
         expect(() => first.send(Buffer.alloc(channelMessageBytesMax + 1))).toThrow(/at most/);
         await one.close();
@@ -517,7 +520,7 @@ export function coordinationContract(
           await new Promise((resolve) => setImmediate(resolve));
       };
 
-      itWithPresence("is who answers under the name, until it ends that", async () => {
+      itWithPresence("reports a name as present only while a client responds to it", async () => {
         const name = `somebody-${serial}`;
         expect(await two.seek(name, 5_000)).toBe("absent");
         const end = one.answerAs(name);
@@ -528,15 +531,18 @@ export function coordinationContract(
         await seen(name, "absent");
       });
 
-      itWithPresence("isn't who has closed, and who has closed can't say", async () => {
-        const name = `closing-${serial}`;
-        one.answerAs(name);
-        await seen(name, "present");
-        await one.close();
-        await seen(name, "absent");
-        expect(await one.seek(name, 1_000)).toBe("unknown");
-        expect(() => one.answerAs(name)()).not.toThrow();
-      });
+      itWithPresence(
+        "reports a closed client as absent, and a closed client can't check presence",
+        async () => {
+          const name = `closing-${serial}`;
+          one.answerAs(name);
+          await seen(name, "present");
+          await one.close();
+          await seen(name, "absent");
+          expect(await one.seek(name, 1_000)).toBe("unknown");
+          expect(() => one.answerAs(name)()).not.toThrow();
+        },
+      );
 
       it("reports one shared server as the vantage point, and a local address that reaches it", async () => {
         expect(two.vantage).toEqual(one.vantage);

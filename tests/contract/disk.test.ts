@@ -7,7 +7,7 @@ import { Random } from "../simulation/random.ts";
 import { SimDisk } from "../simulation/sim-disk.ts";
 import { diskContract } from "./disk.ts";
 
-diskContract("the operating system's", async () => {
+diskContract("the real file system", async () => {
   const folder = await mkdtemp(join(tmpdir(), "ringcache-disk-"));
   return {
     mount: async () => new NodeDisk(folder),

@@ -249,7 +249,7 @@ describe("a server that", () => {
     await pausing.pause();
     const timeout = { code: "COORDINATION_TIMEOUT" };
     await expect(bucket.create("a", bytes("1"))).rejects.toMatchObject({ ...timeout, outcome: "unknown" });
-    await until(() => coordination.status === "disconnected", "the silence is noticed");
+    await until(() => coordination.status === "disconnected", "the unresponsive server is detected");
     await expect(bucket.create("b", bytes("1"))).rejects.toMatchObject({ ...timeout, outcome: "none" });
     expect(await coordination.seek("anybody", 1_000)).toBe("unknown");
     pausing.resume();

@@ -254,11 +254,11 @@ function forbidden(pod: {
     "secret",
   ];
   const rules: Record<string, boolean> = {
-    "the host's namespaces": ["hostNetwork", "hostPID", "hostIPC"].some((name) => pod[name] === true),
-    "volumes of the host": pod.volumes.some((volume) => !allowedVolumes.some((kind) => kind in volume)),
-    "ports of the host": pod.containers.some(({ ports }) => ports.some((port) => "hostPort" in port)),
+    "host namespaces": ["hostNetwork", "hostPID", "hostIPC"].some((name) => pod[name] === true),
+    "host volumes": pod.volumes.some((volume) => !allowedVolumes.some((kind) => kind in volume)),
+    "host ports": pod.containers.some(({ ports }) => ports.some((port) => "hostPort" in port)),
     root: pod.securityContext.runAsNonRoot !== true || pod.securityContext.runAsUser === 0,
-    "system calls without a filter": pod.securityContext.seccompProfile?.type !== "RuntimeDefault",
+    "no seccomp profile": pod.securityContext.seccompProfile?.type !== "RuntimeDefault",
     privileges: pod.containers.some(
       ({ securityContext: { privileged, allowPrivilegeEscalation } }) =>
         privileged === true || allowPrivilegeEscalation !== false,

@@ -1,4 +1,4 @@
-# What fires each alert, and that a healthy cluster fires none; `promtool test rules` runs it.
+# Checks that each alert fires, and that none fires for a healthy cluster. Run with `promtool test rules`.
 rule_files:
   - ../../deploy/prometheus/ringcache.rules.yml
 evaluation_interval: 10s
@@ -50,7 +50,7 @@ tests:
     promql_expr_test:
       - { expr: "ALERTS", eval_time: 20m, exp_samples: [] }
 
-  - name: what is lost or can't be carried out
+  - name: data loss and failed operations
     interval: 10s
     input_series:
       - { series: 'ringcache_partitions_lost_total{instance="a"}', values: "0x6 21x120" }
@@ -86,7 +86,7 @@ tests:
               summary: "a took over partitions without their entries"
               description: "About 21 partitions restarted empty: more nodes failed at once than there are replicas."
 
-  - name: what a node has lost before it was first scraped
+  - name: data loss before a node's first scrape
     interval: 10s
     input_series:
       - { series: 'ringcache_partitions_lost_total{instance="a"}', values: "21x180" }
@@ -97,7 +97,7 @@ tests:
           - { labels: 'ALERTS{alertname="RingcachePartitionsLost",alertstate="firing",instance="a",severity="critical"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: [] }
 
-  - name: what one more failure could make worse
+  - name: a degraded cluster
     interval: 10s
     input_series:
       - { series: 'ringcache_coordination_connected{instance="a"}', values: "1x6 0x240" }
@@ -169,7 +169,7 @@ tests:
           - { labels: '{alertname="RingcacheCertificateExpiring",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheWarnings",severity="warning"}', value: 1 }
 
-  - name: what is good to know
+  - name: informational alerts
     interval: 10s
     input_series:
       - { series: 'ringcache_failovers_total{instance="a"}', values: "0x100 21x20" }

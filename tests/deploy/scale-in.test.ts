@@ -155,7 +155,7 @@ test("scale-in.sh refuses to remove the only pod of the second zone; drain and r
 });
 
 test.each([
-  { where: "in all", zones: ["", "", ""], refused: "replicas take \\d+ MB, but 16 MB would remain" },
+  { where: "in the cluster", zones: ["", "", ""], refused: "replicas take \\d+ MB, but 16 MB would remain" },
   {
     where: "in one zone",
     zones: ["a", "b", "a", "b"],

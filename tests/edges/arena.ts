@@ -103,7 +103,7 @@ export class Arena {
     const seen = await this.#ask("end");
     const rssMb = rss.map((bytes) => Math.round(bytes / 1024 ** 2));
     console.log(
-      `edges: ${title}: ${seen.operations} operations beside it, ${seen.errors.length} errors, ${seen.lostCount} lost, ` +
+      `edges: ${title}: ${seen.operations} bystander operations, ${seen.errors.length} errors, ${seen.lostCount} lost, ` +
         `longest wait ${Math.round(seen.longestMs)} ms, RSS up to ${rssMb.join(", ")} MB of ${Math.round(rssMbMax)}`,
     );
     const harmed = this.nodes.flatMap((node, i) => node.log.slice(logged[i]).filter(isHarm));
@@ -131,7 +131,7 @@ export class Arena {
         clients.stdout.endsWith("\n") && clients.stdout.length > before
           ? clients.stdout.slice(before)
           : undefined,
-      `the clients beside the hostile ones answer "${command}"`,
+      `the bystander clients respond to "${command}"`,
       60_000,
     );
     return JSON.parse(answer) as BystanderReport;

@@ -15,7 +15,7 @@ afterAll(() => arena.close());
 
 test("new nodes that are refused, or stopped at any point during startup, don't disturb the cluster", async () => {
   const cluster = new Cluster(arena.nats.url);
-  await arena.withstands("starts that come to nothing", async () => {
+  await arena.withstands("aborted startups", async () => {
     const refused = cluster.spawn("node-4", { args: ["--partitions", "32"] });
     for (let i = 0; i < newcomers; i++) {
       const node = cluster.spawn(`node-${5 + (i % 2)}`);

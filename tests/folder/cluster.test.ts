@@ -80,7 +80,7 @@ test("applications, a client and the dashboard share a folder, over links withou
   );
   const url = await dashboard.until(
     () => /The dashboard of .*: (\S+)/.exec(dashboard.stdout)?.[1],
-    "it serves",
+    "the server is ready",
     60_000,
   );
   for (let i = 0; i < 30; i++) await [first, second, secure][i % 3]!.do("set", `k${i}`, i);
@@ -198,7 +198,7 @@ test("`ringcache dev` takes a folder of the user's choice, and still runs withou
   const named = cluster.add(new Program([...args, "--coordination", coordination]));
   const confined = cluster.add(new Program(args, undefined, ["env", `TMPDIR=${join(parent, "file")}`]));
   for (const dev of [named, confined])
-    await dev.until(() => dev.stdout.includes("Ctrl-C") || undefined, "it serves", 60_000);
+    await dev.until(() => dev.stdout.includes("Ctrl-C") || undefined, "the server is ready", 60_000);
   expect(named.stdout).toContain(`coordination: "${coordination}"`);
   expect(confined.stdout).toContain("Applications can't join this cluster");
   await (await application({ role: "client" })).do("set", "a", 1);

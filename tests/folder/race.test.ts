@@ -43,7 +43,7 @@ test.each([
     const paused = new Set<Program>();
     const count = (): number => all.reduce((sum, { stdout }) => sum + stdout.split("\n").length - 1, 0);
     await Promise.all(
-      racers.map((racer) => racer.until(() => racer.stdout || undefined, "it wins once", 120_000)),
+      racers.map((racer) => racer.until(() => racer.stdout || undefined, "the process wins a race", 120_000)),
     );
 
     const until = count() + winsMin;
@@ -64,7 +64,7 @@ test.each([
     }
     // Paused processes must not block a new one.
     const last = start();
-    await last.until(() => last.stdout || undefined, "a newcomer wins", 120_000);
+    await last.until(() => last.stdout || undefined, "a new process wins a race", 120_000);
     const exits = await killAll();
 
     expect(all.map(({ stderr }) => stderr).join("")).toBe("");

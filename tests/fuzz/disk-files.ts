@@ -114,7 +114,7 @@ export class DiskFuzzer {
     disk.put("7.ckpt", damaged);
     const reader = new CheckpointReader(7, { begin: () => {}, chunk: () => {} });
     const span = await reader.read(disk, "7.ckpt", damaged.length, mark);
-    if (span !== undefined) throw new Error("it takes a damaged checkpoint for a sound one");
+    if (span !== undefined) throw new Error("a corrupt checkpoint was accepted");
     this.seen.checkpoints++;
   }
 
@@ -147,7 +147,7 @@ export class DiskFuzzer {
         `the next process reads ${again.found.map(({ position }) => position)} instead of ${expected}`,
       );
     }
-    if (again.lost.length < lost.length) throw new Error("the next process doesn't know of every gap");
+    if (again.lost.length < lost.length) throw new Error("fewer gaps are reported after a restart");
   }
 }
 
@@ -256,7 +256,7 @@ function check({ bodies }: Written, { start, end, found, lost }: Result): void {
   let before = -1;
   for (const { position, text } of found) {
     if (bodies.get(position)?.text !== text)
-      throw new Error(`what it found at ${position} was never written`);
+      throw new Error(`the record read at ${position} was never written`);
     if (position <= before) throw new Error(`${position} comes after ${before}`);
     before = position;
   }
@@ -264,7 +264,7 @@ function check({ bodies }: Written, { start, end, found, lost }: Result): void {
   for (const body of bodies.values()) {
     if (positions.has(body.from) || body.from < start || body.end > end.position) continue;
     if (!lost.some(({ from, to }) => from < body.end && to >= body.from)) {
-      throw new Error(`it doesn't tell that ${body.from} is missing`);
+      throw new Error(`the missing record at ${body.from} was not reported`);
     }
   }
 }
@@ -275,7 +275,7 @@ function checkEnd(files: readonly Buffer[], end: number): void {
     for (let at = 0; at < file.length; at += 8) {
       const frame = frameAt(file, at, file.length, mark);
       if (frame !== undefined && frame.durable > end) {
-        throw new Error(`it ended at ${end}, but ${frame.durable} was on the disk`);
+        throw new Error(`replay ended at ${end}, but the journal was durable up to ${frame.durable}`);
       }
     }
   }

@@ -18,7 +18,7 @@ const name = `fuzz:${positionals[0]}`;
 const inputs = Number(values.inputs);
 const seed = Number(values.seed);
 if (!(Number.isInteger(inputs) && inputs > 0 && Number.isInteger(seed))) {
-  console.error(`${name}: --inputs and --seed are whole numbers.`);
+  console.error(`${name}: --inputs and --seed must be integers.`);
   process.exit(2);
 }
 
@@ -46,7 +46,7 @@ const seen = Object.entries(fuzzer.seen).map(
 );
 console.log(`${inputs} inputs in ${seconds.toFixed(1)} s, the slowest in ${slowestMs.toFixed(1)} ms`);
 console.log(seen.join(", "));
-console.log(`memory after a tenth: ${mib(settledBytes)}, at the end ${mib(grownBytes)} more`);
+console.log(`memory after 10% of the inputs: ${mib(settledBytes)}, growth since then: ${mib(grownBytes)}`);
 if (grownBytes > slackBytes) {
   console.error(`${name}: memory grows.`);
   process.exit(1);

@@ -207,7 +207,7 @@ export class Fuzzer {
         if (found === Parsed.broken) return text;
       }
       if (parser.heldBytes < 0 || parser.heldBytes > given)
-        throw new Error(`it holds ${parser.heldBytes} bytes`);
+        throw new Error(`the parser buffers ${parser.heldBytes} bytes`);
     }
     return text;
   }

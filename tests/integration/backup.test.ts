@@ -31,7 +31,7 @@ async function cluster(...more: string[]): Promise<HttpClient[]> {
   programs.push(program);
   const text = await program.until(
     () => /Ctrl-C/.exec(program.stdout)?.input,
-    "the cluster is there",
+    "the cluster is ready",
     30_000,
   );
   return [...text.matchAll(/node-\d+ {2}http:\/\/127\.0\.0\.1:(\d+)/g)].map(

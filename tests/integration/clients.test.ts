@@ -61,7 +61,7 @@ test("a client joins and leaves, and no partition moves", async () => {
     const { clients } = await eventually(
       () => nodes[1]!.status(),
       (status) => status.clients?.length === 1,
-      "the nodes know it",
+      "the nodes list the client",
     );
     expect(clients).toEqual([{ id: cache.node.nodeId, http: "", release: "0.4.0", feature_level: 4 }]);
     expect(cache.node.stats().partition_count).toBe(0);
@@ -70,7 +70,7 @@ test("a client joins and leaves, and no partition moves", async () => {
   const after = await eventually(
     () => nodes[2]!.status(),
     (status) => status.clients?.length === 0,
-    "the nodes know that it has left",
+    "the nodes no longer list the client",
   );
   expect(after.epoch).toBe(epoch);
   expect(after.members.map(({ id }) => id).sort()).toEqual(["node-1", "node-2", "node-3"]);
@@ -121,7 +121,7 @@ test("another client takes over a killed client's load without waiting for its l
   await eventually(
     () => nodes[0]!.status(),
     ({ clients = [] }) => clients.every(({ id }) => id !== "killed"),
-    "nobody counts it any more",
+    "the killed client is no longer listed",
   );
 });
 

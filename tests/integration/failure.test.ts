@@ -104,7 +104,7 @@ test("after kill -9 of the coordinator, a survivor is elected and only the victi
   const now = await eventually(
     () => nodes[0]!.status(),
     (status) => status.coordinator !== coordinating.id && status.coordinator !== "",
-    "a survivor coordinates",
+    "a survivor becomes the coordinator",
   );
   expect(nodes.map((node) => node.id)).toContain(now.coordinator);
 });
@@ -127,7 +127,7 @@ test("a five-second NATS outage loses no node and no data", async () => {
     await eventually(
       () => node.status(),
       (status) => status.coordination === "disconnected",
-      "it notices",
+      "the node detects the outage",
     );
   }
   await new Promise((resolve) => setTimeout(resolve, 5_000));

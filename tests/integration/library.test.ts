@@ -58,7 +58,7 @@ test("two processes share a cache and read each other's writes", async () => {
     await eventually(
       () => process.do("get", "brief"),
       (value) => value === null,
-      "it expires",
+      "the entry expires",
     );
   }
   await expect(one.do("get", "")).rejects.toMatchObject({ code: "KEY_MISSING", outcome: "none" });
@@ -137,7 +137,7 @@ describe("an embedded cluster", () => {
     await eventually(
       () => c.has("brief"),
       (has) => !has,
-      "it expires",
+      "the entry expires",
     );
     await expect(open("a")).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
     await expect(createCache({ nats, node: "d", partitions: 8 })).rejects.toMatchObject({
@@ -211,7 +211,7 @@ describe("a ring in three processes", () => {
         return eventually(
           () => process.do<Stats>("stats"),
           (now) => Object.values(now.partitions_by_node).includes(now.owned_partitions),
-          "it serves what it owns",
+          "the node serves its partitions",
         );
       }),
     );
@@ -297,7 +297,7 @@ describe("a ring in three processes", () => {
     await eventually(
       () => one.do<unknown[][]>("events"),
       (list) => list.some(([name, id]) => name === "left" && id === "ring-here"),
-      "it has left",
+      "the node has left",
     );
   });
 

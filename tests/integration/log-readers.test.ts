@@ -138,7 +138,7 @@ test("a stalled log reader doesn't block the node, which later logs how many lin
       return text;
     },
     () => text.includes('"log-dropped"'),
-    "the node tells how many lines it dropped",
+    "the node reports how many lines it dropped",
   );
   expect(lines().find(({ event }) => event === "log-dropped")).toMatchObject({ lines: missed });
   // The reader stalls again, and resumes only when the process is about to exit.
@@ -151,7 +151,7 @@ test("a stalled log reader doesn't block the node, which later logs how many lin
       return text;
     },
     () => text.includes('"stopped"'),
-    "the last line comes out",
+    "the last line is written",
   );
   expect(await exited).toBe(0);
   expect(lines().at(-1)).toMatchObject({ event: "stopped" });

@@ -26,7 +26,7 @@ const common = ["level", "time", "node", "event", "msg"];
 
 function expectKnown(line: LogLine): void {
   const entry: LogEventEntry | undefined = logEvents[line.event as LogEvent];
-  if (entry === undefined) throw new Error(`no event of the table: ${JSON.stringify(line)}`);
+  if (entry === undefined) throw new Error(`unknown log event: ${JSON.stringify(line)}`);
   expect(line.level).toBe(entry.level);
   expect(line.time).toMatch(/^\d{4}-\d\d-\d\dT[\d:.]+Z$/);
   const names = Object.keys(entry.fields);

@@ -54,7 +54,7 @@ async function fullyReplicated(nodes: readonly NodeProcess[]): Promise<void> {
     () => nodes[0]!.status(),
     ({ under_replicated_partitions, copying_partitions }) =>
       under_replicated_partitions + copying_partitions === 0,
-    "all copies are there",
+    "no replica is missing",
   );
 }
 
@@ -137,7 +137,7 @@ async function replicasMatch(nodes: readonly NodeProcess[]): Promise<number> {
       return [sum("entries"), sum("backup_entries")] as const;
     },
     ([entries, replicaEntries]) => entries === replicaEntries && entries > 0,
-    "backups have as many entries as owners",
+    "replicas have as many entries as owners",
   );
   return owned;
 }
@@ -150,7 +150,7 @@ async function staysWithin(node: NodeProcess, limitMebibytes: number): Promise<v
   await eventually(
     () => node.stats(),
     ({ memory_bytes }) => memory_bytes <= limitMebibytes * mebibyte,
-    `${node.id} keeps to its limit`,
+    `${node.id} is within its memory limit`,
   );
 }
 
@@ -184,7 +184,7 @@ test("full nodes stay within --max-memory without client errors while nodes join
   const load = new CacheLoad(nodes, { keyCount: 13_000, lanes }).run();
   const isFull = async (): Promise<boolean> =>
     (await Promise.all(nodes.map((node) => node.stats()))).every(({ total_evicted }) => total_evicted > 0);
-  await eventually(isFull, (full) => full || load.failures.length > 0, "all evict", 90_000);
+  await eventually(isFull, (full) => full || load.failures.length > 0, "all nodes evict entries", 90_000);
   await load.waitForRequests(1_000);
   expect(load.failures).toEqual([]);
   const grown = growth(await collected(nodes), plain);
@@ -292,7 +292,7 @@ test("with --eviction none, a full node rejects writes with 507 and accepts them
   }
   for (let i = 0; i < 20; i++) {
     const write = () => nodes[i % 2]!.http.set(`later:${i}`, value);
-    await eventually(write, ({ status }) => status === 200, "writes are taken again");
+    await eventually(write, ({ status }) => status === 200, "writes are accepted again");
   }
   expect(await replicasMatch(nodes)).toBe(stored.length - half + 20);
 });
@@ -340,7 +340,7 @@ test("the memory of expired entries is reused", async () => {
     const left = await eventually(
       ofAll,
       (stats) => stats.every(({ entries_with_ttl }) => entries_with_ttl === 0),
-      "all have expired and gone",
+      "all entries have expired and been removed",
     );
     rounds.push({ rss });
     await replicasMatch(nodes);

@@ -132,12 +132,12 @@ test("Prometheus fires the right alerts when a node without replicas is killed, 
   await eventually(
     () => started.query("count(ringcache_partitions_lost_total == 0)"),
     ([intact]) => intact?.value === 3,
-    "all three say that nothing is lost",
+    "all three nodes report no loss",
   );
   await eventually(
     () => started.query("sum(count_over_time(ringcache_partitions_lost_total[1m]))"),
     ([scrapes]) => (scrapes?.value ?? 0) >= 12,
-    "the rules have looked at several scrapes",
+    "the rules have been evaluated over several scrapes",
   );
   expect((await started.alerts()).filter(({ state }) => state === "firing")).toEqual([]);
   // Every dashboard query returns data, except those about faults, disks, namespaces or TLS.
@@ -154,7 +154,7 @@ test("Prometheus fires the right alerts when a node without replicas is killed, 
     (alerts) =>
       alerts.filter(({ state }) => state === "firing").length >= 2 &&
       alerts.some(({ state, labels }) => state === "pending" && labels.alertname === "RingcacheNodeDown"),
-    "the survivors' alerts fire, and the node is seen to be down",
+    "the survivors' alerts fire, and the node is reported down",
   );
   const firingNames = fired.filter(({ state }) => state === "firing").map(({ labels }) => labels.alertname!);
   expect([...new Set(firingNames)]).toEqual(["RingcachePartitionsLost"]);
@@ -169,7 +169,7 @@ test("Prometheus fires the right alerts when a node without replicas is killed, 
   await eventually(
     () => started.query("sum(ringcache_partitions_lost_total)"),
     ([sum]) => sum?.value === counted,
-    "Prometheus has what the nodes count",
+    "Prometheus matches the nodes' counters",
   );
 });
 

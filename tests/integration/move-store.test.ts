@@ -68,7 +68,7 @@ test("applications without data folders move through every backend with a backup
     );
     const url = await dashboard.until(
       () => /The dashboard of .*: (\S+)/.exec(dashboard.stdout)?.[1],
-      "it serves",
+      "the server is ready",
       60_000,
     );
     if (round > 0) await succeed("restore", join(folder, `${round - 1}.backup`), "--url", url);

@@ -247,7 +247,11 @@ test("a running node warns for as long as NATS rejects its writes", async () => 
     const node = await cluster.spawn("node-1", { nats: urlOf("u", server) }).serving();
     await server.reload(config('"$KV.>"'));
     const isRefusing = (status: StatusReport): boolean => status.coordination === "refusing";
-    const { warnings } = await eventually(() => node.status(), isRefusing, "the node says that NATS refuses");
+    const { warnings } = await eventually(
+      () => node.status(),
+      isRefusing,
+      "the node reports that NATS rejects its writes",
+    );
     expect(warnings).toEqual([expect.stringContaining('publish to "$KV.cache-platform-')]);
     await node.logged("store-refuses");
     // The connection is unchanged, so the node's existing watches keep working.
@@ -273,14 +277,14 @@ test("a running node that can't resume its watches warns that it receives no upd
     const { warnings } = await eventually(
       () => node.status(),
       (status) => status.warnings.length > 0,
-      "the node says that it hears nothing",
+      "the node reports that it receives no updates",
     );
     expect(warnings).toEqual([expect.stringMatching(/receives no updates: .*CONSUMER/)]);
     await server.restart(config(""));
     await eventually(
       () => node.status(),
       (status) => status.warnings.length === 0,
-      "it hears again",
+      "the node receives updates again",
     );
     await node.terminate();
   } finally {

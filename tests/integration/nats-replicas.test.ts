@@ -114,7 +114,7 @@ test("buckets with one replica are reported, and raised to three if NATS permits
   const after = await eventually(
     () => streams.info("KV_full-ring"),
     hasNewLeader,
-    "another server leads",
+    "another server becomes the leader",
     waitMs,
   );
   expect(after.created).toBe(before.created);

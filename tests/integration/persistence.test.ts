@@ -167,7 +167,7 @@ async function expectReports(nodes: readonly NodeProcess[]): Promise<void> {
   const text = await eventually(
     () => metricsOf(nodes[0]!),
     (metrics) => metrics.includes("\nringcache_disk_free_bytes "),
-    "the file system has said how much is free",
+    "free disk space is reported",
   );
   const named = diskMetrics.map(({ name, type }) => (type === "histogram" ? `${name}_count` : name));
   expect(named.filter((name) => !new RegExp(`^${name}[ {]`, "m").test(text))).toEqual([]);
@@ -193,7 +193,7 @@ test("without replicas, drain hands over persisted data, and a lost node is awai
   const back = await startOne("node-1", "--backups", "0");
   const isWaiting = ({ members, unowned_partitions: unowned }: StatusReport): boolean =>
     members.length === 2 && unowned === partitions / 2;
-  await eventually(() => back.status(), isWaiting, "only what the other disk has waits for it");
+  await eventually(() => back.status(), isWaiting, "only the partitions on the missing disk have no owner");
   const url = `http://127.0.0.1:${back.httpPort}`;
   const recover = cluster.add(new PseudoTerminal(["recover", "--accept-loss", "--url", url], 100, 24));
   await recover.shows(/waiting for node-2\.[\s\S]*Give up node-2\? Type yes: $/);

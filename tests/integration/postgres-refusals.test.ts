@@ -188,7 +188,7 @@ test("a node that reconnects after a password change reports the authentication 
   await server.sql("ALTER ROLE rotated PASSWORD 'new'");
   await server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'rotated'");
   const attempt = (): Promise<string> => coordination.openBucket("b").then(String, String);
-  await until(async () => /password authentication failed/.test(await attempt()), "the cause is named");
+  await until(async () => /password authentication failed/.test(await attempt()), "the cause is reported");
   await coordination.close();
 });
 

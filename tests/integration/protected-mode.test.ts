@@ -28,7 +28,7 @@ function run(...args: string[]): Program {
 
 async function serving(...args: string[]): Promise<Program> {
   const node = run("dev", "--nodes", "1", "--log-format", "json", ...args);
-  await node.until(() => node.stdout.includes("Ctrl-C stops it") || undefined, "it serves", 30_000);
+  await node.until(() => node.stdout.includes("Ctrl-C stops it") || undefined, "the server is ready", 30_000);
   return node;
 }
 

@@ -111,7 +111,7 @@ describe.concurrent("recovery", () => {
     await eventually(
       () => small!.stats(),
       (stats) => stats.memory_bytes <= stats.memory_max_bytes,
-      "it fits",
+      "memory usage is within the limit",
     );
     const values = await valuesAt(small!, many);
     const { entries, total_evicted } = await small!.stats();

@@ -25,7 +25,7 @@ async function atRest(nodes: readonly NodeProcess[]): Promise<StatusReport> {
   return eventually(
     () => nodes[0]!.status(),
     (status) => status.under_replicated_partitions === 0 && status.copying_partitions === 0,
-    "every partition has its copies",
+    "every partition is fully replicated",
   );
 }
 
@@ -39,7 +39,7 @@ test("replicas are placed only outside their owner's zone", async () => {
   const together = await eventually(
     () => atRest([one, two]),
     ({ copies }) => copies[1] === 64,
-    "no copy is one too many",
+    "no surplus replica remains",
   );
   expect(together.members.map(({ zone, backups }) => [zone, backups])).toEqual([
     ["a", 0],
@@ -65,7 +65,7 @@ test("replicas are placed only outside their owner's zone", async () => {
   const stats = await eventually(
     () => Promise.all(nodes.map((node) => node.stats())),
     (all) => sum(all.map(({ backup_entries }) => backup_entries)) === 200,
-    "every entry has one copy",
+    "every entry has one replica",
   );
   expect(sum(stats.map(({ entries }) => entries))).toBe(200);
   for (const { partitions, partition_copies, backup_partitions, under_replicated } of stats) {

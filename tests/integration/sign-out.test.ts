@@ -49,7 +49,7 @@ test("/logout revokes a token on every node, including one that starts later, an
   await eventually(
     () => statusOf(one, token),
     (status) => status === 401,
-    "the other node refuses it",
+    "the other node rejects the token",
   );
   const three = await cluster.start("node-3");
   expect([await statusOf(three, token), await statusOf(three, kept)]).toEqual([401, 200]);
@@ -62,7 +62,7 @@ test("/logout revokes a token on every node, including one that starts later, an
   await eventually(
     () => statusOf(three, last),
     (status) => status === 401,
-    "NATS is back, and the node told",
+    "the node receives the revocation after NATS restarts",
   );
   expect(await statusOf(three, kept)).toBe(200);
 });

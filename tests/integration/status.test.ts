@@ -47,7 +47,7 @@ describe("a healthy cluster", () => {
       () => status("--json", "--url", urlOf(two)),
       ({ stdout }) =>
         Object.keys((JSON.parse(stdout) as { samples: Record<string, unknown> }).samples).length === 3,
-      "every node has measured itself",
+      "every node has reported a sample",
     );
     expect(report.code).toBe(0);
     expect(JSON.parse(report.stdout)).toMatchObject({
@@ -107,7 +107,7 @@ describe("a healthy cluster", () => {
         const fits = lines.length <= 17 && lines.every((line) => line.length < 50);
         return fits && lines.some((line) => line.includes("OPS/S")) ? true : undefined;
       },
-      "what is drawn fits the smaller window",
+      "the output fits the smaller window",
       20_000,
     );
     await two.kill();
@@ -138,7 +138,7 @@ test("status exits with code 1 for under-replicated or unowned partitions, also 
     await eventually(
       () => one.status(),
       (report) => report.under_replicated_partitions > 0,
-      "copies are missing",
+      "replicas are missing",
     );
     const text = await status("--url", urlOf(one));
     expect(text.code).toBe(1);

@@ -53,7 +53,7 @@ async function cluster(): Promise<PartitionMap> {
     () => rings.every((ring) => ring.map.epoch === rings[0]!.map.epoch) && isStable(rings[0]!.map),
     "the cluster has settled",
   );
-  await until(() => owned() === partitions, "everything is served");
+  await until(() => owned() === partitions, "all partitions are served");
   return rings[0]!.map;
 }
 
@@ -67,13 +67,17 @@ function isStable({ assignments, members }: PartitionMap): boolean {
 }
 
 async function isRestored(before: PartitionMap): Promise<void> {
-  await until(() => rings.every((ring) => ring.map.epoch > before.epoch), "the table is back", 30_000);
+  await until(
+    () => rings.every((ring) => ring.map.epoch > before.epoch),
+    "the partition map is restored",
+    30_000,
+  );
   for (const { map } of rings) {
     expect(incarnations(map)).toEqual(incarnations(before));
     expect(owners(map)).toEqual(owners(before));
     expect(sinces(map)).toEqual(sinces(before));
   }
-  await until(() => rings.every((ring) => ring.isMember), "everyone has its lease");
+  await until(() => rings.every((ring) => ring.isMember), "every node holds a lease");
   expect(owned()).toBe(partitions);
   expect(
     events.filter((event) => /died|fenced|undone|restore-waits|partitions-lost|copy-missing/.test(event)),
@@ -86,7 +90,7 @@ async function stillWorks(): Promise<void> {
   await until(() => fourth.ownedPartitions().length > 0, "the new node serves");
   await rings.shift()!.close();
   await until(() => rings.every((ring) => isStable(ring.map) && ring.map.members.length === 3), "moved");
-  await until(() => owned() === partitions, "everything is served again");
+  await until(() => owned() === partitions, "all partitions are served again");
 }
 
 test("after NATS restarts empty, members and owners are unchanged, and nodes can still join and leave", async () => {
@@ -102,7 +106,7 @@ test("the cluster recovers when NATS returns empty after all leases have expired
   const before = await cluster();
   await server.kill();
   server.wipe();
-  await until(() => rings.every((ring) => !ring.isMember), "every lease has lapsed");
+  await until(() => rings.every((ring) => !ring.isMember), "every lease has expired");
   await server.restart();
   await isRestored(before);
   await stillWorks();
@@ -114,7 +118,8 @@ test.each(["ring", "members"])(
     const before = await cluster();
     await deleteStream(`KV_loss-${name}`);
     if (name === "ring") await isRestored(before);
-    else await until(async () => (await messagesIn("KV_loss-members")) === 3, "all have registered again");
+    else
+      await until(async () => (await messagesIn("KV_loss-members")) === 3, "all nodes have registered again");
     await stillWorks();
     expect(events.filter((event) => /died|fenced|undone/.test(event))).toEqual([]);
   },
@@ -133,7 +138,7 @@ test("a node that starts on the emptied store before the map is restored abandon
     "all four are members of one ring",
     30_000,
   );
-  await until(() => owned() === partitions, "everything is served once", 30_000);
+  await until(() => owned() === partitions, "each partition is served by exactly one node", 30_000);
   expect(rings.flatMap((ring) => ring.ownedPartitions()).sort((a, b) => a - b)).toEqual(
     Array.from({ length: partitions }, (_, partition) => partition),
   );

@@ -24,7 +24,7 @@ beforeAll(async () => {
   const { members } = await eventually(
     () => nodes[0]!.status(),
     ({ copies, moving_partitions }) => copies[2] === 64 && moving_partitions === 0,
-    "every partition has its copies",
+    "every partition is fully replicated",
   );
   peerPort = Number(
     members
@@ -102,7 +102,7 @@ test("a silent connection to the peer port is closed without a reply", { timeout
   const { epoch } = await nodes[0]!.status();
   const { answer, tookMs } = await visit(undefined);
   expect(answer.length).toBe(0);
-  console.log(`stranger: silence was turned away after ${Math.round(tookMs)} ms`);
+  console.log(`stranger: an idle connection was closed after ${Math.round(tookMs)} ms`);
   await expectUndisturbed(epoch);
 });
 
@@ -112,15 +112,17 @@ test("an invalid peer handshake closes only that connection", async () => {
     "an HTTP request": Buffer.from("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
     zeros: Buffer.alloc(64),
     ones: Buffer.alloc(64, 255),
-    "a frame of the largest length there is": prefixed(0xffff_ffff, Buffer.alloc(1_024)),
+    "a frame of the maximum length": prefixed(0xffff_ffff, Buffer.alloc(1_024)),
     "a frame larger than any handshake": prefixed(frameSizeBytesMax - 4, Buffer.alloc(64 * 1_024, 1)),
     "a frame too short for its header": prefixed(3, Buffer.alloc(3, 1)),
     "a request before the handshake": encodeFrame(FrameType.request, 2, 1, Buffer.alloc(40)),
     "a proof before the hello": encodeFrame(FrameType.proof, 0, 0, Buffer.alloc(32)),
     "an unknown type": encodeFrame(9 as FrameType, 0, 0, Buffer.alloc(8)),
-    "a hello under another secret": encodeFrame(FrameType.hello, 0, 0, hello),
-    "a hello that isn't one": encodeFrame(FrameType.hello, 0, 0, Buffer.alloc(200, 7)),
-    "a megabyte of noise": Buffer.from(Array.from({ length: 1 << 20 }, (_, i) => (i * 2_654_435_761) >>> 24)),
+    "a hello with the wrong secret": encodeFrame(FrameType.hello, 0, 0, hello),
+    "a malformed hello": encodeFrame(FrameType.hello, 0, 0, Buffer.alloc(200, 7)),
+    "a megabyte of random bytes": Buffer.from(
+      Array.from({ length: 1 << 20 }, (_, i) => (i * 2_654_435_761) >>> 24),
+    ),
   };
   for (const [what, bytes] of Object.entries(cases)) {
     const { answer } = await visit(bytes);

@@ -235,7 +235,7 @@ describe("client certificates", () => {
     const pattern = /node-1 {2}https:\/\/127.0.0.1:(\d+) {2}rediss:\/\/127.0.0.1:(\d+)/;
     const [, http, redis] = await node.until(
       () => pattern.exec(node.stdout) ?? undefined,
-      "it serves",
+      "the server is ready",
       30_000,
     );
     return { http: Number(http), redis: Number(redis) };

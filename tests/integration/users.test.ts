@@ -35,7 +35,7 @@ beforeAll(async () => {
     ...["--users", file],
   ]);
   programs.push(node);
-  await node.until(() => node.stdout.includes("Ctrl-C stops it") || undefined, "it serves", 30_000);
+  await node.until(() => node.stdout.includes("Ctrl-C stops it") || undefined, "the server is ready", 30_000);
 });
 afterAll(async () => {
   await Promise.all(programs.map((program) => program.kill()));

@@ -22,7 +22,7 @@ function shell(line: string): unknown {
     encoding: "utf8",
     timeout: 20_000,
   });
-  if (status !== 0) throw new Error(`${text}\nended with ${status}: ${stderr}`);
+  if (status !== 0) throw new Error(`${text}\nexited with ${status}: ${stderr}`);
   return JSON.parse(stdout);
 }
 

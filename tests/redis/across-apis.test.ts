@@ -116,7 +116,7 @@ describe("an unavailable database", () => {
     ["SELECT", ["SELECT 16"], [outOfRange]],
     ["SELECT within a transaction", ["MULTI", "SELECT 16"], ["+OK\r\n", outOfRange]],
     ["SWAPDB", ["SWAPDB 0 1"], ["-ERR SWAPDB is not supported\r\n"]],
-    ["what isn't a number", ["SELECT x"], ["-ERR value is not an integer or out of range\r\n"]],
+    ["SELECT with a non-numeric index", ["SELECT x"], ["-ERR value is not an integer or out of range\r\n"]],
   ])("after %s, all commands are refused until SELECT 0", async (_, lines, replies) => {
     const redis = connect(1);
     for (let i = 0; i < 20; i++) await redis.set(`other:${i}`, "kept");

@@ -19,7 +19,7 @@ const isErrorWith = (node: Node, start: string): boolean => isError(node) && nod
 /** Each of these is documented in `docs/redis.md`. */
 const differences: readonly Difference[] = [
   {
-    why: "WATCH compares what a key holds: one that wasn't there, came and went counts as unchanged",
+    why: "WATCH compares values, so a key that was created and deleted again counts as unchanged",
     applies: ([name], expected, actual) =>
       name === "EXEC" && isNull(expected) && !isNull(actual) && !isError(actual),
   },
@@ -31,7 +31,7 @@ const differences: readonly Difference[] = [
       isErrorWith(actual, "ERR this cache has one database"),
   },
   {
-    why: "SPOP takes any member, so what is left differs",
+    why: "SPOP removes a random member, so the remaining members differ",
     applies: ([name], expected, actual) => name === "SPOP" && !isError(expected) && !isError(actual),
   },
   {
@@ -54,7 +54,7 @@ const differences: readonly Difference[] = [
       name === "PFADD" && !isError(expected) && isErrorWith(actual, "INVALIDOBJ"),
   },
   {
-    why: "since Redis 7.2 ranks may come with scores, and a further argument is for that",
+    why: "since Redis 7.2, ZRANK and ZREVRANK accept a WITHSCORE argument",
     applies: (command) => /^Z(REV)?RANK$/.test(command[0]!) && command.length > 3,
   },
 ];

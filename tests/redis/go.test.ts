@@ -19,7 +19,7 @@ afterAll(() => subject?.end());
 
 test.for([
   ["go-redis", "works"],
-  ["rueidis", "keeps what it has read until another client changes it"],
+  ["rueidis", "caches a value until another client changes it"],
 ])("%s %s, with one node and with the cluster", ([client]) => {
   const ports = [subject.ports[0], subject.ports[1], subject.clusterPorts[0]].map(String);
   const { status, stdout, stderr } = spawnSync(program, [client!, ...ports], {

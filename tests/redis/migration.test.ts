@@ -209,7 +209,7 @@ test("field TTLs survive a round trip with Valkey, and a target without them ski
 test.for([
   ["has no Keyspace section", `${sparseInfo}redis_mode:standalone\r\n`, []],
   ["omits a database", `${sparseInfo}# Keyspace\r\ndb0:keys=1\r\n`, []],
-  ["is all that describes it", sparseInfo, ["HELLO", "DBSIZE", "ROLE", "CLUSTER", "MEMORY"]],
+  ["is its only introspection command", sparseInfo, ["HELLO", "DBSIZE", "ROLE", "CLUSTER", "MEMORY"]],
 ] as const)("all databases are imported from a server whose INFO %s", async ([, info, unknown]) => {
   for (const database of [0, 3, 15]) await redis.multi().select(database).set("k", database).exec();
   const url = await restricted(redis.options.port!, withInfo(info, ...unknown));

@@ -1,4 +1,7 @@
-"""What tests/redis/python.test.ts runs: packages of Python, each by clients of two nodes. Arguments: two ports. Prints a line for each that works."""
+"""Tests Python packages against two nodes. Run by tests/redis/python.test.ts.
+
+Arguments: two ports. Prints the name of each check that passes.
+"""
 
 import asyncio
 import sys

@@ -92,7 +92,7 @@ async function compareContents(sides: Sides, protocol: 2 | 3, database: string):
     const [one, other] = [[...expected].sort(), [...actual].sort()];
     if (JSON.stringify(one) !== JSON.stringify(other)) {
       throw new Error(
-        `SCAN meets other keys: ${JSON.stringify(one)} of redis-server, ${JSON.stringify(other)} here`,
+        `SCAN returned different keys: ${JSON.stringify(one)} from redis-server, ${JSON.stringify(other)} from this cluster`,
       );
     }
     for (const text of expected) {

@@ -64,12 +64,12 @@ describe("inline commands are parsed as in Redis", () => {
   test.each([
     ["simple", "PING\r\nSET a 1\r\nGET a\r\n"],
     ["ended by LF alone", "PING\nGET a\n"],
-    ["with spaces around and between", "  PING  \r\n\tset   a  1 \r\nGET a\r\n"],
+    ["extra whitespace", "  PING  \r\n\tset   a  1 \r\nGET a\r\n"],
     ["empty lines", "\r\n\r\nPING\r\n\n"],
     ["quoted", `SET a "x y\\n\\x41\\""\r\nGET a\r\nSET a 'it\\'s\\n'\r\nGET a\r\nSET a ""\r\nGET a\r\n`],
     ["unbalanced", 'SET a "x\r\n'],
     ["text after a quote", 'SET a "x"y\r\n'],
-    ["between others", `${commands("SET a 1")}GET a\r\n${commands("GET a")}`],
+    ["between multibulk commands", `${commands("SET a 1")}GET a\r\n${commands("GET a")}`],
   ])("%s", (_, input) => expectSameReplies(input));
 
   test("random quotes, escapes and whitespace are split as Redis splits them", async () => {
@@ -98,31 +98,34 @@ test("no command summary is copied from Redis", async () => {
 
 describe("malformed requests are handled as in Redis", () => {
   test.each([
-    ["no bulk", "*1\r\n:3\r\n"],
-    ["another type", "*2\r\n$3\r\nGET\r\n+a\r\n"],
-    ["a count that is no number", "*x\r\n"],
+    ["an integer instead of a bulk string", "*1\r\n:3\r\n"],
+    ["a simple string instead of a bulk string", "*2\r\n$3\r\nGET\r\n+a\r\n"],
+    ["a non-numeric count", "*x\r\n"],
     ["a count with a space", "* 1\r\n"],
     ["too many arguments", "*2147483648\r\n"],
-    ["more than an integer", "*99999999999999999999999\r\n"],
+    ["a count that overflows", "*99999999999999999999999\r\n"],
     ["none", "*0\r\n*-1\r\n*-5\r\n"],
     ["a negative length", "*1\r\n$-1\r\n"],
-    ["a length that is no number", "*1\r\n$x\r\n"],
+    ["a non-numeric length", "*1\r\n$x\r\n"],
     ["a length too large", "*2\r\n$3\r\nGET\r\n$536870913\r\n"],
-    ["an empty name", "*1\r\n$0\r\n\r\n"],
-    ["after what was one", `${commands("SET a 1", "GET a")}*1\r\n!\r\n${commands("SET a 2")}`],
+    ["an empty command name", "*1\r\n$0\r\n\r\n"],
+    [
+      "a malformed request after valid ones",
+      `${commands("SET a 1", "GET a")}*1\r\n!\r\n${commands("SET a 2")}`,
+    ],
   ])("%s", (_, input) => expectSameReplies(input));
 
   test.each([
-    ["no end to a line", "x".repeat(70_000)],
-    ["no end to a count", `*${"1".repeat(70_000)}`],
-    ["no end to a length", `*1\r\n$${"1".repeat(70_000)}`],
+    ["an unterminated line", "x".repeat(70_000)],
+    ["an unterminated count", `*${"1".repeat(70_000)}`],
+    ["an unterminated length", `*1\r\n$${"1".repeat(70_000)}`],
   ])("%s", (_, input) => expectSameReplies(input, ""));
 });
 
 describe("command errors match Redis", () => {
   test.each([
     ["unknown", commands("nope", "NOPE a b", `NOPE ${"x".repeat(200)} y z`, "NOPE _quoted'", "get|set a")],
-    ["with line ends in them", encode(["NO\r\nPE", "a\r\nb"]).toString("latin1")],
+    ["CRLF in a command name and an argument", encode(["NO\r\nPE", "a\r\nb"]).toString("latin1")],
     [
       "subcommands",
       commands("CLIENT", "CLIENT NOPE", "OBJECT NOPE a", "CONFIG NOPE", "CLIENT REPLY", "SCRIPT"),
@@ -135,12 +138,18 @@ describe("command errors match Redis", () => {
 describe("connection and server commands match Redis", () => {
   test.each([
     ["HELLO", commands("HELLO", "HELLO 3", "HELLO 2", "HELLO 3 SETNAME me", "CLIENT GETNAME")],
-    ["HELLO, wrong", commands("HELLO 4", "HELLO x", "HELLO 3 AUTH a", "HELLO 3 SETNAME a_b", "GET a")],
+    [
+      "HELLO with invalid arguments",
+      commands("HELLO 4", "HELLO x", "HELLO 3 AUTH a", "HELLO 3 SETNAME a_b", "GET a"),
+    ],
     ["HELLO with AUTH", commands("HELLO 3 AUTH default x", "HELLO 3 AUTH nobody x", "HELLO 2 AUTH")],
     ["AUTH", commands("AUTH x", "AUTH default x", "AUTH nobody x", "AUTH", "AUTH a b c")],
     ["RESET", commands("MULTI", "SET a 1", "RESET", "GET a", "CLIENT SETNAME me", "RESET", "CLIENT GETNAME")],
     ["RESET from RESP3", commands("HELLO 3", "RESET", "GET absent")],
-    ["nulls in both", commands("GET absent", "MGET absent b", "HELLO 3", "GET absent", "MGET absent b")],
+    [
+      "nulls in RESP2 and RESP3",
+      commands("GET absent", "MGET absent b", "HELLO 3", "GET absent", "MGET absent b"),
+    ],
     ["SELECT", commands("SELECT 0", "SELECT", "SWAPDB 0 0", "MOVE a 0")],
     ["REPLY OFF", commands("CLIENT REPLY OFF", "SET a 1", "NOPE", "CLIENT REPLY ON", "GET a")],
     ["REPLY OFF and RESET", commands("CLIENT REPLY OFF", "SET a 1", "RESET", "GET a")],
@@ -156,9 +165,9 @@ describe("connection and server commands match Redis", () => {
     ["REPLY SKIP", commands("CLIENT REPLY SKIP", "SET a 1", "GET a", "CLIENT REPLY SKIP", "GET a", "PING")],
     ["names", commands("CLIENT SETNAME me", "CLIENT GETNAME", "CLIENT SETNAME a_b", "CLIENT GETNAME")],
     ["WAIT", commands("WAIT x 0", "WAIT 0 x", "WAIT 0 -1", "WAIT 0")],
-    ["QUIT and what follows", commands("SET a 1", "QUIT", "SET a 2")],
+    ["commands after QUIT", commands("SET a 1", "QUIT", "SET a 2")],
     [
-      "SMOVE from and to what is another type or not there, apart and together",
+      "SMOVE with missing or wrong-type keys, within and across slots",
       commands(
         ...["SADD {t}a 1", "SET {t}b 1", "SET c 1", "SADD d 1", "SADD {t}e 1"],
         ...["{t}b", "c", "d", "{t}e", "f"].flatMap((to) => [
@@ -170,7 +179,7 @@ describe("connection and server commands match Redis", () => {
         ]),
       ),
     ],
-    ["READONLY where there is no cluster to speak of", commands("COMMAND INFO READONLY")],
+    ["COMMAND INFO READONLY in standalone mode", commands("COMMAND INFO READONLY")],
     [
       "COMMAND GETKEYS",
       commands(
@@ -189,7 +198,7 @@ describe("connection and server commands match Redis", () => {
       ),
     ],
     [
-      "what tools ask for",
+      "commands that admin tools send",
       commands(
         ...["ROLE", "LATENCY HISTORY x", "LATENCY GRAPH x", "LATENCY RESET x", "SLOWLOG GET x"],
         ...["SLOWLOG RESET", "SLOWLOG GET 0", "CLIENT KILL x", "CLIENT KILL x y z", "CLIENT KILL ID 0"],
@@ -202,25 +211,31 @@ describe("connection and server commands match Redis", () => {
 describe("transactions match Redis", () => {
   test.each([
     ["plain", commands("MULTI", "SET a 1", "INCR a", "GET a", "EXEC", "GET a")],
-    [
-      "over several slots",
-      commands("MULTI", "SET a 1", "SET b 2", "MGET a b c", "DEL a b", "EXEC", "DBSIZE"),
-    ],
+    ["across slots", commands("MULTI", "SET a 1", "SET b 2", "MGET a b c", "DEL a b", "EXEC", "DBSIZE")],
     ["empty", commands("MULTI", "EXEC")],
-    ["given up", commands("SET a 1", "MULTI", "SET a 2", "DISCARD", "GET a")],
-    ["out of place", commands("EXEC", "DISCARD", "MULTI", "MULTI", "WATCH a", "EXEC")],
-    ["with a wrong command", commands("MULTI", "SET a", "SET a 1", "EXEC", "GET a")],
+    ["DISCARD", commands("SET a 1", "MULTI", "SET a 2", "DISCARD", "GET a")],
+    [
+      "EXEC, DISCARD, MULTI and WATCH in the wrong state",
+      commands("EXEC", "DISCARD", "MULTI", "MULTI", "WATCH a", "EXEC"),
+    ],
+    ["with a wrong number of arguments", commands("MULTI", "SET a", "SET a 1", "EXEC", "GET a")],
     ["with an unknown command", commands("MULTI", "NOPE", "PING", "EXEC", "GET a")],
-    ["with one that fails", commands("SET a x", "MULTI", "INCR a", "SET b 1", "EXEC", "GET b")],
+    ["with a command that fails", commands("SET a x", "MULTI", "INCR a", "SET b 1", "EXEC", "GET b")],
     [
       "in RESP3",
       commands("HELLO 3", "MULTI", "GET absent", "SET a 1", "INCR a", "EXEC", "WATCH a", "UNWATCH"),
     ],
-    ["watching one's own change", commands("WATCH a", "SET a 1", "MULTI", "GET a", "EXEC", "MULTI", "EXEC")],
-    ["watching, and nothing queued", commands("WATCH a", "SET a 1", "MULTI", "EXEC")],
-    ["given up with what was watched", commands("WATCH a", "MULTI", "DISCARD", "SET a 1", "MULTI", "EXEC")],
-    ["watching in RESP3", commands("HELLO 3", "WATCH a", "SET a 1", "MULTI", "GET a", "EXEC")],
-    ["expired by itself", commands("WATCH a", "MULTI", "SET a 1 EX 100", "PERSIST a", "TTL a", "EXEC")],
+    [
+      "WATCH of a key that the same client changes",
+      commands("WATCH a", "SET a 1", "MULTI", "GET a", "EXEC", "MULTI", "EXEC"),
+    ],
+    ["WATCH with an empty transaction", commands("WATCH a", "SET a 1", "MULTI", "EXEC")],
+    ["DISCARD unwatches keys", commands("WATCH a", "MULTI", "DISCARD", "SET a 1", "MULTI", "EXEC")],
+    ["WATCH in RESP3", commands("HELLO 3", "WATCH a", "SET a 1", "MULTI", "GET a", "EXEC")],
+    [
+      "changing a watched key's TTL inside the transaction",
+      commands("WATCH a", "MULTI", "SET a 1 EX 100", "PERSIST a", "TTL a", "EXEC"),
+    ],
     ["then QUIT", commands("MULTI", "SET a 1")],
     ["AUTH and SELECT inside", commands("MULTI", "SELECT 0", "ECHO hi", "EXEC")],
   ])("%s", (_, input) => expectSameReplies(input));
@@ -239,24 +254,27 @@ test("a subscriber's own message follows the reply to its PUBLISH or EXEC, as si
 
 describe.each([2, 3])("pub/sub matches Redis in RESP%i", (protocol) => {
   test.each([
-    ["nothing", ["UNSUBSCRIBE", "PUNSUBSCRIBE", "UNSUBSCRIBE a b"]],
-    ["in and out", ["SUBSCRIBE a b a", "UNSUBSCRIBE a", "UNSUBSCRIBE c", "UNSUBSCRIBE", "GET a"]],
+    ["UNSUBSCRIBE without subscriptions", ["UNSUBSCRIBE", "PUNSUBSCRIBE", "UNSUBSCRIBE a b"]],
+    [
+      "SUBSCRIBE and UNSUBSCRIBE",
+      ["SUBSCRIBE a b a", "UNSUBSCRIBE a", "UNSUBSCRIBE c", "UNSUBSCRIBE", "GET a"],
+    ],
     [
       "patterns",
       ["PSUBSCRIBE a* b*", "SUBSCRIBE a", "PUNSUBSCRIBE b*", "UNSUBSCRIBE", "PUNSUBSCRIBE", "PING"],
     ],
-    ["PING meanwhile", ["PING", "SUBSCRIBE a", "PING", "PING hi", "UNSUBSCRIBE", "PING"]],
+    ["PING while subscribed", ["PING", "SUBSCRIBE a", "PING", "PING hi", "UNSUBSCRIBE", "PING"]],
     [
-      "other commands meanwhile",
+      "other commands while subscribed",
       ["SUBSCRIBE a", "GET a", "SET a 1", "MULTI", "NOPE", "UNSUBSCRIBE", "GET a"],
     ],
     ["RESET", ["SUBSCRIBE a", "PSUBSCRIBE b", "RESET", "PING"]],
     ["counts", ["SUBSCRIBE a", "UNSUBSCRIBE a", "PUBSUB NUMSUB", "PUBSUB NUMSUB a b", "PUBSUB CHANNELS"]],
-    ["wrong", ["SUBSCRIBE", "PUBLISH a", "PUBSUB", "PUBSUB NOPE", "PUBSUB NUMPAT x"]],
-    ["nobody listens", ["PUBLISH nobody hi", "SPUBLISH nobody hi"]],
-    ["channels of slots", ["SUBSCRIBE a", "SSUBSCRIBE a b", "SUNSUBSCRIBE a", "SUNSUBSCRIBE", "UNSUBSCRIBE"]],
+    ["invalid arguments", ["SUBSCRIBE", "PUBLISH a", "PUBSUB", "PUBSUB NOPE", "PUBSUB NUMPAT x"]],
+    ["no subscribers", ["PUBLISH nobody hi", "SPUBLISH nobody hi"]],
+    ["shard channels", ["SUBSCRIBE a", "SSUBSCRIBE a b", "SUNSUBSCRIBE a", "SUNSUBSCRIBE", "UNSUBSCRIBE"]],
     [
-      "counts of these",
+      "shard channel counts",
       ["SSUBSCRIBE a", "PUBSUB SHARDNUMSUB a b", "PUBSUB SHARDCHANNELS", "SUNSUBSCRIBE a b"],
     ],
     ["within a transaction", ["MULTI", "SUBSCRIBE a", "PUBLISH nobody hi", "EXEC", "PING", "UNSUBSCRIBE"]],

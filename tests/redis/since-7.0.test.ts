@@ -14,7 +14,7 @@ beforeAll(async () => {
 afterAll(() => subject?.end());
 
 test.for([
-  ["fields of hashes expire, ranks have scores and scans of hashes no values", "7.4"],
+  ["hash field expiry, WITHSCORE and HSCAN NOVALUES work", "7.4"],
   ["HGETDEL, HGETEX and HSETEX reply", "8.8"],
 ])("%s, as in Redis %s", async ([, version]) => {
   const file = new URL(`replies-of-${version}.json`, import.meta.url);

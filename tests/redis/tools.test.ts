@@ -53,7 +53,7 @@ function run(
 /** Runs redis-cli against one node and returns its output. */
 async function cli(endpoint: 0 | 1 | 2, ...args: readonly string[]): Promise<string> {
   const { code, output } = await run("redis-cli", ["-p", String(subject.ports[endpoint]), ...args]);
-  if (code !== 0) throw new Error(`redis-cli ${args.join(" ")} ended with ${code}: ${output}`);
+  if (code !== 0) throw new Error(`redis-cli ${args.join(" ")} exited with ${code}: ${output}`);
   return output;
 }
 

@@ -60,7 +60,7 @@ function isPush({ type, elements }: Node): boolean {
  * invalidations in total. `ID1` is the id of client 1.
  */
 const scenarios: Readonly<Record<string, readonly string[]>> = {
-  "what was read is told once, by whomever it is changed": [
+  "a tracked key is invalidated once, whichever client changes it": [
     ...["0 HELLO 3", "0 CLIENT TRACKING ON", "1 SET a 1", "1 SET b 1", "0 GET a", "0 MGET b none"],
     ...[
       "1 SET a 2",
@@ -76,21 +76,15 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
     ],
     ...["0 GET a", "1 PEXPIRE a 30", "~ 0 5", "0 GET b", "0 CLIENT TRACKING OFF", "1 SET b 5", "0 GET b"],
   ],
-  "an entry whose life is over has changed": [
-    "0 HELLO 3",
-    "0 CLIENT TRACKING ON",
-    "1 SET a 1 PX 60",
-    "0 GET a",
-    "~ 0 1",
-  ],
-  "a transaction's reads and writes count as any": [
+  "expiry invalidates a key": ["0 HELLO 3", "0 CLIENT TRACKING ON", "1 SET a 1 PX 60", "0 GET a", "~ 0 1"],
+  "reads and writes in a transaction are tracked": [
     ...["0 HELLO 3", "0 CLIENT TRACKING ON", "1 SET {a}1 1", "0 MULTI", "0 GET {a}1", "0 EXEC"],
     ...["1 MULTI", "1 SET {a}1 2", "1 EXEC", "~ 0 1"],
   ],
-  "NOLOOP: own changes aren't told": [
+  "NOLOOP: a client isn't notified of its own writes": [
     ...["0 HELLO 3", "0 CLIENT TRACKING ON NOLOOP", "0 GET a", "0 SET a 1", "0 GET a", "1 SET a 2", "~ 0 1"],
   ],
-  "OPTIN and OPTOUT: the client says what it keeps": [
+  "OPTIN and OPTOUT: the client chooses which keys are tracked": [
     ...[
       "0 HELLO 3",
       "0 CLIENT TRACKING ON OPTIN",
@@ -117,7 +111,7 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
       "~ 0 2",
     ],
   ],
-  "OPTIN: what is said before a transaction is about all that it reads": [
+  "OPTIN: CLIENT CACHING before MULTI applies to the whole transaction": [
     ...["0 HELLO 3", "0 CLIENT TRACKING ON OPTIN", "0 CLIENT CACHING YES", "0 MULTI", "0 PTTL {a}1"],
     ...[
       "0 GET {a}2",
@@ -130,7 +124,7 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
       "1 SET {a}1 2",
     ],
   ],
-  "BCAST: all keys that begin like that": [
+  "BCAST: all keys with a prefix are tracked": [
     ...[
       "0 HELLO 3",
       "0 CLIENT TRACKING ON BCAST PREFIX user: PREFIX org:",
@@ -144,11 +138,11 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
     ...["0 CLIENT TRACKING ON BCAST", "0 CLIENT TRACKINGINFO", "0 CLIENT TRACKING OFF"],
     ...["0 CLIENT TRACKING ON OPTIN", "0 CLIENT CACHING YES", "0 CLIENT GETREDIR", "0 CLIENT TRACKINGINFO"],
   ],
-  "REDIRECT: a connection of RESP2 is told by a channel": [
+  "REDIRECT: a RESP2 connection receives invalidations on a channel": [
     ...["2 SUBSCRIBE __redis__:invalidate", "0 CLIENT TRACKING ON REDIRECT ID2"],
     ...["1 SET a 1", "0 GET a", "1 SET a 2", "~ 2 1"],
   ],
-  "FLUSHALL: everything is to be forgotten": [
+  "FLUSHALL invalidates all keys": [
     "0 HELLO 3",
     "0 CLIENT TRACKING ON",
     "1 SET a 1",
@@ -156,7 +150,7 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
     "1 FLUSHALL",
     "~ 0 1",
   ],
-  "what can't be is refused as by Redis": [
+  "invalid options are rejected": [
     ...[
       "0 CLIENT TRACKING",
       "0 CLIENT TRACKING MAYBE",
@@ -190,7 +184,7 @@ async function play(ports: readonly number[], steps: readonly string[]): Promise
     if (who === "~") {
       const [of, count] = rest.map(Number) as [number, number];
       const told = (): number => players[of]!.frames.filter(isPush).length;
-      await until(() => told() >= count, `client ${of} is told of ${count} changes: ${steps.join(", ")}`);
+      await until(() => told() >= count, `client ${of} receives ${count} invalidations: ${steps.join(", ")}`);
     } else
       await players[Number(who)]!.ask(
         ...rest.map((word) => word.replace(/^ID(\d)$/, (_, i) => ids[Number(i)]!)),
@@ -221,12 +215,12 @@ test("a client that read very many keys in one command gets a full invalidation 
   await reader.ask("CLIENT", "TRACKING", "ON");
   await reader.ask("MGET", ...Array.from({ length: 2_000 }, (_, i) => `many:${i}`));
   await writer.ask("SET", "many:1999", "1");
-  await until(() => reader.frames.some(isPush), "it is told");
+  await until(() => reader.frames.some(isPush), "an invalidation arrives");
   expect(reader.frames.find(isPush)!.elements!.map(({ text }) => text)).toEqual(["invalidate", undefined]);
   // Afterwards, its reads are tracked per key again.
   await reader.ask("GET", "one");
   await writer.ask("SET", "one", "1");
-  await until(() => reader.frames.filter(isPush).length === 2, "it is told again");
+  await until(() => reader.frames.filter(isPush).length === 2, "another invalidation arrives");
   expect(reader.frames.findLast(isPush)!.elements![1]!.elements!.map(({ text }) => text)).toEqual(["one"]);
 });
 
@@ -246,9 +240,9 @@ test("node-redis's client-side cache is invalidated by a write on another node",
       expect(await reader.get("page")).toBe("old");
       return cache.stats().hitCount === 1;
     };
-    await until(isKept, "it has kept what it has read");
+    await until(isKept, "the client has cached the value");
     await writer.set("page", "new");
-    await until(async () => (await reader.get("page")) === "new", "it has the new one");
+    await until(async () => (await reader.get("page")) === "new", "the client reads the new value");
   } finally {
     reader.destroy();
     writer.destroy();

@@ -43,7 +43,7 @@ beforeAll(async () => {
     ],
     ...["--users", users, "--tls-cert", made.cert, "--tls-key", made.key],
   ]);
-  await dev.until(() => dev.stdout.includes("Ctrl-C stops it") || undefined, "it serves", 60_000);
+  await dev.until(() => dev.stdout.includes("Ctrl-C stops it") || undefined, "the server is ready", 60_000);
 });
 afterAll(async () => {
   await dev?.kill();

@@ -28,15 +28,21 @@ const hidden = "DELETE /delete?key=victim HTTP/1.1\r\nHost: x\r\n\r\n";
 const chunked = `0\r\n\r\n${hidden}`;
 
 test.each([
-  ["a length and chunks", `Content-Length: ${chunked.length}\r\nTransfer-Encoding: chunked\r\n`],
-  ["chunks and a length", `Transfer-Encoding: chunked\r\nContent-Length: ${chunked.length}\r\n`],
-  ["two lengths", `Content-Length: 0\r\nContent-Length: ${chunked.length}\r\n`],
-  ["two lengths in one", `Content-Length: 0, ${chunked.length}\r\n`],
-  ["a length with a sign", `Content-Length: +${chunked.length}\r\n`],
+  [
+    "Content-Length followed by Transfer-Encoding",
+    `Content-Length: ${chunked.length}\r\nTransfer-Encoding: chunked\r\n`,
+  ],
+  [
+    "Transfer-Encoding followed by Content-Length",
+    `Transfer-Encoding: chunked\r\nContent-Length: ${chunked.length}\r\n`,
+  ],
+  ["two Content-Length headers", `Content-Length: 0\r\nContent-Length: ${chunked.length}\r\n`],
+  ["two values in one Content-Length header", `Content-Length: 0, ${chunked.length}\r\n`],
+  ["a signed Content-Length", `Content-Length: +${chunked.length}\r\n`],
   ["a space before the colon", `Content-Length : ${chunked.length}\r\n`],
-  ["chunks by another name", "Transfer-Encoding: xchunked\r\n"],
-  ["chunks that aren't the last coding", "Transfer-Encoding: chunked, identity\r\n"],
-  ["a header on two lines", `Transfer-Encoding:\r\n chunked\r\nContent-Length: ${chunked.length}\r\n`],
+  ["an unknown transfer coding", "Transfer-Encoding: xchunked\r\n"],
+  ["another transfer coding after chunked", "Transfer-Encoding: chunked, identity\r\n"],
+  ["a folded header", `Transfer-Encoding:\r\n chunked\r\nContent-Length: ${chunked.length}\r\n`],
   ["lines that end without a carriage return", `X: y\nContent-Length: ${chunked.length}\r\n`],
 ])("a request with %s is refused, and nothing after it on the connection is executed", async (_, headers) => {
   await rawRequest(http.port, "PUT /entries/victim HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv");

@@ -27,15 +27,11 @@ const cas = (span: Span, expected: Value, value: string, result?: boolean): Oper
 
 const good: Record<string, Operation[]> = {
   nothing: [],
-  "a read of nothing": [get([1, 2], undefined)],
-  "one after the other": [set([1, 2], "a"), get([3, 4], "a"), del([5, 6], true), has([7, 8], false)],
+  "a read of a missing key": [get([1, 2], undefined)],
+  "sequential operations": [set([1, 2], "a"), get([3, 4], "a"), del([5, 6], true), has([7, 8], false)],
   "a read during a write sees the old value": [set([1, 2], "a"), set([3, 8], "b"), get([4, 5], "a")],
   "a read during a write sees the new value": [set([1, 2], "a"), set([3, 8], "b"), get([4, 5], "b")],
-  "concurrent reads on the two sides of a write": [
-    set([1, 10], "a"),
-    get([2, 9], "a"),
-    get([3, 8], undefined),
-  ],
+  "concurrent reads before and after a write": [set([1, 10], "a"), get([2, 9], "a"), get([3, 8], undefined)],
   "concurrent writes in the other order": [set([1, 10], "a"), set([2, 9], "b"), get([11, 12], "a")],
   "an unknown write that was never seen": [set([1], "a"), get([2, 3], undefined)],
   "an unknown write that was seen": [set([1], "a"), get([2, 3], "a")],
@@ -53,7 +49,7 @@ const good: Record<string, Operation[]> = {
     cas([5, 6], "a", "d", true),
     get([7, 8], "d"),
   ],
-  "simultaneous is concurrent": [set([1, 2], "a"), get([2, 3], undefined)],
+  "operations with equal timestamps are concurrent": [set([1, 2], "a"), get([2, 3], undefined)],
   "keys are independent": [
     { ...call([1, 2], "x"), kind: "set", value: "a" },
     { ...call([3, 4], "y"), kind: "get", result: undefined },
@@ -64,10 +60,14 @@ const bad: Record<string, Operation[]> = {
   "a lost write": [set([1, 2], "a"), get([3, 4], undefined)],
   "a stale read": [set([1, 2], "a"), set([3, 4], "b"), get([5, 6], "a")],
   "a value that nobody wrote": [set([1, 2], "a"), get([3, 4], "b")],
-  "a read that is taken back": [set([1, 10], "a"), get([2, 3], "a"), get([4, 5], undefined)],
-  "a read of the future": [get([1, 2], "a"), set([3, 4], "a")],
+  "a read of the old value after a read of the new one": [
+    set([1, 10], "a"),
+    get([2, 3], "a"),
+    get([4, 5], undefined),
+  ],
+  "a read of a value that is written later": [get([1, 2], "a"), set([3, 4], "a")],
   "two deletes of one value": [set([1, 2], "a"), del([3, 6], true), del([4, 5], true)],
-  "an unknown write that comes and goes": [
+  "an unknown write that is seen and then undone": [
     set([1, 2], "a"),
     set([3], "b"),
     get([4, 5], "b"),
@@ -78,7 +78,7 @@ const bad: Record<string, Operation[]> = {
     cas([1, 4], undefined, "a", true),
     cas([2, 3], undefined, "b", true),
   ],
-  "a has that is wrong": [set([1, 2], "a"), has([3, 4], false)],
+  "a wrong result of has": [set([1, 2], "a"), has([3, 4], false)],
 };
 
 describe("histories whose verdict is known", () => {
@@ -138,16 +138,20 @@ describe("an entry with a TTL", () => {
     result,
   });
   test.each<[string, boolean, Operation[]]>([
-    ["is there for so long", true, [brief, get([98, 99], "a")]],
-    ["isn't gone before", false, [brief, get([98, 99], undefined)]],
-    ["may be gone once it may have ended", true, [brief, get([98, 101], undefined)]],
-    ["may be there for as long as it may live", true, [brief, get([109, 120], "a")]],
-    ["isn't there after that", false, [brief, get([111, 120], "a")]],
-    ["doesn't come back", false, [brief, get([101, 102], undefined), get([103, 104], "a")]],
-    ["leaves room for another", true, [brief, cas([105, 106], undefined, "b", true), get([300, 301], "b")]],
-    ["lives for ever if it is told so", true, [brief, expire([50, 51], 0, true), get([300, 301], "a")]],
-    ["can't be told so twice", false, [brief, expire([50, 51], 0, true), expire([52, 53], 0, true)]],
-    ["goes on living when it is changed", false, [brief, append([50, 51], "b", 2), get([300, 301], "ab")]],
+    ["is present before it expires", true, [brief, get([98, 99], "a")]],
+    ["is missing before it expires", false, [brief, get([98, 99], undefined)]],
+    ["is missing at its earliest possible expiry", true, [brief, get([98, 101], undefined)]],
+    ["is present until its latest possible expiry", true, [brief, get([109, 120], "a")]],
+    ["is present after its latest possible expiry", false, [brief, get([111, 120], "a")]],
+    ["reappears after expiring", false, [brief, get([101, 102], undefined), get([103, 104], "a")]],
+    [
+      "is created again after expiring",
+      true,
+      [brief, cas([105, 106], undefined, "b", true), get([300, 301], "b")],
+    ],
+    ["persists once its TTL is removed", true, [brief, expire([50, 51], 0, true), get([300, 301], "a")]],
+    ["has its TTL removed twice", false, [brief, expire([50, 51], 0, true), expire([52, 53], 0, true)]],
+    ["loses its TTL on an append", false, [brief, append([50, 51], "b", 2), get([300, 301], "ab")]],
   ])("%s (linearizable: %s)", (_, isGood, history) => {
     expect(checkLinearizability(history).ok).toBe(isGood);
   });

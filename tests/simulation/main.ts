@@ -56,13 +56,14 @@ function refuse(message: string): never {
 
 function wholeNumber(name: string, text: string): number {
   const number = Number(text);
-  if (!Number.isSafeInteger(number) || number < 0) refuse(`--${name} takes a whole number, not "${text}"`);
+  if (!Number.isSafeInteger(number) || number < 0)
+    refuse(`--${name} must be a non-negative integer, not "${text}"`);
   return number;
 }
 
 function options(): ScenarioOptions {
   if (!Object.hasOwn(profiles, values.profile)) {
-    refuse(`--profile is one of ${Object.keys(profiles).join(", ")}, not "${values.profile}"`);
+    refuse(`--profile must be one of ${Object.keys(profiles).join(", ")}, not "${values.profile}"`);
   }
   const profile = profiles[values.profile as ProfileName];
   if (values.schedule === undefined) return { profile };
@@ -71,7 +72,7 @@ function options(): ScenarioOptions {
 
 function enableMutant(name: string): void {
   if (!Object.hasOwn(mutants, name))
-    refuse(`--plant is one of ${Object.keys(mutants).join(", ")}, not "${name}"`);
+    refuse(`--plant must be one of ${Object.keys(mutants).join(", ")}, not "${name}"`);
   mutants[name as keyof typeof mutants] = true;
 }
 
@@ -115,13 +116,13 @@ async function printShortest(failed: Report, scenario: ScenarioOptions): Promise
   mkdirSync(keepIn, { recursive: true });
   writeFileSync(file, text);
   const again = await run(shrunk.schedule);
-  console.log(`\nthe end of the shortest run found that fails with "${kind}":`);
+  console.log(`\nlast trace lines of the minimized run that fails with "${kind}":`);
   for (const line of again.lines.slice(-linesAtFailure)) console.log(line.slice(0, 300));
   console.log(
-    `\n${shrunk.schedule.length} of its ${failed.schedule.length} faults, after ${shrunk.runs} runs:`,
+    `\nminimized to ${shrunk.schedule.length} of ${failed.schedule.length} faults in ${shrunk.runs} runs:`,
   );
   console.log(text);
-  console.log(`again: npm run sim -- --seed ${seed} --schedule ${file} --trace`);
+  console.log(`to reproduce: npm run sim -- --seed ${seed} --schedule ${file} --trace`);
 }
 
 /** See `app-world.ts`, `operator-world.ts`, `transaction-world.ts` and `watch-world.ts`. */

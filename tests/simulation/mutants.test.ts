@@ -28,7 +28,7 @@ type World =
   | "operator"
   | "transactions"
   | "one disk"
-  | "one that rots"
+  | "one disk with bit rot"
   | "slow cleanup"
   | "unreported failure";
 
@@ -100,7 +100,7 @@ const bugs: Record<Bug, Found> = {
   removeNewFiles: { profile: "slow cleanup", seeds: 20, first: 6 },
   answerUnsaved: { profile: "unreported failure", seeds: 20 },
   dropUnjournaled: { profile: "one disk", seeds: 10, first: 7 },
-  rotIsTornTail: { profile: "one that rots", seeds: 100, first: 33 },
+  rotIsTornTail: { profile: "one disk with bit rot", seeds: 100, first: 33 },
   deleteUnsuperseded: { profile: "operator", seeds: 60, first: 2 },
   joinDespiteConflict: { profile: "operator", seeds: 60, first: 2 },
   ignorePositions: { profile: "operator", seeds: 200, first: 10 },
@@ -123,8 +123,12 @@ afterEach(() => {
 });
 
 async function fails(profile: World, seed: number): Promise<boolean> {
-  if (profile === "one disk" || profile === "one that rots") {
-    const world = new DiskWorld(seed, seed % 2 === 0 ? "always" : "everysec", profile === "one that rots");
+  if (profile === "one disk" || profile === "one disk with bit rot") {
+    const world = new DiskWorld(
+      seed,
+      seed % 2 === 0 ? "always" : "everysec",
+      profile === "one disk with bit rot",
+    );
     return world.run(processes).then(
       () => false,
       () => true,
@@ -154,6 +158,6 @@ test.each(casesOfTier(Object.keys(mutants) as Bug[], 6))("the simulator finds th
   mutants[bug] = false;
   const run = `${profile} ${found}`;
   if (sound.has(run)) return;
-  expect(await fails(profile, found!), `seed ${found} fails without it too`).toBe(false);
+  expect(await fails(profile, found!), `seed ${found} also fails without the mutant`).toBe(false);
   sound.add(run);
 });

@@ -14,7 +14,7 @@ function fault(kind: Fault["kind"], atMs: number, forMs = 0): Fault {
 test.each([
   ["a minute", 60_000, []],
   ["an hour", hourMs, []],
-  ["a minute, and a node starts again meanwhile", 60_000, [fault("restart", 20_000, 500)]],
+  ["a minute, during which a node restarts", 60_000, [fault("restart", 20_000, 500)]],
 ] as const)("the cluster survives when NATS is down for %s", async (_, awayMs, others) => {
   const schedule = [fault("join", 0), fault("store-stop", 5_000, awayMs), ...others];
   const report = await runScenario(3, { profile, schedule });

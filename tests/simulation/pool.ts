@@ -71,7 +71,7 @@ function work({ flags, each }: PoolOptions, take: () => Task | undefined): Promi
     });
     child.on("error", reject);
     child.on("exit", (code, signal) => {
-      if (code !== 0) reject(new Error(`a process that ran seeds ended with ${signal ?? code}`));
+      if (code !== 0) reject(new Error(`a simulator worker exited with ${signal ?? code}`));
     });
     give();
   });

@@ -53,12 +53,12 @@ export class Progress {
     ];
     console.log(counted.join(", "));
     if (this.#undecided > 0)
-      console.log(`${this.#undecided} keys had too many unknown outcomes to be judged`);
+      console.log(`${this.#undecided} keys had too many unknown outcomes to be checked`);
     if (this.#failed.length === 0) return;
     const seeds = [...this.#failed].sort((a, b) => a - b);
     const more = seeds.length > seedsNamedMax ? " ..." : "";
     console.log(`failed: ${seeds.slice(0, seedsNamedMax).join(" ")}${more}`);
-    console.log(`the first: npm run sim -- --seed ${seeds[0]} --trace`);
+    console.log(`to reproduce the first: npm run sim -- --seed ${seeds[0]} --trace`);
   }
 
   #step() {

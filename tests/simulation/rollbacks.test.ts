@@ -14,10 +14,10 @@ const miss: Operation = {
 };
 
 test.each([
-  ["more than a second before power failed must be there", 3_000, 3_900, false],
+  ["more than a second before a power failure must survive", 3_000, 3_900, false],
   ["in the last second may be lost", 3_000, 4_500, true],
   ["before power failed may be lost, though its answer arrived later", 4_900, 5_100, true],
-  ["when the partition had gone on must be there", 4_900, 6_100, false],
+  ["after the partition resumed must survive", 4_900, 6_100, false],
 ])("a write that was acknowledged %s", (_, invokedAt, completedAt, isFine) => {
   const write: Operation = { client: "c", key: "k", kind: "set", value: "v", invokedAt, completedAt };
   const verdicts = historiesOf([write, miss], rollbacks, () => 0).map((one) => checkLinearizability(one).ok);

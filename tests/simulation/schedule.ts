@@ -206,14 +206,14 @@ function parseFault(line: string): Fault {
     else if (name === "other") fault.other = number;
     else if (name === "for") fault.forMs = number;
     else if (name === "size") fault.size = number;
-    else throw new Error(`not a field of a fault: "${field}" in "${line}"`);
+    else throw new Error(`unknown fault field "${field}" in "${line}"`);
   }
   return fault;
 }
 
 function knownKind(text: string, line: string): FaultKind {
   const kind = faultKinds.find((known) => known === text);
-  if (kind === undefined) throw new Error(`not a fault: "${line}"`);
+  if (kind === undefined) throw new Error(`unknown fault kind in "${line}"`);
   return kind;
 }
 

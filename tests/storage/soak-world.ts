@@ -191,7 +191,7 @@ export class SoakWorld {
       largest.evict(this.#nowMs, evictPerStep);
       largest.compact(evictPerStep);
       this.counts.evicted += before - largest.store.size;
-      ok(steps < 100_000, "memory stays over its limit, whatever is evicted");
+      ok(steps < 100_000, "memory stays over its limit despite eviction");
     }
   }
 

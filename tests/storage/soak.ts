@@ -19,7 +19,7 @@ const { values } = parseArgs({
 function numberOf(name: string, text: string): number {
   const number = Number(text);
   if (text.trim() !== "" && Number.isFinite(number) && number >= 0) return number;
-  console.error(`--${name} takes a number, not "${text}"`);
+  console.error(`--${name} must be a number, not "${text}"`);
   process.exit(2);
 }
 

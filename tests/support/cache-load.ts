@@ -96,7 +96,8 @@ export class CacheLoad {
     const { status, body } = await http.get(key);
     this.requests++;
     if (status === 200) {
-      if ((body as { value: string }).value !== value) throw new Error("get: not what was stored");
+      if ((body as { value: string }).value !== value)
+        throw new Error("get: the value differs from the one stored");
       this.hits++;
       const { renewEvery = 0 } = this.#options;
       if (renewEvery === 0 || this.hits % renewEvery > 0) return;
@@ -141,7 +142,7 @@ function zipf(keyCount: number): Float64Array {
 export function rssOf({ pid }: NodeProcess): number {
   const file = `/proc/${pid}/status`;
   const kilobytes = existsSync(file) ? /^VmRSS:\s*(\d+) kB/m.exec(readFileSync(file, "utf8")) : null;
-  if (kilobytes === null) throw new Error(`${file} doesn't say how much memory the process has`);
+  if (kilobytes === null) throw new Error(`${file} doesn't report the process's memory usage`);
   return Number(kilobytes[1]) * 1024;
 }
 

@@ -152,7 +152,10 @@ export class LoadClient {
     const { status, body } = await this.#sent(http, http.delete(key));
     const deleted = (body as { deleted?: unknown } | undefined)?.deleted;
     if (status !== 200 || deleted !== this.#expected.has(key))
-      this.#error(key, `delete: ${status} ${JSON.stringify(body)}, there: ${this.#expected.has(key)}`);
+      this.#error(
+        key,
+        `delete: ${status} ${JSON.stringify(body)}, expected to exist: ${this.#expected.has(key)}`,
+      );
     if (status === 200) this.#expected.delete(key);
   }
 

@@ -48,7 +48,7 @@ export class Program {
     launcher: readonly string[] = [],
     binary: string = process.execPath,
   ) {
-    if (!existsSync(script)) throw new Error(`${script} isn't there: build first, with \`npm run build\``);
+    if (!existsSync(script)) throw new Error(`${script} is missing: run \`npm run build\` first`);
     this.script = script;
     const [command, ...rest] = [...launcher, binary, script, ...args];
     this.#child = spawn(command!, rest, {
@@ -110,7 +110,7 @@ export class Program {
       if (found !== undefined) return found;
       const leftMs = giveUpAt - performance.now();
       if (!this.isRunning || leftMs <= 0) {
-        const why = this.isRunning ? `not within ${waitMs} ms` : "it has ended";
+        const why = this.isRunning ? `timed out after ${waitMs} ms` : "the process exited";
         throw new Error(`${what}: ${why}\n${this.stdout.slice(-4_000)}\n${this.stderr.slice(-4_000)}`);
       }
       await new Promise<void>((resolve) => {
@@ -235,7 +235,7 @@ export class NodeProcess extends Program {
     const { code, signal } = await this.exited;
     clearTimeout(timer);
     if (code !== 0)
-      throw new Error(`${this.id} ended with ${code ?? signal} after SIGTERM\n${this.stdout.slice(-4_000)}`);
+      throw new Error(`${this.id} exited with ${code ?? signal} after SIGTERM\n${this.stdout.slice(-4_000)}`);
   }
 }
 
@@ -292,7 +292,7 @@ export async function eventually<T>(
     }
     if (performance.now() > giveUpAt) {
       const shown = last instanceof Error ? last.message : JSON.stringify(last);
-      throw new Error(`never happened within ${waitMs} ms: ${what}; last: ${shown}`);
+      throw new Error(`timed out after ${waitMs} ms waiting until ${what}; last value: ${shown}`);
     }
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
@@ -316,7 +316,7 @@ export async function settled(
     await eventually(
       () => node.stats(),
       (stats) => stats.partition_count === (stats.ring.partitions_by_node[node.id] ?? 0),
-      `${node.id} serves what the table gives it`,
+      `${node.id} serves its assigned partitions`,
       waitMs,
     );
   }

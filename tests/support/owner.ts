@@ -131,7 +131,8 @@ export class Owner {
   isLeased = true;
   hasLeft = false;
   /** Sends an owner's changes to the coordinator, as in a large cluster. */
-  gather: (asked: OwnersChanges) => Promise<void> = () => Promise.reject(new Error("nobody coordinates"));
+  gather: (asked: OwnersChanges) => Promise<void> = () =>
+    Promise.reject(new Error("there is no coordinator"));
   readonly bucket: FaultyBucket;
   readonly mapStore: MapStore;
   readonly planner: MapStore;
@@ -220,7 +221,7 @@ export class Owner {
         }),
       };
     });
-    await until(() => this.mapStore.map.epoch >= this.planner.map.epoch, "the table is known");
+    await until(() => this.mapStore.map.epoch >= this.planner.map.epoch, "the partition map is received");
     await this.runtime.settle();
   }
 

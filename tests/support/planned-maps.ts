@@ -36,7 +36,7 @@ export function settle(from: PartitionMap, members: readonly Member[], replicaCo
     }));
     map = { ...next, assignments };
   }
-  throw new Error("the planner does not settle");
+  throw new Error("the planner does not converge");
 }
 
 /** Owned partitions and replicas together. */

@@ -11,7 +11,8 @@ export function publishedMap(value: Uint8Array, get: (key: string) => Uint8Array
   if (base === undefined) return read();
   const kept = get(keyFor(base));
   const map = kept && parseMap(kept).read();
-  if (map === undefined || !sameName(map, base)) throw new BaseMissing(`table ${base.epoch} isn't there`);
+  if (map === undefined || !sameName(map, base))
+    throw new BaseMissing(`partition map ${base.epoch} is missing`);
   return read(map);
 }
 

@@ -99,7 +99,7 @@ export class StoreService implements CacheService {
   }
 
   watchKeys(): never {
-    throw new Error("nobody watches its keys");
+    throw new Error("this stub doesn't support watchKeys");
   }
 
   owner(_key: Buffer): OwnerReport {

@@ -50,7 +50,7 @@ test("messages cross to and from 0.3.0, and none is lost, repeated or reordered 
     await eventually(
       () => publisher.publish("news", ""),
       (count) => count === 3,
-      `${node.id} counts the cluster`,
+      `PUBLISH on ${node.id} counts the subscribers of all nodes`,
     );
   }
   await observer.flush();

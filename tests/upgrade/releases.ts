@@ -31,7 +31,7 @@ export function fakeRelease(about: About): string {
   const said = /(?<=\bconst thisRelease = )\{.*?\}(?=;)/s;
   const files = readdirSync(join(folder, "chunks")).map((name) => join(folder, "chunks", name));
   const file = files.find((one) => said.test(readFileSync(one, "utf8")));
-  if (file === undefined) throw new Error("no file of the build says what release it is");
+  if (file === undefined) throw new Error("no file in the build contains the release version");
   writeFileSync(file, readFileSync(file, "utf8").replace(said, JSON.stringify(about)));
   return join(folder, "cli", "main.js");
 }

@@ -36,7 +36,7 @@ test.each(releases)("a rolling upgrade from $version under load", async ({ versi
     const isFinished = ({ feature_level }: { feature_level?: number }): boolean =>
       feature_level === thisRelease.level;
     for (const { node } of stage.endpoints) {
-      await eventually(() => node.status(), isFinished, `${node.id} knows of the new level`);
+      await eventually(() => node.status(), isFinished, `${node.id} reports the new feature level`);
     }
     await (level === 1
       ? refusesFirstRelease(stage, previousRelease)

@@ -1,5 +1,5 @@
-// What tests/redis/go.test.ts runs: clients of Go with one node and with the cluster. Arguments: which client, a port for plain clients, another node's, and one for clients of
-// Redis Cluster.
+// Tests Go clients in standalone and cluster mode. Run by tests/redis/go.test.ts.
+// Arguments: the client name, the standalone ports of two nodes, and a Redis Cluster port.
 package main
 
 import (
@@ -58,7 +58,7 @@ func goRedis(ctx context.Context, addresses []string) {
 	_, err := subscription.Receive(ctx)
 	check(true, "SUBSCRIBE", err)
 	check(true, "PUBLISH", one.Publish(ctx, "news", "hello").Err())
-	// On a busy machine NATS may take longer to carry the first ones than SUBSCRIBE waits for it.
+	// Keep publishing: on a busy machine, SUBSCRIBE may return before the subscription is active in NATS.
 	go func() {
 		for {
 			time.Sleep(100 * time.Millisecond)

@@ -7,7 +7,7 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// With its defaults rueidis keeps what DoCache has read, and trusts the server to tell of changes.
+// By default rueidis caches the results of DoCache and relies on the server's invalidation messages.
 func rueidisCache(ctx context.Context, addresses []string) {
 	open := func(address string) rueidis.Client {
 		client, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{address}})
@@ -30,10 +30,10 @@ func rueidisCache(ctx context.Context, addresses []string) {
 			}
 			value, isHit := read()
 			check(value == "1" && !isHit, name+" first read", nil)
-			// While partitions still settle, clients may be told to forget everything in between.
+			// While partitions are still moving, the server may invalidate the client's whole cache.
 			giveUpAt := time.Now().Add(10 * time.Second)
 			for !isHit {
-				check(time.Now().Before(giveUpAt), name+" never keeps "+key, nil)
+				check(time.Now().Before(giveUpAt), name+" never caches "+key, nil)
 				value, isHit = read()
 			}
 			check(value == "1", name+" second read", nil)

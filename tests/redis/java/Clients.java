@@ -23,8 +23,8 @@ import redis.clients.jedis.Pipeline;
 import redis.clients.jedis.UnifiedJedis;
 
 /**
- * What tests/redis/java.test.ts runs: clients of Java with one node and with the cluster. Arguments: which client, a port for plain clients, another node's, and one for clients
- * of Redis Cluster.
+ * Tests Java clients in standalone and cluster mode. Run by tests/redis/java.test.ts.
+ * Arguments: the case name, the standalone ports of two nodes, and a Redis Cluster port.
  */
 public class Clients {
   static final String host = "127.0.0.1";
@@ -83,7 +83,7 @@ public class Clients {
     RedisAdvancedClusterCommands<String, String> many = cluster.connect().sync();
     many.mset(Map.of("lettuce:a", "1", "lettuce:b", "2", "lettuce:c", "3"));
     check(many.mget("lettuce:a", "lettuce:b", "lettuce:c").size() == 3, "MGET in a cluster");
-    check("3".equals(reader.get("lettuce:c")), "GET of what came by the cluster");
+    check("3".equals(reader.get("lettuce:c")), "GET of a key written by the cluster client");
 
     var heard = new ArrayBlockingQueue<String>(1);
     var subscription = two.connectPubSub();
@@ -106,7 +106,7 @@ public class Clients {
     var plain = List.of(new Config(), new Config());
     for (int i = 0; i < 2; i++) plain.get(i).useSingleServer().setAddress("redis://" + host + ":" + ports[i]);
     excludeOthers("redisson:plain", Redisson.create(plain.get(0)), Redisson.create(plain.get(1)));
-    // They tell each other by channels of slots, so those of one kind go together.
+    // Cluster clients announce unlocks on shard channels, so both clients must use the same mode.
     var cluster = new Config();
     cluster.useClusterServers().addNodeAddress("redis://" + host + ":" + ports[2]);
     excludeOthers("redisson:cluster", Redisson.create(cluster), Redisson.create(cluster));
@@ -155,8 +155,8 @@ public class Clients {
     RLock lock = one.getLock(name);
     RLock same = other.getLock(name);
     lock.lock();
-    check(!same.tryLock(), name + " is another's");
-    // Whoever waits is told, long before the lock would end by itself.
+    check(!same.tryLock(), name + " is held by another client");
+    // A waiting client is notified of the unlock long before the lock would expire.
     var taken = new CompletableFuture<Boolean>();
     new Thread(() -> taken.complete(take(same))).start();
     Thread.sleep(500);
@@ -167,7 +167,7 @@ public class Clients {
       Thread.sleep(500);
       if (!taken.isDone() && lock.tryLock()) lock.unlock();
     }
-    check(taken.isDone(), name + " has been freed");
+    check(taken.isDone(), name + " is acquired after the unlock");
     check(!lock.isLocked(), name + " is free");
     RBucket<String> bucket = one.getBucket(name + ":value");
     bucket.set("1");

@@ -1,4 +1,4 @@
-# Runs one unit of the test suite of Redis or Valkey against a server that is there, and prints a line for each test:
+# Runs one unit of the test suite of Redis or Valkey against a running server, and prints a line for each test:
 # its outcome (ok, missing, failed, skipped), its title, and details, the last two in base64. See scripts/redis-suite.mjs.
 #
 # Arguments: checkout, host, port, unit, titles of tests to leave out.
@@ -15,7 +15,7 @@ set ::external 1
 lassign $argv checkout ::host ::port unit ::skiptests
 set ::ignoreencoding 1
 set ::ignoredigest 1
-# Without it the first error that isn't an assertion ends the unit.
+# Otherwise the first error other than a failed assertion aborts the unit.
 set ::durable 1
 set ::denytags {needs:debug needs:repl needs:save large-memory}
 set ::test_server_fd stdout
@@ -47,7 +47,7 @@ proc send_data_packet {fd status data {elapsed 0}} {
     flush stdout
 }
 
-# The suite says how Redis is to keep small collections, and that it isn't to save: neither means anything here.
+# The suite configures Redis's compact encodings and disables RDB snapshots. Neither applies to ringcache.
 proc is_about_redis_itself {method arguments} {
     set words [string tolower [concat $method $arguments]]
     expr {[regexp {^config set (\S+-max-\S+|save) } $words] || $words eq "function flush"}
@@ -58,7 +58,7 @@ foreach client {redis valkey} {
     rename ::${client}::__dispatch__ ::${client}::dispatch_as_it_was
     proc ::${client}::__dispatch__ {id method args} [string map [list CLIENT $client] {
         set name [string tolower $method]
-        # Its error may never be read.
+        # Record an unsupported command now, because the test may never read its error reply.
         if {[info commands ::CLIENT::__method__$method] eq {} && $name ni $::served} {
             lappend ::missing [string toupper $name]
         }

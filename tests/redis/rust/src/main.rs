@@ -1,4 +1,5 @@
-//! What tests/redis/rust.test.ts runs: redis-rs with one node and with the cluster. Arguments: a port for plain clients, another node's, and one for clients of Redis Cluster.
+//! Tests redis-rs in standalone and cluster mode. Run by tests/redis/rust.test.ts.
+//! Arguments: the standalone ports of two nodes, and a Redis Cluster port.
 use redis::{cluster::ClusterClient, Client, Commands, ConnectionLike, RedisResult};
 use std::collections::HashMap;
 
@@ -27,7 +28,7 @@ fn main() -> RedisResult<()> {
 
     let mut subscription = two.as_pubsub();
     subscription.subscribe("rust:news")?;
-    // On a busy machine NATS may take longer to carry the first ones than SUBSCRIBE waits for it.
+    // Keep publishing: on a busy machine, SUBSCRIBE may return before the subscription is active in NATS.
     std::thread::spawn(move || {
         while one.publish::<_, _, ()>("rust:news", "hello").is_ok() {
             std::thread::sleep(std::time::Duration::from_millis(100));
