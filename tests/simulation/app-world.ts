@@ -24,8 +24,8 @@ const faultEveryMs = [150, 900] as const;
 const pauseMsMax = 700;
 const restMs = 1_000;
 /** The probability that applications also run on client nodes. */
-const guestsChance = 0.3;
-const guestsSalt = 7_919;
+const clientNodesChance = 0.3;
+const clientNodesSalt = 7_919;
 /** The probability that every node has a watcher of all rows. */
 const mirrorsChance = 0.3;
 const mirrorsSalt = 104_729;
@@ -43,7 +43,7 @@ const servesMs = [2, 10] as const;
 const takeOverMsMax = 10_000;
 const startMsMax = 60_000;
 /** Some runs have too little memory for all entries. */
-const [enoughBytes, tightBytes] = [64 * 1024 * 1024, 24 * 1024];
+const [enoughBytes, lowMemoryBytes] = [64 * 1024 * 1024, 24 * 1024];
 
 export class AppWorld {
   readonly judge: Judge;
@@ -51,7 +51,7 @@ export class AppWorld {
   readonly #random: Random;
   readonly #cluster: Cluster;
   readonly #isCareful: boolean;
-  readonly #guests: ClientNodes;
+  readonly #clientNodes: ClientNodes;
   readonly #hasMirrors: boolean;
   readonly #mirrors: Mirror[] = [];
   #nodes = 0;
@@ -73,16 +73,16 @@ export class AppWorld {
       partitions: random.integer(1, 4),
       backups: random.pick([1, 2]),
       zones: [],
-      memoryBytes: random.chance(0.15) ? tightBytes : enoughBytes,
+      memoryBytes: random.chance(0.15) ? lowMemoryBytes : enoughBytes,
       eviction: "s3-fifo",
       violation: (kind, what) => this.judge.violation(kind, what),
     });
     this.#cluster.network.lossAtCrash = 0.5;
     this.#cluster.onUp = (node) => this.#begin(node);
     this.#hasMirrors = new Random(seed + mirrorsSalt).chance(mirrorsChance);
-    this.#guests = new ClientNodes({
+    this.#clientNodes = new ClientNodes({
       cluster: this.#cluster,
-      random: new Random(seed + guestsSalt),
+      random: new Random(seed + clientNodesSalt),
       published: () => this.#map,
       violation: (kind, what) => this.judge.violation(kind, what),
     });
@@ -94,7 +94,7 @@ export class AppWorld {
     for (let i = 0; i < 3; i++) this.#start();
     const isUp = (): boolean => this.#cluster.up.length === 3 && this.#isFullyReplicated();
     if (!(await sim.runUntil(isUp, startMsMax))) this.judge.violation("start", "the nodes don't come up");
-    if (new Random(sim.seed + guestsSalt).chance(guestsChance)) this.#guests.begin();
+    if (new Random(sim.seed + clientNodesSalt).chance(clientNodesChance)) this.#clientNodes.begin();
     const untilMs = sim.nowMs + faultsMs;
     while (sim.nowMs < untilMs && this.judge.violations.length === 0) {
       await sim.run(sim.nowMs + this.#random.between(...faultEveryMs));
@@ -123,7 +123,7 @@ export class AppWorld {
 
   async #judgeMirrors(): Promise<void> {
     const { sim } = this;
-    this.#guests.end();
+    this.#clientNodes.end();
     // A new owner reports its gap only when it begins to serve. The first comparison waits for that.
     await this.#compareMirrors();
     await sim.run(sim.nowMs + calmMs);

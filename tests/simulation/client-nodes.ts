@@ -44,41 +44,41 @@ export class ClientNodes {
   #startOne(): void {
     const { cluster, random } = this.#options;
     const { sim } = cluster;
-    const guest = cluster.start(`g${++this.#count}`, "client");
+    const client = cluster.start(`g${++this.#count}`, "client");
     const stayMs = random.between(...staysMs);
-    sim.schedule(random.between(0, stayMs), () => this.#disturb(guest));
+    sim.schedule(random.between(0, stayMs), () => this.#disturb(client));
     const isKilled = random.pick(ends) === "kill";
-    sim.schedule(stayMs, () => this.#stopOne(guest, isKilled));
+    sim.schedule(stayMs, () => this.#stopOne(client, isKilled));
   }
 
-  #stopOne(guest: ClusterNode, isKilled: boolean): void {
+  #stopOne(client: ClusterNode, isKilled: boolean): void {
     const { cluster, published, violation } = this.#options;
-    if (published()?.members.some(({ id }) => id === guest.id)) {
-      violation("guest", `${guest.id} is a client, and in the table`);
+    if (published()?.members.some(({ id }) => id === client.id)) {
+      violation("guest", `${client.id} is a client, and in the table`);
     }
-    if (isKilled || guest.state !== "up") {
-      cluster.sim.trace("fault", `kill ${guest.id}`);
-      cluster.kill(guest);
+    if (isKilled || client.state !== "up") {
+      cluster.sim.trace("fault", `kill ${client.id}`);
+      cluster.kill(client);
       return;
     }
-    cluster.leave(guest).catch((error: unknown) => {
-      violation("leave", `${guest.id} failed to leave: ${String(error)}`);
+    cluster.leave(client).catch((error: unknown) => {
+      violation("leave", `${client.id} failed to leave: ${String(error)}`);
     });
   }
 
-  #disturb(guest: ClusterNode): void {
+  #disturb(client: ClusterNode): void {
     const { cluster, random } = this.#options;
     const { sim, network, up } = cluster;
     const what = random.pick(disturbances);
     const forMs = random.between(...disturbedMs);
-    if (what === "none" || guest.state === "gone" || guest.process.isPaused) return;
-    sim.trace("fault", `${what} ${guest.id}`);
+    if (what === "none" || client.state === "gone" || client.process.isPaused) return;
+    sim.trace("fault", `${what} ${client.id}`);
     if (what === "reset") {
-      if (up.length > 0) network.reset(guest.id, random.pick(up).id);
+      if (up.length > 0) network.reset(client.id, random.pick(up).id);
     } else if (what === "pause") {
-      const { process } = guest;
+      const { process } = client;
       process.pause();
       sim.schedule(forMs, () => process.resume());
-    } else sim.schedule(forMs, cluster.cutFromStore(guest.id));
+    } else sim.schedule(forMs, cluster.cutFromStore(client.id));
   }
 }

@@ -36,7 +36,7 @@ export interface ClientsOptions {
   readonly appends: number;
   readonly hashes: boolean;
   readonly longValues: number;
-  readonly shortLives: number;
+  readonly shortTtls: number;
   readonly invalidations: number;
   /** The share of calls that use the library. Default: 0.3. */
   readonly library?: number | undefined;
@@ -122,9 +122,9 @@ export class Clients {
   }
 
   #client(name: string, random: Random): Client {
-    const { appends, longValues, shortLives, invalidations } = this.#options;
+    const { appends, longValues, shortTtls, invalidations } = this.#options;
     const asks = new RequestGenerator(
-      { keys: this.keys, values: this.values, appends, longValues, shortLives, invalidations },
+      { keys: this.keys, values: this.values, appends, longValues, shortTtls, invalidations },
       name,
       random,
     );

@@ -17,12 +17,12 @@ test.each(seeds(40))("all faults combined: seed %i", async (seed) => {
 });
 
 test.each(seeds(6))("with too little memory: seed %i", async (seed) => {
-  const report = await runScenario(seed, { profile: profiles.tight });
+  const report = await runScenario(seed, { profile: profiles.lowMemory });
   expect(report.violations).toEqual([]);
 });
 
 test.each(seeds(6))("appends and atomic batches: seed %i", async (seed) => {
-  const report = await runScenario(seed, { profile: profiles.runs });
+  const report = await runScenario(seed, { profile: profiles.atomicBatches });
   expect(report.violations).toEqual([]);
 });
 

@@ -174,7 +174,7 @@ export class Faults {
         if (this.#options.careful && !this.#health.mayWipe()) return "too much has failed";
         if (this.#cluster.nodes.some(({ state }) => state === "starting")) return "a node is starting";
         this.#health.wiped();
-        store.spoil(`${this.#cluster.clusterName}-ring`, "table");
+        store.corrupt(`${this.#cluster.clusterName}-ring`, "table");
         return undefined;
     }
   }

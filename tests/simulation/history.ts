@@ -86,7 +86,7 @@ export class History {
         invokedAt,
         completedAt,
         after,
-        kind: "run",
+        kind: "batch",
         steps: together,
       };
       pipeline?.add(operation, together);
@@ -104,7 +104,7 @@ export class History {
     for (const [key, together] of this.#parts(ask, ask.steps)) {
       if (together.every(isRead)) continue;
       const call = { client, key, invokedAt, completedAt: undefined };
-      this.operations.push({ ...call, kind: "run", steps: together });
+      this.operations.push({ ...call, kind: "batch", steps: together });
     }
   }
 

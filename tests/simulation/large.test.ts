@@ -8,7 +8,7 @@ const nodes = 60;
 test("a cluster of 60 nodes stabilizes after losing a third of them at once", async () => {
   const kill: Fault = { atMs: 1_000, kind: "kill", node: 57, other: 0, forMs: 0, size: 0 };
   const schedule = new Array<Fault>(nodes / 3).fill(kill);
-  const profile = { ...profiles.large, nodes: [nodes, nodes] as const, reckless: 1 };
+  const profile = { ...profiles.largeClusters, nodes: [nodes, nodes] as const, excessFailures: 1 };
   const report = await runScenario(1, { profile, schedule });
   expect(report.faults).toBe(nodes / 3);
   expect(report.violations).toEqual([]);

@@ -165,7 +165,7 @@ describe("an entry with a TTL", () => {
   });
 });
 
-const batch = (span: Span, ...steps: Step[]): Operation => ({ ...call(span), kind: "run", steps });
+const batch = (span: Span, ...steps: Step[]): Operation => ({ ...call(span), kind: "batch", steps });
 
 describe("several keys that are one object", () => {
   const both = batch([1, 2], { on: "x", kind: "set", value: "1" }, { on: "y", kind: "set", value: "1" });
@@ -216,7 +216,7 @@ type Pair = Readonly<Record<string, Entry | undefined>>;
 
 function afterwards(before: Pair, operation: Operation): Pair | typeof refused {
   let state = before;
-  for (const step of operation.kind === "run" ? operation.steps : [{ ...operation, on: "x" }]) {
+  for (const step of operation.kind === "batch" ? operation.steps : [{ ...operation, on: "x" }]) {
     const entry = act(state[step.on], step, operation, exact);
     if (entry === refused) return refused;
     state = { ...state, [step.on]: entry };
@@ -250,7 +250,7 @@ const operation = fc
             { ...second, on: "y" },
           ]
         : [{ ...first, on }];
-    return { client, key, invokedAt, completedAt, kind: "run", steps: steps as Step[] };
+    return { client, key, invokedAt, completedAt, kind: "batch", steps: steps as Step[] };
   });
 
 describe("any small history", () => {

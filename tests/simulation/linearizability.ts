@@ -42,7 +42,7 @@ interface Call extends Span {
 export type Step = Action & { readonly on: string };
 
 /** Leave out operations that certainly didn't take effect. One without `completedAt` may have, may still do so, or never. */
-export type Operation = Call & (Action | { readonly kind: "run"; readonly steps: readonly Step[] });
+export type Operation = Call & (Action | { readonly kind: "batch"; readonly steps: readonly Step[] });
 
 export type Verdict =
   /** `undecided`: how many keys would have taken more steps than allowed. */
@@ -349,7 +349,7 @@ class KeyIndexes {
   }
 
   candidate(operation: Operation, numbers: ReadonlyMap<Operation, number>): Candidate {
-    const steps = operation.kind === "run" ? operation.steps : [operation];
+    const steps = operation.kind === "batch" ? operation.steps : [operation];
     const keyIndexes = steps.map((step) => this.#indexOf("on" in step ? step.on : ""));
     // An operation without a response imposes no order, because it may still execute after this one.
     const after = (operation.after ?? []).flatMap((one) => numbers.get(one) ?? []);
@@ -385,7 +385,7 @@ export function describeOperation(operation: Operation): string {
   const { client, key, invokedAt, completedAt } = operation;
   const isKnown = completedAt !== undefined;
   const what =
-    operation.kind === "run"
+    operation.kind === "batch"
       ? operation.steps.map((step) => `${step.kind} ${step.on}${describeAction(step, isKnown)}`).join(", ")
       : `${operation.kind} ${key}${describeAction(operation, isKnown)}`;
   return `[${timeOf(invokedAt)}..${completedAt === undefined ? "" : timeOf(completedAt)}] ${client} ${what}`;

@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { type Fault, parseSchedule } from "./schedule.ts";
 import { everything, profiles, runScenario } from "./simulator.ts";
 
-const profile = { ...everything, replicas: [1], reckless: 0 };
-const alone = { ...profile, replicas: [0], tight: 0 };
+const profile = { ...everything, replicas: [1], excessFailures: 0 };
+const alone = { ...profile, replicas: [0], lowMemory: 0 };
 const hourMs = 3_600_000;
 
 function fault(kind: Fault["kind"], atMs: number, forMs = 0): Fault {

@@ -8,7 +8,7 @@ export interface RunProfile extends Profile {
   /** Replica counts. Each run picks one. */
   readonly replicas: readonly number[];
   /** The probability that more nodes may fail at once than the replicas can cover. */
-  readonly reckless: number;
+  readonly excessFailures: number;
   /** The probability that nodes are in zones. */
   readonly zones: number;
   /** The coordination store's behaviour during the fault phase. */
@@ -22,29 +22,29 @@ export interface RunProfile extends Profile {
    * The minimum number of initial nodes beyond the first one or two. The maximum is the replica count plus
    * one.
    */
-  readonly nodesMore?: number;
-  /** The range of the initial node count. Overrides `nodesMore`. */
+  readonly extraNodesMin?: number;
+  /** The range of the initial node count. Overrides `extraNodesMin`. */
   readonly nodes?: readonly [min: number, max: number];
   /** See `ClusterOptions`. */
   readonly timing?: Timing;
   /** See `RequestGeneratorOptions`. */
   readonly appends: number;
   readonly longValues: number;
-  readonly shortLives: number;
+  readonly shortTtls: number;
   readonly invalidations: number;
-  /** Clients keep hashes, too; absent: strings only. */
+  /** Whether clients also use hashes. Default: strings only. */
   readonly hashes?: boolean;
   /**
    * The probability that memory is too small for the data, so that entries are constantly evicted or writes
    * refused.
    */
-  readonly tight: number;
+  readonly lowMemory: number;
   /** The probability that the nodes' memory limits differ. */
   readonly unequalMemory?: number;
   /** The probability that applications have hooks. */
   readonly hooks: number;
   /** The probability that applications have near caches. */
-  readonly near: number;
+  readonly nearCaches: number;
   /** The share of client calls that use the library. See `ClientsOptions` for the default. */
   readonly library?: number;
   /**
@@ -53,16 +53,16 @@ export interface RunProfile extends Profile {
    */
   readonly bursts?: number;
   /** The probability that client nodes join and leave. */
-  readonly guests: number;
-  /** The probability that nodes have disks; absent: they have none. */
+  readonly clientNodes: number;
+  /** The probability that nodes have disks. Default: 0. */
   readonly disks?: number;
   /** Eviction policies. Each run picks one. */
   readonly eviction: readonly EvictionPolicy[];
 }
 
-/** Shorter than anything that may count as a failure: see `health.ts`. */
+/** Too short to count as a failure: see `health.ts`. */
 const shortMs = [10, 800] as const;
-/** From half a lease to three. */
+/** From half a lease to three leases. */
 const longMs = [2_000, 12_000] as const;
 
 /** The default profile. */
@@ -103,60 +103,60 @@ export const everything: RunProfile = {
   outageMinute: 0.01,
   outageTenMinutes: 0.000_5,
   wipe: 0.04,
-  spoil: 0.04,
+  corruptMap: 0.04,
   replicas: [0, 1, 1, 1, 2],
-  reckless: 0.12,
-  tight: 0.1,
+  excessFailures: 0.12,
+  lowMemory: 0.1,
   unequalMemory: 0.25,
   hooks: 0.5,
-  near: 0.4,
-  guests: 0.25,
+  nearCaches: 0.4,
+  clientNodes: 0.25,
   eviction: evictionPolicies,
   appends: 0.04,
   hashes: true,
   longValues: 0.05,
-  shortLives: 0.1,
+  shortTtls: 0.1,
   invalidations: 0.1,
   zones: 0.15,
   store: hostileStore,
 };
 
 /** Too little memory: entries must be evicted from the owner and its replicas alike, and never come back. */
-const tight: RunProfile = { ...everything, tight: 1 };
+const lowMemory: RunProfile = { ...everything, lowMemory: 1 };
 
 /** Too little memory and no eviction, so writes are refused. */
-const full: RunProfile = { ...tight, eviction: ["none"], longValues: 0.5 };
+const noEviction: RunProfile = { ...lowMemory, eviction: ["none"], longValues: 0.5 };
 
 /**
  * Many appends and atomic batches. A write that executes twice stays visible, and replies carry more than a
  * boolean.
  */
-const runs: RunProfile = { ...everything, appends: 0.4, reckless: 0 };
+const atomicBatches: RunProfile = { ...everything, appends: 0.4, excessFailures: 0 };
 
-const nothingElse = {
-  ...{ outageMinute: 0, outageTenMinutes: 0, wipe: 0, spoil: 0 },
-  ...{ reckless: 0, tight: 0, guests: 0 },
+const noRareConditions = {
+  ...{ outageMinute: 0, outageTenMinutes: 0, wipe: 0, corruptMap: 0 },
+  ...{ excessFailures: 0, lowMemory: 0, clientNodes: 0 },
 };
 
 /** Client nodes join and leave in every run. */
-const guests: RunProfile = { ...everything, guests: 1 };
+const clientNodes: RunProfile = { ...everything, clientNodes: 1 };
 
 /** Entries that expire while their partitions move between owners with different clocks. */
-const brief: RunProfile = {
+const shortTtls: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { join: 10, leave: 8, kill: 3, restart: 3 },
   everyMs: [200, 1_000],
   replicas: [1, 2],
-  shortLives: 0.8,
+  shortTtls: 0.8,
   clients: 12,
   thinkMs: [20, 80],
 };
 
-/** A store whose answers come late or never, and whose watches lag, while partitions move all the time. */
+/** Constant handovers, with delayed or lost store responses and lagging watches. */
 const handovers: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { join: 10, leave: 8 },
   faultsMs: [8_000, 14_000],
   everyMs: [200, 1_000],
@@ -169,13 +169,13 @@ const handovers: RunProfile = {
 /** Nodes that lose the store, and sometimes their peers too, on high-latency links. */
 const blackouts: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { join: 2, blackout: 3, "cut-store": 6 },
   everyMs: [500, 1_500],
   long: 1,
   longMs: [6_000, 10_000],
   replicas: [1],
-  nodesMore: 1,
+  extraNodesMin: 1,
   delayMs: [100],
 };
 
@@ -183,7 +183,7 @@ const blackouts: RunProfile = {
  * Isolated nodes that many clients still reach. They must not return values that have been overwritten
  * elsewhere.
  */
-const outcasts: RunProfile = {
+const isolatedNodes: RunProfile = {
   ...blackouts,
   weights: { blackout: 1 },
   everyMs: [2_000, 4_000],
@@ -195,7 +195,7 @@ const outcasts: RunProfile = {
 /** Owners that die while writes are in flight to their replicas. */
 const failovers: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { join: 6, kill: 8, restart: 6, "slow-link": 8, "cut-one-way": 8, "cut-pair": 6, "break-link": 4 },
   faultsMs: [6_000, 10_000],
   everyMs: [200, 600],
@@ -206,7 +206,7 @@ const failovers: RunProfile = {
   thinkMs: [20, 80],
 };
 
-/** Requests that follow each other on one key, while links break, partitions move and owners die. */
+/** Pipelined requests on one key, while links break, partitions move and owners die. */
 const pipelines: RunProfile = {
   ...failovers,
   weights: { join: 8, leave: 4, kill: 10, restart: 6, "slow-link": 8, "break-link": 8 },
@@ -219,7 +219,7 @@ const pipelines: RunProfile = {
  * Applications that read from near caches while others write, partitions move, and owners and readers hang,
  * are cut off and die.
  */
-const readers: RunProfile = {
+const nearCaches: RunProfile = {
   ...failovers,
   weights: {
     join: 8,
@@ -234,8 +234,8 @@ const readers: RunProfile = {
     "cut-store": 3,
   },
   long: 0.2,
-  near: 1,
-  guests: 0.5,
+  nearCaches: 1,
+  clientNodes: 0.5,
   library: 0.8,
   appends: 0,
   delayMs: [0.5, 5, 20],
@@ -243,12 +243,12 @@ const readers: RunProfile = {
 
 /** Applications that read from their replicas, while replicas and owners hang, are cut off, dropped and promoted. */
 const replicaReads: RunProfile = {
-  ...readers,
-  near: 0.3,
-  guests: 0,
+  ...nearCaches,
+  nearCaches: 0.3,
+  clientNodes: 0,
   library: 0.9,
   bursts: 0.15,
-  shortLives: 0.3,
+  shortTtls: 0.3,
   thinkMs: [10, 40],
   faultsMs: [4_000, 8_000],
 };
@@ -258,14 +258,14 @@ const unevenReplicas: RunProfile = {
   ...replicaReads,
   weights: { "slow-link": 8, "break-link": 4, "cut-one-way": 4, kill: 1 },
   replicas: [2],
-  nodesMore: 2,
+  extraNodesMin: 2,
   invalidations: 0.02,
   delayMs: [20],
 };
 
 /** Failovers that end well within a near-cache lease. */
 const quickFailovers: RunProfile = {
-  ...readers,
+  ...nearCaches,
   weights: { join: 8, kill: 8 },
   delayMs: [0.5],
   store: calmStore,
@@ -275,9 +275,9 @@ const quickFailovers: RunProfile = {
 };
 
 /** Quick failovers with client nodes, which a new owner knows only if the previous owner introduced them. */
-const clientReaders: RunProfile = {
+const clientNearCaches: RunProfile = {
   ...quickFailovers,
-  guests: 1,
+  clientNodes: 1,
   library: 1,
   weights: { join: 8, leave: 6, kill: 6 },
 };
@@ -292,11 +292,11 @@ const lostInvalidations: RunProfile = {
 
 /** Plans that change while owners still introduce their near-cache clients to new replicas. */
 const replans: RunProfile = {
-  ...readers,
+  ...nearCaches,
   weights: { join: 10, leave: 6, "slow-link": 4 },
   delayMs: [100],
   store: calmStore,
-  guests: 1,
+  clientNodes: 1,
   hooks: 0,
 };
 
@@ -309,9 +309,9 @@ const tags: RunProfile = {
 };
 
 /** Owners that come back after others have taken over. */
-const comebacks: RunProfile = {
+const returningOwners: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { join: 4, kill: 8, blackout: 6, "cut-one-way": 8, "cut-pair": 4 },
   faultsMs: [8_000, 12_000],
   everyMs: [300, 1_000],
@@ -319,7 +319,7 @@ const comebacks: RunProfile = {
   long: 0.3,
   longMs: [4_500, 7_000],
   replicas: [2],
-  nodesMore: 2,
+  extraNodesMin: 2,
   clients: 16,
   thinkMs: [20, 80],
 };
@@ -330,7 +330,7 @@ const comebacks: RunProfile = {
  */
 const hangs: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { pause: 1 },
   faultsMs: [30_000, 40_000],
   everyMs: [8_000, 16_000],
@@ -349,9 +349,9 @@ const hangs: RunProfile = {
 /**
  * Long cuts between two nodes that all others can reach. Clients barely notice, and replicas move elsewhere.
  */
-const pairs: RunProfile = {
+const pairCuts: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { join: 2, "cut-pair": 6, "cut-one-way": 4 },
   faultsMs: [20_000, 30_000],
   everyMs: [4_000, 12_000],
@@ -359,19 +359,19 @@ const pairs: RunProfile = {
   long: 1,
   longMs: [8_000, 14_000],
   replicas: [1, 2],
-  nodesMore: 2,
+  extraNodesMin: 2,
 };
 
 /** These four profiles apply a condition that is rare in `everything` to every run. */
-const wipes: RunProfile = { ...everything, wipe: 1, spoil: 0.3 };
-const spoils: RunProfile = { ...everything, wipe: 0, spoil: 1 };
-const recklessness: RunProfile = { ...everything, reckless: 1 };
-const inZones: RunProfile = { ...everything, replicas: [1, 1, 2], reckless: 0, zones: 1 };
+const storeWipes: RunProfile = { ...everything, wipe: 1, corruptMap: 0.3 };
+const corruptMaps: RunProfile = { ...everything, wipe: 0, corruptMap: 1 };
+const excessFailures: RunProfile = { ...everything, excessFailures: 1 };
+const inZones: RunProfile = { ...everything, replicas: [1, 1, 2], excessFailures: 0, zones: 1 };
 
-/** Processes end and machines lose power, one or all of them, and are back with their disks. */
+/** One or all nodes stop, crash or lose power, and restart from their disks. */
 const disks: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: {
     join: 8,
     leave: 3,
@@ -396,7 +396,7 @@ const disks: RunProfile = {
   disks: 1,
 };
 
-/** Disks that fail shortly before all nodes end, and the one whose disk failed is the first that is back. */
+/** A disk fails shortly before all nodes stop, and its node restarts first. */
 const failingDisks: RunProfile = {
   ...disks,
   wipe: 0,
@@ -413,17 +413,17 @@ const failingDisks: RunProfile = {
 /** Watches that deliver renewals more than a lease late. */
 const lateWatches: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   weights: { join: 4, "break-link": 2 },
   replicas: [1],
-  nodesMore: 2,
+  extraNodesMin: 2,
   store: { ...hostileStore, watchLagMsMax: 9_000 },
 };
 
 /** Clusters in which most members don't watch the store themselves. */
-const large: RunProfile = {
+const largeClusters: RunProfile = {
   ...everything,
-  ...nothingElse,
+  ...noRareConditions,
   nodes: [20, 60],
   replicas: [1, 2],
   faultsMs: [4_000, 8_000],
@@ -432,39 +432,39 @@ const large: RunProfile = {
 };
 
 /** Clusters large enough that the coordinator publishes the owners' map changes. */
-const crowds: RunProfile = { ...everything, nodes: [9, 12] };
+const mediumClusters: RunProfile = { ...everything, nodes: [9, 12] };
 
 export const profiles = {
   everything,
-  guests,
-  runs,
-  brief,
-  tight,
-  full,
-  wipes,
-  spoils,
-  recklessness,
+  clientNodes,
+  atomicBatches,
+  shortTtls,
+  lowMemory,
+  noEviction,
+  storeWipes,
+  corruptMaps,
+  excessFailures,
   inZones,
   handovers,
   blackouts,
-  outcasts,
+  isolatedNodes,
   hangs,
-  pairs,
+  pairCuts,
   failovers,
   pipelines,
-  readers,
+  nearCaches,
   replicaReads,
   unevenReplicas,
   quickFailovers,
-  clientReaders,
+  clientNearCaches,
   lostInvalidations,
   replans,
   tags,
-  comebacks,
+  returningOwners,
   disks,
   failingDisks,
   lateWatches,
-  crowds,
-  large,
+  mediumClusters,
+  largeClusters,
 } as const satisfies Record<string, RunProfile>;
 export type ProfileName = keyof typeof profiles;

@@ -42,7 +42,7 @@ export interface RequestGeneratorOptions {
   /** The probability of a long value. */
   readonly longValues: number;
   /** The probability of a TTL that expires during the run. */
-  readonly shortLives: number;
+  readonly shortTtls: number;
   /** The probability of a library invalidation of a tag, or of everything, in one partition. */
   readonly invalidations: number;
 }
@@ -171,7 +171,7 @@ export class RequestGenerator {
 
   ttlMs(): number {
     const random = this.#random;
-    if (random.chance(this.#options.shortLives)) return random.integer(...shortTtlMs);
+    if (random.chance(this.#options.shortTtls)) return random.integer(...shortTtlMs);
     return random.chance(longLives) ? longTtlMs : 0;
   }
 

@@ -30,7 +30,7 @@ const calmMs = 300;
 const operatorComesMs = 25_000;
 /** Clients slow down during a longer store outage, so that a ten-minute outage is quick to simulate. */
 const longOutageMs = 10_000;
-const guestsSalt = 7_919;
+const clientNodesSalt = 7_919;
 const checkEveryMs = 20;
 /**
  * The time allowed to drop a replica that the map doesn't list. Its holder checks with the owner only
@@ -43,7 +43,7 @@ const thinkMsDefault = [120, 420] as const;
 const slack = { earlyMs: 200, lateMs: 500 };
 /** Memory limits per node: enough for all of a run's writes, or too little. */
 const enoughBytes = 64 * 1024 * 1024;
-const tightBytes = [3 * 1024, 24 * 1024] as const;
+const lowMemoryBytes = [3 * 1024, 24 * 1024] as const;
 const violationsMax = 20;
 /**
  * The checker's search limit per key. Only about one history in several hundred thousand needs that many
@@ -122,10 +122,10 @@ export interface Settings {
 
 function drawSettings(random: Random, profile: RunProfile): Settings {
   const backups = random.pick(profile.replicas);
-  const few = (): number => random.integer(1, 2) + random.integer(profile.nodesMore ?? 0, backups + 1);
+  const few = (): number => random.integer(1, 2) + random.integer(profile.extraNodesMin ?? 0, backups + 1);
   return {
     backups,
-    careful: !random.chance(profile.reckless),
+    careful: !random.chance(profile.excessFailures),
     partitions: profile.nodes === undefined ? random.integer(1, random.chance(0.2) ? 16 : 6) : 64,
     zones: random.chance(profile.zones)
       ? random.pick([
@@ -142,10 +142,10 @@ function drawSettings(random: Random, profile: RunProfile): Settings {
     splitsMax: random.pick([1, 1, 3]),
     clients: profile.clients ?? clientsDefault,
     thinkMs: random.between(...(profile.thinkMs ?? thinkMsDefault)),
-    memoryBytes: random.chance(profile.tight) ? random.integer(...tightBytes) : enoughBytes,
+    memoryBytes: random.chance(profile.lowMemory) ? random.integer(...lowMemoryBytes) : enoughBytes,
     eviction: random.pick(profile.eviction),
     hooks: random.chance(profile.hooks),
-    ...(random.chance(profile.near) && { near: "linearizable" }),
+    ...(random.chance(profile.nearCaches) && { near: "linearizable" }),
     ...(random.chance(profile.disks ?? 0) && { fsync: random.pick(fsyncPolicies) }),
     selfWatchingMax: random.pick([1, 1, 1, 8]),
     ...(random.chance(profile.unequalMemory ?? 0) && {
@@ -198,7 +198,7 @@ class Scenario {
       appends: this.#profile.appends,
       hashes: this.#profile.hashes ?? false,
       longValues: this.#profile.longValues,
-      shortLives: this.#profile.shortLives,
+      shortTtls: this.#profile.shortTtls,
       invalidations: this.#profile.invalidations,
       library: this.#profile.library,
       bursts: this.#profile.bursts,
@@ -242,13 +242,13 @@ class Scenario {
 
     this.#cluster.store.faults = this.#profile.store;
     for (const fault of this.#schedule) this.#plan(fault);
-    const guests = this.#startClientNodes();
+    const clientNodes = this.#startClientNodes();
     await sim.run(sim.nowMs + endMsOf(this.#schedule) + 500);
 
     sim.trace("sim", "all faults end");
     this.#cluster.store.faults = calmStore;
     this.#faults.heal();
-    guests?.end();
+    clientNodes?.end();
     await this.#waitUntilStable("after the faults");
     await sim.run(sim.nowMs + calmMs);
     this.#clients.stop();
@@ -266,13 +266,13 @@ class Scenario {
    * Client nodes use their own random generator, so that a run without them is unaffected by this feature.
    */
   #startClientNodes(): ClientNodes | undefined {
-    const random = new Random(this.#sim.seed + guestsSalt);
-    if (!random.chance(this.#profile.guests)) return undefined;
+    const random = new Random(this.#sim.seed + clientNodesSalt);
+    if (!random.chance(this.#profile.clientNodes)) return undefined;
     const violation = (kind: string, what: string): void => this.#violation(kind, what);
     const published = (): PartitionMap | undefined => this.#watchdog.published;
-    const guests = new ClientNodes({ cluster: this.#cluster, random, published, violation });
-    guests.begin();
-    return guests;
+    const clientNodes = new ClientNodes({ cluster: this.#cluster, random, published, violation });
+    clientNodes.begin();
+    return clientNodes;
   }
 
   /** Checks an invariant that may be violated briefly but must hold soon. */

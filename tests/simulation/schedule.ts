@@ -78,7 +78,7 @@ export interface Profile {
   readonly outageMinute: number;
   readonly outageTenMinutes: number;
   readonly wipe: number;
-  readonly spoil: number;
+  readonly corruptMap: number;
 }
 
 const minuteMs = 60_000;
@@ -162,7 +162,7 @@ export function drawSchedule(random: Random, profile: Profile): Fault[] {
   once(profile.outageMinute, "store-stop", minuteMs);
   once(profile.outageTenMinutes, "store-stop", 10 * minuteMs);
   once(profile.wipe, "store-wipe", 0);
-  once(profile.spoil, "table-spoil", 0);
+  once(profile.corruptMap, "table-spoil", 0);
   return clipped
     .map((fault) => ({ ...fault, atMs: Math.round(fault.atMs), forMs: Math.round(fault.forMs) }))
     .sort((a, b) => a.atMs - b.atMs);

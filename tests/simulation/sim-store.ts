@@ -130,7 +130,7 @@ export class SimBucketState {
   }
 
   /** Overwrites the key with garbage. */
-  spoil(key: string): void {
+  corrupt(key: string): void {
     this.#write(key, Buffer.from("colour=red"));
   }
 
@@ -272,8 +272,8 @@ export class SimStore {
     };
   }
 
-  spoil(bucket: string, key: string): void {
-    this.#buckets.get(bucket)?.spoil(key);
+  corrupt(bucket: string, key: string): void {
+    this.#buckets.get(bucket)?.corrupt(key);
   }
 
   destroyBucket(name: string): void {
