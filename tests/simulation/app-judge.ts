@@ -115,9 +115,13 @@ export class Judge {
     if (value === undefined) return;
     const [, name, number] = form.exec(value) ?? [];
     const least = mayBeStale ? gone : Math.max(gone, outdated);
-    if (name !== row.name) this.violation("value", `${row.name} is ${value.slice(0, 60)}`);
+    if (name !== row.name)
+      this.violation("value", `${row.name} has a value that was never written to it: ${value.slice(0, 60)}`);
     else if (Number(number) < least) {
-      this.violation("old", `${row.name} is ${value}, though ${least} was acknowledged before`);
+      this.violation(
+        "stale-read",
+        `stale read: ${row.name} is ${value}, although write ${least} was already acknowledged`,
+      );
     }
   }
 
@@ -135,7 +139,7 @@ export class Judge {
         ended.set(id, this.nowMs);
       }
     } else if ((ended.get(idOf(value)) ?? Number.POSITIVE_INFINITY) < atMs) {
-      this.violation("back", `${row.name} is ${value} again, which was gone`);
+      this.violation("resurrection", `${row.name} is ${value} again after that value was gone`);
     }
   }
 
@@ -149,7 +153,7 @@ export class Judge {
     { value, version, isStale }: Entry<string>,
   ): void {
     if (version < before) {
-      this.violation("version", `${row.name} has version ${version}, after ${before}`);
+      this.violation("version", `the version of ${row.name} decreased from ${before} to ${version}`);
     }
     if (version > row.version) row.version = version;
     // Expiring an entry changes its version.
@@ -196,7 +200,7 @@ export class Judge {
     const isSteady = state === now && !this.#isChanging(row);
     for (const other of factories) {
       if (isSteady && other.since === now && other.isAlive()) {
-        this.violation("flights", `two make ${name} at a time`);
+        this.violation("single-flight", `two loads of ${name} run concurrently`);
       }
     }
     const own: RunningFactory = { since: state, isAlive };

@@ -93,7 +93,7 @@ export class AppWorld {
     const { sim } = this;
     for (let i = 0; i < 3; i++) this.#start();
     const isUp = (): boolean => this.#cluster.up.length === 3 && this.#isFullyReplicated();
-    if (!(await sim.runUntil(isUp, startMsMax))) this.judge.violation("start", "the nodes don't come up");
+    if (!(await sim.runUntil(isUp, startMsMax))) this.judge.violation("start", "the nodes did not start");
     if (new Random(sim.seed + clientNodesSalt).chance(clientNodesChance)) this.#clientNodes.begin();
     const untilMs = sim.nowMs + faultsMs;
     while (sim.nowMs < untilMs && this.judge.violations.length === 0) {
@@ -134,7 +134,7 @@ export class AppWorld {
     const all: string[] = [];
     for (const mirror of this.#mirrors) void mirror.differences().then((found) => all.push(found));
     const isDone = await this.sim.runUntil(() => all.length === this.#mirrors.length, startMsMax);
-    return isDone ? all.filter((found) => found !== "") : ["it can't be compared"];
+    return isDone ? all.filter((found) => found !== "") : ["timed out comparing the mirrors with the cache"];
   }
 
   #applicationOf(node: ClusterNode): Application {

@@ -235,7 +235,11 @@ export class Application {
     // This response is late: another caller has acquired the lock since.
     if (lease.token < lock.token) return;
     const isTaken = fromMs >= lock.heldFromMs && judge.nowMs < lock.heldUntilMs - lockSlackMs;
-    if (isCareful && isTaken) judge.violation("lock", `two have it at a time: ${lock.token}, ${lease.token}`);
+    if (isCareful && isTaken)
+      judge.violation(
+        "lock",
+        `two callers hold the lock at once, with tokens ${lock.token} and ${lease.token}`,
+      );
     lock.token = lease.token;
     lock.heldFromMs = judge.nowMs;
     // The lock may have been acquired as early as the start of the request.

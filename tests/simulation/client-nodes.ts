@@ -54,7 +54,7 @@ export class ClientNodes {
   #stopOne(client: ClusterNode, isKilled: boolean): void {
     const { cluster, published, violation } = this.#options;
     if (published()?.members.some(({ id }) => id === client.id)) {
-      violation("guest", `${client.id} is a client, and in the table`);
+      violation("client-node", `${client.id} is a client node, but the partition map lists it as a member`);
     }
     if (isKilled || client.state !== "up") {
       cluster.sim.trace("fault", `kill ${client.id}`);

@@ -341,7 +341,7 @@ export class Cluster {
         const lives = ({ state, cache }: ClusterNode): boolean =>
           state === "up" && cache?.ring.incarnation === incarnation;
         if (event === "peer-process-gone" && this.#nodes.some(lives))
-          this.#options.violation("proof", `${id}: ${message}, but it lives`);
+          this.#options.violation("crash-detector", `${id}: ${message}, but that process is still running`);
       };
     return { debug() {}, info: write("info"), warn: write("warn"), error: write("error") };
   }

@@ -92,7 +92,9 @@ class Loader implements PartitionLoader {
       const loaded = this.loaded.get(partition)!;
       const [life, lsn] = [bytes.readUInt32BE(at + 2), bytes.readUInt32BE(at + 6)];
       if (life !== loaded.life || lsn !== loaded.lsn + 1) {
-        this.wrong.push(`write ${lsn} of life ${life} follows ${loaded.lsn} of ${loaded.life}`);
+        this.wrong.push(
+          `write ${lsn} of lifetime ${life} follows write ${loaded.lsn} of lifetime ${loaded.life}`,
+        );
       }
       loaded.lsn = lsn;
       loaded.data.set(bytes[at + 10]!, bytes.readUInt32BE(at + 11));
@@ -188,7 +190,7 @@ export class DiskWorld {
     node.crash();
     process.kill();
     if (loader.wrong.length > 0) throw new Error(loader.wrong.join("; "));
-    if (disk.descriptorsMax > 8) throw new Error(`${disk.descriptorsMax} descriptors at a time`);
+    if (disk.descriptorsMax > 8) throw new Error(`${disk.descriptorsMax} file descriptors were open at once`);
     if (end === "cut") disk.cutPower(this.#random.pick([0, 0.3, 0.7, 0.95, 1]));
     return this.#verdict(end, isSteady);
   }
@@ -220,13 +222,17 @@ export class DiskWorld {
     const isWhole = this.#folder.partitions.get(partition);
     const wrong =
       loader.wrong[0] ??
-      ((found === undefined) !== (isWhole === undefined) ? "it is there and isn't" : undefined) ??
-      (isWhole === false && !this.#rots ? "it isn't whole" : undefined) ??
+      ((found === undefined) !== (isWhole === undefined)
+        ? "the loader and the data folder disagree on whether it exists"
+        : undefined) ??
+      (isWhole === false && !this.#rots ? "it is incomplete" : undefined) ??
       (found === undefined ? undefined : whatIsWrong(partition, life, found)) ??
       (this.#rots && isWhole !== true ? undefined : whatIsLost(present, life, found, verdict));
     if (wrong !== undefined) {
-      const had = `${present?.writes.length} writes of life ${present?.number}`;
-      throw new Error(`partition ${partition} had ${had}: ${wrong}; it has ${found?.lsn} of ${found?.life}`);
+      const had = `${present?.writes.length} writes in lifetime ${present?.number}`;
+      throw new Error(
+        `partition ${partition} had ${had}: ${wrong}; loaded LSN ${found?.lsn} of lifetime ${found?.life}`,
+      );
     }
     // A dropped partition may reappear if the drop wasn't durable. Drop it again.
     if (life !== undefined && life !== present) life.endedAtMs = this.#sim.nowMs;
@@ -351,7 +357,8 @@ export class DiskWorld {
   *#chunks(life: Life): Generator<Chunk> {
     yield { kind: "dedupRecords", bytes: Buffer.from("none") };
     for (let from = 0; from < keys; from += keysPerImage) {
-      if (this.#present.get(life.partition) !== life) throw new Error("a checkpoint of what was dropped");
+      if (this.#present.get(life.partition) !== life)
+        throw new Error("a dropped partition is being checkpointed");
       const entries = [...life.data].filter(([key]) => key >= from && key < from + keysPerImage);
       const bytes = Buffer.alloc(entries.length * 5);
       for (const [i, [key, value]] of entries.entries()) {
@@ -367,9 +374,10 @@ export class DiskWorld {
 function whatIsWrong(partition: number, life: Life | undefined, found: Loaded): string | undefined {
   // Only the partition's begin record survived.
   if (found.life === 0 && found.lsn === 0) return undefined;
-  if (life?.partition !== partition || found.lsn > life.writes.length) return "it never was that";
+  if (life?.partition !== partition || found.lsn > life.writes.length)
+    return "the loaded lifetime or LSN never existed";
   const data = new Map(life.writes.slice(0, found.lsn).map(({ key, value }) => [key, value]));
-  return sameData(data, found.data) ? undefined : "it never had these entries";
+  return sameData(data, found.data) ? undefined : "the loaded entries don't match its writes";
 }
 
 function whatIsLost(
@@ -378,10 +386,11 @@ function whatIsLost(
   found: Loaded | undefined,
   { safeBeforeMs, endedBeforeMs }: Verdict,
 ): string | undefined {
-  if (life !== undefined && life !== present && life.endedAtMs < endedBeforeMs) return "it was dropped";
+  if (life !== undefined && life !== present && life.endedAtMs < endedBeforeMs)
+    return "it was loaded although it had been dropped";
   if (present === undefined || present.keptAtMs >= safeBeforeMs) return undefined;
   const safe = present.writes.filter(({ safeAtMs }) => safeAtMs < safeBeforeMs).length;
-  return life !== present || found!.lsn < safe ? `${safe} writes were safe` : undefined;
+  return life !== present || found!.lsn < safe ? `${safe} writes should have been durable` : undefined;
 }
 
 function sameData(one: ReadonlyMap<number, number>, other: ReadonlyMap<number, number>): boolean {

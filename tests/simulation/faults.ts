@@ -56,7 +56,7 @@ export class Faults {
     if (skipped === undefined) this.#done++;
     sim.trace(
       "fault",
-      `${formatFault(fault).trim()}${skipped === undefined ? "" : ` (left out: ${skipped})`}`,
+      `${formatFault(fault).trim()}${skipped === undefined ? "" : ` (skipped: ${skipped})`}`,
     );
   }
 
@@ -67,12 +67,12 @@ export class Faults {
 
   join(count: number): string | undefined {
     let started = 0;
-    if (this.#unnoticedMs > 0) return "the members' records may not be there again";
+    if (this.#unnoticedMs > 0) return "the member records may not have been restored yet";
     while (started < count && this.#cluster.nodes.length < this.#nodesMax) {
       this.startOne();
       started++;
     }
-    return started > 0 ? undefined : "enough nodes";
+    return started > 0 ? undefined : "the node limit is reached";
   }
 
   /** Ends all active faults. */
@@ -110,7 +110,7 @@ export class Faults {
         return this.#one(fault, true, (node) => this.#pause(node));
       case "cut-store":
         if (isBare && this.#cluster.replicaCount === 0 && forMs > harmlessMsMax) {
-          return "what it is given before anyone notices would be lost";
+          return "writes accepted before the cut is detected would be lost";
         }
         return this.#one(fault, false, (node) => this.#cluster.cutFromStore(node.id));
       case "blackout":
@@ -131,10 +131,10 @@ export class Faults {
         return this.#misaddress(fault, "reject");
       case "reject-all":
         return this.#misaddress(fault, "reject", true);
-      case "astray":
-        return this.#misaddress(fault, "astray");
-      case "join-astray":
-        return this.#joinAstray(fault);
+      case "misroute":
+        return this.#misaddress(fault, "misroute");
+      case "join-misrouted":
+        return this.#joinMisrouted(fault);
       case "slow-link":
         return this.#pair(fault, (a, b) => this.#slow(a, [b], fault));
       case "slow-node":
@@ -164,14 +164,14 @@ export class Faults {
         this.#until(forMs, () => store.start());
         return undefined;
       case "store-wipe":
-        if (this.#options.careful && !this.#health.mayWipe()) return "too much has failed";
+        if (this.#options.careful && !this.#health.mayWipe()) return "too many concurrent failures";
         if (this.#cluster.nodes.some(({ state }) => state === "starting")) return "a node is starting";
         this.#health.wiped();
         store.wipe();
         return undefined;
-      case "table-spoil":
+      case "map-corrupt":
         // As after a wipe, only the nodes still have the partition map.
-        if (this.#options.careful && !this.#health.mayWipe()) return "too much has failed";
+        if (this.#options.careful && !this.#health.mayWipe()) return "too many concurrent failures";
         if (this.#cluster.nodes.some(({ state }) => state === "starting")) return "a node is starting";
         this.#health.wiped();
         store.corrupt(`${this.#cluster.clusterName}-ring`, "table");
@@ -183,11 +183,13 @@ export class Faults {
     const { up } = this.#cluster;
     if (up.length <= 1) return "the last node";
     const node = up[fault.node % up.length]!;
-    if (this.#options.careful && !this.#health.remains([node.id])) return "nobody well would stay";
-    if (this.#options.careful && this.#health.wouldTear(node.id)) return "either of two might give up";
+    if (this.#options.careful && !this.#health.remains([node.id])) return "no healthy member would remain";
+    if (this.#options.careful && this.#health.wouldTear(node.id))
+      return "either of the two remaining nodes might fence itself";
     // A node that is cut off also wouldn't know of nodes waiting to reach it, and would leave as if it were
     // the last.
-    if (this.#options.careful && this.#health.isTorn) return "it may be the one of two that has everything";
+    if (this.#options.careful && this.#health.isTorn)
+      return "the cluster is split, and this node may hold the only current data";
     // It may be the last node outside an owner's zone, in which case the partition is planned with one
     // replica fewer.
     if (this.#options.careful && this.#cluster.hasZones && this.#health.hasFailures) {
@@ -229,7 +231,7 @@ export class Faults {
    * The node keeps running, but connections to its address suggest that it has exited. With `storeToo`, its
    * presence can't be checked through the store either.
    */
-  #misaddress(fault: Fault, how: "reject" | "astray", storeToo = false): string | undefined {
+  #misaddress(fault: Fault, how: "reject" | "misroute", storeToo = false): string | undefined {
     return this.#withNode(fault, (node) => {
       const others = this.#others(node).map(({ id }) => id);
       const sides = others.length <= 1 || this.#health.members <= 2 ? [[node.id], others] : [[node.id]];
@@ -245,15 +247,15 @@ export class Faults {
   }
 
   /** Starts a node whose address doesn't work for the others. They must continue as if it didn't exist. */
-  #joinAstray({ forMs }: Fault): string | undefined {
-    const end = this.#hide(`n${this.#serial + 1}`, "astray");
+  #joinMisrouted({ forMs }: Fault): string | undefined {
+    const end = this.#hide(`n${this.#serial + 1}`, "misroute");
     const skipped = this.join(1);
     if (skipped !== undefined) end();
     else this.#until(forMs, end);
     return skipped;
   }
 
-  #hide(host: string, how: "reject" | "astray"): () => void {
+  #hide(host: string, how: "reject" | "misroute"): () => void {
     const { network } = this.#cluster;
     const key = `${how} ${host}`;
     const count = (change: number): number => {
@@ -277,7 +279,7 @@ export class Faults {
       const end = this.#cut(a, [b], way);
       return () => {
         const misplaced = this.#health.misplaced(a, b);
-        if (misplaced !== "") this.#options.violation("copies", misplaced);
+        if (misplaced !== "") this.#options.violation("replicas", misplaced);
         end();
       };
     };
@@ -288,7 +290,7 @@ export class Faults {
     const { nodes } = this.#cluster;
     const one = nodes.filter((_, i) => ((fault.other >> i) & 1) === 1);
     const rest = nodes.filter((node) => !one.includes(node));
-    if (one.length === 0 || rest.length === 0) return "nobody on the other side";
+    if (one.length === 0 || rest.length === 0) return "no node on the other side";
     const sides = [one, rest].map((side) => side.map((node) => node.id));
     return this.#disturb(sides, fault, true, () => {
       const ends = one.map(({ id }) => this.#cut(id, sides[1]!, "both"));
@@ -313,7 +315,8 @@ export class Faults {
     const isBridged = sides.length === 2 && health.mayBridge(ids);
     const isTotal = !harmless && !sides.every((side) => health.mayFail(side, { silent, weight }));
     // With disks no data is lost, even on nodes that are wrongly declared dead.
-    if (isTotal && this.#options.careful && this.#cluster.disks === undefined) return "too much has failed";
+    if (isTotal && this.#options.careful && this.#cluster.disks === undefined)
+      return "too many concurrent failures";
     const failure = { silent, weight, isTear, isBridged, isTotal };
     const recover = harmless ? health.touch(ids) : health.fail(ids, failure);
     const end = begin();

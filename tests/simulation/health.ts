@@ -219,7 +219,7 @@ export class Health {
     const partition = map.assignments.findIndex(isAtBoth);
     return partition < 0
       ? ""
-      : `partition ${partition} is to lie at ${a} and ${b}, which can't reach each other`;
+      : `partition ${partition} is placed on ${a} and ${b}, which can't reach each other`;
   }
 
   /** Whether the other nodes may consider this one dead. */

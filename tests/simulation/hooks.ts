@@ -44,7 +44,7 @@ export class Hooks {
           if (state !== before) {
             this.#violation(
               "hooks",
-              `${name} of ${id} for partition ${partition}, which is ${state ?? "not its own"}`,
+              `${name} of ${id} for partition ${partition}, which is ${state ?? "not owned"}`,
             );
           }
           states.set(partition, during);

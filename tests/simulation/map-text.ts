@@ -15,7 +15,7 @@ export function describeMap(
       ? []
       : [`${partition}: ${text}`];
   });
-  return [`${epoch} of ${states.join(", ")}`, ...changed].join("; ");
+  return [`epoch ${epoch}, members ${states.join(", ")}`, ...changed].join("; ");
 }
 
 function describeAssignment({ owner, replicas, incoming, wanted, came, since, wait }: Assignment): string {

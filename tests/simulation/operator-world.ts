@@ -224,7 +224,7 @@ export class OperatorWorld {
   async #endAll(): Promise<Outcome> {
     const { disks } = this.#cluster;
     const how = this.#random.pick(["kill", "stop", "power"]);
-    this.sim.trace("operator", `ends all nodes: ${how}`);
+    this.sim.trace("operator", `stops all nodes: ${how}`);
     this.#wasStaggered = this.#random.chance(0.3);
     if (this.#wasStaggered) await this.#endOneByOne(how === "stop");
     await this.#beginWrites();
@@ -317,7 +317,7 @@ export class OperatorWorld {
     }
     const advice = refusal ?? this.sim.lines.findLast((line) => line.includes("restore-waits")) ?? "";
     const cluster = /cluster ([0-9a-f]{16})/.exec(advice)?.[1];
-    if (cluster === undefined) throw new Error("no node starts, and none says what to do");
+    if (cluster === undefined) throw new Error("no node starts, and none prints a recovery command");
     this.sim.trace("operator", `recover --cluster ${cluster}`);
     this.#killAll();
     await this.#wait(100, 200);

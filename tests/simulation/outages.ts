@@ -44,9 +44,10 @@ export class Outages {
     const { disks } = this.#cluster;
     const failure = { silent: false, weight: 1 };
     if (disks === undefined) {
-      if (end !== "kill") return "it has no disk";
-      if (careful && this.#health.wouldTear(node.id)) return "either of two might give up";
-      if (careful && !this.#health.mayFail([node.id], failure)) return "too much has failed";
+      if (end !== "kill") return "the node has no disk";
+      if (careful && this.#health.wouldTear(node.id))
+        return "either of the two remaining nodes might fence itself";
+      if (careful && !this.#health.mayFail([node.id], failure)) return "too many concurrent failures";
     }
     const isTotal = disks !== undefined && !this.#health.mayFail([node.id], failure);
     this.#health.fail([node.id], { ...failure, isTotal })();
@@ -59,8 +60,8 @@ export class Outages {
   /** Stops all nodes. `order` is an arbitrary number that staggers their restarts. */
   all(end: End, { forMs, other: order }: Fault): string | undefined {
     const { disks, nodes } = this.#cluster;
-    if (disks === undefined && end !== "kill") return "they have no disks";
-    if (disks === undefined && this.#options.careful) return "everything would be lost";
+    if (disks === undefined && end !== "kill") return "the nodes have no disks";
+    if (disks === undefined && this.#options.careful) return "all data would be lost";
     const ids = nodes.map((node) => node.id);
     this.#health.fail(ids, { silent: false, weight: ids.length, isTotal: disks !== undefined })();
     for (const node of [...nodes]) this.#end(node, end);
@@ -75,7 +76,7 @@ export class Outages {
    */
   disk(node: ClusterNode, { forMs, size }: Fault): string | undefined {
     const { disks } = this.#cluster;
-    if (disks === undefined || node.state !== "up") return "it has no disk, or doesn't use it";
+    if (disks === undefined || node.state !== "up") return "the node has no disk or isn't up";
     // As a replica, the node may lack writes that its disk had not yet accepted.
     this.#health.fail([node.id], { silent: false, weight: 1 })();
     disks.fail(node.id, () => {

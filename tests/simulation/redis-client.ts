@@ -43,7 +43,7 @@ export class RedisClient implements StreamHandlers {
     for (let found = this.#decode(at); found !== undefined; found = this.#decode(at)) {
       at = found.end;
       const handler = this.#handlers.shift();
-      if (handler === undefined) throw new Error("a reply that nobody has asked for");
+      if (handler === undefined) throw new Error("received a reply without a pending request");
       handler.replied(found.node);
     }
     this.#received = at === this.#received.length ? noBytes : this.#received.subarray(at);

@@ -306,7 +306,10 @@ class Scenario {
       return this.#watchdog.whyUnstable() === undefined;
     };
     if (await this.#sim.runUntil(atRest, stableWithinMs)) return;
-    this.#violation("rest", `no rest ${when} within ${stableWithinMs} ms: ${this.#watchdog.whyUnstable()}`);
+    this.#violation(
+      "convergence",
+      `the cluster did not stabilize ${when} within ${stableWithinMs} ms: ${this.#watchdog.whyUnstable()}`,
+    );
   }
 
   /**

@@ -21,8 +21,8 @@ export const faultKinds = [
   "split",
   "reject",
   "reject-all",
-  "astray",
-  "join-astray",
+  "misroute",
+  "join-misrouted",
   "slow-link",
   "slow-node",
   "break-link",
@@ -32,7 +32,7 @@ export const faultKinds = [
   "store-gap",
   "store-stop",
   "store-wipe",
-  "table-spoil",
+  "map-corrupt",
   "stop",
   "stop-all",
   "power",
@@ -122,7 +122,7 @@ function draw(kind: FaultKind, atMs: number, random: Random, profile: Profile): 
     case "break-link":
     case "break-node":
     case "store-wipe":
-    case "table-spoil":
+    case "map-corrupt":
       return fault;
     default:
       return { ...fault, forMs: disturbanceMs() };
@@ -162,7 +162,7 @@ export function drawSchedule(random: Random, profile: Profile): Fault[] {
   once(profile.outageMinute, "store-stop", minuteMs);
   once(profile.outageTenMinutes, "store-stop", 10 * minuteMs);
   once(profile.wipe, "store-wipe", 0);
-  once(profile.corruptMap, "table-spoil", 0);
+  once(profile.corruptMap, "map-corrupt", 0);
   return clipped
     .map((fault) => ({ ...fault, atMs: Math.round(fault.atMs), forMs: Math.round(fault.forMs) }))
     .sort((a, b) => a.atMs - b.atMs);

@@ -120,7 +120,7 @@ export class SimBucket implements Bucket, StoreListener {
 
   #lost(): void {
     const { node, store } = this.#client;
-    store.sim.trace(node.host, `finds the bucket ${this.name} without its data`);
+    store.sim.trace(node.host, `detects that bucket ${this.name} has lost its data`);
     for (const fail of [...this.#calls]) fail(lostError(this.name));
     this.#generation = this.#state.generation;
     for (const watch of [...this.#watches]) watch.lost();

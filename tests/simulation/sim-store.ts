@@ -286,7 +286,7 @@ export class SimStore {
     this.sim.trace("kv", `no leader for ${durationMs.toFixed(0)} ms`);
     this.sim.schedule(durationMs, () => {
       if (!this.isAvailable) return;
-      this.sim.trace("kv", "a leader again");
+      this.sim.trace("kv", "leader elected");
       for (const client of this.clients) client.leaderBack();
     });
   }

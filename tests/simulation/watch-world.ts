@@ -51,7 +51,7 @@ export class WatchWorld {
     const cluster = this.#cluster;
     for (let i = 1; i <= nodes; i++) cluster.start(`n${i}`);
     const isUp = (): boolean => cluster.up.length === nodes && this.#isFullyReplicated();
-    if (!(await sim.runUntil(isUp, startMsMax))) return ["start: the nodes don't come up"];
+    if (!(await sim.runUntil(isUp, startMsMax))) return ["start: the nodes did not start"];
     const readers = cluster.up.map((node) => new Reader(node, this.#names));
     for (const reader of readers) void reader.run();
     await sim.run(sim.nowMs + beginMs);
@@ -118,7 +118,9 @@ class Reader {
   async missed(): Promise<string> {
     const missed = await this.#find();
     const names = missed.map((name) => Number.parseInt(name, 10)).join(", ");
-    return missed.length === 0 || this.#node.state !== "up" ? "" : `${this.#node.id} wasn't told of ${names}`;
+    return missed.length === 0 || this.#node.state !== "up"
+      ? ""
+      : `${this.#node.id} was not notified of ${names}`;
   }
 
   /** Finds the keys that exist but that this watcher hasn't seen. */

@@ -80,14 +80,14 @@ export class Watchdog {
   whyUnstable(): string | undefined {
     const { nodes, up } = this.#cluster;
     const map = this.#published;
-    if (map === undefined || this.#wiped) return "no table";
+    if (map === undefined || this.#wiped) return "no partition map";
     if (up.length !== nodes.length) {
       return `not up: ${nodes.filter((node) => node.state !== "up").map((node) => `${node.id} ${node.state}`)}`;
     }
     const members = map.members.map((member) => member.id).sort();
     const expected = up.map((node) => node.id).sort();
-    if (members.join() !== expected.join()) return `members ${members}, not ${expected}`;
-    if (!isAtRest(map)) return "partitions move, or lack owners or backups";
+    if (members.join() !== expected.join()) return `the members are ${members}, expected ${expected}`;
+    if (!isAtRest(map)) return "partitions are moving, or lack owners or replicas";
     return this.#unbalanced(map, expected) ?? this.#wrongAbout(map);
   }
 
@@ -98,7 +98,7 @@ export class Watchdog {
         ({ id, cache }) => !namedIn(assignment, id) && cache!.copy(partition),
       );
       if (kept !== undefined)
-        return `${kept.id} keeps a copy of partition ${partition} that it isn't to have`;
+        return `${kept.id} still holds partition ${partition}, which is not assigned to it`;
     }
     return undefined;
   }
@@ -111,7 +111,7 @@ export class Watchdog {
     let found: string | undefined;
     this.#eachReplica((partition, owner, id, replica) => {
       if (replica?.lsn === owner.lsn && replica.digest() === owner.digest()) return;
-      found = `the copy of partition ${partition} that ${id} has isn't what its owner has`;
+      found = `the replica of partition ${partition} on ${id} differs from its owner`;
     });
     return found;
   }
@@ -135,7 +135,7 @@ export class Watchdog {
       return publishedMap(value, (key) => store.peek(`${clusterName}-ring`, key));
     } catch (error) {
       if (error instanceof BaseMissing)
-        this.#violation("base", `a table builds on one that is gone: ${error.message}`);
+        this.#violation("base", `the base of a published partition map is missing: ${error.message}`);
       return undefined;
     }
   }
@@ -172,14 +172,20 @@ export class Watchdog {
         const { ring } = cache!;
         if (!ring.serves(partition)) continue;
         if (this.#options.hooks?.isReady(node, partition) === false) {
-          this.#violation("hooks", `${id} serves partition ${partition} without its application`);
+          this.#violation(
+            "hooks",
+            `${id} serves partition ${partition} while its application is not ready for it`,
+          );
         }
         if (owner !== "") this.#violation("owners", `${owner} and ${id} both serve partition ${partition}`);
         owner = id;
         const ownershipEpoch = `${partition}/${ring.map.assignments[partition]!.since}`;
         const other = this.#ownershipEpochs.get(ownershipEpoch) ?? ring.incarnation;
         if (other !== ring.incarnation)
-          this.#violation("owners", `two nodes serve in ownership epoch ${ownershipEpoch}, ${id} too`);
+          this.#violation(
+            "owners",
+            `${id} and another node both served in ownership epoch ${ownershipEpoch}`,
+          );
         else this.#ownershipEpochs.set(ownershipEpoch, other);
       }
     }
@@ -194,7 +200,7 @@ export class Watchdog {
     for (const { id, cache } of this.#cluster.up) {
       const { memory_bytes: usedBytes, memory_max_bytes: maxBytes } = cache!.stats();
       if (usedBytes <= maxBytes + overBytesMax) continue;
-      this.#violation("memory", `${id} is full, and goes on taking what it is given`);
+      this.#violation("memory", `${id} is over its memory limit and still accepts writes`);
     }
   }
 
@@ -206,10 +212,10 @@ export class Watchdog {
     this.#eachReplica((partition, owner, id, replica) => {
       if (replica === undefined || replica.since !== owner.since || replica.lsn < owner.lsn) return;
       if (replica.lsn > owner.lsn) {
-        this.#violation("differ", `partition ${partition}: ${id} is ahead of its owner`);
+        this.#violation("divergence", `partition ${partition}: ${id} is ahead of its owner`);
       } else if (replica.digest() !== owner.digest()) {
         this.#violation(
-          "differ",
+          "divergence",
           `partition ${partition}: ${id} differs from its owner at write ${replica.lsn}`,
         );
       }
@@ -233,7 +239,7 @@ export class Watchdog {
     const latest = this.#published;
     this.#published = map;
     this.#maps.set(nameOf(map), map);
-    this.#cluster.sim.trace("table", describeMap(map, latest));
+    this.#cluster.sim.trace("map", describeMap(map, latest));
     const rebuilt = this.#wiped;
     this.#wiped = false;
     if (latest === undefined) return;
@@ -254,7 +260,7 @@ export class Watchdog {
       for (const partition of lost) this.#lostWithDisks(partition, before);
     } else for (const partition of lost) this.lost.add(partition);
     if (lost.length > 0 && this.#options.careful && this.#cluster.disks === undefined) {
-      this.#violation("lost", `table ${map.epoch} gives up partitions ${lost}`);
+      this.#violation("lost", `partition map ${map.epoch} declares partitions ${lost} lost`);
     }
     map.assignments.forEach((assignment, partition) => {
       this.#assignmentChanged(before.assignments[partition]!, assignment, partition, before, map);
@@ -290,7 +296,7 @@ export class Watchdog {
     before: PartitionMap,
     map: PartitionMap,
   ): void {
-    const what = `partition ${partition} in table ${map.epoch}`;
+    const what = `partition ${partition} in map ${map.epoch}`;
     // No ownership epoch begins for a dead owner whose disk is being waited for.
     const isAwaited = memberOf(map, assignment.owner)?.dead !== "";
     const ownershipEpoch = (assignment.owner !== was.owner && !isAwaited) || assignment.since !== was.since;
@@ -299,7 +305,8 @@ export class Watchdog {
       ownershipEpoch ||
       assignment.replicas.join() !== was.replicas.join()
     ) {
-      if (assignment.term !== map.epoch) this.#violation("term", `${what}: changed, but not its term`);
+      if (assignment.term !== map.epoch)
+        this.#violation("term", `${what}: the assignment changed without a new term`);
     }
     if (ownershipEpoch && assignment.since !== map.epoch)
       this.#violation("term", `${what}: a new ownership epoch differs from the map epoch`);
@@ -322,7 +329,7 @@ export class Watchdog {
         was.owner === assignment.owner &&
         this.#cluster.fenced.has(memberOf(before, assignment.owner)!.incarnation);
       if (!isBack && !hasWoken && !was.replicas.includes(assignment.owner))
-        this.#violation("copies", `${what}: ${assignment.owner} had no copy`);
+        this.#violation("replicas", `${what}: the new owner ${assignment.owner} was not a replica`);
     }
     const gone = droppedHolders(was, assignment, before, map);
     if (gone.length === 0) return;
@@ -330,7 +337,7 @@ export class Watchdog {
     const excused = (id: string): boolean => this.health?.isHealthy(id) === false || !this.#runs(id);
     const complete = was.wanted.every((id) => [assignment.owner, ...assignment.replicas].includes(id));
     if (!complete && !excused(was.owner) && !gone.every(excused)) {
-      this.#violation("copies", `${what}: the copies of ${gone} went without others in their place`);
+      this.#violation("replicas", `${what}: the replicas on ${gone} were dropped without replacement`);
     }
   }
 
@@ -358,7 +365,7 @@ export class Watchdog {
     // If the node was declared dead, its `onRelease` runs later.
     const isSame = memberOf(before, owner)?.incarnation === node?.cache?.ring.incarnation;
     if (isSame && node !== undefined && this.#options.hooks?.has(node, partition) === true) {
-      this.#violation("hooks", `partition ${partition} went on before onRelease of ${owner} had ended`);
+      this.#violation("hooks", `partition ${partition} moved before onRelease finished on ${owner}`);
     }
   }
 
@@ -370,7 +377,7 @@ export class Watchdog {
     const node = this.#cluster.nodes.find(({ id }) => id === member.id);
     const lives = node?.state === "up" && node.cache!.ring.incarnation === member.incarnation;
     if (lives && this.health?.mayBeConsideredDead(member.id) !== true) {
-      this.#violation("death", `table ${map.epoch} takes ${member.id} for dead by mistake`);
+      this.#violation("death", `partition map ${map.epoch} wrongly marks ${member.id} dead`);
     }
   }
 
@@ -380,7 +387,7 @@ export class Watchdog {
 
   #checkMonotonic(before: PartitionMap, after: PartitionMap, where: string): void {
     if (after.epoch <= before.epoch)
-      this.#violation("epoch", `epoch ${before.epoch} to ${after.epoch} ${where}`);
+      this.#violation("epoch", `the epoch did not increase: ${before.epoch} to ${after.epoch} ${where}`);
     after.assignments.forEach((assignment, partition) => {
       const was = before.assignments[partition]!;
       if (
@@ -389,8 +396,8 @@ export class Watchdog {
         assignment.term > after.epoch ||
         assignment.since > assignment.term
       ) {
-        const change = `term ${was.term} to ${assignment.term}, since ${was.since} to ${assignment.since}`;
-        this.#violation("term", `partition ${partition}: ${change} in table ${after.epoch} ${where}`);
+        const change = `term ${was.term} to ${assignment.term}, ownership epoch ${was.since} to ${assignment.since}`;
+        this.#violation("term", `partition ${partition}: ${change} in map ${after.epoch} ${where}`);
       }
     });
   }
@@ -404,14 +411,15 @@ export class Watchdog {
     const domains = new Set(map.members.map(({ id, zone }) => zone || id)).size;
     // With fewer failure domains than copies, the domains own equal parts whatever their memory.
     const isProportional = haveRoom && (areEqual || domains > this.#cluster.replicaCount);
-    if (isProportional && !isInProportion(owned, limits)) return `unbalanced owners: ${owned} for ${limits}`;
+    if (isProportional && !isInProportion(owned, limits))
+      return `unbalanced owners: ${owned} for memory limits ${limits}`;
     const zones = map.members.some((member) => member.zone !== "");
     for (const [partition, { owner, replicas }] of map.assignments.entries()) {
       const { zone } = memberOf(map, owner)!;
       const others = map.members.filter((member) => member.id !== owner && !sameZone(member.zone, zone));
       const expected = Math.min(this.#cluster.replicaCount, others.length);
       if (replicas.length !== expected || replicas.some((id) => sameZone(memberOf(map, id)!.zone, zone))) {
-        return `partition ${partition} of ${owner} has the backups ${replicas}, ${expected} expected`;
+        return `partition ${partition} of ${owner} has replicas ${replicas}, expected ${expected}`;
       }
     }
     const replicaCounts = ids.map(
@@ -422,16 +430,18 @@ export class Watchdog {
     const isBalanced = areEqual
       ? isInProportion(replicaCounts, limits)
       : isInProportion(all, limits, map.assignments.length);
-    return isBalanced ? undefined : `unbalanced copies: ${replicaCounts} beside ${owned} for ${limits}`;
+    return isBalanced
+      ? undefined
+      : `unbalanced replicas: ${replicaCounts} with ${owned} owned, for memory limits ${limits}`;
   }
 
   #wrongAbout(map: PartitionMap): string | undefined {
     for (const { id, cache } of this.#cluster.up) {
-      if (cache!.ring.map.epoch !== map.epoch) return `${id} is behind`;
+      if (cache!.ring.map.epoch !== map.epoch) return `${id} has an outdated partition map`;
       const wrong = map.assignments.findIndex(
         (assignment, p) => cache!.ring.serves(p) !== (assignment.owner === id),
       );
-      if (wrong >= 0) return `${id} is wrong about partition ${wrong}`;
+      if (wrong >= 0) return `${id} disagrees with the partition map on whether it serves partition ${wrong}`;
     }
     return undefined;
   }
