@@ -51,7 +51,7 @@ const violationsMax = 20;
  */
 const judgeStepsMax = 100_000;
 /** Invariants that can hold only while the latest partition map survives somewhere. */
-const agreementKinds = new Set(["owners", "epoch", "term", "copies", "death"]);
+const agreementKinds = new Set(["owners", "epoch", "term", "replicas", "death"]);
 
 export interface ScenarioOptions {
   readonly profile?: RunProfile;
@@ -253,8 +253,8 @@ class Scenario {
     await sim.run(sim.nowMs + calmMs);
     this.#clients.stop();
     await sim.runUntil(() => this.#clients.open === 0, 2 * requestDeadlineMs);
-    await this.#checkEventually("differ", () => this.#watchdog.divergedReplica());
-    await this.#checkEventually("copies", () => this.#watchdog.surplusReplica());
+    await this.#checkEventually("divergence", () => this.#watchdog.divergedReplica());
+    await this.#checkEventually("replicas", () => this.#watchdog.surplusReplica());
     this.#clients.readAll();
     await sim.runUntil(() => this.#clients.open === 0, 2 * requestDeadlineMs);
     const { open } = this.#clients;
