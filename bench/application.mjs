@@ -80,13 +80,13 @@ async function ownKeys(plan) {
       ...{ subject: perCpuSecond(of), baseline: perCpuSecond(baseline) },
     });
   return [
-    against("get of an own key, against cache-manager, which copies nothing", measured.manager, 0.5),
-    against("the same, against cache-manager over Keyv, which copies as well", measured.keyv),
-    against("the same, against bentocache", measured.bento),
-    against("the same, against lru-cache, which copies nothing", measured.lru),
-    against("getOrSet of an own key that is there, against get", measured.get, 0.9, measured.getOrSet),
-    against("the same, against bentocache", measured.bentoGetOrSet, 5, measured.getOrSet),
-    against("set of an own key, against cache-manager over Keyv", measured.keyvSet, undefined, measured.set),
+    against("get of a local key, against cache-manager (no cloning)", measured.manager, 0.5),
+    against("get of a local key, against cache-manager over Keyv (also clones)", measured.keyv),
+    against("get of a local key, against bentocache", measured.bento),
+    against("get of a local key, against lru-cache (no cloning)", measured.lru),
+    against("getOrSet hit on a local key, against get", measured.get, 0.9, measured.getOrSet),
+    against("getOrSet hit on a local key, against bentocache", measured.bentoGetOrSet, 5, measured.getOrSet),
+    against("set of a local key, against cache-manager over Keyv", measured.keyvSet, undefined, measured.set),
   ];
 }
 
@@ -135,12 +135,12 @@ async function oneLoad(nodes) {
     const asked = nodes.map((node) => node.call("load", `missing:${round}`, callersPerNode, factoryMs));
     times.push(Math.max(...(await Promise.all(asked))) - factoryMs);
   }
-  const who = `${nodes.length} nodes with ${callersPerNode} callers each of a missing value`;
+  const who = `concurrent miss on ${nodes.length} nodes with ${callersPerNode} callers each`;
   const made = { unit: "calls", value: sum(await loadsOf(nodes)) / rounds, bound: 1 };
   return [
-    compareToBound({ name: `${who}: calls of the factory`, ...made }),
+    compareToBound({ name: `${who}: factory calls`, ...made }),
     compareToBound({
-      name: `${who}: wait beyond the factory's`,
+      name: `${who}: latency added to the factory's`,
       unit: "ms",
       value: median(times),
       bound: 20,
@@ -178,7 +178,7 @@ async function lostLoad(nodes) {
   await answered;
   const [left, leftBefore] = [nodes, before].map((all) => all.filter((_, i) => i !== maker));
   return compareToBound({
-    name: `${nodes.length} nodes, and whoever makes the value is killed: calls of the factory`,
+    name: `${nodes.length} nodes, loading node killed: factory calls`,
     unit: "calls",
     value: 1 + sum(await loadsOf(left)) - sum(leftBefore),
     bound: 2,

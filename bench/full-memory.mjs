@@ -67,7 +67,7 @@ async function fill(nodes, load) {
     }
     if (isFull) return;
     const { failed, told } = await load.call("counts");
-    if (failed > 0) throw new Error(`${failed} requests failed while it was filled: ${told.join("; ")}`);
+    if (failed > 0) throw new Error(`${failed} requests failed while filling the cache: ${told.join("; ")}`);
     if (second > fillSecondsMax) throw new Error(`the nodes aren't full after ${fillSecondsMax} s`);
   }
 }
@@ -119,20 +119,20 @@ function figures(seen, plainBytes) {
   return [
     atMost("failed requests", "requests", failed, 0),
     // A new partition map means that a node was declared dead. The machine may be too busy for three nodes.
-    atMost("tables published meanwhile", "tables", tables, 0),
+    atMost("partition maps published during the run", "maps", tables, 0),
     ...last.map((bytes, i) =>
       atMost(
-        `highest RSS of ${node(i)}, last third against the middle one`,
+        `peak RSS of ${node(i)}, last third of the run against the middle third`,
         "MB",
         bytes / 1e6,
         middle[i] / 1e6,
         flatMax,
       ),
     ),
-    atMost("furthest hit ratio of an interval from the mean", "points", furthest, pointsMax),
+    atMost("largest deviation of an interval's hit ratio from the mean", "points", furthest, pointsMax),
     ...highest(store).map((bytes, i) =>
       atMost(
-        `largest store of ${node(i)}, against --max-memory`,
+        `peak store size of ${node(i)}, against --max-memory`,
         "MB",
         bytes / 1e6,
         limitBytes / 1e6,
@@ -141,7 +141,7 @@ function figures(seen, plainBytes) {
     ),
     ...most.map((bytes, i) => ({
       ...atMost(
-        `growth of ${node(i)}'s RSS by it, against --max-memory`,
+        `RSS growth of ${node(i)}, against --max-memory`,
         "MB",
         (bytes - plainBytes[i]) / 1e6,
         limitBytes / 1e6,
@@ -207,7 +207,7 @@ export function printTable(results) {
     console.log(cells.join("  ").trimEnd());
   }
   const { intervals: percents } = results.find((result) => result.intervals !== undefined);
-  console.log(`hits of each interval in %: ${percents.map((percent) => percent.toFixed(1)).join(" ")}`);
+  console.log(`hit ratio per interval in %: ${percents.map((percent) => percent.toFixed(1)).join(" ")}`);
 }
 
 function figure(number) {

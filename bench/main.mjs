@@ -4,8 +4,9 @@
  *     npm run bench -- eviction [--json] [FILE...]
  *     npm run bench -- full-memory [--json] [--minutes M]
  *
- * Runs one benchmark, or lists them. Exit code 2 for a wrong command line, 1 when a benchmark fails to run; a target
- * that is missed is a figure, not a failure, but for `eviction` and `full-memory`, whose targets don't depend on the machine.
+ * Runs one benchmark, or lists them. Exits with 2 on a usage error, and with 1 if the benchmark fails to run.
+ * A missed target is only reported, except in `eviction` and `full-memory`: their targets don't depend on the
+ * machine, so a miss also exits with 1.
  */
 import { existsSync } from "node:fs";
 import { parseArgs } from "node:util";
@@ -18,7 +19,7 @@ const benches = {
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   start: "startup time, idle cost and package size",
   application: "library calls, against cache-manager, bentocache and lru-cache",
-  near: "near-cache reads against the same, and the cost to writes and failover",
+  near: "near-cache reads against those libraries, and the cost to writes and failover",
   "routed-rpc": "a routed get between two nodes, against NATS request/reply",
   routing: "CPU time per routed key, with 3 and with 30 nodes",
   replication: "the cost of a replica, failover time and replica sync",
@@ -35,7 +36,7 @@ const benches = {
   scale: "NATS traffic and planning time as the cluster grows",
   revisions: "this tree against another revision",
   eviction: "hit ratios against LRU, FIFO and S3-FIFO; FILE...: traces of time,key,size",
-  "full-memory": "RSS, errors and hit ratio of nodes that evict for minutes",
+  "full-memory": "RSS, errors and hit ratio under sustained eviction",
 };
 
 function usage() {
@@ -49,13 +50,13 @@ function usage() {
     ...lines,
     "",
     "  --json       one line of JSON per comparison",
-    "  --rounds N   rounds in which all take turns, 1 to 100 (5)",
-    "  --seconds S  how long each takes in a round, 0.1 to 60 (2)",
-    "  --only RE    of cluster, coordination and moves: only the cases whose names match",
-    "  --base R     of revisions: a commit, a branch or a tag to compare with",
-    "  --minutes M  of full-memory: from when all nodes are full, 0.5 to 600 (3)",
-    "  --entries N  of storage, may be given more than once: 1,000 to 16,000,000 (1000000 and 10000000)",
-    "               import uses the first",
+    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5)",
+    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2)",
+    "  --only RE    cluster, coordination, moves: run only the cases whose names match",
+    "  --base R     revisions: the commit, branch or tag to compare with",
+    "  --minutes M  full-memory: duration after all nodes are full, 0.5 to 600 (default 3)",
+    "  --entries N  storage: entry count, 1,000 to 16,000,000; repeatable (default 1000000 and 10000000)",
+    "               import: uses the first value",
   ].join("\n");
 }
 
@@ -90,20 +91,22 @@ function commandLine() {
     process.exit(0);
   }
   if (!Object.hasOwn(benches, name)) {
-    refuse(`there is no benchmark "${name}"; there are ${Object.keys(benches).join(", ")}.`);
+    refuse(`unknown benchmark "${name}"; choose from ${Object.keys(benches).join(", ")}.`);
   }
-  if (files.length > 0 && name !== "eviction") refuse("one benchmark at a time.");
-  for (const file of files) if (!existsSync(file)) refuse(`there is no file "${file}".`);
-  if ((values.base !== undefined) !== (name === "revisions")) refuse("--base belongs to revisions.");
+  if (files.length > 0 && name !== "eviction") refuse("specify only one benchmark.");
+  for (const file of files) if (!existsSync(file)) refuse(`file "${file}" not found.`);
+  if ((values.base !== undefined) !== (name === "revisions"))
+    refuse("--base is required for revisions, and not allowed for other benchmarks.");
   const rounds = Number(values.rounds);
-  if (!(Number.isInteger(rounds) && rounds >= 1 && rounds <= 100)) refuse("--rounds is 1 to 100.");
+  if (!(Number.isInteger(rounds) && rounds >= 1 && rounds <= 100))
+    refuse("--rounds must be a whole number from 1 to 100.");
   const seconds = Number(values.seconds);
-  if (!(seconds >= 0.1 && seconds <= 60)) refuse("--seconds is 0.1 to 60.");
+  if (!(seconds >= 0.1 && seconds <= 60)) refuse("--seconds must be from 0.1 to 60.");
   const minutes = Number(values.minutes);
-  if (!(minutes >= 0.5 && minutes <= 600)) refuse("--minutes is 0.5 to 600.");
+  if (!(minutes >= 0.5 && minutes <= 600)) refuse("--minutes must be from 0.5 to 600.");
   const entries = values.entries.map(Number);
   if (!entries.every((one) => Number.isInteger(one) && one >= 1_000 && one <= 16_000_000)) {
-    refuse("--entries is 1,000 to 16,000,000.");
+    refuse("--entries must be a whole number from 1,000 to 16,000,000.");
   }
   return {
     name,

@@ -49,7 +49,7 @@ export async function run(plan) {
     ...[...cases].map(([name, lists]) => against(name, lists)),
     ...(await withoutSockets(cases.get("GET").without)),
     compareToBound({
-      name: "one scrape, against a hundredth of the 15 s between two",
+      name: "one scrape, against 1 % of a 15 s scrape interval",
       ...{ unit: "µs", value: median(scrapeMicros), bound: 150_000 },
     }),
   ];
@@ -81,7 +81,7 @@ async function withoutSockets(gets) {
   const counting = await worker.call("counting", callTurns);
   await worker.kill();
   const getNanos = 1_000 * median(gets.map(({ serverCpuMicros }) => serverCpuMicros));
-  const name = "counting and timing an operation by itself, against 3 % of such a GET";
+  const name = "recording one operation's metrics, against 3 % of a direct GET";
   return [
     ...compared,
     compareToBound({ name, unit: "ns", value: median(counting), bound: (bound - 1) * getNanos }),

@@ -32,8 +32,8 @@ export async function run({ rounds, only }) {
   for (const [i, [name, valueBytes]] of sizes.entries()) {
     if (!only.test(name)) continue;
     const subjects = {
-      "without a backup": await cluster(nats, valueBytes, 0),
-      "with a backup": await cluster(nats, valueBytes, 1),
+      "without a replica": await cluster(nats, valueBytes, 0),
+      "with a replica": await cluster(nats, valueBytes, 1),
       redis: await redis(valueBytes),
     };
     const measured = Object.fromEntries(Object.keys(subjects).map((subject) => [subject, []]));
@@ -53,7 +53,7 @@ function comparisons(size, how, subject, baseline) {
   const name = `${size}, ${how}`;
   return [
     compare({
-      name: `${name}: time for a megabyte, against Redis`,
+      name: `${name}: time per megabyte, against Redis`,
       unit: "ms/MB",
       field: "msPerMegabyte",
       subject,
@@ -74,7 +74,13 @@ function comparisons(size, how, subject, baseline) {
       value: median(subject.map(({ p99Ms }) => p99Ms)),
       bound: p99MsMax,
     }),
-    compare({ name: "the same, against Redis", unit: "ms", field: "p99Ms", subject, baseline }),
+    compare({
+      name: "GET p99 during the move, against Redis",
+      unit: "ms",
+      field: "p99Ms",
+      subject,
+      baseline,
+    }),
   ];
 }
 

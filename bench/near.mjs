@@ -40,7 +40,7 @@ async function plainCalls(call, seconds) {
     // Yield to the event loop, so that leases can be renewed.
     await new Promise(setImmediate);
   }
-  if (found < operations / 2) throw new Error("the values aren't at hand");
+  if (found < operations / 2) throw new Error("more than half of the reads missed");
   return { operations, perSecond: (operations * 1_000) / (performance.now() - fromMs) };
 }
 
@@ -85,7 +85,7 @@ async function reads(plan) {
   return [
     against("peek, against get of lru-cache", measured.peek, measured.lru, 0.5),
     against("get with a near cache, against fetch of lru-cache", measured.get, measured.fetch, 0.5),
-    against("the same, against get of cache-manager", measured.get, measured.manager, 2.5),
+    against("get with a near cache, against get of cache-manager", measured.get, measured.manager, 2.5),
     against("getOrSet with a near cache, against bentocache", measured.getOrSet, measured.bento, 20),
   ];
 }
@@ -130,9 +130,9 @@ async function writes(plan) {
   const against = (name, subject, atMost) =>
     compare({ name, unit: "ms", field: "ms", subject, baseline: rounds.plain, target: atMost, atMost: true });
   return [
-    against("a write whose key all three nodes have read, against one that nobody has", rounds.read, 1.3),
-    against("the same while one reader stalls for 200 ms every second: median", rounds.stalled, 1.5),
-    against("the same of a key that the stalled reader hasn't read", rounds.others, 1.3),
+    against("write of a key near-cached on three nodes, against an uncached key", rounds.read, 1.3),
+    against("that write while one reader stalls for 200 ms every second: median", rounds.stalled, 1.5),
+    against("write of a key that the stalled reader hasn't cached", rounds.others, 1.3),
   ];
 }
 
@@ -158,7 +158,7 @@ async function takeOvers() {
       rounds[kind].push(await takeOverMs(await startNats(), kind === "near"));
     }
   }
-  const name = "from kill -9 until another node writes, with near caches against without";
+  const name = "write failover time after kill -9, with near caches against without";
   return [
     compare({
       name,

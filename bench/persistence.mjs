@@ -123,7 +123,7 @@ async function keeping(plan, nats, folder) {
       bound: 3 * 2 * entryCount * entryBytes,
     }),
     compareToBound({
-      name: "event loop while a checkpoint is written, 99.9th of 100 delays",
+      name: "p99.9 event loop delay during a checkpoint",
       unit: "ms",
       value: delays.during,
       bound: 1.5 * delays.otherwise,
@@ -174,13 +174,13 @@ async function loading(nats, start, spaceBytes) {
   const liveBytes = 0.95 * keyRange * entryBytes;
   return [
     compareToBound({
-      name: "a million entries read at a start, against Redis's RDB",
+      name: "loading a million entries at startup, against Redis's RDB",
       unit: "ms",
       value: full - bare,
       bound: redisMs,
     }),
     compareToBound({
-      name: "space on the disk",
+      name: "disk usage",
       unit: "bytes",
       value: spaceBytes,
       bound: 2.2 * liveBytes + 192 * 1024 * 1024,
@@ -216,7 +216,7 @@ async function rejoining(nats, folder) {
   const bound = 2 * changed * (entryBytes + 30);
   return [
     compareToBound({
-      name: `a node that missed ${changed} sets is sent`,
+      name: `data sent to a node that missed ${changed} sets`,
       unit: "bytes",
       value: received,
       bound,

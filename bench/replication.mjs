@@ -38,29 +38,29 @@ export async function run(plan) {
   const kills = failovers.killed.length;
   return [
     compare({
-      name: "set with 1 backup against 0",
+      name: "set with 1 replica against 0",
       unit: "sets/s",
       field: "perSecond",
       ...pair,
       target: 0.45,
     }),
     compare({ name: "its CPU time, all processes", unit: "µs/set", field: "cpuMicros", ...pair }),
-    compare({ name: `gap of ${kills} kills, against none: median`, unit: "ms", ...gaps }),
+    compare({ name: `failover gap over ${kills} kills, against no kill: median`, unit: "ms", ...gaps }),
     compareToBound({
-      name: `gap of ${kills} kills, against the bound: worst`,
+      name: `failover gap over ${kills} kills, against the limit: worst`,
       unit: "ms",
       value: Math.max(...failovers.killed.map(({ longestGapMs }) => longestGapMs)),
       bound: gapMsMax,
     }),
     compare({
-      name: "rebuild, against a bare TCP copy",
+      name: "replica sync, against a bare TCP transfer",
       unit: "MB/s",
       field: "megabytesPerSecond",
       subject: rebuilds.during,
       baseline: rebuilds.bare,
     }),
-    compare({ name: "requests meanwhile, against before: median", field: "medianMs", ...latency }),
-    compare({ name: "requests meanwhile, against before: p99", field: "p99Ms", ...latency }),
+    compare({ name: "latency during the sync, against before: median", field: "medianMs", ...latency }),
+    compare({ name: "latency during the sync, against before: p99", field: "p99Ms", ...latency }),
   ];
 }
 
@@ -77,7 +77,7 @@ async function measureSets(nats, plan) {
 async function setCluster(nats, backups) {
   const nodes = [];
   for (let i = 1; i <= nodeCount; i++) {
-    const node = startWorker(`node ${i} with ${backups} backups`, "cache-node.mjs");
+    const node = startWorker(`node ${i} with ${backups} replicas`, "cache-node.mjs");
     await node.call("join", nats.url, `node-${i}`, { platform: `bench-${backups}`, backups });
     nodes.push(node);
   }
@@ -94,7 +94,7 @@ async function setCluster(nats, backups) {
 async function measureFailovers(cluster, { rounds, seconds }) {
   const results = { killed: [], quiet: [] };
   for (let i = 0; i < rounds * killsPerRound; i++) {
-    step(i, rounds * killsPerRound, "nodes killed and started again");
+    step(i, rounds * killsPerRound, "nodes killed and restarted");
     const { killed, quiet } = await measureFailover(cluster, i % 2 === 0, Math.min(seconds * 1000, 1000));
     results.killed.push(killed);
     results.quiet.push(quiet);
@@ -113,7 +113,7 @@ async function measureRebuilds(cluster, { rounds, seconds }) {
   ];
   const receiving = await receiver.call("listen");
   for (let round = 0; round < rounds; round++) {
-    step(round, rounds, "copies rebuilt");
+    step(round, rounds, "replica syncs");
     const victim = cluster.servers[round % nodeCount];
     const endpoints = cluster.servers.filter((server) => server !== victim).map(({ port }) => port);
     const { entries: owned, backup_entries: copied } = await getJson(victim.port, "/stats");

@@ -93,7 +93,7 @@ async function replicated(plan, nats, folders) {
   const nodes = await both(folders, (folder, name) =>
     cluster(nats, folder, `copied-${name}`, 2, ["--backups", "1"]),
   );
-  return redisCases(plan, nodes, named(["SET", "GET", "MSET"], [1, 16], ", two nodes with a backup"));
+  return redisCases(plan, nodes, named(["SET", "GET", "MSET"], [1, 16], ", two nodes with a replica"));
 }
 
 async function http(plan, nats, folders) {

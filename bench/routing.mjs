@@ -54,7 +54,7 @@ export async function run(plan) {
       results.push(compare({ name: what, unit: "µs/key", field: "cpuMicros", ...measured }));
     }
   }
-  const name = `get, ${inFlightMany} in flight, among ${many} nodes: against its bound`;
+  const name = `get, ${inFlightMany} in flight, ${many} nodes: against the limit`;
   const { value } = results.find((result) => result.case === `get, ${inFlightMany} in flight`);
   return [...results, compareToBound({ name, unit: "µs/key", value, bound: getMicrosMax })];
 }
@@ -63,8 +63,8 @@ export async function run(plan) {
 async function open(nats, size) {
   // A replica would answer the library's reads without a message.
   const options = { platform: `of-${size}`, maxMemory: "64mb", backups: 0 };
-  const asked = startWorker(`the node of ${size} that is asked`, "cache-node.mjs");
-  const others = [1, 2].map((i) => startWorker(`others of ${size}, ${i}`, "cache-node.mjs"));
+  const asked = startWorker(`the entry node of ${size} nodes`, "cache-node.mjs");
+  const others = [1, 2].map((i) => startWorker(`peer group ${i} of ${size} nodes`, "cache-node.mjs"));
   await asked.call("join", nats.url, "asked", options);
   const names = Array.from({ length: size - 1 }, (_, i) => `node-${i + 1}`);
   while (names.length > 0) {

@@ -47,7 +47,7 @@ export async function run({ rounds }) {
     addIdle(add, size, idle);
     const costs = { join: [], death: [] };
     for (let round = 0; round < rounds; round++) {
-      next(`${size.nodes} nodes, joins and deaths`);
+      next(`${size.nodes} nodes, joins and crashes`);
       const id = `joiner-${round}`;
       costs.join.push(await cluster.costOf(() => cluster.add(id, [id]), idle));
       costs.death.push(await cluster.costOf(() => cluster.kill(id), idle));
@@ -56,24 +56,24 @@ export async function run({ rounds }) {
     addCosts(add, "death", costs.death);
     await cluster.beginLoad();
     for (let i = 0; i < changesUnderLoad; i++) {
-      next(`${size.nodes} nodes, joins and deaths under load`);
+      next(`${size.nodes} nodes, joins and crashes under load`);
       await cluster.change(`loaded-${i}`);
     }
     addLoad(add, size, await cluster.endLoad());
     await cluster.stop();
   }
   for (const size of tables) {
-    next(`a table of ${size.nodes} nodes`);
+    next(`a partition map of ${size.nodes} nodes`);
     const add = adder(results, size);
     const worker = startWorker("tables", "large-maps.mjs");
     const took = await worker.call("measure", size.nodes, size.partitions, rounds);
     await worker.kill();
-    add("plan of a join", "ms", took.planMs, size.planMsMax);
-    add("table: encoded", "ms", took.encodeMs);
-    add("table: decoded", "ms", took.decodeMs);
-    add("table: size", "kB", took.tableBytes / 1e3);
-    add("change of a join: decoded and taken over", "ms", took.applyMs, size.applyMsMax);
-    add("change of a join: size", "kB", took.changeBytes / 1e3);
+    add("planning a join", "ms", took.planMs, size.planMsMax);
+    add("partition map: encode", "ms", took.encodeMs);
+    add("partition map: decode", "ms", took.decodeMs);
+    add("partition map: size", "kB", took.tableBytes / 1e3);
+    add("map delta of a join: decode and apply", "ms", took.applyMs, size.applyMsMax);
+    add("map delta of a join: size", "kB", took.changeBytes / 1e3);
   }
   return results;
 }
@@ -89,20 +89,20 @@ function adder(results, { nodes, partitions }) {
 }
 
 function addIdle(add, { nodes }, idle) {
-  add("at rest: messages", "1/s", idle.messages, messagesPerNodeMax * nodes);
-  add("at rest: out of NATS", "kB/s", idle.outBytes / 1e3);
-  add("at rest: CPU of the coordinator", "%", idle.coordinatorMicros / 1e4);
-  add("at rest: CPU of another node", "%", idle.otherMicros / 1e4);
-  add("at rest: CPU of NATS", "%", idle.natsMicros / 1e4);
+  add("idle: messages", "1/s", idle.messages, messagesPerNodeMax * nodes);
+  add("idle: out of NATS", "kB/s", idle.outBytes / 1e3);
+  add("idle: CPU of the coordinator", "%", idle.coordinatorMicros / 1e4);
+  add("idle: CPU of another node", "%", idle.otherMicros / 1e4);
+  add("idle: CPU of NATS", "%", idle.natsMicros / 1e4);
 }
 
 function addCosts(add, what, costs, megabytesMax) {
   const of = (field) => median(costs.map((cost) => cost[field]));
-  add(`${what}: tables`, "", of("tables"));
+  add(`${what}: partition maps`, "", of("tables"));
   add(`${what}: conflicts`, "", of("conflicts"));
   add(`${what}: into NATS`, "MB", of("inBytes") / 1e6);
   add(`${what}: out of NATS`, "MB", of("outBytes") / 1e6, megabytesMax);
-  add(`${what}: until at rest`, "s", of("seconds"));
+  add(`${what}: time to converge`, "s", of("seconds"));
   add(`${what}: CPU of the coordinator`, "ms", of("coordinatorMicros") / 1e3);
   add(`${what}: CPU of another node`, "ms", of("otherMicros") / 1e3);
   add(`${what}: CPU of NATS`, "ms", of("natsMicros") / 1e3);
@@ -218,7 +218,7 @@ class Cluster {
       const isSame = rests.every((rest) => rest !== null && rest.epoch === rests[0].epoch);
       const sinceMs = isSame ? Math.max(...rests.map((rest) => rest.sinceMs)) - performance.timeOrigin : 0;
       if (isSame && performance.now() - sinceMs >= quietMs * this.#size.slowness) return sinceMs;
-      if (performance.now() > giveUpAtMs) throw new Error(`${this.#members} nodes don't come to rest`);
+      if (performance.now() > giveUpAtMs) throw new Error(`${this.#members} nodes did not converge`);
       await sleep(100);
     }
   }

@@ -72,7 +72,7 @@ export async function run(plan) {
       ...{ subject: firstSeconds, baseline: later },
     }),
   );
-  step(plan.rounds, plan.rounds + 1, "nodes at rest");
+  step(plan.rounds, plan.rounds + 1, "idle nodes");
   for (const { port } of nodes) await settled(port, 3);
   await sleep(idleSeconds * 1_000);
   const used = async () => Promise.all(nodes.map(({ worker }) => worker.cpuMicros()));
@@ -85,7 +85,7 @@ export async function run(plan) {
   bounded("memory of an idle node", "MB", median(rss) / 2 ** 20, 120);
   const { unpackedBytes, packages } = installed();
   bounded("the installed package", "MB", unpackedBytes / 2 ** 20, installedBytesMax / 2 ** 20);
-  bounded("packages that come with it, itself included", "packages", packages, packagesMax);
+  bounded("installed packages, including ringcache", "packages", packages, packagesMax);
   return results;
 }
 

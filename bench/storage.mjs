@@ -132,7 +132,7 @@ async function measureServers(entries) {
   const bytes = {};
   for (const name of serverNames) {
     const version = versionOf(name);
-    if (version === undefined) console.error(`${name} isn't installed: without it`);
+    if (version === undefined) console.error(`${name} isn't installed: skipping it`);
     else {
       bytes[`${name} ${version}`] =
         (await growthOf(name, entries, keyOf, Buffer.alloc(valueBytes, "v"))) / entries;
@@ -181,11 +181,11 @@ function compareMemory(size, figures, serverBytes, most) {
     ...serverBytes,
     "one store": figures["ringcache-1"].entryBytes,
   };
-  const name = `${size} memory of an entry, against`;
+  const name = `${size} memory per entry, against`;
   return [
     ...(most === undefined
       ? []
-      : [compareToBound({ name: `${name} the bound`, unit: "B", value: bytes, bound: most })]),
+      : [compareToBound({ name: `${name} the limit`, unit: "B", value: bytes, bound: most })]),
     ...Object.entries(others).map(([other, value]) => compareOnce(`${name} ${other}`, "B", bytes, value)),
   ];
 }
@@ -193,14 +193,14 @@ function compareMemory(size, figures, serverBytes, most) {
 /** Takes the longest pause of each round, then the median over the rounds. */
 function comparePauses(size, figures) {
   const { fillStallMs, onceStallMs, fillGcMs } = figures.ringcache;
-  const fill = `${size} stall while it is filled, against`;
-  const once = `${size} stall of one fill, against`;
+  const fill = `${size} stall while populating, against`;
+  const once = `${size} stall while populating (single run), against`;
   const against = (what, unit, field, others, bound) => {
     const subject = figures.ringcache.observed;
     const name = `${size} ${what}, against`;
     const value = median(subject.map((round) => round[field]));
     return [
-      ...(bound === undefined ? [] : [compareToBound({ name: `${name} the bound`, unit, value, bound })]),
+      ...(bound === undefined ? [] : [compareToBound({ name: `${name} the limit`, unit, value, bound })]),
       ...others.map((other) =>
         compare({
           name: `${name} ${titles[other]}`,
@@ -213,17 +213,17 @@ function comparePauses(size, figures) {
     ];
   };
   return [
-    compareToBound({ name: `${fill} the bound`, unit: "ms", value: fillStallMs, bound: stallMsMax }),
+    compareToBound({ name: `${fill} the limit`, unit: "ms", value: fillStallMs, bound: stallMsMax }),
     compareOnce(`${fill} the driver alone`, "ms", fillStallMs, figures.driver.fillStallMs),
     ...["lru-cache", "map"].map((other) =>
       compareOnce(`${once} ${titles[other]}`, "ms", onceStallMs, figures[other].onceStallMs),
     ),
     ...against("stall", "ms", "stallOwnMs", ["lru-cache", "map", "driver"], stallMsMax),
-    ...against("stall by the clock", "ms", "stallMs", ["lru-cache", "driver"]),
-    ...against("p99.9 of operations", "µs", "p999Micros", ["lru-cache", "map"], p999MicrosMax),
-    ...against("longest operation by the clock", "ms", "operationMs", ["lru-cache", "driver"]),
+    ...against("wall-clock stall", "ms", "stallMs", ["lru-cache", "driver"]),
+    ...against("p99.9 latency", "µs", "p999Micros", ["lru-cache", "map"], p999MicrosMax),
+    ...against("maximum wall-clock latency", "ms", "operationMs", ["lru-cache", "driver"]),
     compareOnce(
-      `${size} GC pause while it is filled, against lru-cache`,
+      `${size} GC pause while populating, against lru-cache`,
       "ms",
       fillGcMs,
       figures["lru-cache"].fillGcMs,

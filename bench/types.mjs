@@ -56,6 +56,6 @@ async function memory(...servers) {
     taken.push([{ hashesPerMegabyte: 1e6 / perHash }]);
   }
   const [subject, baseline] = taken;
-  const name = "hashes of five fields: in a megabyte of memory, against Redis";
+  const name = "five-field hashes per megabyte of memory, against Redis";
   return compare({ name, unit: "hashes", field: "hashesPerMegabyte", subject, baseline, target: 1 });
 }

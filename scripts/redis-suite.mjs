@@ -28,10 +28,10 @@ const differences = [
   ],
   [/only increase dirty|HRANDFIELD deletes all expired|Hashes with HFEs/, "INFO omits what isn't measured"],
   [/listpack debug listpack/, "DEBUG is disabled"],
-  [/last access time/, "entries know how often they were used, not when"],
-  [/^CLIENT (LIST|INFO)$/, "`qbuf` is without the request that is being carried out"],
-  [/^CONFIG GET (hidden configs|multiple args)$/, "CONFIG GET knows what clients ask for"],
-  [/pattern matching very long/, "patterns have up to 1,024 bytes"],
+  [/last access time/, "entries track access frequency, not access time"],
+  [/^CLIENT (LIST|INFO)$/, "`qbuf` excludes the request being executed"],
+  [/^CONFIG GET (hidden configs|multiple args)$/, "CONFIG GET supports only the parameters that clients use"],
+  [/pattern matching very long/, "patterns are limited to 1,024 bytes"],
   [/^SLOWLOG - (Rewritten commands|commands with too many|too long arguments)/, "the slow log omits values"],
   [/^RESTORE can set LFU$/, "OBJECT FREQ ranges from 0 to 3"],
   [/new key test/, "`new` events are not sent"],
@@ -41,7 +41,7 @@ const differences = [
   ],
   [/Scripts do not block on wait$/, "WAIT counts the replica that each partition has"],
   [/^MIGRATE cached|^info command with multiple sub-sections/, "INFO omits fields that aren't measured"],
-  [/COMMAND LIST FILTERBY|is marked with movablekeys/, "it is about commands that aren't there"],
+  [/COMMAND LIST FILTERBY|is marked with movablekeys/, "the test covers unsupported commands"],
 ];
 
 const { values, positionals } = parseArgs({
@@ -51,7 +51,7 @@ const { values, positionals } = parseArgs({
 const [given, ...chosen] = positionals;
 const checkout = resolve(given ?? "");
 if (given === undefined || !existsSync(join(checkout, "tests", "test_helper.tcl"))) {
-  fail("name a folder with a checkout of Redis or Valkey: npm run redis-suite -- ../valkey");
+  fail("specify a checkout of Redis or Valkey: npm run redis-suite -- ../valkey");
 }
 
 /** Starts a cluster and resolves with the Redis port of its first node. */
@@ -126,7 +126,7 @@ for (const unit of chosen.length > 0 ? chosen : units) {
   }
   const outcomes = [
     ...result.outcomes.filter(({ title }) => !stuck.includes(title)),
-    ...stuck.map((title) => ({ outcome: "failed", title, about: "stood still" })),
+    ...stuck.map((title) => ({ outcome: "failed", title, about: "timed out" })),
   ];
   const counts = { ok: 0, failed: 0, different: 0, missing: 0, skipped: 0 };
   for (const { outcome, title, about } of outcomes) {
@@ -141,5 +141,5 @@ console.log(`\nAll: ${shown(sum)}`);
 process.exit(sum.failed === 0 ? 0 : 1);
 
 function shown({ ok, failed, different, missing, skipped }) {
-  return `${ok} passed, ${failed} failed, ${different} differ as the documentation says, ${missing} need commands that aren't there, ${skipped} are not for a server that is there already`;
+  return `${ok} passed, ${failed} failed, ${different} differ as documented, ${missing} need unsupported commands, ${skipped} skipped on an external server`;
 }

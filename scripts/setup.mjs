@@ -199,7 +199,7 @@ async function withLock(work) {
       continue;
     }
     if (!told) console.error(`Waiting for another set-up (process ${holder}) ...`);
-    if (Date.now() > deadline) fail(`another set-up (process ${holder}) doesn't end.`);
+    if (Date.now() > deadline) fail(`timed out waiting for another set-up (process ${holder}).`);
     await sleep(200);
   }
   const unlock = () => rmSync(lockFile, { force: true });

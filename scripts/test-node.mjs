@@ -7,7 +7,7 @@ import { dirname } from "node:path";
 import { binOf, fail, root, setup } from "./setup.mjs";
 
 const [version, ...files] = process.argv.slice(2);
-if (!/^\d+(\.\d+){0,2}$/.test(version ?? "")) fail("name a version of Node: npm run test:node -- 24");
+if (!/^\d+(\.\d+){0,2}$/.test(version ?? "")) fail("specify a Node version: npm run test:node -- 24");
 await setup();
 const npx = ["-y", "-p", `node@${version}`, "node", "-p", "process.execPath"];
 let node;

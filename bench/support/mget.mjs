@@ -13,7 +13,7 @@ class Connection {
     this.#socket.on("data", ({ length }) => {
       this.#leftBytes -= length;
       if (this.#leftBytes === 0) this.#answered();
-      else if (this.#leftBytes < 0) this.#answered(new Error("more than the values stored"));
+      else if (this.#leftBytes < 0) this.#answered(new Error("the reply is longer than the stored values"));
     });
     this.#socket.on("error", (error) => this.#answered(error));
   }

@@ -170,7 +170,7 @@ export async function startServer(storeUrl, node, more = [], folder = root) {
         if (line.event === "serving") resolve({ port: portOf(line.http), redisPort: portOf(line.redis) });
       }
     });
-    worker.stdout.on("end", () => reject(new Error(`${node} ended before it served`)));
+    worker.stdout.on("end", () => reject(new Error(`${node} exited before it was ready`)));
   });
   return { worker, ...ports };
 }
@@ -188,7 +188,7 @@ export function startProgram(path, argsIn) {
     failure = error.message;
   });
   child.on("exit", (code, signal) => {
-    failure ??= `it ended (${signal ?? `exit code ${code}`})`;
+    failure ??= `it exited (${signal ?? `exit code ${code}`})`;
   });
   const watch = 'read -r _; kill -9 "$0" 2>/dev/null; rm -rf "$1"';
   const watchdog = spawn("sh", ["-c", watch, String(child.pid), folder], {

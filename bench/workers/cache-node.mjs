@@ -39,7 +39,7 @@ serve({
       await cache.node.ring.waitForPartitions();
       const { under_replicated_partitions, copying_partitions } = cache.node.status();
       if (under_replicated_partitions === 0 && copying_partitions === 0) return;
-      if (performance.now() > giveUpAt) throw new Error("copies are missing after 30 s");
+      if (performance.now() > giveUpAt) throw new Error("replicas are still missing after 30 s");
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
   },
@@ -87,7 +87,8 @@ serve({
       const key = keys[next];
       next = next + 1 === keys.length ? 0 : next + 1;
       const check = (error, value) => {
-        if (error === undefined && value.length !== valueBytes) done(new Error("not the value stored"));
+        if (error === undefined && value.length !== valueBytes)
+          done(new Error("the value read differs from the one stored"));
         else done(error);
       };
       cache.node.execute(ofKey(Code.get, key), check, undefined, Via.http);
@@ -101,7 +102,9 @@ serve({
       const key = keyTexts[next];
       next = next + 1 === keyTexts.length ? 0 : next + 1;
       cache.get(key).then((value) => {
-        done(value?.length === valueBytes ? undefined : new Error("not the value stored"));
+        done(
+          value?.length === valueBytes ? undefined : new Error("the value read differs from the one stored"),
+        );
       }, done);
     };
     return closedLoop(issue, inFlight, seconds);
@@ -113,7 +116,7 @@ serve({
       const from = next;
       next = next + 2 * keysAtOnce > keyTexts.length ? 0 : next + keysAtOnce;
       cache.getMany(keyTexts.slice(from, from + keysAtOnce)).then((found) => {
-        done(found.size === keysAtOnce ? undefined : new Error("not the values stored"));
+        done(found.size === keysAtOnce ? undefined : new Error("the values read differ from those stored"));
       }, done);
     };
     return closedLoop(issue, inFlight, seconds);

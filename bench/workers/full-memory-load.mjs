@@ -125,7 +125,8 @@ class Load {
     this.requests++;
     const { status, body } = await endpoint.ask("GET", `/get?key=${key}`);
     if (status === 200) {
-      if (!body.includes(`"value":"${valueFor(number)}"`)) throw new Error(`${key}: not what was stored`);
+      if (!body.includes(`"value":"${valueFor(number)}"`))
+        throw new Error(`${key}: the value read differs from the one stored`);
       this.hits++;
       if (this.#renewEvery === 0 || this.hits % this.#renewEvery > 0) return;
     } else if (status === 404) this.misses++;

@@ -56,7 +56,7 @@ class Connection {
     this.#answerBytes = size;
     const done = this.#done;
     this.#done = undefined;
-    if (bytes.length > size) done?.(new Error("more than one answer came"));
+    if (bytes.length > size) done?.(new Error("received more than one response"));
     else if (bytes.compare(statusOk, 0, statusOk.length, 0, statusOk.length) !== 0) {
       done?.(new Error(`not a 200: ${bytes.toString("latin1")}`));
     } else done?.();
@@ -70,7 +70,7 @@ function sizeOf(bytes, usual) {
   const end = bytes.indexOf(headersEnd);
   if (end === -1) return Number.POSITIVE_INFINITY;
   const length = /\r\ncontent-length: *(\d+)/i.exec(bytes.toString("latin1", 0, end));
-  if (length === null) throw new Error("an answer without Content-Length");
+  if (length === null) throw new Error("the response has no Content-Length");
   return end + headersEnd.length + Number(length[1]);
 }
 

@@ -48,7 +48,7 @@ function open(port, beginning, answerBytes, answered) {
     socket.on("data", (bytes) => {
       for (let from = 0; from < bytes.length; ) {
         if (at === 0 && !beginning.startsWith(bytes.toString("latin1", from, from + beginning.length))) {
-          failure ??= `an answer begins with ${bytes.toString("latin1", from, from + 80)}`;
+          failure ??= `unexpected reply: ${bytes.toString("latin1", from, from + 80)}`;
           socket.destroy();
           return;
         }

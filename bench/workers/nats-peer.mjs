@@ -20,7 +20,7 @@ serve({
     const payload = Buffer.alloc(requestBytes, 0x62);
     const issue = (done) => {
       connection.request(subject, payload, { timeout: 10_000 }).then((message) => {
-        done(message.data.length === replyBytes ? undefined : new Error("not the answer expected"));
+        done(message.data.length === replyBytes ? undefined : new Error("unexpected reply"));
       }, done);
     };
     return closedLoop(issue, inFlight, seconds);
