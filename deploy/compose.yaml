@@ -13,7 +13,7 @@ x-node: &node
     dockerfile: deploy/Dockerfile
   depends_on:
     - nats
-  # Without a limit, because a node exits while NATS is down.
+  # No restart limit, because a node exits while NATS is down.
   restart: on-failure
   init: true
   # --max-memory defaults to half of this limit.

@@ -21,7 +21,7 @@ module.exports = {
     kill_timeout: 100_000,
     // A node exits while NATS is down. Without a delay, PM2 would give up after 16 quick restarts.
     restart_delay: 2_000,
-    // A restart cures neither an invalid option (2) nor a failed disk (74).
+    // Restarting doesn't fix an invalid option (exit code 2) or a failed disk (74).
     stop_exit_codes: [2, 74],
     env: {
       RINGCACHE_NODE: `node-${i}`,

@@ -4,18 +4,18 @@
  *     npm run example -- examples/express.mjs
  *     curl localhost:3000/users/1
  *
- * Start as many as you like, each with another PORT. On several machines, set COORDINATION to a PostgreSQL or NATS URL.
+ * Start as many as you like, each with its own PORT. On several machines, set COORDINATION to a PostgreSQL or NATS URL.
  */
 import express from "express";
 import { createCache } from "ringcache";
 
 const { COORDINATION = "./.ringcache", PORT = "3000" } = process.env;
 const cache = await createCache({ coordination: COORDINATION });
-// Hands over what this process holds before it ends.
+// Hands this process's entries over before it exits.
 await cache.bindToProcess();
 const users = cache.namespace("users", { defaults: { ttl: "10m", jitter: "1m" } });
 
-/** Stands for a database. */
+/** Simulates a database. */
 async function selectUser(id) {
   return { id, name: `user ${id}`, selectedAt: new Date().toISOString() };
 }

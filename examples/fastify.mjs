@@ -4,7 +4,7 @@
  *     npm run example -- examples/fastify.mjs
  *     curl -X POST localhost:3000/sessions/alice
  *
- * Start as many as you like, each with another PORT. On several machines, set COORDINATION to a PostgreSQL or NATS URL.
+ * Start as many as you like, each with its own PORT. On several machines, set COORDINATION to a PostgreSQL or NATS URL.
  */
 import { randomUUID } from "node:crypto";
 import fastify from "fastify";
@@ -12,9 +12,9 @@ import { createCache } from "ringcache";
 
 const { COORDINATION = "./.ringcache", PORT = "3000" } = process.env;
 const cache = await createCache({ coordination: COORDINATION });
-// Hands over what this process holds before it ends.
+// Hands this process's entries over before it exits.
 await cache.bindToProcess();
-// A session ends after half an hour without a request.
+// A session expires after half an hour without a request.
 const sessions = cache.namespace("sessions", {
   evict: false,
   near: false,

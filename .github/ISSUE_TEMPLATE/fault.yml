@@ -1,22 +1,22 @@
-name: Something doesn't work
-description: An error, a wrong answer, a lost entry, a node that ends or hangs
+name: Bug report
+description: An error, a wrong result, a lost entry, or a node that crashes or hangs
 labels: [fault]
 body:
   - type: markdown
     attributes:
-      value: A weakness that others could use? Please don't report it here, but as SECURITY.md says.
+      value: Please don't report security vulnerabilities here. Follow SECURITY.md instead.
   - type: textarea
     id: seen
     attributes:
-      label: What happened, and what should have
-      description: With the command or the code that shows it, as short as you can make it
+      label: Actual and expected behaviour
+      description: Include a minimal command or code sample that reproduces it
     validations:
       required: true
   - type: textarea
     id: log
     attributes:
-      label: The log, and `ringcache status --json` if a cluster is concerned
-      description: From a minute before it. Lines of the level `warn` and `error` from every node
+      label: Logs, and `ringcache status --json` if a cluster is involved
+      description: Start a minute before the problem, and include the `warn` and `error` lines of every node
       render: text
   - type: input
     id: versions

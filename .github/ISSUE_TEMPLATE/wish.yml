@@ -1,12 +1,12 @@
-name: Something is missing
-description: What you want to do and can't
+name: Feature request
+description: A use case that ringcache doesn't support yet
 labels: [wish]
 body:
   - type: textarea
     id: aim
     attributes:
       label: What do you want to do?
-      description: The task, rather than the option or method that would help
+      description: Describe the use case rather than a specific option or method
     validations:
       required: true
   - type: textarea

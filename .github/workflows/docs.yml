@@ -23,13 +23,13 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 24
-      # A link that leads nowhere fails it.
+      # A broken link fails the build.
       - run: npm run docs -- --base "/${GITHUB_REPOSITORY#*/}/"
       - uses: actions/upload-pages-artifact@v4
         with:
           path: .artefacts/site
 
-  # Once the repository's settings name GitHub Actions as the source of its Pages.
+  # Requires GitHub Actions as the Pages source in the repository settings.
   publish:
     if: github.event_name == 'push' && github.event.repository.has_pages
     needs: build

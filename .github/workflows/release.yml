@@ -1,4 +1,5 @@
-# Publishes the version in package.json when a tag names it. npm trusts this workflow (https://docs.npmjs.com/trusted-publishers), so there is no token.
+# Publishes the version in package.json when a matching tag is pushed.
+# Uses npm trusted publishing (https://docs.npmjs.com/trusted-publishers), so no token is needed.
 name: Release
 
 on:
@@ -20,7 +21,7 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 20
-      # Some tests need root. In a job of their own, they run without the permission to publish.
+      # Some tests need root. A separate job keeps them from having the publish permissions.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 
   publish:
@@ -29,9 +30,9 @@ jobs:
     timeout-minutes: 60
     environment: npm
     permissions:
-      # The release with its list of parts.
+      # To create the GitHub release and attach the SBOM.
       contents: write
-      # Says where and from what the package was made.
+      # For trusted publishing and the provenance attestation.
       id-token: write
     steps:
       - uses: actions/checkout@v6
@@ -41,7 +42,7 @@ jobs:
         with:
           node-version: 24
           registry-url: https://registry.npmjs.org
-      - name: The tag names the version
+      - name: Check that the tag matches the package version
         run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
       - name: Set the repository that provenance is checked against
         run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"

@@ -20,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The upgrade is tried from the release before.
+          # The upgrade tests need the previous release from the Git history.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v6

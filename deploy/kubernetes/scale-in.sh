@@ -78,14 +78,14 @@ obstacle() {
     }'
 }
 
-# From the number of copies that exist: the cluster doesn't count a replica as missing if it has no place for it.
+# Counts existing copies, because the cluster doesn't report a replica as missing if no node is eligible for it.
 is_fully_replicated() {
   backups=$(printf '%s\n' "$status" | sed 's/.*"backups":\([0-9]*\),"members".*/\1/')
   fewest=$(printf '%s\n' "$status" | sed 's/.*"copies":{"\([0-9]*\)".*/\1/')
   [ "$fewest" -gt "$backups" ]
 }
 
-# Until the pod that was removed last has left the partition map and no replica is missing.
+# Waits until the last removed pod has left the partition map and no replica is missing.
 await_settled() {
   deadline=$(($(date +%s) + wait_seconds))
   while :; do

@@ -46,7 +46,7 @@ come first, then the chart's values, then the options, because Kubernetes expand
 {{- fail (printf "options.%s can't refer to the variable that it replaces" $option) }}
 {{- end }}
 {{- $_ := unset $fields $name }}
-{{- /* A node refuses a variable beside its _FILE form, and two stores. */}}
+{{- /* A node rejects a variable set together with its _FILE form, and more than one coordination store. */}}
 {{- $_ := unset $env (trimSuffix "_FILE" $name) }}
 {{- if and (hasPrefix "COORDINATION" $name) (get $given $name) }}
 {{- $_ := unset $env "NATS" }}
