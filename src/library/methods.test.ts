@@ -183,7 +183,7 @@ test("every write method applies the tags and stale period from its options or t
     "set if absent": (key, options) => tagged.set(key, 1, { ...options, if: "absent" }),
     setMany: (key, options) => tagged.setMany([[key, 1]], options),
     compareAndSet: (key, options) => tagged.compareAndSet(key, undefined, 1, options),
-    "compareAndSet over another": async (key, options) => {
+    "compareAndSet on an existing entry": async (key, options) => {
       await tagged.set(key, 0, { tags: ["other"] });
       return await tagged.compareAndSet(key, 0, 1, options);
     },

@@ -41,7 +41,7 @@ test("a value stays in the near cache until any node changes it", async () => {
 async function near(cache: Cache, key: string): Promise<unknown> {
   await until(
     async () => (await cache.get(key)) === undefined || cache.peek(key) !== undefined,
-    "there is a copy",
+    "the key is near-cached",
   );
   return cache.peek(key);
 }
@@ -54,7 +54,10 @@ test("a client node also has a near cache, which follows the members' writes", a
   caches.push(client, ...members);
   for (let i = 0; i < 5; i++) {
     await members[i % 2]!.set("key", i);
-    await until(async () => (await client.get("key")) === i && client.peek("key") === i, "there is a copy");
+    await until(
+      async () => (await client.get("key")) === i && client.peek("key") === i,
+      "the key is near-cached",
+    );
   }
 });
 
@@ -133,11 +136,11 @@ test("getOrSet is served from the near cache until an eager refresh is due", asy
   await until(async () => {
     expect(await two.getOrSet("key", factory, { ttl: "10s" })).toBe(1);
     return two.peek("key") === 1;
-  }, "there is a copy");
+  }, "the key is near-cached");
   await until(async () => {
     await two.getOrSet("key", factory, { ttl: "10s", eager: 0.001 });
     return made === 2;
-  }, "somebody makes a new one");
+  }, "the value is reloaded");
 });
 
 test("getMany populates the near cache", async () => {
@@ -147,7 +150,7 @@ test("getMany populates the near cache", async () => {
   await until(async () => {
     expect([...(await two.getMany([...keys, "none"])).values()]).toEqual(keys.map((_, i) => i));
     return keys.every((key) => two.peek(key) !== undefined);
-  }, "there are copies");
+  }, "the near caches are populated");
   await one.set("key-7", "changed");
   expect((await two.getMany(keys)).get("key-7")).toBe("changed");
 });
@@ -156,7 +159,7 @@ test("a near-cache entry expires no later than the owner's entry", async () => {
   const [one, two] = (await cluster(2)) as [Cache, Cache];
   await one.set("key", 1, { ttl: "400ms" });
   await near(two, "key");
-  await until(async () => (await one.get("key")) === undefined, "the entry has ended");
+  await until(async () => (await one.get("key")) === undefined, "the entry has expired");
   expect(two.peek("key")).toBeUndefined();
 });
 
@@ -187,7 +190,7 @@ test("with eventual consistency, a write still invalidates near caches", async (
   await one.set("key", 1);
   await near(two, "key");
   await one.set("key", 2);
-  await until(() => two.peek("key") !== 1, "it is told");
+  await until(() => two.peek("key") !== 1, "the near-cache entry is invalidated");
   expect(await two.get("key")).toBe(2);
 });
 

@@ -43,7 +43,7 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     /of increment must be .*, not 60$/,
   ],
   [
-    "an option that there isn't",
+    "an unknown option",
     () => cache.increment("k", 1, anything({ tll: 1 })),
     "OPTION_INVALID",
     /mean "ttl"\?$/,
@@ -79,7 +79,7 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     /^timeout must be .*, at least 1 ms/,
   ],
   [
-    "a signal that is none",
+    "a signal that is not an AbortSignal",
     () => cache.get("k", anything({ signal: {} })),
     "OPTION_INVALID",
     /^signal must be/,
@@ -91,20 +91,20 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     /^expire has no/,
   ],
   [
-    "a text as the keys",
+    "a string in place of a key list",
     () => cache.deleteMany("user"),
     "OPTION_INVALID",
     /^deleteMany takes .* not "user"$/,
   ],
   [
-    "several keys, one by one",
+    "a key in place of options",
     () => cache.getMany(["a"], anything("b")),
     "OPTION_INVALID",
     /getMany .* "b"$/,
   ],
-  ["no keys at all", () => cache.getMany(anything(undefined)), "OPTION_INVALID", /^getMany takes/],
+  ["a missing key list", () => cache.getMany(anything(undefined)), "OPTION_INVALID", /^getMany takes/],
   [
-    "objects as pairs",
+    "an object in place of a pair",
     () => cache.setMany(anything([{ key: "a", value: 1 }])),
     "OPTION_INVALID",
     /^setMany takes .* not an object$/,
@@ -128,18 +128,18 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     /of update must be/,
   ],
   [
-    "options that are null",
+    "null in place of options",
     () => cache.getOrSet("no", () => 1, anything(null)),
     "OPTION_INVALID",
     /not null$/,
   ],
   [
-    "a text where bytes are due",
+    "a string in place of bytes",
     () => cache.namespace("b", { serializer: "bytes" }).set("k", anything("text")),
     "FIELD_INVALID",
     /not "text"$/,
   ],
-  ["half a character", () => cache.get("\ud800"), "KEY_INVALID", /surrogate/],
+  ["an unpaired surrogate", () => cache.get("\ud800"), "KEY_INVALID", /surrogate/],
 ])("%s is rejected with a specific error message", async (_what, call, code, message) => {
   await expect(call()).rejects.toMatchObject({ code, message: expect.stringMatching(message) });
 });

@@ -50,7 +50,7 @@ test("a watcher receives every change in order, whichever node made it", async (
   const all = collect(client!.namespace("w").watch({ signal }));
   const some = collect(a!.watch({ prefix: "w:ü", signal }));
   const one = collect(b!.namespace("w").watch({ key: "one", signal }));
-  await until(() => all.gaps > 0 && some.gaps > 0 && one.gaps > 0, "all have begun");
+  await until(() => all.gaps > 0 && some.gaps > 0 && one.gaps > 0, "all watches have started");
   await quiet();
   const gaps = [all.gaps, some.gaps, one.gaps];
   const [w, v] = [a!.namespace<number>("w"), b!.namespace<number>("w")];
@@ -62,7 +62,10 @@ test("a watcher receives every change in order, whichever node made it", async (
     await cache.set("ü", 1);
   }
   await a!.set("elsewhere", 1);
-  await until(() => all.told.length >= 8 && some.told.length >= 2 && one.told.length >= 6, "all is told");
+  await until(
+    () => all.told.length >= 8 && some.told.length >= 2 && one.told.length >= 6,
+    "all events are delivered",
+  );
   await quiet();
   const ofOne = ["set", "set", "delete", "set", "set", "delete"].map((type) => ({ type, key: "one" }));
   expect(one.told).toEqual(ofOne);
@@ -85,20 +88,23 @@ test("watch reports expiry, tag invalidation and clear with their own event type
   const all = collect(client!.namespace("ends").watch({ signal }));
   const keys = ["tagged", "stale", "other"];
   const each = keys.map((key) => collect(client!.namespace("ends").watch({ key, signal })));
-  await until(() => [all, ...each].every(({ gaps }) => gaps > 0), "all have begun");
+  await until(() => [all, ...each].every(({ gaps }) => gaps > 0), "all watches have started");
   await entries.set("brief", 1, { ttl: "100ms" });
-  await until(() => all.told.length === 2, "its end is told");
+  await until(() => all.told.length === 2, "the expire event is delivered");
   expect(all.told).toEqual([
     { type: "set", key: "brief" },
     { type: "expire", key: "brief" },
   ]);
   await entries.touch("kept", "1h");
   await entries.expire("kept");
-  await until(() => all.told.length === 3, "its end is told");
+  await until(() => all.told.length === 3, "the expire event is delivered");
   expect(all.told[2]).toEqual({ type: "expire", key: "kept" });
   await b!.invalidateTag("t");
   await b!.invalidateTag("s", { mode: "expire" });
-  await until(() => each[0]!.told.length > 0 && each[1]!.told.length > 0, "those of the tags are told");
+  await until(
+    () => each[0]!.told.length > 0 && each[1]!.told.length > 0,
+    "the tag invalidations are delivered",
+  );
   expect(each.map(({ told }) => told)).toEqual([
     [{ type: "delete", key: "tagged" }],
     [{ type: "expire", key: "stale" }],
@@ -107,7 +113,7 @@ test("watch reports expiry, tag invalidation and clear with their own event type
   expect(all.told).toContainEqual({ type: "invalidate", tag: "t", mode: "delete" });
   expect(all.told).toContainEqual({ type: "invalidate", tag: "s", mode: "expire" });
   await entries.clear();
-  await until(() => all.told.some(({ type }) => type === "clear"), "the end of all is told");
+  await until(() => all.told.some(({ type }) => type === "clear"), "the clear event is delivered");
   expect(all.told.filter(({ type }) => type === "clear")[0]).toEqual({ type: "clear", prefix: "" });
   stop.abort();
   await Promise.allSettled([all, ...each].map(({ ended }) => ended));
@@ -178,7 +184,10 @@ test("a mirror that reloads at each gap converges while nodes join, leave and cr
   const wanted = new Map<string, number>();
   for await (const [key, value] of source.entries()) wanted.set(key, value);
   const sorted = (map: Map<string, number>): unknown => [...map].sort();
-  await until(() => JSON.stringify(sorted(mirror)) === JSON.stringify(sorted(wanted)), "the mirror is right");
+  await until(
+    () => JSON.stringify(sorted(mirror)) === JSON.stringify(sorted(wanted)),
+    "the mirror matches the cache",
+  );
   await changes.return!();
   await mirroring;
 });

@@ -80,7 +80,7 @@ describe("FrameDecoder", () => {
 
   it.each([
     ["too large", prefix(frameSizeBytesMax - 3), frameSizeBytesMax],
-    ["the largest number", prefix(0xffffffff), frameSizeBytesMax],
+    ["of length 2^32 - 1", prefix(0xffffffff), frameSizeBytesMax],
     ["too large for a handshake", prefix(handshakeFrameSizeBytesMax - 3), handshakeFrameSizeBytesMax],
     ["zero", prefix(0), frameSizeBytesMax],
     ["shorter than a header", prefix(5), frameSizeBytesMax],
@@ -145,12 +145,18 @@ describe("FrameDecoder", () => {
   const { request } = FrameType;
   const one = encodeFrame(FrameType.part, 0, 0, Buffer.alloc(1));
   it.each([
-    ["a payload beyond the bound", [encodeAnnouncement(request, 0, 1, payloadSizeBytesMax + 1)]],
-    ["an empty one", [encodeAnnouncement(request, 0, 1, 0)]],
-    ["one that is no request or reply", [encodeAnnouncement(FrameType.hello, 0, 1, 10)]],
-    ["a second one before the first is whole", [1, 2].map((id) => encodeAnnouncement(request, 0, id, 10))],
-    ["a part of nothing", [one]],
-    ["more than was announced", [encodeAnnouncement(request, 0, 1, 1), Buffer.concat([one, one])]],
+    ["a payload over the limit", [encodeAnnouncement(request, 0, 1, payloadSizeBytesMax + 1)]],
+    ["an empty multipart payload", [encodeAnnouncement(request, 0, 1, 0)]],
+    [
+      "a multipart payload that is neither a request nor a reply",
+      [encodeAnnouncement(FrameType.hello, 0, 1, 10)],
+    ],
+    [
+      "a second multipart payload while the first is incomplete",
+      [1, 2].map((id) => encodeAnnouncement(request, 0, id, 10)),
+    ],
+    ["an unannounced part", [one]],
+    ["more data than was announced", [encodeAnnouncement(request, 0, 1, 1), Buffer.concat([one, one])]],
   ])("rejects %s before allocating memory for it", (_, sent) => {
     const decode = decoder([]);
     expect(() => decode.push(Buffer.concat(sent))).toThrow(/FRAME_INVALID|is unexpected|remaining/);

@@ -387,7 +387,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     // the slots.
     const connection = this.#carrier ?? this.#dial;
     if (connection !== undefined && this.#pending.abandoned * 2 >= inFlightCallsMax) {
-      runtime.soon(() => connection.invalid("FRAME_INVALID", "it leaves calls unanswered"));
+      runtime.soon(() => connection.invalid("FRAME_INVALID", "the peer leaves calls unanswered"));
     }
   }
 

@@ -338,7 +338,7 @@ describe.each([
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport });
     peers.handle(3, () => {
-      throw new RingcacheError("METHOD_UNKNOWN", "it has a form of later");
+      throw new RingcacheError("METHOD_UNKNOWN", "the request is from a newer release");
     });
     const from = make(a, { transport });
     const events: LinkEvent[] = [];

@@ -94,7 +94,7 @@ class ReturnLink implements CarrierUser {
       failSoon(this.#context, handler, new RingcacheError("OVERLOADED", message));
       if (calls.abandoned * 2 < inFlightCallsMax) return;
       // Half of the slots hold timed-out calls, so the peer is unlikely to answer the rest.
-      runtime.soon(() => this.#carrier.invalid("FRAME_INVALID", "it leaves calls unanswered"));
+      runtime.soon(() => this.#carrier.invalid("FRAME_INVALID", "the peer leaves calls unanswered"));
       return;
     }
     if (deadlineMs + sweepMs < this.#sweepAtMs) this.#armSweep(deadlineMs);

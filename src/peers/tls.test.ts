@@ -121,8 +121,8 @@ test("recorded link traffic contains no plaintext, and replaying it opens no lin
 
 test.each<[string, (bytes: Buffer) => Buffer]>([
   ["changed", (bytes) => Buffer.from(bytes.map((byte, i) => (i === bytes.length - 1 ? byte ^ 1 : byte)))],
-  ["sent twice", (bytes) => Buffer.concat([bytes, bytes])],
-  ["put between", (bytes) => Buffer.concat([Buffer.from([0, 0, 0, 9, 4, 1, 0, 0, 0, 1, 65, 65, 65]), bytes])],
+  ["replayed", (bytes) => Buffer.concat([bytes, bytes])],
+  ["injected", (bytes) => Buffer.concat([Buffer.from([0, 0, 0, 9, 4, 1, 0, 0, 0, 1, 65, 65, 65]), bytes])],
 ])(
   "bytes that an attacker has %s break only that link, and don't look like a process exit",
   async (_, alter) => {

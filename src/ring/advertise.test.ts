@@ -22,7 +22,7 @@ test.each([
   ["NATS on this machine", nothing, "127.0.0.1", "127.0.0.1", "127.0.0.1"],
   ["NATS on this machine, over IPv6", nothing, "::1", "::1", "::1"],
   [
-    "NATS elsewhere, and a bridge before the network's interface",
+    "remote NATS, and a bridge listed before the network interface",
     nothing,
     "192.0.2.7",
     "192.0.2.7",
@@ -33,8 +33,8 @@ test.each([
   ["IPv4 in IPv6", nothing, "::ffff:192.0.2.7", "192.0.2.7", "0.0.0.0"],
   ["a link-local address", nothing, "fe80::7%eth0", "2001:db8::7", "::"],
   ["a link-local address beside IPv4", nothing, "fe80::8%3", "192.0.2.8", "0.0.0.0"],
-  ["one address to listen on", { ...nothing, peerHost: "10.0.0.1" }, "127.0.0.1", "10.0.0.1", "10.0.0.1"],
-  ["any address to listen on", { ...nothing, peerHost: "0.0.0.0" }, "192.0.2.7", "192.0.2.7", "0.0.0.0"],
+  ["a specific bind address", { ...nothing, peerHost: "10.0.0.1" }, "127.0.0.1", "10.0.0.1", "10.0.0.1"],
+  ["a wildcard bind address", { ...nothing, peerHost: "0.0.0.0" }, "192.0.2.7", "192.0.2.7", "0.0.0.0"],
   ["advertised", { ...nothing, advertiseHost: "2001:db8::1" }, "127.0.0.1", "2001:db8::1", "::"],
 ])(
   "chooses the advertised and bind addresses: %s",

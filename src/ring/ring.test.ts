@@ -93,8 +93,8 @@ test("a node that is repeatedly declared dead backs off before rejoining, and lo
       const record = { ...JSON.parse(Buffer.from(value).toString()), dead: true };
       written = (await members.update("two", Buffer.from(JSON.stringify(record)), revision)).written;
     }
-    await until(() => two.incarnation !== incarnation, "it finds out");
-    await until(() => two.isMember, "it is back");
+    await until(() => two.incarnation !== incarnation, "the node fences itself");
+    await until(() => two.isMember, "the node has rejoined");
   };
   await markDead();
   expect(lines.filter((line) => line.startsWith("fenced-again"))).toEqual([]);

@@ -182,7 +182,7 @@ const commands: fc.Arbitrary<Command>[] = [
   }),
   ...[1, 2, 3].map(() =>
     command(
-      "go on with the copy",
+      "continue the copy",
       fc.record({ sizeBytes: fc.constantFrom(1, 900, 4_000, 100_000), moves: fc.boolean() }),
       (real, { sizeBytes, moves }) => {
         const replica = real.checked.stepSync(sizeBytes);
@@ -292,7 +292,7 @@ test("writes and sweeps reclaim the memory of removed entries, however scattered
   const keys = Array.from({ length: 6_000 }, (_, i) => Buffer.from(`key:${i}`));
   const removals: Record<string, (store: PartitionStore, key: Buffer, i: number) => void> = {
     delete: (store, key) => store.delete(key, 0),
-    "replace by less": (store, key) => store.set(key, Buffer.alloc(2), 0),
+    "overwrite with a smaller value": (store, key) => store.set(key, Buffer.alloc(2), 0),
     "touch and sweep": (store, key, i) => {
       store.touch(key, 1, 0);
       if (i % 100 === 99) store.sweep(1_000 * i, 1_000, () => {});

@@ -20,11 +20,11 @@ test("a user line round-trips its name, rights and password", async () => {
 test.each([
   ["a name with a colon", `a:b read ${hash} ~*`],
   ["an unknown role", `ann root ${hash} ~*`],
-  ["a password as it is", "ann read hunter2 ~*"],
-  ["a hash that would take minutes", `ann read ${hash.replace("ln=14", "ln=30")} ~*`],
-  ["a hash of no cost", `ann read ${hash.replace("ln=14", "ln=1")} ~*`],
-  ["a pattern without its mark", `ann read ${hash} app:*`],
-  ["a second user of the name", `ann read ${hash}\nann read ${hash}`],
+  ["a plaintext password", "ann read hunter2 ~*"],
+  ["a hash with too high a cost", `ann read ${hash.replace("ln=14", "ln=30")} ~*`],
+  ["a hash with too low a cost", `ann read ${hash.replace("ln=14", "ln=1")} ~*`],
+  ["a pattern without its prefix", `ann read ${hash} app:*`],
+  ["a duplicate user name", `ann read ${hash}\nann read ${hash}`],
 ])("%s is rejected with the line number, without quoting the line", (_, text) => {
   let message = "";
   try {

@@ -101,7 +101,7 @@ describe("a partition that was handed over", () => {
 
 test.each([
   ["its owner drops", (assignment: Assignment) => ({ replicas: ["c"], since: assignment.since })],
-  ["another owner doesn't count in", () => ({ owner: "c", replicas: ["b"] })],
+  ["a new owner doesn't list", () => ({ owner: "c", replicas: ["b"] })],
 ])("a replica that %s is deleted and its memory is freed", (_, change) => {
   map = { ...map, members: [member("a")] };
   const assignment = becomes({ owner: "b", replicas: ["a", "c"], came: "handover" });

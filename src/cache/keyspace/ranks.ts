@@ -114,7 +114,7 @@ export class Ranks {
         return;
       }
       for (let at = node.from, before = 0; before < to && sizeBytes <= bytesMax; at += childBytes) {
-        if (at >= node.to) throw new RangeError("a rank is beyond its branch");
+        if (at >= node.to) throw new RangeError("a rank is out of range for its branch");
         const below = uint32At(node.bytes, at + 4);
         if (before + below > from) {
           gather(
@@ -300,7 +300,7 @@ export class Ranks {
       const { bytes, from, to } = this.#span(branch);
       let at = from;
       for (; at < to && left >= uint32At(bytes, at + 4); at += childBytes) left -= uint32At(bytes, at + 4);
-      if (at >= to) throw new RangeError("a rank is beyond its branch");
+      if (at >= to) throw new RangeError("a rank is out of range for its branch");
       path[depth] = { branch, child: (at - from) / childBytes };
       number = uint32At(bytes, at);
       size = uint32At(bytes, at + 4);

@@ -52,7 +52,7 @@ function ask(request: Request, told: (result: Result) => void, at = owned): void
 function now(request: Request, at = owned): Result {
   let answer: { result: Result } | undefined;
   ask(request, (result) => (answer = { result }), at);
-  expect(answer, "it had to wait").toBeDefined();
+  expect(answer, "expected an immediate result").toBeDefined();
   return answer!.result;
 }
 
@@ -199,10 +199,10 @@ test("one caller refreshes a value before it expires", () => {
 });
 
 test.each<[string, () => unknown]>([
-  ["it is removed", () => now(ofKey(Code.delete, key))],
-  ["its life is ended", () => now(ofKey(Code.outdate, key))],
-  ["its life ends", () => owned.expire(clockMs + 501)],
-  ["its partition is another node's", () => owned.close(new RingcacheError("CLOSED", "moved"))],
+  ["the entry is deleted", () => now(ofKey(Code.delete, key))],
+  ["the entry is expired explicitly", () => now(ofKey(Code.outdate, key))],
+  ["the entry's TTL elapses", () => owned.expire(clockMs + 501)],
+  ["the partition moves to another node", () => owned.close(new RingcacheError("CLOSED", "moved"))],
 ])("a caller that waits on an existing entry is woken when %s, and not before", (_what, happen) => {
   now(putOf(key, bytes("held"), { expiry: fromNow(500) }));
   let told: Result | undefined;

@@ -117,7 +117,7 @@ test("a sync that is cancelled while waiting passes its room in the window to th
   }
   const woken: string[] = [];
   void window.enter().then(() => {
-    woken.push("called off");
+    woken.push("cancelled");
     window.leave(true);
   });
   void window.enter().then(() => woken.push("next"));
@@ -125,7 +125,7 @@ test("a sync that is cancelled while waiting passes its room in the window to th
   expect(woken).toEqual([]);
   sent[0]!(false);
   await tick();
-  expect(woken).toEqual(["called off", "next"]);
+  expect(woken).toEqual(["cancelled", "next"]);
 });
 
 test("a sync that ends without using its room in the window wakes the next", async () => {

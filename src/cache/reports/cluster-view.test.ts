@@ -86,7 +86,7 @@ class Watcher implements ClusterWatcher {
 test("any node reports the samples and events of all nodes", async () => {
   const a = await start("a");
   const b = await start("b");
-  await until(() => b.stats().partition_count === 4, "b has its share");
+  await until(() => b.stats().partition_count === 4, "b owns half of the partitions");
   await a.ring.waitForPartitions();
   const c = await start("c");
   const watcher = new Watcher();
@@ -96,17 +96,17 @@ test("any node reports the samples and events of all nodes", async () => {
   c.unwatch(watcher);
   await b.watch(watcher);
   expect(watcher.state!.table.members.map(({ id }) => id)).toEqual(["a", "b", "c"]);
-  await until(() => Object.keys(watcher.samples).length === 3, "samples of all");
+  await until(() => Object.keys(watcher.samples).length === 3, "all nodes have sent samples");
   expect(watcher.samples.a).toMatchObject({ memory_bytes: 0, coordination: "connected" });
   const client = await start("client", "client");
-  await until(() => watcher.clients.includes("client"), "a client is told of");
+  await until(() => watcher.clients.includes("client"), "the client is reported");
   expect((await client.cluster()).clients).toMatchObject([{ id: "client" }]);
-  await until(() => watcher.has("handed-over", "c"), "the third has been given partitions");
+  await until(() => watcher.has("handed-over", "c"), "partitions are handed over to c");
   await a.ring.waitForPartitions();
   await c.close();
   nodes.splice(nodes.indexOf(c), 1);
-  await until(() => watcher.has("died", "c"), "its death is told");
-  await until(() => watcher.samples.c === undefined, "nothing is shown of it any more");
+  await until(() => watcher.has("died", "c"), "c is reported dead");
+  await until(() => watcher.samples.c === undefined, "c's samples are removed");
   const report = await a.cluster();
   expect(Object.keys(report.samples).sort()).toEqual(["a", "b"]);
   expect(report.events.filter(({ kind, node }) => kind === "died" && node === "c")).toHaveLength(1);
@@ -117,12 +117,15 @@ test("the last remaining node doesn't report that all partitions are replicated 
   const [a, b] = [await start("a"), await start("b")];
   await until(
     () => a.status().copies[2] === 8 && a.status().unsettled_partitions === 0,
-    "all are replicated",
+    "all partitions are replicated",
   );
   const restorations = async () => (await a.cluster()).events.filter(({ kind }) => kind === "restored");
   const before = await restorations();
   await b.close();
-  await until(() => a.status().copies[1] === 8 && a.status().unsettled_partitions === 0, "a has all");
+  await until(
+    () => a.status().copies[1] === 8 && a.status().unsettled_partitions === 0,
+    "a owns all partitions",
+  );
   expect(await restorations()).toEqual(before);
 });
 
@@ -148,7 +151,7 @@ test("sampled rates, hit ratios and latencies cover the last second", async () =
       a.execute(get("not there"), () => {});
     }
     return watcher.samples.a?.hit_ratio === 0.5;
-  }, "half of the reads find something");
+  }, "the hit ratio is 50%");
   expect(watcher.samples.a!.operations_per_second).toBeGreaterThan(64);
   expect(watcher.samples.a!.latency_p50_seconds).toBeGreaterThan(0);
   expect(watcher.samples.a!.latency_p99_seconds).toBeGreaterThanOrEqual(

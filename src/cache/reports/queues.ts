@@ -14,12 +14,12 @@ export interface Queue {
 
 export function queuesOf({ partitions, host, router }: CountedParts): readonly Queue[] {
   return [
-    { name: "answers of a partition that wait for its backups", size: partitions.waiting, max: waitingMax },
+    { name: "replies waiting for a partition's replicas", size: partitions.waiting, max: waitingMax },
     {
-      name: "bytes that a backup has not confirmed",
+      name: "bytes not yet confirmed by a replica",
       size: host.unconfirmedBytes,
       max: unconfirmedBytesMax,
     },
-    { name: "operations that wait for a partition", size: router.room.count, max: waitersMax },
+    { name: "operations waiting for a partition", size: router.room.count, max: waitersMax },
   ];
 }

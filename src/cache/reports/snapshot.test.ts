@@ -47,7 +47,7 @@ async function atRest(...members: CacheNode[]): Promise<void> {
         const isStill = cluster.moving === 0 && cluster.underReplicated === 0 && cluster.unowned === 0;
         return isStill && ownedStates.active > 0 && ownedStates.opening === 0 && copyStates.filling === 0;
       }),
-    "at rest",
+    "the cluster is stable",
   );
 }
 
@@ -118,7 +118,7 @@ test("a snapshot counts replica syncs, handovers, failovers and peer traffic", a
   await b.close();
   await until(() => a.snapshot().moves.failovers === 4, "a takes over");
   expect(a.snapshot().partitionsLost).toBe(0);
-  await until(() => a.snapshot().peers.length === 0, "b is forgotten");
+  await until(() => a.snapshot().peers.length === 0, "b is removed from the peers");
 });
 
 test("operations are not counted if counting is turned off", async () => {

@@ -367,12 +367,12 @@ describe("replication of a partition", () => {
       await owner.run(set(key, "v"), 60_000, { origin, sequence, oldest: sequence });
     };
     const toB = await owner.syncReplica(b.member);
-    await write("not named by the table yet", "b-1");
+    await write("router not yet in the map", "b-1");
     toB.becomeAssigned();
     await write("complete", "b-1");
-    await write("another router's", "c-1");
-    await write("of an incarnation before", "b-0");
-    await owner.run(set("of the owner's own", "v"));
+    await write("from another router", "c-1");
+    await write("from an earlier incarnation", "b-0");
+    await owner.run(set("local write", "v"));
     expect(b.completed).toEqual([[2, true]]);
     const gone = del("complete");
     await owner.run(gone, 60_000, { origin: "b-1", sequence: 5, oldest: 5 });
@@ -719,7 +719,7 @@ test("a replica that is synced after a tag invalidation hides the invalidated en
   expect([node.replica!.store.size, node.replica!.store.invalidations.last]).toEqual([1, 0]);
 });
 
-test.each(["the invalidation", "nothing of it"])(
+test.each(["received the invalidation", "missed the invalidation"])(
   "after a failover during an invalidation, a new owner that has %s makes the other replica identical",
   async (what) => {
     const network = new Network();
@@ -735,7 +735,7 @@ test.each(["the invalidation", "nothing of it"])(
     expect([isThere(c.replica!, "k"), answers]).toEqual([true, []]);
     owner.owned.close(new RingcacheError("CLOSED", "dead", { outcome: "unknown" }));
     network.cutFrom = "";
-    const [next, other] = what === "the invalidation" ? [b, c] : [c, b];
+    const [next, other] = what === "received the invalidation" ? [b, c] : [c, b];
     const replica = next.replicas.take(partition)!;
     const successor = new Owner(network, next.member.id, 2, replica, replica.tail);
     other.since = 2;

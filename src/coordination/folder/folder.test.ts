@@ -123,7 +123,7 @@ describe("a folder bucket starts a new generation", () => {
 
   test.each<[string, (bucket: Bucket) => void]>([
     ["the last file is empty", (bucket) => truncateSync(fileOf(bucket, last), 0)],
-    ["a file is cut short", (bucket) => truncateSync(fileOf(bucket, last - 1), 60)],
+    ["a file is truncated", (bucket) => truncateSync(fileOf(bucket, last - 1), 60)],
     ["the snapshot is zeroed", (bucket) => writeFileSync(fileOf(bucket, snapshotEvery), Buffer.alloc(300))],
     ["a file is missing", (bucket) => rmSync(fileOf(bucket, last - 2))],
     ["the snapshots are missing", (bucket) => [0, snapshotEvery].map((n) => rmSync(fileOf(bucket, n)))],

@@ -69,7 +69,7 @@ describe("a client that half-closes its connection", () => {
 
   it("keeps receiving server-sent events", async () => {
     client.socket.end("GET /events HTTP/1.1\r\n\r\n");
-    await until(() => service.watchers.size === 1, "it watches");
+    await until(() => service.watchers.size === 1, "the watcher is registered");
     for (const watcher of service.watchers)
       watcher.happened([{ id: 7, at_ms: 1, kind: "joined", node: "late" }]);
     await http.close();
@@ -104,7 +104,7 @@ describe("a client that pipelines requests without reading the responses", () =>
     const before = service.executed;
     client.socket.pause();
     await client.send("GET /entries/large HTTP/1.1\r\n\r\n".repeat(1_000));
-    await until(() => service.executed > before, "the first is carried out");
+    await until(() => service.executed > before, "the first request is executed");
     for (let i = 0; i < 20; i++) await new Promise(setImmediate);
     expect(service.executed).toBe(before + 1);
     client.socket.resume();

@@ -35,13 +35,13 @@ describe("input that isn't valid HTTP", () => {
     ["a bad header", "GET /health HTTP/1.1\r\nbad header\r\n\r\n", 400, "HTTP_INVALID"],
     ["a bad length", "POST /set HTTP/1.1\r\nContent-Length: x\r\n\r\n", 400, "HTTP_INVALID"],
     [
-      "two lengths",
+      "two Content-Length headers",
       "POST /set HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
       400,
       "HTTP_INVALID",
     ],
     [
-      "a length and chunks",
+      "Content-Length with chunked encoding",
       "POST /set HTTP/1.1\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
       400,
       "HTTP_INVALID",
@@ -49,7 +49,7 @@ describe("input that isn't valid HTTP", () => {
     ["a bad chunk", "POST /set HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n", 400, "HTTP_INVALID"],
     ["a long URL", `GET /get?key=${"a".repeat(300_000)} HTTP/1.1\r\n\r\n`, 431, "HEADERS_TOO_LARGE"],
     ["a long header", `GET /health HTTP/1.1\r\nX: ${"a".repeat(300_000)}\r\n\r\n`, 431, "HEADERS_TOO_LARGE"],
-    ["a proxy's request", "CONNECT example.org:443 HTTP/1.1\r\n\r\n", 404, "PATH_UNKNOWN"],
+    ["a CONNECT request", "CONNECT example.org:443 HTTP/1.1\r\n\r\n", 404, "PATH_UNKNOWN"],
   ])("gets a JSON error and closes the connection: %s", async (_what, bytes, status, code) => {
     const client = new RawClient(http.port);
     void client.send(bytes);

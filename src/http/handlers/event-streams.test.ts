@@ -30,7 +30,7 @@ async function watch(read: (text: string) => void = () => {}): Promise<RawClient
   client.socket.on("data", (chunk: Buffer) => read(chunk.toString("latin1")));
   const { size } = service.watchers;
   await client.send("GET /events HTTP/1.1\r\nHost: x\r\n\r\n");
-  await until(() => service.watchers.size > size, "it watches");
+  await until(() => service.watchers.size > size, "the watcher is registered");
   return client;
 }
 
@@ -63,7 +63,7 @@ test("a slow event stream client uses bounded memory, gets the full state when i
   const client = await watch((text) => {
     states += text.split("event: state").length - 1;
   });
-  await until(() => states === 1, "a state");
+  await until(() => states === 1, "the first state event");
   client.socket.pause();
   const large: ClusterEvent[] = Array.from({ length: 20_000 }, (_, id) => ({
     ...{ id, at_ms: 1, kind: "joined", node: "a node with a name" },
@@ -77,12 +77,12 @@ test("a slow event stream client uses bounded memory, gets the full state when i
   await until(() => {
     emit([]);
     return states === 2;
-  }, "a second state");
+  }, "the second state event");
   client.socket.pause();
   await until(() => {
     emit([...large]);
     return service.watchers.size === 0;
-  }, "it is given up");
+  }, "the slow client is disconnected");
 });
 
 test("a disconnected event stream client is removed when the next events are sent", async () => {
@@ -91,7 +91,7 @@ test("a disconnected event stream client is removed when the next events are sen
   await until(() => {
     emit([]);
     return service.watchers.size === 0;
-  }, "it has gone");
+  }, "the watcher is removed");
 });
 
 test("at the stream limit, the oldest stream of the address with the most streams is notified and closed", async () => {
@@ -99,7 +99,7 @@ test("at the stream limit, the oldest stream of the address with the most stream
   const other = new RawClient(http.port, "127.0.0.2");
   clients.push(other);
   await other.send(request);
-  await until(() => service.watchers.size === 1, "it watches");
+  await until(() => service.watchers.size === 1, "the watcher is registered");
   let received = "";
   await watch((text) => {
     received += text;
@@ -110,10 +110,13 @@ test("at the stream limit, the oldest stream of the address with the most stream
     await Promise.all(opened.map((client) => client.send(request)));
   };
   await open(watchersMax - 2);
-  await until(() => service.watchers.size === watchersMax, "all watch");
+  await until(() => service.watchers.size === watchersMax, "all watchers are registered");
   await open(1);
-  await until(() => received.includes('event: replaced\ndata: {"watchers_max":256}'), "the oldest is told");
-  await until(() => service.watchers.size === watchersMax, "the new one watches");
+  await until(
+    () => received.includes('event: replaced\ndata: {"watchers_max":256}'),
+    "the oldest watcher is notified",
+  );
+  await until(() => service.watchers.size === watchersMax, "the new watcher is registered");
   // This stream is the oldest of all, but comes from another address.
   expect(other.socket.readableEnded).toBe(false);
 });

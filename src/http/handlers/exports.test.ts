@@ -97,7 +97,7 @@ test("a large collection imported in parts is reassembled regardless of their or
 });
 
 test.each([
-  ["no image", "/import?now=1", () => Buffer.from("no image of anything")],
+  ["an invalid image", "/import?now=1", () => Buffer.from("no image of anything")],
   [
     "too many entries",
     "/import?now=1",
@@ -114,9 +114,9 @@ test.each([
       return imageOf(store);
     },
   ],
-  ["no clock", "/import", () => imageOf(store)],
-  ["no partition", "/export?partition=-1", () => Buffer.alloc(0)],
-  ["a partition that the cluster lacks", "/export?partition=197", () => Buffer.alloc(0)],
+  ["no `now` parameter", "/import", () => imageOf(store)],
+  ["a negative partition", "/export?partition=-1", () => Buffer.alloc(0)],
+  ["an out-of-range partition", "/export?partition=197", () => Buffer.alloc(0)],
 ])("an import or export with %s is rejected and writes nothing", async (_, path, body) => {
   const before = service.stats().entries;
   const { status, bytes } = await post(path, body());

@@ -13,13 +13,17 @@ function written(write: Write, protocol: 2 | 3): string {
 
 const cases: readonly (readonly [name: string, write: Write, resp2: string, resp3?: string])[] = [
   ["OK", (out) => out.ok(), "+OK\r\n"],
-  ["a word", (out) => out.simple("QUEUED"), "+QUEUED\r\n"],
+  ["a simple string", (out) => out.simple("QUEUED"), "+QUEUED\r\n"],
   ["an error", (out) => out.error("ERR no"), "-ERR no\r\n"],
   ["an error of two lines", (out) => out.error("ERR a\r\nb\n\u00e9"), "-ERR a  b \u00c3\u00a9\r\n"],
   ["an error with a client's bytes", (out) => out.errorLatin1("ERR '\u00ff\n'"), "-ERR '\u00ff '\r\n"],
   ["a bulk string", (out) => out.bulk(Buffer.from([0, 13, 10, 255])), "$4\r\n\0\r\n\u00ff\r\n"],
-  ["an empty one", (out) => out.bulk(Buffer.alloc(0)), "$0\r\n\r\n"],
-  ["a long one", (out) => out.bulk(Buffer.alloc(100_000, "x")), `$100000\r\n${"x".repeat(100_000)}\r\n`],
+  ["an empty bulk string", (out) => out.bulk(Buffer.alloc(0)), "$0\r\n\r\n"],
+  [
+    "a long bulk string",
+    (out) => out.bulk(Buffer.alloc(100_000, "x")),
+    `$100000\r\n${"x".repeat(100_000)}\r\n`,
+  ],
   ["text", (out) => out.text("\u00e9"), "$2\r\n\u00c3\u00a9\r\n"],
   ["null", (out) => out.null(), "$-1\r\n", "_\r\n"],
   ["a null array", (out) => out.nullArray(), "*-1\r\n", "_\r\n"],
@@ -29,11 +33,11 @@ const cases: readonly (readonly [name: string, write: Write, resp2: string, resp
   ["a push", (out) => out.push(3), "*3\r\n", ">3\r\n"],
   ["a double", (out) => out.double(1.5), "$3\r\n1.5\r\n", ",1.5\r\n"],
   ["infinity", (out) => out.double(-Infinity), "$4\r\n-inf\r\n", ",-inf\r\n"],
-  ["no number", (out) => out.double(Number.NaN), "$3\r\nnan\r\n", ",nan\r\n"],
+  ["NaN", (out) => out.double(Number.NaN), "$3\r\nnan\r\n", ",nan\r\n"],
   ["true", (out) => out.boolean(true), ":1\r\n", "#t\r\n"],
   ["false", (out) => out.boolean(false), ":0\r\n", "#f\r\n"],
   ["verbatim text", (out) => out.verbatim("\u00e9"), "$2\r\n\u00c3\u00a9\r\n", "=6\r\ntxt:\u00c3\u00a9\r\n"],
-  ["bytes as they are", (out) => out.raw(Buffer.from(":1\r\n")), ":1\r\n"],
+  ["raw bytes", (out) => out.raw(Buffer.from(":1\r\n")), ":1\r\n"],
 ];
 
 describe.each([2, 3] as const)("encoding in RESP%i", (protocol) => {

@@ -132,9 +132,9 @@ test("subscriptions count against the buffer budget, and are released on disconn
   const names = Array.from({ length: 50_000 }, (_, i) => `${i}`);
   const subscriber = new Client();
   subscriber.send("SUBSCRIBE", ...names);
-  await until(() => budget.heldBytes > 20 * mib, "the subscriptions count");
+  await until(() => budget.heldBytes > 20 * mib, "the subscriptions count against the budget");
   subscriber.socket.destroy();
-  await until(() => budget.heldBytes < mib, "nothing is held");
+  await until(() => budget.heldBytes < mib, "the buffers are released");
 });
 
 test("a request with too many arguments for the buffer budget is refused before they are received", async () => {

@@ -198,7 +198,7 @@ function slowRuntime(): Runtime {
 test.each([
   ["empty lines", "\r\n"],
   ["lines of blanks", " \n"],
-  ["requests for nothing", "*0\r\n"],
+  ["empty arrays", "*0\r\n"],
   ["small requests", "*1\r\n$4\r\nPING\r\n"],
 ])("other clients are served while one has sent 100,000 %s", async (_, chunk) => {
   const { port } = await start({ runtime: slowRuntime() });

@@ -204,9 +204,9 @@ describe("a silent member whose links this node didn't see close", () => {
   });
 
   test.each([
-    ["its address was silent for a moment", () => tell("down")],
-    ["it answered for a moment", () => tell("up", "down")],
-    ["the store saw it, or couldn't say", () => (presence = "unknown")],
+    ["its address was briefly unresponsive", () => tell("down")],
+    ["it responded briefly", () => tell("up", "down")],
+    ["the store reported it present or unknown", () => (presence = "unknown")],
   ])("gets another two minutes if %s", async (_, happens) => {
     await look("refused", 110);
     happens();
@@ -297,10 +297,10 @@ test("a member that reconnects to the store within 50 ms isn't declared dead", a
 });
 
 test.each([
-  ["a member at another server misses it too", "absent", "two", ["b"]],
-  ["the others are at the same server", "absent", "one", []],
-  ["a member at another server sees it", "present", "two", []],
-  ["a member at another server can't say", "unknown", "two", []],
+  ["a member on another server also reports it absent", "absent", "two", ["b"]],
+  ["the other members use the same server", "absent", "one", []],
+  ["a member on another server reports it present", "present", "two", []],
+  ["a member on another server reports unknown", "unknown", "two", []],
 ] as const)("with several servers: %s", async (_, said, server, expected) => {
   vantage = { server: "one", isOnly: false };
   elsewhere = { presence: said, server };

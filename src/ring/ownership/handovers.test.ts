@@ -19,7 +19,7 @@ afterEach(() => {
 const moving = { owner: "a", replicas: ["b"], incoming: "b" };
 
 async function sealed(partition = 0): Promise<void> {
-  await until(() => node.events.includes(`seal ${partition}`), "it is being sealed");
+  await until(() => node.events.includes(`seal ${partition}`), "the partition is being sealed");
 }
 
 describe("a partition that is handed over", () => {
@@ -93,7 +93,7 @@ describe("a partition that is handed over", () => {
   });
 
   test("moves even if a hook throws", async () => {
-    node.release.push(() => Promise.reject(new Error("a hook's own trouble")));
+    node.release.push(() => Promise.reject(new Error("the hook failed")));
     await node.publish({ 0: moving });
     await until(() => node.assignment(0).owner === "b", "handed over");
   });
@@ -107,8 +107,8 @@ describe("a partition that is handed over", () => {
 
   test.each([
     ["dead", () => node.dead.add("b1")],
-    ["out of reach", () => node.unreachable.add("b1")],
-    ["without a copy", () => node.host.broken.add("b")],
+    ["unreachable", () => node.unreachable.add("b1")],
+    ["missing its replica", () => node.host.broken.add("b")],
   ])("stays for as long as its next owner is %s", async (_how, change) => {
     node.host.manual.add("fill");
     change();
@@ -237,7 +237,7 @@ describe("a handover whose map write is unanswered", () => {
   test("keeps the partition sealed until a map shows its owner", async () => {
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: moving });
-    await until(() => node.bucket.writes >= 1, "it was sent");
+    await until(() => node.bucket.writes >= 1, "the map write was sent");
     node.takeEvents();
     node.dead.add("b1");
     node.ownership.check();
@@ -246,7 +246,7 @@ describe("a handover whose map write is unanswered", () => {
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.takeEvents()).toEqual([]);
     await node.bucket.deliverLate();
-    await until(() => node.assignment(0).owner === "b", "it is known");
+    await until(() => node.assignment(0).owner === "b", "the node sees the handover");
     expect(node.takeEvents()).toEqual(["hand 0"]);
   });
 
@@ -262,7 +262,7 @@ describe("a handover whose map write is unanswered", () => {
   test("is retried on the map that it conflicted with, and stays sealed throughout", async () => {
     node.bucket.faults.push("conflict", "lost");
     await node.publish({ 0: moving });
-    await until(() => node.bucket.writes === 1, "it was sent");
+    await until(() => node.bucket.writes === 1, "the map write was sent");
     node.takeEvents();
     await node.publish({ 1: { owner: "c" } });
     await node.runtime.advance(1_000);
@@ -277,7 +277,7 @@ describe("a handover whose map write is unanswered", () => {
     node.bucket.cutOff = true;
     // A publication by this node that is unrelated to ownership.
     const other = node.mapStore.publish((map) => ({ ...map, epoch: map.epoch + 1 }));
-    await until(() => node.bucket.writes === 1, "it hangs");
+    await until(() => node.bucket.writes === 1, "the map write is pending");
     await Promise.all([node.host.end("seal 0"), node.host.end("seal 1")]);
     await node.runtime.settle();
     expect(node.ownership.active()).toEqual([]);
@@ -297,11 +297,11 @@ describe("a handover whose map write is unanswered", () => {
     mutants.unsealByTimer = true;
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: moving });
-    await until(() => node.bucket.writes === 1, "it was sent");
+    await until(() => node.bucket.writes === 1, "the map write was sent");
     await node.runtime.advance(301);
     expect(node.ownership.isActive(0)).toBe(true);
     await node.bucket.deliverLate();
-    await until(() => !node.ownership.holds(0), "it is known");
+    await until(() => !node.ownership.holds(0), "the node sees the handover");
   });
 });
 
@@ -311,10 +311,10 @@ describe("after a handover whose map this node never saw", () => {
     node.recordHooks();
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
-    await until(() => node.bucket.writes === 1, "it was sent");
+    await until(() => node.bucket.writes === 1, "the map write was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
-    await until(() => node.planner.map.assignments[0]!.owner === "b", "the others know");
+    await until(() => node.planner.map.assignments[0]!.owner === "b", "the planner sees the new owner");
     node.takeEvents();
     node.bucket.deaf = false;
     await node.publish({ 0: assignment! }, [a, { ...b, dead: "gone" }, c, d]);
@@ -339,7 +339,7 @@ describe("a handover during which this node", () => {
     node.recordHooks();
     node.bucket.faults.push("lost");
     await node.publish({ 0: moving, 1: { owner: "a" } });
-    await until(() => node.bucket.writes === 1, "it was sent");
+    await until(() => node.bucket.writes === 1, "the map write was sent");
     node.takeEvents();
     node.ownership.loseAll(member("a", "a2"));
     await node.runtime.advance(5_000);
@@ -351,7 +351,7 @@ describe("a handover during which this node", () => {
   test("is marked dead in the map drops the partition", async () => {
     node.bucket.faults.push("lost", "lost");
     await node.publish({ 0: moving });
-    await until(() => node.bucket.writes === 1, "it was sent");
+    await until(() => node.bucket.writes === 1, "the map write was sent");
     node.takeEvents();
     const promoted = { owner: "b", replicas: [], came: "promotion" } as const;
     await node.publish({ 0: promoted }, [{ ...a, dead: "silent" }, b, c, d]);
@@ -363,7 +363,7 @@ describe("a handover during which this node", () => {
     await node.publish({ 1: { owner: "a" } });
     node.bucket.cutOff = true;
     await node.publish({ 0: moving });
-    await until(() => node.bucket.writes === 1, "it was sent");
+    await until(() => node.bucket.writes === 1, "the map write was sent");
     await node.ownership.stop();
     expect(node.takeEvents().filter((event) => event.startsWith("release"))).toEqual([
       "release 0",

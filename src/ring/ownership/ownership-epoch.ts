@@ -22,8 +22,8 @@ export type SyncRank = 0 | 1 | 2;
 export interface ReplicaSync {
   readonly ownershipEpoch: OwnershipEpoch;
   readonly to: Member;
-  /** `"filled"`: the target is up to date and required for every write, but the map doesn't list it yet. */
-  state: "waiting" | "running" | "filled" | "pausing" | "ended";
+  /** `"synced"`: the target is up to date and required for every write, but the map doesn't list it yet. */
+  state: "waiting" | "running" | "synced" | "pausing" | "ended";
   /** See {@link SyncRank}. */
   rank: SyncRank;
   /**

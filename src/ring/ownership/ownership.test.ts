@@ -36,7 +36,7 @@ describe("a newly assigned partition", () => {
   test("is served after onOwn has finished or thrown, and the host learns how it was acquired", async () => {
     const finish = node.slowHook("own");
     node.own.push(() => {
-      throw new Error("a hook's own trouble");
+      throw new Error("the hook failed");
     });
     node.own.push((of) => void node.events.push(`second ${of.join()}`));
     await node.publish({ 0: { owner: "a", came: "promotion" }, 1: { owner: "a", came: "handover" } });
@@ -219,7 +219,7 @@ describe("a partition that is taken away", () => {
     await node.runtime.advance(5_000);
     expect(node.bucket.writes).toBe(1);
     await node.bucket.deliverLate();
-    await until(() => node.assignment(0).replicas.join() === "c,b", "the addition is known");
+    await until(() => node.assignment(0).replicas.join() === "c,b", "the map lists the new replica");
     expect(node.takeEvents()).toEqual([]);
   });
 });

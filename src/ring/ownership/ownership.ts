@@ -345,7 +345,7 @@ export class Ownership {
           changes.push({ partition, since, kind: "drop", member });
       }
       for (const { state, to } of ownershipEpoch.syncs.values())
-        if (state === "filled") changes.push({ partition, since, kind: "add", member: to });
+        if (state === "synced") changes.push({ partition, since, kind: "add", member: to });
       // The handover comes last, regardless of the target's current health: once sent, it must be repeated
       // until its outcome is known.
       if (handover?.phase === "handing")
@@ -361,7 +361,7 @@ export class Ownership {
       for (const id of was.replicas) if (!namesHolder(assignment, id)) ownershipEpoch.dropsSent.add(id);
       ownershipEpoch.dropsSentOn = base.epoch;
       for (const sync of ownershipEpoch.syncs.values())
-        if (sync.state === "filled" && assignment.replicas.includes(sync.to.id)) sync.sentOn = base.epoch;
+        if (sync.state === "synced" && assignment.replicas.includes(sync.to.id)) sync.sentOn = base.epoch;
       if (assignment.owner !== was.owner && ownershipEpoch.handover !== undefined) {
         ownershipEpoch.handover.sentOn = base.epoch;
         this.#handovers.sent(ownershipEpoch);

@@ -58,11 +58,11 @@ describe("a missing replica", () => {
   });
 
   test.each([
-    ["it isn't wanted any more", () => node.publish({ 0: { wanted: [] } })],
-    ["it is dead in the table", () => node.publish({}, [a, { ...b, dead: "silent" }, c, d])],
+    ["it is no longer planned", () => node.publish({ 0: { wanted: [] } })],
+    ["the map marks it dead", () => node.publish({}, [a, { ...b, dead: "silent" }, c, d])],
     ["another process has its id", () => node.publish({}, [a, member("b", "b2"), c, d])],
     ["its process is known to be dead", () => node.dead.add("b1")],
-    ["it is out of reach", () => node.unreachable.add("b1")],
+    ["it is unreachable", () => node.unreachable.add("b1")],
   ])("has its running sync cancelled when %s", async (_why, change) => {
     node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
@@ -98,9 +98,9 @@ describe("a missing replica", () => {
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["forget 1 b"]);
     await node.bucket.deliverLate();
-    await until(() => node.takeEvents().includes("backups 0 b1"), "the addition is known");
+    await until(() => node.takeEvents().includes("backups 0 b1"), "the host is given the new replica");
     await node.runtime.advance(1_000);
-    await until(() => node.assignment(0).replicas.length === 0, "it is dropped");
+    await until(() => node.assignment(0).replicas.length === 0, "the replica is dropped");
     expect(node.takeEvents().filter((event) => event.startsWith("forget"))).toEqual([]);
   });
 
@@ -181,7 +181,7 @@ describe("a missing replica", () => {
     node.host.manual.add("fill").add("seal");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["c"], incoming: "b" } });
     expect(syncs()).toEqual([]);
-    await node.host.end("seal 0", new Error("a backup doesn't answer"));
+    await node.host.end("seal 0", new Error("a replica doesn't answer"));
     await node.runtime.settle();
     expect(syncs()).toEqual(["fill 0 c"]);
   });
@@ -203,10 +203,10 @@ describe("a dead replica", () => {
   });
 
   test.each([
-    ["says the table", () => node.publish({}, [a, { ...b, dead: "gone" }, c, d])],
-    ["is known here", () => node.dead.add("b1")],
-    ["is out of reach", () => node.unreachable.add("b1")],
-    ["has no copy", () => node.host.broken.add("b")],
+    ["marked dead in the map", () => node.publish({}, [a, { ...b, dead: "gone" }, c, d])],
+    ["detected dead locally", () => node.dead.add("b1")],
+    ["unreachable", () => node.unreachable.add("b1")],
+    ["lost its data", () => node.host.broken.add("b")],
   ])("is dropped while the partition is served (%s)", async (_how, change) => {
     const assignment = { owner: "a", replicas: ["b"], wanted: ["b"] };
     await node.publish({ 0: assignment, 1: assignment, 2: { owner: "c", replicas: ["b"] } });
@@ -244,7 +244,7 @@ describe("a dead replica", () => {
     await node.publish({ 0: { replicas: ["b", "c"] } }, [a, member("b", "b2"), c, d]);
     expect(node.takeEvents()).toEqual(["backups 0 b1,c1"]);
     await node.bucket.deliverLate();
-    await until(() => node.takeEvents().includes("fill 0 b"), "the new one is filled");
+    await until(() => node.takeEvents().includes("fill 0 b"), "the new incarnation starts syncing");
   });
 
   test("is identified by its incarnation even if it was added in a map that this node missed", async () => {
@@ -255,7 +255,7 @@ describe("a dead replica", () => {
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
-    await until(() => node.planner.map.assignments[0]!.replicas.length === 1, "the others know");
+    await until(() => node.planner.map.assignments[0]!.replicas.length === 1, "the planner sees the replica");
     node.bucket.deaf = false;
     node.takeEvents();
     await node.publish({}, [a, member("b", "b2"), c, d]);
@@ -270,7 +270,7 @@ describe("a dead replica", () => {
     node.bucket.faults.push("held");
     node.dead.add("b1");
     node.ownership.check();
-    await until(() => node.bucket.writes === 1, "a table is published");
+    await until(() => node.bucket.writes === 1, "a map is published");
     node.dead.add("c1");
     node.ownership.check();
     await node.runtime.settle();
@@ -320,7 +320,7 @@ describe("the members whose peer leases let an owner serve", () => {
     node.bucket.faults.push("lost");
     node.unreachable.add("b1");
     node.ownership.check();
-    await until(() => node.bucket.writes === 1, "it was tried to drop b");
+    await until(() => node.bucket.writes === 1, "an attempt to drop b");
     expect(node.ownership.grantors(0)).toEqual([]);
     node.unreachable.clear();
     await node.publish({ 1: { owner: "c" } });
@@ -333,7 +333,7 @@ describe("the members whose peer leases let an owner serve", () => {
     node.bucket.faults.push("lost");
     await node.host.end("fill 0 c");
     expect(node.ownership.grantors(0)).toEqual([b]);
-    await until(() => node.bucket.writes === 1, "it was tried to add c");
+    await until(() => node.bucket.writes === 1, "an attempt to add c");
     expect(node.ownership.grantors(0)).toEqual([b, c]);
     await node.publish({ 0: { wanted: ["b"] } });
     expect(node.ownership.grantors(0)).toEqual([b]);

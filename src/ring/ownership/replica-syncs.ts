@@ -129,7 +129,7 @@ export class ReplicaSyncs {
     counters.copied++;
     counters.copy.add(runtime.monotonicMs() - fromMs);
     this.#running.delete(sync);
-    sync.state = "filled";
+    sync.state = "synced";
     synced(ownershipEpoch);
     this.start();
   }
@@ -159,7 +159,7 @@ export class ReplicaSyncs {
   #cancel(sync: ReplicaSync): void {
     const { state, to } = sync;
     this.#end(sync);
-    if (state === "running" || state === "filled")
+    if (state === "running" || state === "synced")
       this.#options.host?.forget(sync.ownershipEpoch.partition, to);
   }
 

@@ -196,10 +196,10 @@ test("during a restoration, a peer's newer map is adopted, but an invalid, old o
 });
 
 test.each([
-  ["of its own platform", "theirs", 1],
-  ["of its own platform, with more tables than this one had", "theirs", 5],
-  ["with this platform's settings", "ours", 1],
-  ["with this platform's settings, and more tables than this one had", "ours", 5],
+  ["it created its own cluster", "theirs", 1],
+  ["it created its own cluster, with a higher epoch", "theirs", 5],
+  ["it has this cluster's settings", "ours", 1],
+  ["it has this cluster's settings and a higher epoch", "ours", 5],
 ])("a node that started on the empty store adopts the restored map (%s)", async (_, history, maps) => {
   const a = await node("a");
   await publish(a, 3);

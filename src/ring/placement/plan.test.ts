@@ -305,7 +305,10 @@ describe("a new incarnation", () => {
 
   test.each([
     ["alone", [member("a"), member("c"), b2]],
-    ["beside the dead one", [member("a"), member("b", { dead: "silent" }), member("c"), b2]],
+    [
+      "listed alongside the dead incarnation",
+      [member("a"), member("b", { dead: "silent" }), member("c"), b2],
+    ],
   ])("inherits no partitions from the previous one (%s)", (_, of) => {
     const after = plan(before, of, { replicaCount: 1 })!;
     expect(after.members).toEqual([member("a"), member("c"), b2]);

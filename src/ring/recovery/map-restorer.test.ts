@@ -211,7 +211,7 @@ async function publishUnheard(by: Node, ...others: Node[]): Promise<void> {
     since: epoch,
   }));
   await bucket.update("table", encodeMap({ ...map, epoch, assignments }), entry.revision);
-  await until(() => by.map.epoch === epoch, 1_000, "it is known to one");
+  await until(() => by.map.epoch === epoch, 1_000, "one member has the new map");
   for (const node of others) expect(node.map.epoch).toBe(epoch - 1);
 }
 
@@ -219,7 +219,7 @@ test("if all members notice a store wipe, the map is restored immediately, with 
   const three = await threeNodes();
   const before = three[0].map;
   store.wipe();
-  const tookMs = await until(() => three.every(isBack), leaseMs, "the table is back");
+  const tookMs = await until(() => three.every(isBack), leaseMs, "the map is restored");
   expect(tookMs).toBeLessThan(leaseMs / 4);
   for (const { map, events } of three) {
     expect(map.history?.restoredFrom).toBe(before.epoch);
@@ -239,7 +239,7 @@ test("a member that hasn't noticed the wipe delays the restoration by one lease"
   const [a, b, c] = await threeNodes();
   c.deaf = true;
   store.wipe();
-  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the table is back");
+  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the map is restored");
   expect(tookMs).toBeGreaterThanOrEqual(leaseMs);
   expect(tookMs).toBeLessThan(1.3 * leaseMs);
 });
@@ -248,10 +248,10 @@ test("a member that is cut off from the store answers directly, and doesn't dela
   const [a, b, c] = await threeNodes();
   c.storeCut = true;
   store.wipe();
-  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the table is back");
+  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the map is restored");
   expect(tookMs).toBeLessThan(leaseMs / 4);
   c.storeCut = false;
-  await until(() => isBack(c), 2_000, "it follows");
+  await until(() => isBack(c), 2_000, "c has the restored map");
   expect(has(c, "fenced")).toBe(false);
 });
 
@@ -260,16 +260,16 @@ test("a crashed member doesn't delay the restoration", async () => {
   store.wipe();
   await c.ring.stop();
   nodes.pop();
-  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the table is back");
+  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the map is restored");
   expect(tookMs).toBeLessThan(leaseMs / 2);
-  await until(() => isSettled(a, b), 3_000, "what it owned is served");
+  await until(() => isSettled(a, b), 3_000, "a and b serve all partitions");
 });
 
 test("members that can't reach each other restore the map by way of their records", async () => {
   const [a, b, c] = await threeNodes();
   for (const node of [a, b, c]) node.cable.cut = true;
   store.wipe();
-  const tookMs = await until(() => [a, b, c].every(isBack), 2 * leaseMs, "the table is back");
+  const tookMs = await until(() => [a, b, c].every(isBack), 2 * leaseMs, "the map is restored");
   expect(tookMs).toBeLessThan(leaseMs / 2);
 });
 
@@ -283,10 +283,10 @@ test.each(["alone", "that nobody reaches directly", "that is cut off from the st
     if (how.includes("store")) a.storeCut = true;
     store.wipe();
     for (const node of [b, c]) node.deaf = false;
-    await until(() => isBack(b) && isBack(c), leaseMs / 2, "the table is back");
+    await until(() => isBack(b) && isBack(c), leaseMs / 2, "the map is restored");
     a.cable.cut = false;
     a.storeCut = false;
-    await until(() => isBack(a), leaseMs / 2, "it is back there");
+    await until(() => isBack(a), leaseMs / 2, "a has the restored map");
     for (const { map, events } of [a, b, c]) {
       expect(map.history?.restoredFrom).toBe(epoch);
       expect(events).not.toContain("table-undone");
@@ -306,7 +306,7 @@ test("the newer map of a member unknown to the others is found through its recor
   expect(epoch).toBeGreaterThan(b.map.epoch);
   store.wipe();
   for (const node of [b, c]) node.deaf = false;
-  await until(() => [b, c, d].every(isBack), 2 * leaseMs, "the table is back");
+  await until(() => [b, c, d].every(isBack), 2 * leaseMs, "the map is restored");
   for (const { map } of [b, c, d]) expect(map.history?.restoredFrom).toBeGreaterThanOrEqual(epoch);
   expect(d.events).not.toContain("table-undone");
 });
@@ -319,16 +319,16 @@ test("an unreachable member whose newer map was rolled back fences itself and re
   a.cable.cut = true;
   store.wipe();
   for (const node of [b, c]) node.deaf = false;
-  const tookMs = await until(() => isBack(b) && isBack(c), 2 * leaseMs, "the table is back");
+  const tookMs = await until(() => isBack(b) && isBack(c), 2 * leaseMs, "the map is restored");
   expect(tookMs).toBeGreaterThanOrEqual(leaseMs);
   expect(b.map.history?.restoredFrom).toBe(a.map.epoch - 1);
   // By then it serves nothing, because its store lease and peer leases have expired.
   expect(a.map.assignments.some((_, partition) => a.ring.serves(partition))).toBe(false);
   a.storeCut = false;
-  await until(() => a.ring.incarnation !== incarnation, 2_000, "it gives itself up");
+  await until(() => a.ring.incarnation !== incarnation, 2_000, "a fences itself");
   expect(a.events).toContain("table-undone");
   a.cable.cut = false;
-  await until(() => isSettled(a, b, c), 20_000, "it is a member again");
+  await until(() => isSettled(a, b, c), 20_000, "the node has rejoined");
 });
 
 test("after a long store outage, a minority waits for the majority before restoring the map", async () => {
@@ -346,8 +346,8 @@ test("after a long store outage, a minority waits for the majority before restor
     node.cable.cut = false;
     node.storeCut = false;
   }
-  await until(() => [a, b, c].every(isBack), 2 * leaseMs, "the table is back");
-  await until(() => isSettled(a, b, c), 5_000, "everything is served");
+  await until(() => [a, b, c].every(isBack), 2 * leaseMs, "the map is restored");
+  await until(() => isSettled(a, b, c), 5_000, "all partitions are served");
   expect([a, b, c].flatMap(({ events }) => events)).not.toContain("fenced");
 });
 
@@ -358,7 +358,7 @@ test("after a long store outage, a majority waits only one lease for the minorit
   c.cable.cut = true;
   store.wipe();
   for (const node of [a, b]) node.storeCut = false;
-  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the table is back");
+  const tookMs = await until(() => isBack(a) && isBack(b), 2 * leaseMs, "the map is restored");
   expect(tookMs).toBeGreaterThanOrEqual(leaseMs);
   expect([a, b].every(({ ring }) => ring.isMember)).toBe(true);
 });
@@ -368,7 +368,7 @@ test("a node declared dead before a store wipe doesn't resume serving its old pa
   const { incarnation } = c.ring;
   c.storeCut = true;
   c.cable.cut = true;
-  await until(() => isSettled(a, b), 5 * leaseMs, "the others have what it had");
+  await until(() => isSettled(a, b), 5 * leaseMs, "a and b have taken over");
   store.wipe();
   c.storeCut = false;
   c.cable.cut = false;
@@ -377,7 +377,7 @@ test("a node declared dead before a store wipe doesn't resume serving its old pa
     await runtime.advance(20);
   }
   expect(c.events).toContain("fenced");
-  await until(() => isSettled(a, b, c), 20_000, "it is a member again");
+  await until(() => isSettled(a, b, c), 20_000, "the node has rejoined");
 });
 
 test("a node that starts on the empty store founds its own cluster, and joins the original once that is restored", async () => {
@@ -386,9 +386,9 @@ test("a node that starts on the empty store founds its own cluster, and joins th
   for (const node of [a, b, c]) node.storeCut = true;
   store.wipe();
   const stranger = await start("s");
-  await until(() => isSettled(stranger), 3_000, "it serves everything by itself");
+  await until(() => isSettled(stranger), 3_000, "the new node serves all partitions alone");
   for (const node of [a, b, c]) node.storeCut = false;
-  await until(() => [a, b, c, stranger].every(isBack), leaseMs, "the table is back");
+  await until(() => [a, b, c, stranger].every(isBack), leaseMs, "the map is restored");
   // It may have got its share by now.
   const isIts = stranger.map.assignments.map(({ owner }) => owner === "s");
   const others = (map: PartitionMap): string[] =>
@@ -398,7 +398,7 @@ test("a node that starts on the empty store founds its own cluster, and joins th
   expect(others(stranger.map)).toEqual(others(before));
   expect(stranger.events).toEqual(expect.arrayContaining(["secret-replaced", "platform-replaced"]));
   expect([a, b, c].flatMap(({ events }) => events)).toContain("settings-overwritten");
-  await until(() => isSettled(a, b, c, stranger), 10_000, "it is one of them");
+  await until(() => isSettled(a, b, c, stranger), 10_000, "the new node has joined the restored cluster");
   const answers = stranger.ring.broadcast("nothing");
   await runtime.advance(100);
   expect((await answers).map((answer) => ("error" in answer ? answer.error.message : ""))).toEqual(
@@ -413,14 +413,14 @@ test("a cluster founded on the empty store doesn't block the restoration, even w
   b.cable.cut = true;
   store.wipe();
   const strangers = [await start("s"), await start("t"), await start("u")];
-  await until(() => isSettled(...strangers), 5_000, "they serve everything");
+  await until(() => isSettled(...strangers), 5_000, "the new nodes serve all partitions");
   expect(strangers[0]!.map.epoch).toBeGreaterThan(before.epoch);
   a.storeCut = false;
-  await until(() => [a, ...strangers].every(isBack), 2 * leaseMs, "the table is back");
+  await until(() => [a, ...strangers].every(isBack), 2 * leaseMs, "the map is restored");
   expect(a.map.history?.id).toBe(before.history?.id);
   b.cable.cut = false;
   b.storeCut = false;
-  await until(() => isSettled(a, b, ...strangers), 20_000, "they are all of one cluster");
+  await until(() => isSettled(a, b, ...strangers), 20_000, "all nodes are in one cluster");
 });
 
 test("a cluster founded with the restored settings is still a different one, and is replaced when the map is restored", async () => {
@@ -437,7 +437,7 @@ test("a cluster founded with the restored settings is still a different one, and
   b.cable.cut = true;
   // Until its lease expires, b's record shows that a map existed.
   const strangers = [await start("s", 2 * leaseMs), await start("t"), await start("u")];
-  await until(() => isSettled(...strangers), 5_000, "they serve everything");
+  await until(() => isSettled(...strangers), 5_000, "the new nodes serve all partitions");
   expect(strangers[0]!.map.epoch).toBeGreaterThan(before.epoch);
   expect(strangers.flatMap(({ events }) => events)).not.toContain("secret-replaced");
   const incarnations = strangers.map(({ ring }) => ring.incarnation);
@@ -445,9 +445,9 @@ test("a cluster founded with the restored settings is still a different one, and
     node.cable.cut = false;
     node.storeCut = false;
   }
-  await until(() => [a, b, ...strangers].every(isBack), 3 * leaseMs, "the table is back");
+  await until(() => [a, b, ...strangers].every(isBack), 3 * leaseMs, "the map is restored");
   expect(a.map.history?.id).toBe(before.history?.id);
-  await until(() => isSettled(a, b, ...strangers), 20_000, "they are all of one cluster");
+  await until(() => isSettled(a, b, ...strangers), 20_000, "all nodes are in one cluster");
   // The interim cluster's state ends with its members' incarnations.
   for (const [i, { events, ring }] of strangers.entries()) {
     expect(events).toContain("platform-replaced");
@@ -464,10 +464,10 @@ test("the map survives a second wipe during the restoration, and a third after i
   store.wipe();
   await runtime.advance(100);
   three[2].deaf = false;
-  await until(() => three.every(isBack), 2 * leaseMs, "the table is back");
+  await until(() => three.every(isBack), 2 * leaseMs, "the map is restored");
   const { epoch } = three[0].map;
   store.wipe();
-  await until(() => three.every(({ map }) => map.epoch > epoch), leaseMs, "the table is back again");
+  await until(() => three.every(({ map }) => map.epoch > epoch), leaseMs, "the map is restored again");
   for (const { map, events } of three) {
     expect(owners(map)).toBe(before);
     expect(events).not.toContain("fenced");
@@ -489,20 +489,20 @@ async function spoil(
 const allEvents = (): string[] => nodes.flatMap(({ events }) => events).sort();
 
 test.each([
-  ["is no JSON", () => "colour=red"],
+  ["is not JSON", () => "colour=red"],
   ["is another application's JSON", () => "{}"],
-  ["names a member that isn't there", () => '{"epoch":99,"members":[],"rows":[[0,[],1,1,0,0,-1,[]]]}'],
+  ["refers to a nonexistent member", () => '{"epoch":99,"members":[],"rows":[[0,[],1,1,0,0,-1,[]]]}'],
   ["is removed", () => undefined],
   ["is an older one", (map: PartitionMap) => encodeMap({ ...map, epoch: 1 })],
   [
-    "is of another cluster",
+    "belongs to another cluster",
     (map: PartitionMap) => encodeMap({ ...map, epoch: 99, assignments: map.assignments.slice(1) }),
   ],
 ])("if the stored map %s, the last valid one is restored immediately", async (how, spoilt) => {
   const three = await threeNodes();
   const before = three[0].map;
   await spoil("ring", "table", spoilt(before));
-  const tookMs = await until(() => three.every(isBack), leaseMs, "the table is back");
+  const tookMs = await until(() => three.every(isBack), leaseMs, "the map is restored");
   expect(tookMs).toBeLessThan(leaseMs / 4);
   for (const { map } of three) expect(owners(map)).toBe(owners(before));
   const refused = how === "is an older one" ? three.map(() => "table-refused") : [];
@@ -518,9 +518,9 @@ test("a map that is corrupted repeatedly is eventually restored", async () => {
   await spoil("ring", "table", "once");
   await spoil("ring", "table", "twice");
   three[1].deaf = false;
-  await until(() => three.every(isBack), 2 * leaseMs, "the table is back");
+  await until(() => three.every(isBack), 2 * leaseMs, "the map is restored");
   await spoil("ring", "table", "thrice");
-  await until(() => three.every(({ map }) => map.epoch > 2_000), leaseMs, "the table is back again");
+  await until(() => three.every(({ map }) => map.epoch > 2_000), leaseMs, "the map is restored again");
   for (const { map } of three) expect(owners(map)).toBe(owners(before));
 });
 
@@ -530,7 +530,7 @@ test("a corrupted map is restored even if only one member had seen it", async ()
   const latest = c.map;
   await spoil("ring", "table", "colour=red");
   for (const node of [a, b]) node.deaf = false;
-  await until(() => [a, b, c].every(isBack), 2 * leaseMs, "the table is back");
+  await until(() => [a, b, c].every(isBack), 2 * leaseMs, "the map is restored");
   for (const { map } of [a, b, c]) expect(map.history?.restoredFrom).toBe(latest.epoch);
   expect(allEvents()).not.toContain("table-undone");
 });
@@ -540,7 +540,7 @@ test("if no live node knows an unreadable map, a new cluster overwrites it", asy
   await a.ring.stop();
   await spoil("ring", "table", "colour=red");
   const b = await start("b", 2 * leaseMs);
-  await until(() => isSettled(b), 2 * leaseMs, "it serves everything");
+  await until(() => isSettled(b), 2 * leaseMs, "b serves all partitions");
   expect(b.events).toContain("table-unreadable");
 });
 
@@ -551,7 +551,7 @@ test.each([["colour=red"], ['{"version":1,"partitions":8}'], [undefined]])(
     await spoil("ring", "settings", spoilt);
     await runtime.advance(500);
     await start("d");
-    await until(() => isSettled(...three, nodes[3]!), 5_000, "the new one is a member");
+    await until(() => isSettled(...three, nodes[3]!), 5_000, "the new node is a member");
     expect(allEvents()).toEqual(spoilt === undefined ? [] : ["settings-overwritten"]);
   },
 );
@@ -570,7 +570,7 @@ test.each(["colour=red", "{}", '{"id":"b","incarnation":"b1","unreachable":7}'])
     b.cable.cut = true;
     b.storeCut = true;
     await spoil("members", "b", spoilt);
-    await until(() => isSettled(a, c), 3 * leaseMs, "the others have its partitions");
+    await until(() => isSettled(a, c), 3 * leaseMs, "a and c have taken over");
   },
 );
 
@@ -590,6 +590,6 @@ test("a member that answers but uses another store is waited for, and never decl
   expect([a, b].map(isBack)).toEqual([false, false]);
   expect(a.ring.inside().warnings.join()).toContain("c still answers at");
   await Promise.all([c.ring.stop(), runtime.advance(100)]);
-  await until(() => isBack(a) && isSettled(a, b), 20_000, "the others go on once it has stopped");
+  await until(() => isBack(a) && isSettled(a, b), 20_000, "a and b recover after the node stops");
   expect(a.ring.inside().warnings).toEqual([]);
 });
