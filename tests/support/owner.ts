@@ -24,7 +24,7 @@ export const b = member("b");
 export const c = member("c");
 export const d = member("d");
 
-type Step = "ready" | "fill" | "seal";
+type Step = "ready" | "sync" | "seal";
 
 interface End {
   resolve(): void;
@@ -50,7 +50,9 @@ export class FakeHost implements PartitionHost {
   }
 
   setReplicas(partition: number, _term: number, replicas: readonly Member[]): void {
-    this.#events.push(`backups ${partition} ${replicas.map(({ incarnation }) => incarnation).join() || "-"}`);
+    this.#events.push(
+      `replicas ${partition} ${replicas.map(({ incarnation }) => incarnation).join() || "-"}`,
+    );
   }
 
   ready(partition: number): Promise<void> {
@@ -62,13 +64,13 @@ export class FakeHost implements PartitionHost {
   }
 
   syncReplica(partition: number, to: Member): Promise<void> {
-    return this.#step("fill", `fill ${partition} ${to.id}`);
+    return this.#step("sync", `sync ${partition} ${to.id}`);
   }
 
   forget(partition: number, to: Member): void {
     this.#events.push(`forget ${partition} ${to.id}`);
     if (this.forgetsLate) return;
-    for (const end of this.#take(`fill ${partition} ${to.id}`)) end.reject(new Error("forgotten"));
+    for (const end of this.#take(`sync ${partition} ${to.id}`)) end.reject(new Error("forgotten"));
   }
 
   seal(partition: number): Promise<void> {

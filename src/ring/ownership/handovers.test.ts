@@ -24,18 +24,18 @@ async function sealed(partition = 0): Promise<void> {
 
 describe("a partition that is handed over", () => {
   test("is synced to the incoming owner, sealed, released and switched, and the new owner drops surplus replicas", async () => {
-    for (const step of ["fill", "seal"] as const) node.host.manual.add(step);
+    for (const step of ["sync", "seal"] as const) node.host.manual.add(step);
     await node.publish({ 0: { owner: "a" } });
     const finish = node.slowHook("release");
     node.takeEvents();
     // Even with no replicas wanted, the incoming owner is a replica for a while.
     await node.publish({ 0: { incoming: "b" } });
-    expect(node.takeEvents()).toEqual(["fill 0 b"]);
+    expect(node.takeEvents()).toEqual(["sync 0 b"]);
     expect(node.ownership.movesInProgress).toBe(1);
-    await node.host.end("fill 0 b");
+    await node.host.end("sync 0 b");
     await sealed();
     expect(node.assignment(0)).toMatchObject({ owner: "a", replicas: ["b"], incoming: "b" });
-    expect(node.takeEvents()).toEqual(["backups 0 b1", "seal 0"]);
+    expect(node.takeEvents()).toEqual(["replicas 0 b1", "seal 0"]);
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.ownership.holds(0)).toBe(true);
     await node.host.end("seal 0");
@@ -60,10 +60,10 @@ describe("a partition that is handed over", () => {
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
     expect(node.takeEvents()).toEqual([
       "keep 0 handover",
-      "backups 0 b1",
+      "replicas 0 b1",
       "ready 0",
       "activate 0",
-      "backups 0 -",
+      "replicas 0 -",
     ]);
   });
 
@@ -102,7 +102,7 @@ describe("a partition that is handed over", () => {
     node.dead.add("c1");
     await node.publish({ 0: { ...moving, replicas: ["b", "c"] } });
     await until(() => node.assignment(0).owner === "b", "handed over");
-    expect(node.takeEvents().slice(-4)).toEqual(["activate 0", "backups 0 b1", "seal 0", "hand 0"]);
+    expect(node.takeEvents().slice(-4)).toEqual(["activate 0", "replicas 0 b1", "seal 0", "hand 0"]);
   });
 
   test.each([
@@ -110,7 +110,7 @@ describe("a partition that is handed over", () => {
     ["unreachable", () => node.unreachable.add("b1")],
     ["missing its replica", () => node.host.broken.add("b")],
   ])("stays for as long as its next owner is %s", async (_how, change) => {
-    node.host.manual.add("fill");
+    node.host.manual.add("sync");
     change();
     await node.publish({ 0: { ...moving, wanted: ["b"] } });
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
@@ -198,7 +198,7 @@ describe("a move that is cancelled", () => {
     node.takeEvents();
     node.dead.add("b1");
     node.ownership.check();
-    expect(node.takeEvents()).toEqual(["unseal 0", "fill 0 c"]);
+    expect(node.takeEvents()).toEqual(["unseal 0", "sync 0 c"]);
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped, c is added");
     expect(node.ownership.isActive(0)).toBe(true);
   });
@@ -324,7 +324,7 @@ describe("after a handover whose map this node never saw", () => {
   test("this node serves its retained data again if it is promoted", async () => {
     const events = await unseen({ owner: "a", replicas: ["c"], came: "promotion" });
     expect(events).toEqual([
-      ...["hand 0", "keep 0 promotion", "backups 0 c1", "own 0", "ready 0", "activate 0"],
+      ...["hand 0", "keep 0 promotion", "replicas 0 c1", "own 0", "ready 0", "activate 0"],
     ]);
   });
 

@@ -13,7 +13,7 @@ afterEach(() => node.stop());
 describe("a newly assigned partition", () => {
   test("is served once its replicas are up to date, and only if this incarnation is its live owner", async () => {
     await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] }, 1: { owner: "b" } });
-    expect(node.takeEvents()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "activate 0"]);
+    expect(node.takeEvents()).toEqual(["keep 0 empty", "replicas 0 b1,c1", "ready 0", "activate 0"]);
     expect([0, 1].map((partition) => node.ownership.isActive(partition))).toEqual([true, false]);
     await node.publish({ 2: { owner: "a" } }, [member("a", "a2"), b, c]);
     expect(node.takeEvents()).toEqual(["drop 0"]);
@@ -42,9 +42,9 @@ describe("a newly assigned partition", () => {
     await node.publish({ 0: { owner: "a", came: "promotion" }, 1: { owner: "a", came: "handover" } });
     expect(node.takeEvents()).toEqual([
       "keep 0 promotion",
-      "backups 0 -",
+      "replicas 0 -",
       "keep 1 handover",
-      "backups 1 -",
+      "replicas 1 -",
       "own 0,1",
     ]);
     expect(node.ownership.isActive(0)).toBe(false);
@@ -52,11 +52,11 @@ describe("a newly assigned partition", () => {
     // A move is planned meanwhile, but no sync starts before the partition is served.
     await node.publish({ 0: { incoming: "b" } });
     expect(node.takeEvents()).toEqual([]);
-    node.host.manual.add("fill");
+    node.host.manual.add("sync");
     finish();
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual([
-      ...["own 0,1 done", "second 0,1", "ready 0", "ready 1", "activate 0", "fill 0 b", "activate 1"],
+      ...["own 0,1 done", "second 0,1", "ready 0", "ready 1", "activate 0", "sync 0 b", "activate 1"],
     ]);
   });
 
@@ -73,7 +73,7 @@ describe("a newly assigned partition", () => {
     node.host.manual.add("ready");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
     await node.publish({ 0: { replicas: ["b", "c"] } });
-    expect(node.takeEvents()).toEqual(["keep 0 empty", "backups 0 b1", "ready 0", "backups 0 b1,c1"]);
+    expect(node.takeEvents()).toEqual(["keep 0 empty", "replicas 0 b1", "ready 0", "replicas 0 b1,c1"]);
     await node.host.end("ready 0");
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["ready 0"]);
@@ -105,11 +105,11 @@ describe("a newly assigned partition", () => {
     await node.publish({ 0: { owner: "a" } });
     expect(node.takeEvents()).toEqual([
       "keep 0 empty",
-      "backups 0 -",
+      "replicas 0 -",
       "own 0",
       "drop 0",
       "keep 0 empty",
-      "backups 0 -",
+      "replicas 0 -",
     ]);
     gates[0]!();
     await node.runtime.settle();
@@ -157,7 +157,7 @@ describe("a partition whose previous owner may still be serving", () => {
     await node.publish({ 0: { owner: "b", wait: false } });
     node.waitMs = 0;
     await node.runtime.advance(1_000);
-    expect(node.takeEvents()).toEqual(["keep 0 empty", "backups 0 -", "drop 0"]);
+    expect(node.takeEvents()).toEqual(["keep 0 empty", "replicas 0 -", "drop 0"]);
   });
 });
 
@@ -185,18 +185,18 @@ describe("a partition that is taken away", () => {
     node.takeEvents();
     await node.publish({ 0: { owner: "a", since: 50, term: 50 } });
     expect(node.takeEvents()).toEqual([
-      ...["drop 0", "keep 0 empty", "backups 0 -", "release 0", "own 0", "ready 0", "activate 0"],
+      ...["drop 0", "keep 0 empty", "replicas 0 -", "release 0", "own 0", "ready 0", "activate 0"],
     ]);
   });
 
   test("cancels its replica syncs, unless the map lists their target", async () => {
-    node.host.manual.add("fill");
+    node.host.manual.add("sync");
     const assignment = { owner: "a", wanted: ["b", "c"] };
     await node.publish({ 0: assignment, 1: assignment, 2: assignment });
     node.takeEvents();
     // Both additions to partition 1 are still unanswered when it is taken away.
     node.bucket.faults.push("late");
-    await Promise.all([node.host.end("fill 1 b"), node.host.end("fill 1 c")]);
+    await Promise.all([node.host.end("sync 1 b"), node.host.end("sync 1 c")]);
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.bucket.cutOff = true;
     await node.publish({ 0: { owner: "d" }, 1: { owner: "b", came: "promotion" } });
@@ -206,10 +206,10 @@ describe("a partition that is taken away", () => {
   });
 
   test("by fencing publishes no more changes, and doesn't cancel a sync whose target may have been added", async () => {
-    node.host.manual.add("fill");
+    node.host.manual.add("sync");
     await node.publish({ 0: { owner: "a", replicas: ["c"], wanted: ["b", "c"] } });
     node.bucket.faults.push("late");
-    await node.host.end("fill 0 b");
+    await node.host.end("sync 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.takeEvents();
     node.ownership.loseAll(member("a", "a2"));
@@ -228,7 +228,7 @@ describe("a node that stops", () => {
   test("runs onRelease only for partitions that had onOwn, and publishes no more changes", async () => {
     node.recordHooks();
     node.waitMs = 500;
-    node.host.manual.add("fill");
+    node.host.manual.add("sync");
     await node.publish({
       0: { owner: "a", wanted: ["b"] },
       1: { owner: "a" },
@@ -236,7 +236,7 @@ describe("a node that stops", () => {
     });
     node.takeEvents();
     const stopped = node.ownership.stop();
-    await node.host.end("fill 0 b");
+    await node.host.end("sync 0 b");
     await stopped;
     node.dead.add("b1");
     node.ownership.check();
