@@ -241,7 +241,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     } finally {
       this.#processing = false;
     }
-    if (this.out.size > 0 || this.#ending || this.#inputEnded) this.#pace.schedule();
+    if (this.out.size > 0) this.#pace.schedule();
   }
 
   #process(): void {

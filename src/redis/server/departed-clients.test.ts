@@ -1,8 +1,10 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
+import { text } from "node:stream/consumers";
+import { setImmediate } from "node:timers/promises";
 import { connect as connectTls } from "node:tls";
 import { Redis } from "ioredis";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { startHoldableNode } from "../../../tests/support/holdable-node.ts";
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
 import { encode } from "../../../tests/support/redis-resp.ts";
@@ -11,6 +13,7 @@ import { systemRuntime as runtime } from "../../base/runtime.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
 import { silentLog as log } from "../../telemetry/log.ts";
 import { tlsServer } from "../resp/socket-servers.ts";
+import { Connection } from "./connection.ts";
 import { type RedisOptions, type RedisServer, startRedis } from "./server.ts";
 
 const pollOptions = { timeout: 20_000 };
@@ -174,6 +177,28 @@ test("reads are skipped once their replies can't be delivered", async () => {
   await untilAlone(server);
   expect(holdable.executed - before).toBeLessThan(1_000);
   expect(node.storageState().databases[0]?.keys ?? 0).toBe(0);
+});
+
+test.each<[string, (socket: Socket) => unknown]>([
+  ["closes", (socket) => socket.end()],
+  ["sends QUIT", (socket) => socket.write(encode(["QUIT"]))],
+  ["sends a malformed request", (socket) => socket.write("*x\r\n")],
+])("a client that %s while its request waits isn't polled, and gets its reply", async (_, depart) => {
+  const { node } = holdable;
+  const server = await serve({ service: node, ring: () => node.ring });
+  const socket = await open(server.port);
+  holdable.hold();
+  await send(socket, encode(["GET", "absent"]));
+  await holdable.untilHeld(1);
+  const tick = vi.spyOn(Connection.prototype, "tick");
+  onTestFinished(() => tick.mockRestore());
+  depart(socket);
+  await vi.waitFor(() => expect(tick).toHaveBeenCalled(), pollOptions);
+  for (let i = 0; i < 100; i++) await setImmediate();
+  const ticks = tick.mock.calls.length;
+  holdable.release();
+  expect(await text(socket)).toMatch(/^\$-1\r\n/);
+  expect(ticks).toBeLessThan(10);
 });
 
 test("CLIENT KILL discards the remaining requests of a disconnected client", async () => {
