@@ -6,7 +6,7 @@ import { spanOf } from "../../../storage/span.ts";
 import { fragmentation } from "../../keyspace/fragments.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
 import { Code } from "../../keyspace/operation.ts";
-import { Members, scoreBytes, writeScore } from "../../keyspace/packed.ts";
+import { Members, scoreBytes, tooMany, writeScore } from "../../keyspace/packed.ts";
 import { RangeFlag } from "./sorted-ranges.ts";
 import { deltaOf } from "./strings.ts";
 
@@ -196,4 +196,10 @@ test("a hash field can hold a value close to the maximum size", () => {
     failure: expect.stringContaining("TOO_LARGE"),
   });
   expect(pair.one(Code.countMembers, ["h"], { flags: Type.hash })).toBe(31);
+});
+
+test("a read that repeats one field of a large hash beyond the reply limit fails with the limit error", () => {
+  const field = bytes("field");
+  pair.one(Code.hashSet, ["h"], { values: [field, Buffer.alloc(100_000)] });
+  expect(pair.one(Code.hashGetEach, ["h"], { values: Array(200).fill(field) })).toEqual(tooMany);
 });

@@ -36,7 +36,7 @@ import {
   tooMany,
 } from "../../keyspace/packed.ts";
 import { Ranks } from "../../keyspace/ranks.ts";
-import type { Failure, Result } from "../../keyspace/result.ts";
+import { type Failure, isFailure, type Result } from "../../keyspace/result.ts";
 import type { Execute } from "./strings.ts";
 
 /** Limits the total size of a collection's members. */
@@ -372,11 +372,13 @@ export function wholeOf(
 export function readEach(large: Large, execute: Execute, operation: Operation): Result[] | Failure {
   if (operation.values.length > touchedMax) return tooMany;
   const results: Result[] = [];
+  let failure: Failure | undefined;
   large.each(operation.values, 1, (fragment, values, places) => {
-    const found = execute(large.space, { ...operation, keys: [fragment], values }) as readonly Result[];
-    for (const [i, result] of found.entries()) results[places[i]!] = result;
+    const found = execute(large.space, { ...operation, keys: [fragment], values });
+    if (isFailure(found)) failure = found;
+    else for (const [i, result] of (found as readonly Result[]).entries()) results[places[i]!] = result;
   });
-  return results;
+  return failure ?? results;
 }
 
 /**
