@@ -401,10 +401,11 @@ export class Loading<V> {
   }
 
   /** Returns the cached value, and counts it as a hit or a stale read. */
-  #useCached(found: Found): Promise<V | undefined> {
+  async #useCached(found: Found): Promise<V | undefined> {
+    const value = await this.#valueOf(found);
     if (found.isStale) this.#target.counts.stale++;
     else this.#target.counts.hits++;
-    return this.#valueOf(found);
+    return value;
   }
 
   async #valueOf(found: Found): Promise<V | undefined> {

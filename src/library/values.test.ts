@@ -120,6 +120,12 @@ test("forceFresh replaces a fresh value, supersedes an earlier load and yields t
   expect([await earlier, await client.get("forced")]).toEqual(["old", "new"]);
 });
 
+test("a getOrSet that replaces an undecodable value counts as one miss", async () => {
+  await member.namespace("counted", { serializer: "string" }).set("text", "Alice");
+  expect(await member.namespace("counted").getOrSet("text", () => 1)).toBe(1);
+  expect(member.node.namespaces.of("counted")).toMatchObject({ hits: 0, misses: 1 });
+});
+
 test("onError gets each hidden failure once, no visible one, and cannot fail a load", async () => {
   const onError = vi.fn<ErrorHandler>(async () => fail());
   const cache = client.namespace("errors", { defaults: { onError, stale: "1h" } });
