@@ -132,6 +132,7 @@ describe("command errors match Redis", () => {
     ],
     ["arguments", commands("GET", "get a b", "MSET a", "MSET a b c", "SET a", "CLIENT SETNAME", "PING a b")],
     ["options", commands("SET a b EX", "SET a b NX XX", "SET a b EX 1 PX 1", "SET a b EX x")],
+    ["DEBUG, which is disabled by default", commands("DEBUG SLEEP 0")],
   ])("%s", (_, input) => expectSameReplies(input));
 });
 

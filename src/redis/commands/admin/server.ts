@@ -20,7 +20,7 @@ function debug(call: Call): void {
   const { args, context } = call;
   if (!context.debug) {
     call.error(
-      'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it from a local session, otherwise you need to set this option in the configuration file, and then restart the server.',
+      'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.',
     );
     return;
   }
