@@ -43,6 +43,7 @@ const server = app.listen(Number(PORT), () => {
   console.log(`http://localhost:${server.address().port}/users/1`);
 });
 
+// Under PM2, the channel to the parent would keep the process alive without `process.exit`.
 for (const signal of ["SIGINT", "SIGTERM"]) {
-  process.once(signal, () => server.close(() => cache.close()));
+  process.once(signal, () => server.close(() => cache.close().then(() => process.exit(0))));
 }

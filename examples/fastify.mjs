@@ -42,6 +42,8 @@ app.put("/flags/:name", async (request) => {
 app.get("/flags", async () => (await flags.get("all")) ?? {});
 
 app.addHook("onClose", () => cache.close());
-for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => app.close());
+// Under PM2, the channel to the parent would keep the process alive without `process.exit`.
+const stop = () => app.close().then(() => process.exit(0));
+process.once("SIGINT", stop).once("SIGTERM", stop);
 
 console.log(`${await app.listen({ port: Number(PORT) })}/flags`);
