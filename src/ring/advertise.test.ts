@@ -79,8 +79,14 @@ test("a node that is advertised where it can't be reached is refused before it j
   await requireReachable(a.peers, self, silentLog);
   await b.peers.close();
   const nobody = requireReachable(a.peers, { ...self, port: b.port }, silentLog);
-  await expect(nobody).rejects.toMatchObject({ code: "PORT_UNUSABLE", message: /connection refused/ });
+  await expect(nobody).rejects.toMatchObject({
+    code: "PORT_UNUSABLE",
+    message: expect.stringMatching(/connection refused/),
+  });
   const c = await listening("c");
   const another = requireReachable(a.peers, { ...self, port: c.port }, silentLog);
-  await expect(another).rejects.toMatchObject({ code: "PORT_UNUSABLE", message: /another node/ });
+  await expect(another).rejects.toMatchObject({
+    code: "PORT_UNUSABLE",
+    message: expect.stringMatching(/another node/),
+  });
 });

@@ -59,7 +59,9 @@ function stopClock() {
 function sampleOf(code: Code, key: Buffer): Operation {
   const letters = [...operationTable[code]!.form];
   const numbers = letters.filter((letter) => letter === "n" || letter === "i").map(() => 0);
-  return operation(code, [key], { numbers, values: letters.includes("v") ? [Buffer.from("1")] : [] });
+  const isScript = code === Code.evaluate || code === Code.evaluateWithoutAdding;
+  const values = isScript ? ["0".repeat(40), "return 1"] : letters.includes("v") ? ["1"] : [];
+  return operation(code, [key], { numbers, values: values.map((value) => Buffer.from(value)) });
 }
 
 describe.each([

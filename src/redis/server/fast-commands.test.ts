@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { encode, RespConnection } from "../../../tests/support/redis-resp.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 
@@ -13,25 +14,33 @@ const request = fc.tuple(
   }),
 );
 
+/** Inline requests bypass the decoders. */
+const inline = (args: string[]) => Buffer.from(`${args.map((arg) => `"${arg}"`).join(" ")}\r\n`);
+
 test("every decoder replies as its planner does, for local and routed keys", async () => {
   const cluster = await MemoryCluster.start();
   onTestFinished(() => cluster.close());
-  // Both clients must see the same remaining TTLs.
+  // All runs must see the same remaining TTLs.
   const clock = vi.spyOn(systemRuntime, "wallMs").mockReturnValue(systemRuntime.wallMs());
   onTestFinished(() => clock.mockRestore());
-  const [decoded, planned] = [cluster.client(), cluster.client()];
-  // A `FastDecoder` applies only to database 0. An `OperationDecoder` is used in every database.
-  await planned.select(1);
-  const agree = fc.asyncProperty(fc.array(request, { minLength: 60, maxLength: 60 }), async (requests) => {
-    const [actual, expected] = await Promise.all(
-      [decoded, planned].map(async (client) => {
-        await client.flushdb();
-        return Promise.all(
-          requests.map(([name, key, args]) => client.call(name, key, ...args).catch(String)),
-        );
-      }),
-    );
-    expect(actual).toEqual(expected);
+  const client = await RespConnection.connect(cluster.servers[0]!.port);
+  onTestFinished(() => client.close());
+  const repliesTo = async (requests: Buffer[]) => {
+    await client.command("FLUSHALL");
+    await client.send(Buffer.concat(requests));
+    const replies: string[] = [];
+    for (const _ of requests) replies.push(String(await client.reply()));
+    return replies;
+  };
+  const requestLists = fc.array(request, { minLength: 60, maxLength: 60 });
+  const agree = fc.asyncProperty(requestLists, async (requests) => {
+    const commands = requests.map((parts) => parts.flat());
+    await client.command("SELECT", "0");
+    const decoded = await repliesTo(commands.map(encode));
+    expect(await repliesTo(commands.map(inline))).toEqual(decoded);
+    // Outside database 0, an `OperationDecoder` applies but a `FastDecoder` doesn't.
+    await client.command("SELECT", "1");
+    expect(await repliesTo(commands.map(encode))).toEqual(decoded);
   });
   await fc.assert(agree, { numRuns: 80 });
 });
