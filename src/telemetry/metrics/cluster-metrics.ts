@@ -5,7 +5,7 @@ export const partitionMetrics: readonly Metric[] = [
   {
     name: "ringcache_partitions",
     type: "gauge",
-    help: "Partitions on this node. Owner states: opening (not served yet), active, sealed (just handed over). Replica (backup) states: complete (can be promoted), filling (syncing).",
+    help: "Partitions on this node. Owner states: opening (not served yet), active, sealed (paused for a handover). Replica (backup) states: complete (can be promoted), filling (syncing).",
     labels: ["role", "state"],
     advice:
       "`opening` and `sealed` are brief. A partition stuck in `opening` is waiting for a lease or your `onOwn` hook; one stuck in `filling` is waiting for its owner. Check both nodes' logs.",

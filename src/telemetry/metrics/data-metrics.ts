@@ -59,7 +59,7 @@ export const operationMetrics: readonly Metric[] = [
   {
     name: "ringcache_hits_total",
     type: "counter",
-    help: "Successful key lookups in partitions that this node owns.",
+    help: "Successful key lookups on this node, as an owner or a replica.",
     labels: [],
     advice:
       "`hits / (hits + misses)` is the hit ratio. If it falls while evictions rise, the cache is too small for the working set.",
@@ -68,7 +68,7 @@ export const operationMetrics: readonly Metric[] = [
   {
     name: "ringcache_misses_total",
     type: "counter",
-    help: "Lookups of missing keys in partitions that this node owns.",
+    help: "Lookups of missing keys on this node, as an owner or a replica.",
     labels: [],
     advice: "High after partitions are lost, until the cache is warm again.",
     read: ({ misses }) => one(misses),
