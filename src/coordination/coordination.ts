@@ -126,7 +126,7 @@ export interface Channel {
 export type Presence = "present" | "absent" | "unknown";
 
 /** Where a node is connected to the store, which determines how far it can trust a result of `absent`. */
-export interface Vantage {
+export interface StoreEndpoint {
   /** Names the server that the node is connected to. */
   readonly server: string;
   /** This is the store's only server, so a node that is absent from it is absent everywhere. */
@@ -153,7 +153,7 @@ export interface Coordination {
    * The reason why watches can't resume although the store is connected, so that this node receives no
    * changes. Empty if they work.
    */
-  readonly deafness: string;
+  readonly watchFailure: string;
   /** Risks that do not affect operation yet, such as too few replicas. Shown by `status`. */
   readonly warnings?: readonly string[];
   /** The expiry dates of the TLS certificates that this node uses for the store. */
@@ -166,7 +166,7 @@ export interface Coordination {
    * channels.
    */
   openChannel?(name: string, receive: (message: Uint8Array) => void): Channel;
-  readonly vantage: Vantage;
+  readonly endpoint: StoreEndpoint;
   /**
    * True if {@link seek} may keep returning `unknown` for a process that has ended, even while the store is
    * connected. This happens behind a PostgreSQL transaction pooler.

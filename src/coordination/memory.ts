@@ -11,7 +11,7 @@ import {
   type Entry,
   type Presence,
   quietPrefix,
-  type Vantage,
+  type StoreEndpoint,
   type Watch,
   type WatchHandlers,
   type WriteResult,
@@ -258,8 +258,8 @@ export class MemoryCoordination implements Coordination {
   readonly name = "the embedded store";
   readonly location = "memory";
   readonly isTemporary = true;
-  readonly deafness = "";
-  readonly vantage: Vantage = { server: "memory", isOnly: true };
+  readonly watchFailure = "";
+  readonly endpoint: StoreEndpoint = { server: "memory", isOnly: true };
   readonly #store: MemoryStore;
   readonly #watches = new Set<MemoryWatch>();
   readonly #listeners = new Set<(status: CoordinationStatus) => void>();

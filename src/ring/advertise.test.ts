@@ -38,8 +38,8 @@ test.each([
   ["advertised", { ...nothing, advertiseHost: "2001:db8::1" }, "127.0.0.1", "2001:db8::1", "::"],
 ])(
   "chooses the advertised and bind addresses: %s",
-  async (_name, given, towardsStore, advertiseHost, peerHost) => {
-    expect(await chooseHosts(given, async () => towardsStore, interfaces)).toEqual({
+  async (_name, given, localHostForStore, advertiseHost, peerHost) => {
+    expect(await chooseHosts(given, async () => localHostForStore, interfaces)).toEqual({
       advertiseHost,
       peerHost,
     });

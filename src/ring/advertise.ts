@@ -19,16 +19,16 @@ const probeTimeoutMs = 1_000;
 
 /**
  * Chooses the hosts that aren't configured. The advertised host defaults to the bind address, unless that is
- * a wildcard. Otherwise it is the local address of the connection to the coordination store (`towardsStore`),
+ * a wildcard. Otherwise it is the local address of the connection to the coordination store (`localHostForStore`),
  * since the other nodes reach that network too. Throws OPTION_INVALID if no other machine could use it.
  */
 export async function chooseHosts(
   given: Hosts,
-  towardsStore: () => Promise<string>,
+  localHostForStore: () => Promise<string>,
   interfaces: Interfaces,
 ): Promise<Hosts> {
   const chosen = given.advertiseHost || (isSpecific(given.peerHost) ? given.peerHost : "");
-  const advertiseHost = chosen || withoutZone(await towardsStore(), interfaces);
+  const advertiseHost = chosen || withoutZone(await localHostForStore(), interfaces);
   return { advertiseHost, peerHost: given.peerHost || choosePeerHost(advertiseHost) };
 }
 

@@ -55,13 +55,15 @@ export function ringDiagnostics(services: RingServices, ownership: Ownership): R
   const { membership, store, settings, clocks } = services;
   const addresses = services.addressProblems();
   const { leaseAgeMs } = membership;
-  const { problem, deafness } = store;
+  const { problem, watchFailure } = store;
   const { differences } = settings;
   const { id } = membership.self;
   const refused =
     problem === "" ? [] : [`${id} is connected to ${store.name}, but its writes fail: ${problem}`];
   const deaf =
-    deafness === "" ? [] : [`${id} is connected to ${store.name}, but receives no updates: ${deafness}`];
+    watchFailure === ""
+      ? []
+      : [`${id} is connected to ${store.name}, but receives no updates: ${watchFailure}`];
   return {
     leaseAgeMs,
     owned: ownership.states(),

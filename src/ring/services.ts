@@ -47,7 +47,7 @@ export interface RingServicesOptions {
   readonly settings: Settings;
   readonly coordination: Pick<
     Coordination,
-    "name" | "status" | "deafness" | "warnings" | "answerAs" | "seek" | "vantage" | "mayLackPresence"
+    "name" | "status" | "watchFailure" | "warnings" | "answerAs" | "seek" | "endpoint" | "mayLackPresence"
   >;
   readonly runtime: Runtime;
   readonly log: Log;

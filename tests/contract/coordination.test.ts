@@ -301,7 +301,7 @@ it("a clustered NATS server isn't reported as the only one, since an absent node
   const connected = async (url: string): Promise<NatsCoordination> =>
     connectNats({ url, runtime, log }).catch(() => connected(url));
   const nodes = await Promise.all(servers.map(({ url }) => connected(url)));
-  const [one, two] = nodes.map(({ vantage }) => vantage);
+  const [one, two] = nodes.map(({ endpoint }) => endpoint);
   expect([one!.isOnly, two!.isOnly]).toEqual([false, false]);
   expect(one!.server).not.toBe(two!.server);
   nodes[0]!.answerAs("one");

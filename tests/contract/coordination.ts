@@ -545,9 +545,9 @@ export function coordinationContract(
       );
 
       it("reports one shared server as the vantage point, and a local address that reaches it", async () => {
-        expect(two.vantage).toEqual(one.vantage);
-        expect(one.vantage.isOnly).toBe(true);
-        expect(one.vantage.server).not.toBe("");
+        expect(two.endpoint).toEqual(one.endpoint);
+        expect(one.endpoint.isOnly).toBe(true);
+        expect(one.endpoint.server).not.toBe("");
         expect(await one.localHost()).not.toBe("");
       });
     });

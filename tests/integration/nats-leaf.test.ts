@@ -50,7 +50,7 @@ test("a single hub gives no warning, through any kind of leaf node", async () =>
     const { coordination, replicas, events } = await open(leaf, domain, `bucket-${i}`);
     expect([await replicas(), coordination.warnings, events()]).toEqual([1, [], []]);
     // Other nodes may be connected to the hub, so an absence at this server proves nothing.
-    if (domain === "hub") expect(coordination.vantage.isOnly).toBe(false);
+    if (domain === "hub") expect(coordination.endpoint.isOnly).toBe(false);
   }
 });
 

@@ -12,7 +12,7 @@ import type {
   Coordination,
   CoordinationStatus,
   Presence,
-  Vantage,
+  StoreEndpoint,
 } from "../../src/coordination/coordination.ts";
 import { requireBucketName, requireKey, requireMessage } from "../../src/coordination/names.ts";
 import { SimBucket } from "./sim-bucket.ts";
@@ -33,8 +33,8 @@ const unansweredMax = 2;
 export class SimCoordination implements Coordination, StoreClient, PresenceResponder {
   readonly name = "NATS";
   readonly location = "simulation";
-  readonly deafness = "";
-  readonly vantage: Vantage = { server: "simulation", isOnly: true };
+  readonly watchFailure = "";
+  readonly endpoint: StoreEndpoint = { server: "simulation", isOnly: true };
   readonly node: SimNode;
   readonly store: SimStore;
   readonly #requestTimeoutMs: number;

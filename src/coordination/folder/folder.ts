@@ -11,7 +11,7 @@ import type {
   Coordination,
   CoordinationStatus,
   Presence,
-  Vantage,
+  StoreEndpoint,
 } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { FolderBucket } from "./bucket.ts";
@@ -34,8 +34,8 @@ export class FolderCoordination implements Coordination {
   readonly name = "the coordination folder";
   readonly location: string;
   readonly isTemporary: boolean;
-  readonly deafness = "";
-  readonly vantage: Vantage = { server: "folder", isOnly: true, isLocal: true };
+  readonly watchFailure = "";
+  readonly endpoint: StoreEndpoint = { server: "folder", isOnly: true, isLocal: true };
   readonly #options: FolderOptions;
   readonly #root: Root;
   readonly #origin: Origin;

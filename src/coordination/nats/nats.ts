@@ -12,7 +12,7 @@ import type {
   Coordination,
   CoordinationStatus,
   Presence,
-  Vantage,
+  StoreEndpoint,
 } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { NatsBucket } from "./bucket.ts";
@@ -26,7 +26,7 @@ import {
 import type { NatsFiles } from "./files.ts";
 import { firstGreeting, type Greeting, readServerError } from "./greeting.ts";
 import { identityCheck } from "./identity.ts";
-import { hostTowardsNats, probeNatsPresence, registerNatsPresence } from "./presence.ts";
+import { localHostForNats, probeNatsPresence, registerNatsPresence } from "./presence.ts";
 import { refusalOf, requirePayload } from "./refusal.ts";
 import { type BucketReplicas, clusterOf, isUpdateDenied } from "./replicas.ts";
 import { closedError, NatsSession } from "./session.ts";
@@ -143,7 +143,7 @@ export class NatsCoordination implements Coordination {
     void session.connection.closed().then((error) => this.#closed(error));
   }
 
-  get deafness(): string {
+  get watchFailure(): string {
     for (const { problem } of this.#watches) if (problem !== "") return problem;
     return "";
   }
@@ -181,7 +181,7 @@ export class NatsCoordination implements Coordination {
    * A clustered server reports its cluster's name. A leaf node may not, so it is recognized by streams that
    * are in another domain or in a cluster.
    */
-  get vantage(): Vantage {
+  get endpoint(): StoreEndpoint {
     const { connection, domain } = this.#session;
     const {
       server_id = "",
@@ -202,7 +202,7 @@ export class NatsCoordination implements Coordination {
   }
 
   localHost(): Promise<string> {
-    return hostTowardsNats(this.#session);
+    return localHostForNats(this.#session);
   }
 
   async close(): Promise<void> {

@@ -59,7 +59,7 @@ function isNoResponders(error: unknown): boolean {
  * Returns the local address that the kernel uses to reach the connected server. The client library doesn't
  * expose its socket, so this briefly opens a second connection. Throws COORDINATION_UNAVAILABLE.
  */
-export function hostTowardsNats({ connection, location }: NatsSession): Promise<string> {
+export function localHostForNats({ connection, location }: NatsSession): Promise<string> {
   const { hostname, port } = new URL(`tcp://${connection.getServer()}`);
   const host = hostname.replace(/^\[(.*)\]$/, "$1");
   return new Promise((resolve, reject) => {

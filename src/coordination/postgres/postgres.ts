@@ -10,7 +10,7 @@ import type {
   Coordination,
   CoordinationStatus,
   Presence,
-  Vantage,
+  StoreEndpoint,
 } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { PostgresBucket } from "./bucket.ts";
@@ -69,7 +69,7 @@ export async function connectPostgres(options: PostgresOptions): Promise<Coordin
 class PostgresCoordination implements Coordination {
   readonly name = "PostgreSQL";
   readonly location: string;
-  readonly vantage: Vantage;
+  readonly endpoint: StoreEndpoint;
   readonly certificates: () => readonly CertificateExpiry[];
   readonly #connection: Connection;
   readonly #feed: Feed;
@@ -80,7 +80,7 @@ class PostgresCoordination implements Coordination {
     this.certificates = certificates;
     this.location = connection.target.location;
     // Nodes only ever connect to the primary.
-    this.vantage = { server: this.location, isOnly: true };
+    this.endpoint = { server: this.location, isOnly: true };
     this.#connection = connection;
     this.#feed = new Feed(connection);
     // A node is marked dead on the revision of its last renewal, which the feed may not have polled yet.
@@ -103,7 +103,7 @@ class PostgresCoordination implements Coordination {
     return this.status === "connected";
   }
 
-  get deafness(): string {
+  get watchFailure(): string {
     return this.#feed.problem;
   }
 

@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import type { Presence, Vantage } from "../../coordination/coordination.ts";
+import type { Presence, StoreEndpoint } from "../../coordination/coordination.ts";
 import type { LinkEvent, RequestHandler } from "../../peers/messages.ts";
 import type { ProbeResult } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -12,7 +12,7 @@ const c = member("c");
 
 let runtime: ManualRuntime;
 let presence: Presence;
-let vantage: Vantage;
+let endpoint: StoreEndpoint;
 /** What c says of b, and through which server. */
 let elsewhere: { presence: Presence; server: string };
 let probed: ProbeResult;
@@ -39,7 +39,7 @@ function member(id: string): Member {
 beforeEach(() => {
   runtime = new ManualRuntime();
   presence = "present";
-  vantage = { server: "one", isOnly: true };
+  endpoint = { server: "one", isOnly: true };
   elsewhere = { presence: "absent", server: "two" };
   probed = "refused";
   mayLackPresence = false;
@@ -56,8 +56,8 @@ beforeEach(() => {
       get mayLackPresence() {
         return mayLackPresence;
       },
-      get vantage() {
-        return vantage;
+      get endpoint() {
+        return endpoint;
       },
     },
     address: { host: "10.0.0.7", port: 9 },
@@ -145,7 +145,7 @@ test("a clean close is discarded as evidence if the member answers afterwards", 
 });
 
 test("on this machine, a refused connection and an absence prove a crash although the links were reset", async () => {
-  vantage = { ...vantage, isLocal: true };
+  endpoint = { ...endpoint, isLocal: true };
   await known();
   presence = "absent";
   tell("up", "down", "refused");
@@ -164,7 +164,7 @@ describe("a member that this node has never had a link to", () => {
   ] as const)(
     "with isLocal $isLocal, presence $seen and port $port, the dead members are $expected",
     async (given) => {
-      vantage = { ...vantage, isLocal: given.isLocal };
+      endpoint = { ...endpoint, isLocal: given.isLocal };
       presence = given.seen;
       probed = given.port;
       await known();
@@ -174,7 +174,7 @@ describe("a member that this node has never had a link to", () => {
   );
 
   test("is dead if it is absent from this machine and this node has its port", async () => {
-    vantage = { ...vantage, isLocal: true };
+    endpoint = { ...endpoint, isLocal: true };
     presence = "absent";
     probed = "replaced";
     expect(await crashDetector.hasExited({ ...b, port: 9 })).toBe(true);
@@ -302,7 +302,7 @@ test.each([
   ["a member on another server reports it present", "present", "two", []],
   ["a member on another server reports unknown", "unknown", "two", []],
 ] as const)("with several servers: %s", async (_, said, server, expected) => {
-  vantage = { server: "one", isOnly: false };
+  endpoint = { server: "one", isOnly: false };
   elsewhere = { presence: said, server };
   await known();
   presence = "absent";

@@ -65,7 +65,7 @@ export interface CrashDetectorOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly clusterName: string;
-  readonly coordination: Pick<Coordination, "name" | "seek" | "vantage" | "mayLackPresence">;
+  readonly coordination: Pick<Coordination, "name" | "seek" | "endpoint" | "mayLackPresence">;
   readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
   /** Where this node listens. */
   readonly address: Address;
@@ -111,7 +111,7 @@ export class CrashDetector {
     // A member on another server of the store asks whether an incarnation is present from here.
     options.peers.handle(PeerKind.presence, (request) => {
       const incarnation = request.payload.toString("utf8");
-      const { server } = options.coordination.vantage;
+      const { server } = options.coordination.endpoint;
       if (!/^[\w-]{1,64}$/.test(incarnation)) {
         request.reply(Buffer.from(JSON.stringify({ presence: "unknown", server } satisfies PresenceReport)));
         return;
@@ -189,7 +189,7 @@ export class CrashDetector {
    */
   async hasExited(peer: PeerAddress): Promise<boolean> {
     const { address, coordination, peers, clusterName } = this.#options;
-    if (coordination.vantage.isLocal !== true) return false;
+    if (coordination.endpoint.isLocal !== true) return false;
     if ((await coordination.seek(nameInStore(clusterName, peer), probeTimeoutMs)) !== "absent") return false;
     if (hasNoAddress(peer)) return true;
     const isReplaced = peer.host === address.host && peer.port === address.port;
@@ -211,7 +211,7 @@ export class CrashDetector {
    * their absence from the store.
    */
   #isLocal(member: Member): boolean {
-    return this.#options.coordination.vantage.isLocal === true && !hasNoAddress(member);
+    return this.#options.coordination.endpoint.isLocal === true && !hasNoAddress(member);
   }
 
   #announce(peer: PeerIdentity, proof: "refused" | "replaced"): void {
@@ -336,7 +336,7 @@ export class CrashDetector {
   /** Whether a member on another server of the store confirms the absence, and no member sees the process. */
   async #isAbsentElsewhere({ incarnation }: PeerIdentity): Promise<boolean> {
     const { coordination, peers } = this.#options;
-    const { isOnly, server } = coordination.vantage;
+    const { isOnly, server } = coordination.endpoint;
     if (isOnly) return true;
     const others = [...this.#known.values()].filter((known) => known.refusal === undefined && !known.isDead);
     const question = Buffer.from(incarnation);

@@ -11,13 +11,13 @@ import type { Log } from "../../telemetry/log.ts";
 const unansweredMin = 2;
 
 export class StoreHealth {
-  readonly #coordination: Pick<Coordination, "name" | "status" | "deafness" | "warnings">;
+  readonly #coordination: Pick<Coordination, "name" | "status" | "watchFailure" | "warnings">;
   readonly #log: Log;
   /** Consecutive failed writes, by writer. */
   readonly #failures = new Map<string, number>();
   #problem = "";
 
-  constructor(coordination: Pick<Coordination, "name" | "status" | "deafness" | "warnings">, log: Log) {
+  constructor(coordination: Pick<Coordination, "name" | "status" | "watchFailure" | "warnings">, log: Log) {
     this.#coordination = coordination;
     this.#log = log;
   }
@@ -32,8 +32,8 @@ export class StoreHealth {
   }
 
   /** Why this node receives no updates although the store is connected; empty if it does. */
-  get deafness(): string {
-    return this.#coordination.status === "connected" ? this.#coordination.deafness : "";
+  get watchFailure(): string {
+    return this.#coordination.status === "connected" ? this.#coordination.watchFailure : "";
   }
 
   get warnings(): readonly string[] {

@@ -65,7 +65,7 @@ class Cable implements Transport {
 
 class FaultyCoordination implements Coordination {
   readonly name = "the faulty store";
-  readonly deafness = "";
+  readonly watchFailure = "";
   readonly location = "memory";
   readonly buckets: FaultyBucket[] = [];
   status: Coordination["status"] = "connected";
@@ -77,7 +77,7 @@ class FaultyCoordination implements Coordination {
     return bucket;
   }
 
-  readonly vantage: Coordination["vantage"] = { server: "memory", isOnly: true };
+  readonly endpoint: Coordination["endpoint"] = { server: "memory", isOnly: true };
   answerAs: Coordination["answerAs"] = (name) => this.#inner.answerAs(name);
   seek: Coordination["seek"] = (name) => this.#inner.seek(name);
   localHost: Coordination["localHost"] = () => this.#inner.localHost();
