@@ -78,7 +78,7 @@ export function ringDiagnostics(services: RingServices, ownership: Ownership): R
       ...[...refused, ...deaf, ...store.warnings, ...addresses],
       ...differences.map(describeDifference),
       ...(services.restoreWaitsFor === "" ? [] : [`${id}: ${services.restoreWaitsFor}`]),
-      ...services.replicaPlaces.warnings,
+      ...services.replicaCapacity.warnings,
       ...clocks.warnings(id),
     ],
     about(member) {

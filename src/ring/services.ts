@@ -17,7 +17,7 @@ import { TakeoverDelay } from "./health/takeover-delay.ts";
 import type { Clocks } from "./membership/clocks.ts";
 import { memberOfRecord } from "./membership/member-record.ts";
 import { Membership } from "./membership/membership.ts";
-import { ReplicaPlacesCheck } from "./membership/replica-places.ts";
+import { ReplicaCapacityCheck } from "./membership/replica-capacity.ts";
 import { SettingsComparison, sharedSettings } from "./membership/shared-settings.ts";
 import { feedSourcesOf } from "./membership/shared-watch.ts";
 import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
@@ -87,7 +87,7 @@ export class RingServices {
   readonly membership: Membership;
   readonly admission: Admission;
   readonly store: StoreHealth;
-  readonly replicaPlaces: ReplicaPlacesCheck;
+  readonly replicaCapacity: ReplicaCapacityCheck;
   readonly settings: SettingsComparison;
   readonly #options: RingServicesOptions;
   readonly relay: Relay;
@@ -115,7 +115,7 @@ export class RingServices {
     const isClient = config.role === "client";
     this.#renewals = new Pacer(runtime, heartbeatMs / 2, () => void this.membership.renew());
     this.store = new StoreHealth(options.coordination, log);
-    this.replicaPlaces = new ReplicaPlacesCheck(config.role === "client" ? 0 : config.backups, log);
+    this.replicaCapacity = new ReplicaCapacityCheck(config.role === "client" ? 0 : config.backups, log);
     this.settings = new SettingsComparison(log);
     this.membership = new Membership({
       bucket: members,
@@ -151,7 +151,7 @@ export class RingServices {
       ...(!isClient && { settings: sharedSettings(config) }),
       changed: () => {
         this.settings.compare(this.membership.reports());
-        this.replicaPlaces.update(this.membership.living());
+        this.replicaCapacity.update(this.membership.living());
         this.refusals.review();
         options.membersChanged();
       },

@@ -237,9 +237,9 @@ export class KeyIndex {
     }
     this.#giveTable(table);
     // Each new page takes half of the old page's directory slots.
-    const places = 2 ** (this.#depth - page.depth);
-    const first = Math.floor(((hash >>> 1) >>> (31 - this.#depth)) / places) * places;
-    for (let i = 0; i < places; i++) this.#pages[first + i] = halves[i < places / 2 ? 0 : 1];
+    const pointers = 2 ** (this.#depth - page.depth);
+    const first = Math.floor(((hash >>> 1) >>> (31 - this.#depth)) / pointers) * pointers;
+    for (let i = 0; i < pointers; i++) this.#pages[first + i] = halves[i < pointers / 2 ? 0 : 1];
   }
 
   #takeTable(slots: number): Int32Array {

@@ -70,7 +70,7 @@ export class StoreMemory {
   /** Free blocks by size class and address. */
   readonly #free: Map<number, Buffer>[] = blockBytes.map(() => new Map());
   /** By size class, a stack of the addresses of freed blocks. Some may no longer be free. */
-  readonly #places: number[][] = blockBytes.map(() => []);
+  readonly #freeAddresses: number[][] = blockBytes.map(() => []);
   /** Slabs with free space, by table size; and all slabs, by address. */
   readonly #roomy: Slab[][] = tableSlots.map(() => []);
   readonly #slabs = new Map<number, Slab>();
@@ -176,8 +176,8 @@ export class StoreMemory {
 
   #block(size: number): Buffer {
     const free = this.#free[size]!;
-    const places = this.#places[size]!;
-    for (let at = places.pop(); at !== undefined; at = places.pop()) {
+    const freeAddresses = this.#freeAddresses[size]!;
+    for (let at = freeAddresses.pop(); at !== undefined; at = freeAddresses.pop()) {
       const known = free.get(at);
       if (known === undefined) continue;
       free.delete(at);
@@ -189,7 +189,7 @@ export class StoreMemory {
     const from = this.#placeOf(whole);
     for (let at = sizeBytes; at < whole.length; at += sizeBytes) {
       free.set(from + at, Buffer.from(whole.buffer, whole.byteOffset + at, sizeBytes));
-      places.push(from + at);
+      freeAddresses.push(from + at);
       if (size !== largest) this.#quarterBytes += sizeBytes;
     }
     return Buffer.from(whole.buffer, whole.byteOffset, sizeBytes);
@@ -200,7 +200,7 @@ export class StoreMemory {
     const free = this.#free[size]!;
     const at = this.#placeOf(block);
     free.set(at, block);
-    this.#places[size]!.push(at);
+    this.#freeAddresses[size]!.push(at);
     if (size === largest) return;
     const { length } = block;
     this.#quarterBytes += length;

@@ -227,10 +227,10 @@ export function storeRefusal(type: number, members: Span): Failure | undefined {
 /** The start offset of each member, followed by the end of the last one. */
 export function offsetsOf(type: number, found: Span): number[] {
   const all = new Members(type, found);
-  const places: number[] = [];
-  while (all.next()) places.push(all.from);
-  places.push(found.to);
-  return places;
+  const offsets: number[] = [];
+  while (all.next()) offsets.push(all.from);
+  offsets.push(found.to);
+  return offsets;
 }
 
 function longLengthAt(bytes: Uint8Array, at: number): number {
@@ -270,7 +270,7 @@ export function writeScore(bytes: Uint8Array, at: number, score: number): void {
  */
 export class Edit {
   /** Offset of the patch from the start of the collection. */
-  place = 0;
+  offset = 0;
   removed = 0;
   bytes: Buffer = Buffer.allocUnsafeSlow(keptBytesMax);
   size = 0;
@@ -280,7 +280,7 @@ export class Edit {
   of(old: Span): this {
     if (this.bytes.length > keptBytesMax) this.bytes = Buffer.allocUnsafeSlow(keptBytesMax);
     this.#old = old;
-    this.place = 0;
+    this.offset = 0;
     this.removed = 0;
     this.size = 0;
     this.#isEmpty = true;
@@ -300,16 +300,20 @@ export class Edit {
   get whole(): Buffer {
     const { buffer } = this.#old;
     const added = this.bytes.subarray(0, this.size);
-    return Buffer.concat([buffer.subarray(0, this.place), added, buffer.subarray(this.place + this.removed)]);
+    return Buffer.concat([
+      buffer.subarray(0, this.offset),
+      added,
+      buffer.subarray(this.offset + this.removed),
+    ]);
   }
 
   /** Starts a replacement: the bytes written next replace `[from, to)`, given as `Members` offsets. */
   replace(from: number, to: number): void {
     const { bytes, from: first } = this.#old;
-    if (this.#isEmpty) this.place = from - first;
-    else this.put(bytes, first + this.place + this.removed, from);
+    if (this.#isEmpty) this.offset = from - first;
+    else this.put(bytes, first + this.offset + this.removed, from);
     this.#isEmpty = false;
-    this.removed = to - first - this.place;
+    this.removed = to - first - this.offset;
   }
 
   put(bytes: Uint8Array, from: number, to: number): void {

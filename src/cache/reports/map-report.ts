@@ -85,8 +85,8 @@ export function clientReport(client: Member): ClientReport {
 }
 
 function memberIndexesOf(map: PartitionMap): (id: string) => number {
-  const places = new Map(map.members.map(({ id }, i) => [id, i]));
-  return (id) => places.get(id) ?? -1;
+  const indexes = new Map(map.members.map(({ id }, i) => [id, i]));
+  return (id) => indexes.get(id) ?? -1;
 }
 
 function sameAssignment(assignment: Assignment, was: Assignment | undefined): boolean {

@@ -85,13 +85,13 @@ export function encodeMap(map: PartitionMap, base?: PartitionMap, baseRevision?:
 
 function runsOf(members: readonly Member[], base: readonly Member[]): WireMap["members"] {
   const runs: (Member | [from: number, count: number])[] = [];
-  const places = new Map(base.map(({ incarnation }, index) => [incarnation, index]));
+  const positions = new Map(base.map(({ incarnation }, index) => [incarnation, index]));
   for (const member of members) {
-    const place = places.get(member.incarnation) ?? -1;
+    const position = positions.get(member.incarnation) ?? -1;
     const last = runs.at(-1);
-    if (place < 0 || !sameMember(member, base[place]!)) runs.push(member);
-    else if (Array.isArray(last) && last[0] + last[1] === place) last[1]++;
-    else runs.push([place, 1]);
+    if (position < 0 || !sameMember(member, base[position]!)) runs.push(member);
+    else if (Array.isArray(last) && last[0] + last[1] === position) last[1]++;
+    else runs.push([position, 1]);
   }
   return runs;
 }

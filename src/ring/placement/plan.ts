@@ -83,22 +83,22 @@ export function plan(
   const isOpen = (target: number, partition: number): boolean =>
     target === noMember && layout.excluded[partition] === 0;
   const isInGracePeriod = away.length > 0 && !layout.target.some(isOpen);
-  const places = [...states.living, ...(isInGracePeriod ? away : [])];
-  const room = Room.of(places, layout);
+  const eligible = [...states.living, ...(isInGracePeriod ? away : [])];
+  const room = Room.of(eligible, layout);
   const unbalanced = layout.target.slice();
   if (!isInGracePeriod) balance(layout, options.replicaCount);
   if (room !== undefined) redirectOwners(layout, unbalanced, room);
   const wantedBefore = map.assignments.map((assignment, partition) =>
-    wantedOf(assignment, layout.target[partition]!, places, states, options.replicaCount),
+    wantedOf(assignment, layout.target[partition]!, eligible, states, options.replicaCount),
   );
-  const idOf = (i: number): string => (i === noMember ? "" : places[i]!.id);
+  const idOf = (i: number): string => (i === noMember ? "" : eligible[i]!.id);
   const { separated } = options;
   const areSeparated =
     separated === undefined || separated.size === 0
       ? undefined
       : (i: number, other: number): boolean => separated.get(idOf(i))?.has(idOf(other)) === true;
   const wanted = place(
-    { ...layout, members: places, wanted: wantedBefore, areSeparated, room },
+    { ...layout, members: eligible, wanted: wantedBefore, areSeparated, room },
     options.replicaCount,
     !isInGracePeriod,
   );
@@ -156,17 +156,17 @@ function areAllStopping(assignment: Assignment, { dead, living, survivors }: Mem
 }
 
 /**
- * The replicas planned so far, as indexes in `places`; `noMember` for one that is no longer eligible. A node
+ * The replicas planned so far, as indexes in `eligible`; `noMember` for one that is no longer eligible. A node
  * that is expected back keeps its partitions.
  */
 function wantedOf(
   assignment: Assignment,
   target: number,
-  places: readonly Member[],
+  eligible: readonly Member[],
   states: MemberStates,
   replicaCount: number,
 ): number[] {
-  const away = places.slice(states.living.length);
+  const away = eligible.slice(states.living.length);
   const placeOf = (id: string): number => {
     const i = away.findIndex((member) => member.id === id);
     return i === -1

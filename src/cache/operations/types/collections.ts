@@ -74,7 +74,7 @@ export function change(
   before: Span,
   edit: Edit,
 ): Failure | undefined {
-  const { bytes, size, place, removed, lengthAfter } = edit;
+  const { bytes, size, offset, removed, lengthAfter } = edit;
   // For a fragment, the caller has already checked the size.
   if (key instanceof Fragment) key.grownBytes += lengthAfter - before.length;
   else if (lengthAfter > fragmentation.packedBytesMax) {
@@ -89,7 +89,7 @@ export function change(
     if (lengthAfter > storedBytesMax && lengthAfter > before.length) return tooLarge;
   }
   if (lengthAfter === 0) space.delete(key);
-  else if (before.length > 0) space.patch(key, place, removed, changed.of(bytes, 0, size));
+  else if (before.length > 0) space.patch(key, offset, removed, changed.of(bytes, 0, size));
   else space.setFlagged(key, flagged(type, bytes.subarray(0, size), key instanceof Fragment), 0);
   return undefined;
 }

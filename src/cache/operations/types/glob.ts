@@ -52,12 +52,12 @@ class Part {
   readonly #fitting: Int32Array;
   readonly #state: Int32Array;
 
-  constructor(places: readonly Uint8Array[]) {
-    this.length = places.length;
-    this.#words = Math.ceil(places.length / 32);
+  constructor(byteSets: readonly Uint8Array[]) {
+    this.length = byteSets.length;
+    this.#words = Math.ceil(byteSets.length / 32);
     this.#fitting = new Int32Array(256 * this.#words);
     this.#state = new Int32Array(this.#words);
-    for (const [i, bytes] of places.entries()) {
+    for (const [i, bytes] of byteSets.entries()) {
       const bit = 1 << (i & 31);
       for (const byte of bytes) this.#fitting[byte * this.#words + (i >>> 5)]! |= bit;
     }
@@ -95,19 +95,19 @@ class Part {
 
 function partsOf(pattern: Buffer): Part[] {
   const parts: Part[] = [];
-  let places: Uint8Array[] = [];
+  let byteSets: Uint8Array[] = [];
   for (let at = 0; at < pattern.length; ) {
     if (pattern[at] !== star) {
       const { bytes, next } = placeAt(pattern, at);
-      places.push(bytes);
+      byteSets.push(bytes);
       at = next;
       continue;
     }
-    parts.push(new Part(places));
-    places = [];
+    parts.push(new Part(byteSets));
+    byteSets = [];
     while (pattern[at] === star) at++;
   }
-  parts.push(new Part(places));
+  parts.push(new Part(byteSets));
   return parts;
 }
 

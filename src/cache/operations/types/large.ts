@@ -124,7 +124,7 @@ export class Large {
   each(
     values: readonly Span[],
     step: number,
-    visit: (fragment: Fragment, values: readonly Span[], places: readonly number[]) => void,
+    visit: (fragment: Fragment, values: readonly Span[], indexes: readonly number[]) => void,
   ): void {
     // Internal lookups must not count as hits or misses.
     const { space } = this;
@@ -138,9 +138,9 @@ export class Large {
         if (group === undefined) groups.set(number, [i]);
         else group.push(i);
       }
-      for (const [number, places] of groups) {
-        const group = places.flatMap((place) => values.slice(place, place + step));
-        visit(fragmentOf(this.head, number), group, places);
+      for (const [number, indexes] of groups) {
+        const group = indexes.flatMap((index) => values.slice(index, index + step));
+        visit(fragmentOf(this.head, number), group, indexes);
       }
     }
     space.hits = hits;
@@ -373,10 +373,10 @@ export function readEach(large: Large, execute: Execute, operation: Operation): 
   if (operation.values.length > touchedMax) return tooMany;
   const results: Result[] = [];
   let failure: Failure | undefined;
-  large.each(operation.values, 1, (fragment, values, places) => {
+  large.each(operation.values, 1, (fragment, values, indexes) => {
     const found = execute(large.space, { ...operation, keys: [fragment], values });
     if (isFailure(found)) failure = found;
-    else for (const [i, result] of (found as readonly Result[]).entries()) results[places[i]!] = result;
+    else for (const [i, result] of (found as readonly Result[]).entries()) results[indexes[i]!] = result;
   });
   return failure ?? results;
 }

@@ -26,14 +26,14 @@ export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
 };
 
 function choose(type: number, found: Span, count: number, seed: number): Span | Failure {
-  const places = offsetsOf(type, found);
-  const all = places.length - 1;
+  const offsets = offsetsOf(type, found);
+  const all = offsets.length - 1;
   if (all === 0 || count >= all) return type === Type.set ? inRedisOrder(found) : found;
   if (count < -repeatedMax) return tooMany;
   const parts: Uint8Array[] = [];
   let sizeBytes = 0;
   for (const i of chosenOf(all, count, seed)) {
-    const [from, to] = [places[i]!, places[i + 1]!];
+    const [from, to] = [offsets[i]!, offsets[i + 1]!];
     parts.push(found.bytes.subarray(from, to));
     sizeBytes += to - from;
     if (sizeBytes > answerBytesMaxOf(type, parts.length)) return tooMany;
@@ -59,10 +59,10 @@ export function drawFrom(large: Large, count: number, seed: number): Span | Fail
   const parts: Uint8Array[] = [];
   for (let sizeBytes = 0; parts.length < Math.abs(count); ) {
     const near = large.near(next(hashes));
-    const places = offsetsOf(type, near);
-    if (places.length === 1) continue;
-    const i = next(places.length - 1);
-    const member = near.bytes.subarray(places[i]!, places[i + 1]!);
+    const offsets = offsetsOf(type, near);
+    if (offsets.length === 1) continue;
+    const i = next(offsets.length - 1);
+    const member = near.bytes.subarray(offsets[i]!, offsets[i + 1]!);
     if (count > 0 && names.size === names.add(Buffer.from(member).toString("latin1")).size) continue;
     sizeBytes += member.length;
     parts.push(member);
@@ -78,9 +78,9 @@ export function chosenOf(all: number, count: number, seed: number): number[] {
   // A partial Fisher-Yates shuffle that stores only the swapped positions.
   const moved = new Map<number, number>();
   return Array.from({ length: count }, (_, i) => {
-    const place = i + next(all - i);
-    const chosen = moved.get(place) ?? place;
-    moved.set(place, moved.get(i) ?? i);
+    const offset = i + next(all - i);
+    const chosen = moved.get(offset) ?? offset;
+    moved.set(offset, moved.get(i) ?? i);
     return chosen;
   });
 }

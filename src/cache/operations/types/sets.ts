@@ -46,8 +46,8 @@ export const setPop: Execute = (space, { keys, numbers }) => {
   if (found === undefined) return wrongType;
   const [count, drawn] = numbers as [number, number];
   if (space.isLarge) return popFrom(Large.of(space, keys[0]!, Type.set, found), keys[0]!, count, drawn);
-  const places = offsetsOf(Type.set, found);
-  const all = places.length - 1;
+  const offsets = offsetsOf(Type.set, found);
+  const all = offsets.length - 1;
   if (all === 0 || count === 0) return new Span();
   const popped = Buffer.from(found.buffer);
   if (count >= all) {
@@ -57,8 +57,8 @@ export const setPop: Execute = (space, { keys, numbers }) => {
   const first = found.from;
   const chosen = chosenOf(all, count, drawn).sort((a, b) => a - b);
   edit.of(found);
-  const parts = chosen.map((i) => popped.subarray(places[i]! - first, places[i + 1]! - first));
-  for (const i of chosen) edit.replace(places[i]!, places[i + 1]!);
+  const parts = chosen.map((i) => popped.subarray(offsets[i]! - first, offsets[i + 1]! - first));
+  for (const i of chosen) edit.replace(offsets[i]!, offsets[i + 1]!);
   change(space, keys[0]!, Type.set, found, edit);
   return spanOf(Buffer.concat(parts));
 };

@@ -128,10 +128,10 @@ function resultOf({ members, count }: Range, { flags }: Operation): Span | numbe
 
 function rangeOf(found: Span, operation: Operation): Range {
   if ((operation.flags & (RangeFlag.byScore | RangeFlag.byName)) === 0) return rangeByRank(found, operation);
-  const places = offsetsOf(Type.sortedSet, found);
-  const [first, end] = limited(boundsOf(found, places, operation), places.length - 1, operation);
+  const offsets = offsetsOf(Type.sortedSet, found);
+  const [first, end] = limited(boundsOf(found, offsets, operation), offsets.length - 1, operation);
   if (end <= first) return { members: new Span(), count: 0 };
-  return { members: new Span().of(found.bytes, places[first]!, places[end]!), count: end - first };
+  return { members: new Span().of(found.bytes, offsets[first]!, offsets[end]!), count: end - first };
 }
 
 /** Fast path that doesn't compute the offset of every member. */
@@ -171,10 +171,10 @@ function limited(
 /** The half-open range of ranks that the bounds select. */
 function boundsOf(
   found: Span,
-  places: readonly number[],
+  offsets: readonly number[],
   { numbers, values, flags }: Operation,
 ): [number, number] {
-  const all = places.length - 1;
+  const all = offsets.length - 1;
   const { bytes } = found;
   if ((flags & RangeFlag.byScore) !== 0) {
     const [min, max] = numbers as readonly [number, number];
@@ -183,12 +183,12 @@ function boundsOf(
     const isWithin = (score: number): boolean =>
       score < max || (score === max && (flags & RangeFlag.belowMax) === 0);
     return [
-      firstOf(all, (i) => !isBelow(scoreAt(bytes, places[i]!))),
-      firstOf(all, (i) => !isWithin(scoreAt(bytes, places[i]!))),
+      firstOf(all, (i) => !isBelow(scoreAt(bytes, offsets[i]!))),
+      firstOf(all, (i) => !isWithin(scoreAt(bytes, offsets[i]!))),
     ];
   }
   if ((flags & RangeFlag.byName) !== 0) {
-    return boundsByName(all, nameReader(found, places), values, (flags & RangeFlag.reverse) !== 0);
+    return boundsByName(all, nameReader(found, offsets), values, (flags & RangeFlag.reverse) !== 0);
   }
   return [0, all];
 }
@@ -269,11 +269,11 @@ function firstOf(all: number, holds: (i: number) => boolean): number {
   return low;
 }
 
-function nameReader(found: Span, places: readonly number[]): (i: number) => Span {
+function nameReader(found: Span, offsets: readonly number[]): (i: number) => Span {
   const member = new Members(Type.sortedSet, found);
   const name = new Span();
   return (i) => {
-    member.end = places[i]!;
+    member.end = offsets[i]!;
     member.next();
     return name.of(member.bytes, member.nameFrom, member.nameTo);
   };

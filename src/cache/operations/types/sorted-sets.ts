@@ -66,7 +66,7 @@ function addTo(
 ): Moved[] | Failure {
   if (values.length === 2) return addOne(space, key, found, values[0]!, values[1]!, flags, outcome);
   const names = new Names(values, space.store.seed, 2);
-  const { scores, places } = scoresOf(found, names);
+  const { scores, offsets } = scoresOf(found, names);
   const after = scores.slice();
   for (let i = 0; i < names.length; i++) {
     const { bytes, from, to } = names.at(i);
@@ -85,10 +85,10 @@ function addTo(
   const moved: Moved[] = [];
   for (let i = 0; i < names.length; i++) {
     if (after[i] === scores[i] || Number.isNaN(after[i])) continue;
-    moved.push({ name: names.at(i), score: after[i]!, place: places[i]!, before: scores[i]! });
+    moved.push({ name: names.at(i), score: after[i]!, offset: offsets[i]!, before: scores[i]! });
   }
   if (moved.length === 0) return moved;
-  const edit = key instanceof Fragment ? replaceScores(found, moved) : place(found, moved);
+  const edit = key instanceof Fragment ? replaceScores(found, moved) : offset(found, moved);
   return change(space, key, Type.sortedSet, found, edit) ?? moved;
 }
 
@@ -113,7 +113,7 @@ function addOne(
   if (score === before) return [];
   if (isThere) outcome.changed++;
   else outcome.added++;
-  const moved: Moved = { name, score, place: isThere ? all.from : -1, before };
+  const moved: Moved = { name, score, offset: isThere ? all.from : -1, before };
   const edit = key instanceof Fragment ? replaceScores(found, [moved]) : placeOne(found, moved, all.end);
   return change(space, key, Type.sortedSet, found, edit) ?? [moved];
 }
@@ -130,10 +130,10 @@ function placeOne(found: Span, moved: Moved, end: number): Edit {
     break;
   }
   edit.of(found);
-  const { place } = moved;
-  if (place < 0 || at < place) put(moved, at);
-  if (place >= 0) edit.replace(place, end);
-  if (place >= 0 && at >= place) {
+  const { offset } = moved;
+  if (offset < 0 || at < offset) put(moved, at);
+  if (offset >= 0) edit.replace(offset, end);
+  if (offset >= 0 && at >= offset) {
     if (at > end) edit.replace(at, at);
     putHere(moved);
   }
@@ -183,32 +183,32 @@ function next(before: number, given: number, flags: number): number | undefined 
 }
 
 /** By name index: the member's score (NaN if missing) and offset (-1 if missing). */
-function scoresOf(found: Span, names: Names): { scores: Float64Array; places: Int32Array } {
+function scoresOf(found: Span, names: Names): { scores: Float64Array; offsets: Int32Array } {
   const scores = new Float64Array(names.length).fill(Number.NaN);
-  const places = new Int32Array(names.length).fill(-1);
+  const offsets = new Int32Array(names.length).fill(-1);
   const all = new Members(Type.sortedSet, found);
   for (let left = names.count; left > 0; left--) {
     const i = names.next(all);
     if (i < 0) break;
     scores[i] = all.score;
-    places[i] = all.from;
+    offsets[i] = all.from;
   }
-  return { scores, places };
+  return { scores, offsets };
 }
 
 interface Moved {
   readonly name: Span;
   readonly score: number;
   /** The member's previous offset; -1 if it is new. */
-  readonly place: number;
+  readonly offset: number;
   /** The previous score; NaN if the member is new. */
   readonly before: number;
 }
 
 /** Builds the edit that moves members to their sorted positions. */
-function place(found: Span, moved: Moved[]): Edit {
+function offset(found: Span, moved: Moved[]): Edit {
   const coming = moved.sort((a, b) => a.score - b.score || compareNames(a.name, b.name));
-  const going = new Set(moved.map((one) => one.place));
+  const going = new Set(moved.map((one) => one.offset));
   going.delete(-1);
   const all = new Members(Type.sortedSet, found);
   edit.of(found);
@@ -224,17 +224,17 @@ function place(found: Span, moved: Moved[]): Edit {
 /** Hashed fragments are unordered, so scores are updated in place and new members appended. */
 function replaceScores(found: Span, moved: readonly Moved[]): Edit {
   edit.of(found);
-  for (const { place: at, score } of moved.length > 1 ? moved.toSorted(byPlace) : moved) {
+  for (const { offset: at, score } of moved.length > 1 ? moved.toSorted(byPlace) : moved) {
     if (at < 0) continue;
     edit.replace(at, at + scoreBytes);
     edit.putScore(score);
   }
-  for (const one of moved) if (one.place < 0) put(one, found.to);
+  for (const one of moved) if (one.offset < 0) put(one, found.to);
   return edit;
 }
 
 function byPlace(a: Moved, b: Moved): number {
-  return a.place - b.place;
+  return a.offset - b.offset;
 }
 
 function put(moved: Moved, at: number): void {

@@ -42,9 +42,9 @@ export function writeMembers(
   else if (header === "set") out.set(count);
   else out.array((part === "both" || part === "texts") && !isNested ? 2 * count : count);
   const members = new Members(type, span);
-  const places = isReverse ? offsetsOf(type, span).slice(0, -1) : [];
+  const offsets = isReverse ? offsetsOf(type, span).slice(0, -1) : [];
   for (let i = count; i > 0; i--) {
-    if (isReverse) members.end = places[i - 1]!;
+    if (isReverse) members.end = offsets[i - 1]!;
     members.next();
     if (isNested) out.array(2);
     writeMember(out, members, type, part);

@@ -5,12 +5,12 @@ type Zoned = readonly { readonly zone: string }[];
 
 /** Whether these members offer every owner among them `replicaCount` replicas, none of which may be in its zone. */
 export function canHoldReplicas(members: Zoned, replicaCount: number): boolean {
-  const placesFor = (zone: string): number =>
+  const candidatesFor = (zone: string): number =>
     zone === "" ? members.length - 1 : members.filter((other) => other.zone !== zone).length;
-  return [...new Set(members.map(({ zone }) => zone))].every((zone) => placesFor(zone) >= replicaCount);
+  return [...new Set(members.map(({ zone }) => zone))].every((zone) => candidatesFor(zone) >= replicaCount);
 }
 
-export class ReplicaPlacesCheck {
+export class ReplicaCapacityCheck {
   /** Empty while all replicas can be placed, and for a single node, which is a deployment of its own. */
   warnings: readonly string[] = [];
   readonly #replicaCount: number;
