@@ -266,15 +266,15 @@ export class ClusterView {
 
   /** Records events. `isLocal` marks those that only this node knows, which it reports when it is polled. */
   #recordEvents(
-    happenings: readonly NewEvent[],
+    newEvents: readonly NewEvent[],
     isLocal: boolean,
     atMs = this.#options.runtime.wallMs(),
   ): void {
-    if (happenings.length === 0) return;
+    if (newEvents.length === 0) return;
     const { log, ring } = this.#options;
-    logClusterEvents(log, ring.nodeId, ring.coordinator === ring.nodeId, happenings);
-    if (isLocal) this.#local.add(happenings, atMs);
-    const events = this.#log.add(happenings, atMs);
+    logClusterEvents(log, ring.nodeId, ring.coordinator === ring.nodeId, newEvents);
+    if (isLocal) this.#local.add(newEvents, atMs);
+    const events = this.#log.add(newEvents, atMs);
     for (const watcher of this.#watchers) watcher.happened(events);
   }
 
@@ -389,8 +389,8 @@ export class ClusterView {
   }
 }
 
-function withoutId({ id: _, at_ms: __, ...happening }: ClusterEvent): NewEvent {
-  return happening;
+function withoutId({ id: _, at_ms: __, ...newEvent }: ClusterEvent): NewEvent {
+  return newEvent;
 }
 
 function isSame(a: ClusterEvent, b: ClusterEvent): boolean {

@@ -3,14 +3,14 @@ import type { Log } from "../../telemetry/log.ts";
 import { logClusterEvents } from "./event-lines.ts";
 import type { NewEvent } from "./map-events.ts";
 
-function logged(self: string, coordinates: boolean, happenings: readonly NewEvent[]): string[] {
+function logged(self: string, coordinates: boolean, newEvents: readonly NewEvent[]): string[] {
   const lines: string[] = [];
   const write =
     (level: string) =>
     (fields: object, message: string): void =>
       void lines.push(`${level} ${JSON.stringify(fields)} ${message}`);
   const log: Log = { debug: write("debug"), info: write("info"), warn: write("warn"), error: write("error") };
-  logClusterEvents(log, self, coordinates, happenings);
+  logClusterEvents(log, self, coordinates, newEvents);
   return lines;
 }
 

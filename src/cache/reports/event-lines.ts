@@ -7,9 +7,9 @@ export function logClusterEvents(
   log: Log,
   self: string,
   isCoordinator: boolean,
-  happenings: readonly NewEvent[],
+  newEvents: readonly NewEvent[],
 ): void {
-  for (const { kind, node, from = "", partitions = 0 } of happenings) {
+  for (const { kind, node, from = "", partitions = 0 } of newEvents) {
     const isOwn = node === self;
     if (kind === "handed-over" && (isOwn || from === self)) {
       const message = `${counted(partitions)} moved from ${from} to ${node}`;

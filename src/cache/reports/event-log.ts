@@ -26,8 +26,8 @@ export class EventLog {
   #ids = 0;
 
   /** Returns the events to send to watchers: new ones, and earlier ones that were updated by a merge. */
-  add(happenings: readonly NewEvent[], atMs: number): readonly ClusterEvent[] {
-    return happenings.map((happening) => this.#merge(happening, atMs) ?? this.#append(happening, atMs));
+  add(newEvents: readonly NewEvent[], atMs: number): readonly ClusterEvent[] {
+    return newEvents.map((newEvent) => this.#merge(newEvent, atMs) ?? this.#append(newEvent, atMs));
   }
 
   /** Oldest first. */
@@ -55,17 +55,17 @@ export class EventLog {
     this.#events.splice(this.#events.findLastIndex(({ at_ms }) => at_ms <= event.at_ms) + 1, 0, event);
   }
 
-  #append(happening: NewEvent, atMs: number): ClusterEvent {
-    const event = { id: ++this.#ids, at_ms: Math.round(atMs), ...happening };
+  #append(newEvent: NewEvent, atMs: number): ClusterEvent {
+    const event = { id: ++this.#ids, at_ms: Math.round(atMs), ...newEvent };
     this.#insert(event);
-    const { node, from } = happening;
+    const { node, from } = newEvent;
     if (from !== undefined) this.#sides.set(event.id, { nodes: new Set([node]), from: new Set([from]) });
     if (this.#events.length > eventsMax) this.#sides.delete(this.#events.shift()!.id);
     return event;
   }
 
-  #merge(happening: NewEvent, atMs: number): ClusterEvent | undefined {
-    const { kind, node, from, partitions } = happening;
+  #merge(newEvent: NewEvent, atMs: number): ClusterEvent | undefined {
+    const { kind, node, from, partitions } = newEvent;
     if (partitions === undefined || from === undefined) return undefined;
     for (let i = this.#events.length - 1; i >= Math.max(this.#events.length - recentMax, 0); i--) {
       const event = this.#events[i]!;
@@ -90,8 +90,8 @@ export class EventLog {
 }
 
 /** Whether a move shares the event's only source or its only destination. */
-function canMerge({ nodes, from }: Sides, node: string, giver: string): boolean {
-  const sameGiver = from.size === 1 && from.has(giver);
+function canMerge({ nodes, from }: Sides, node: string, source: string): boolean {
+  const isSameSource = from.size === 1 && from.has(source);
   const sameTaker = nodes.size === 1 && nodes.has(node);
-  return sameGiver || sameTaker;
+  return isSameSource || sameTaker;
 }

@@ -17,8 +17,8 @@ export class LocalEvents {
     this.#node = node;
   }
 
-  add(happenings: readonly NewEvent[], atMs: number): void {
-    this.#log.add(happenings, atMs);
+  add(newEvents: readonly NewEvent[], atMs: number): void {
+    this.#log.add(newEvents, atMs);
   }
 
   since(id: number): { readonly events: readonly ClusterEvent[]; readonly last: number } {
@@ -27,22 +27,22 @@ export class LocalEvents {
 
   /** Returns the events for conditions that began or ended with this sample. */
   eventsOf(sample: NodeSample): NewEvent[] {
-    const happenings: NewEvent[] = [];
+    const newEvents: NewEvent[] = [];
     const node = this.#node;
     this.#calm = sample.evicted_per_second > 0 ? 0 : this.#calm + 1;
     if (!this.#isEvicting && this.#calm === 0) {
       this.#isEvicting = true;
-      happenings.push({ kind: "evicting", node });
+      newEvents.push({ kind: "evicting", node });
     } else if (this.#isEvicting && this.#calm >= calmSeconds) {
       this.#isEvicting = false;
-      happenings.push({ kind: "evicting-ended", node });
+      newEvents.push({ kind: "evicting-ended", node });
     }
     // A coordination store that refuses writes is still connected. That produces a warning, not an event.
     const isConnected = sample.coordination === "connected" || sample.coordination === "refusing";
     if (isConnected !== this.#isConnected) {
       this.#isConnected = isConnected;
-      happenings.push({ kind: isConnected ? "reconnected" : "disconnected", node });
+      newEvents.push({ kind: isConnected ? "reconnected" : "disconnected", node });
     }
-    return happenings;
+    return newEvents;
   }
 }

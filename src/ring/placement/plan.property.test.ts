@@ -20,13 +20,13 @@ const finalOwner = (assignment: Assignment): string =>
   assignment.incoming === "" ? assignment.owner : assignment.incoming;
 
 /** One cluster event. `picks` chooses the affected members or partitions. */
-type Happening =
+type ClusterChange =
   | { kind: "join"; count: number; zone: number }
   | { kind: "leave" | "die" | "vanish" | "fallSilent" | "dieSomehow" | "prove" | "restart"; picks: number[] }
   | { kind: "ownersAct"; picks: number[] };
 
 const picks = (max: number) => fc.array(fc.nat(1_000_000), { minLength: 1, maxLength: max });
-const happening: fc.Arbitrary<Happening> = fc.oneof(
+const clusterChange: fc.Arbitrary<ClusterChange> = fc.oneof(
   fc.record({ kind: fc.constant("join" as const), count: fc.integer({ min: 1, max: 6 }), zone: fc.nat(3) }),
   fc.record({
     kind: fc.constantFrom(
@@ -38,7 +38,7 @@ const happening: fc.Arbitrary<Happening> = fc.oneof(
   fc.record({ kind: fc.constant("ownersAct" as const), picks: picks(150) }),
 );
 /** Now and then, several things happen before the next plan. */
-const history = fc.array(fc.record({ what: happening, isPlanned: fc.integer({ min: 0, max: 3 }) }), {
+const history = fc.array(fc.record({ what: clusterChange, isPlanned: fc.integer({ min: 0, max: 3 }) }), {
   maxLength: 25,
 });
 
@@ -90,7 +90,7 @@ function ownersAct(map: PartitionMap, chosen: readonly number[]): PartitionMap {
 }
 
 /** Changes the membership, or lets owners apply planned changes in random order. */
-function happen(world: World, what: Happening): void {
+function happen(world: World, what: ClusterChange): void {
   const { members: of } = world;
   if (what.kind === "join") {
     for (let i = 0; i < what.count && of.length < 20; i++) {
