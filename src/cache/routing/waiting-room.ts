@@ -18,7 +18,7 @@ export interface Waiter {
   close(): void;
 }
 
-interface Seat extends Pending {
+interface WaitingEntry extends Pending {
   readonly waiter: Waiter;
 }
 
@@ -30,7 +30,7 @@ const operationBytes = 256;
 export class WaitingRoom {
   readonly #runtime: Runtime;
   readonly #sizeBytesMax: number;
-  readonly #seats = new Map<number, Set<Seat>>();
+  readonly #waiters = new Map<number, Set<WaitingEntry>>();
   readonly #deadlines: Deadlines;
   #count = 0;
   #sizeBytes = 0;
@@ -64,19 +64,19 @@ export class WaitingRoom {
     this.#count++;
     this.#sizeBytes += waiter.sizeBytes;
     const { deadlineAtMs, partition } = waiter;
-    const seat: Seat = {
+    const entry: WaitingEntry = {
       waiter,
       dueAtMs: Math.min(deadlineAtMs, this.#runtime.monotonicMs() + retryInMs),
       place: 0,
       overdue: () => {
-        if (!this.#leave(seat)) return;
+        if (!this.#leave(entry)) return;
         if (deadlineAtMs <= this.#runtime.monotonicMs()) waiter.expire();
         else waiter.retry();
       },
-      closing: () => this.#leave(seat) && waiter.close(),
+      closing: () => this.#leave(entry) && waiter.close(),
     };
-    this.#seats.set(partition, (this.#seats.get(partition) ?? new Set<Seat>()).add(seat));
-    this.#deadlines.add(seat);
+    this.#waiters.set(partition, (this.#waiters.get(partition) ?? new Set<WaitingEntry>()).add(entry));
+    this.#deadlines.add(entry);
     return true;
   }
 
@@ -93,12 +93,12 @@ export class WaitingRoom {
 
   /** Retries the partition's waiters in arrival order. */
   wake(partition: number): void {
-    for (const seat of [...(this.#seats.get(partition) ?? [])].filter((one) => this.#leave(one)))
-      seat.waiter.retry();
+    for (const entry of [...(this.#waiters.get(partition) ?? [])].filter((one) => this.#leave(one)))
+      entry.waiter.retry();
   }
 
   wakeAll(): void {
-    for (const partition of [...this.#seats.keys()]) this.wake(partition);
+    for (const partition of [...this.#waiters.keys()]) this.wake(partition);
   }
 
   /** Closes all current and future waiters. */
@@ -108,12 +108,12 @@ export class WaitingRoom {
   }
 
   /** Returns false if the waiter has already left. */
-  #leave(seat: Seat): boolean {
-    const { partition, sizeBytes } = seat.waiter;
-    const seats = this.#seats.get(partition);
-    if (seats?.delete(seat) !== true) return false;
-    if (seats.size === 0) this.#seats.delete(partition);
-    this.#deadlines.remove(seat);
+  #leave(entry: WaitingEntry): boolean {
+    const { partition, sizeBytes } = entry.waiter;
+    const waiters = this.#waiters.get(partition);
+    if (waiters?.delete(entry) !== true) return false;
+    if (waiters.size === 0) this.#waiters.delete(partition);
+    this.#deadlines.remove(entry);
     this.#count--;
     this.#sizeBytes -= sizeBytes;
     return true;
