@@ -115,11 +115,11 @@ export class ChangeFollower implements Follower {
     const before = this.#ended;
     this.#ended = new Map();
     for (const key of this.#options.watchedKeys()) {
-      const fate = this.#invalidationKindOf(key);
-      if (fate === undefined) continue;
+      const outcome = this.#invalidationKindOf(key);
+      if (outcome === undefined) continue;
       const name = key.latin1;
-      this.#ended.set(name, fate);
-      if (before.get(name) !== fate) this.#add(fate, name);
+      this.#ended.set(name, outcome);
+      if (before.get(name) !== outcome) this.#add(outcome, name);
     }
   }
 

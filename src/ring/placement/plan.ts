@@ -48,7 +48,7 @@ export interface PlanOptions {
  * - `orphan`: it must wait, because its owner may still be serving or its holders are about to stop.
  * - `awaited`: it must wait, because a disk or a paused node with its data may return.
  */
-type Fate = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awaited";
+type Disposition = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awaited";
 
 /**
  * Returns the next map, or undefined if the current one needs no change. The caller sets its `writer`.
@@ -70,11 +70,11 @@ export function plan(
 ): PartitionMap | undefined {
   const epoch = map.epoch + 1;
   const states = memberStatesOf(map, members, options.disks);
-  const fates = map.assignments.map((assignment, partition) =>
-    fateOf(assignment, partition, states, options.paused),
+  const dispositions = map.assignments.map((assignment, partition) =>
+    dispositionOf(assignment, partition, states, options.paused),
   );
-  const layout = layoutOf(map, states, fates);
-  promote(map, fates, layout, states);
+  const layout = layoutOf(map, states, dispositions);
+  promote(map, dispositions, layout, states);
   // During a restart grace period nothing is rebalanced and the absent node isn't replaced, unless some
   // partition has to move.
   const away = [...states.dead.values()].filter(
@@ -107,7 +107,7 @@ export function plan(
   let changed = false;
   const assignments = map.assignments.map((assignment, partition) => {
     const target = idOf(layout.target[partition]!);
-    const owned = ownedAssignment(assignment, fates[partition]!, partition, layout, states, epoch);
+    const owned = ownedAssignment(assignment, dispositions[partition]!, partition, layout, states, epoch);
     const isSame = !isInGracePeriod && wanted[partition] === wantedBefore[partition];
     const next = aimedAssignment(owned, target, isSame ? assignment.wanted : wanted[partition]!.map(idOf));
     if (next !== assignment) changed = true;
@@ -122,12 +122,12 @@ export function plan(
   return map.epoch === 0 ? withInitialLevel(next) : next;
 }
 
-function fateOf(
+function dispositionOf(
   assignment: Assignment,
   partition: number,
   states: MemberStates,
   paused: PlanOptions["paused"],
-): Fate {
+): Disposition {
   const { survivors, dead } = states;
   if (survivors.has(assignment.owner)) return "stays";
   if (assignment.owner === "") return "empty";
@@ -187,30 +187,32 @@ function wantedOf(
  * Builds the planner's initial state: each partition's current owner and replicas, and the targets that are
  * still valid.
  */
-function layoutOf(map: PartitionMap, states: MemberStates, fates: readonly Fate[]): Layout {
+function layoutOf(map: PartitionMap, states: MemberStates, dispositions: readonly Disposition[]): Layout {
   const { living, survivors } = states;
   const size = map.assignments.length;
   const owner = new Int32Array(size).fill(noMember);
   const target = new Int32Array(size).fill(noMember);
   const stays = (i: number): boolean => i !== noMember && !living[i]!.leaving;
   const replicas = map.assignments.map((assignment, partition) => {
-    if (fates[partition] === "stays") {
+    if (dispositions[partition] === "stays") {
       const present = survivors.get(assignment.owner)!;
       const incoming = survivors.get(assignment.incoming) ?? noMember;
       owner[partition] = present;
       target[partition] = stays(incoming) ? incoming : stays(present) ? present : noMember;
     }
-    const fate = fates[partition];
-    if (fate === "restored") return resumersOf(assignment, partition, states);
+    const disposition = dispositions[partition];
+    if (disposition === "restored") return resumersOf(assignment, partition, states);
     const candidates = indexesOf(assignment.replicas, states);
-    if (fate === "promoted") return candidates;
+    if (disposition === "promoted") return candidates;
     // A node that has returned with its disk needs only a delta.
     const back = [...states.returned.values()].filter(
       ({ index, positionOf }) => hasDisk(living[index]!) && positionOf(partition) !== undefined,
     );
     return [...candidates, ...back.map(({ index }) => index)];
   });
-  const excluded = Uint8Array.from(fates, (fate) => (fate === "orphan" || fate === "awaited" ? 1 : 0));
+  const excluded = Uint8Array.from(dispositions, (disposition) =>
+    disposition === "orphan" || disposition === "awaited" ? 1 : 0,
+  );
   return { members: living, owner, target, replicas, excluded };
 }
 
@@ -220,7 +222,7 @@ function layoutOf(map: PartitionMap, states: MemberStates, fates: readonly Fate[
  */
 function promote(
   map: PartitionMap,
-  fates: readonly Fate[],
+  dispositions: readonly Disposition[],
   layout: Layout,
   { survivors }: MemberStates,
 ): void {
@@ -229,8 +231,8 @@ function promote(
   for (const i of target) if (i !== noMember) load[i]!++;
   const weights = weightsOf(members);
   const nextRatio = (i: number): number => (load[i]! + 1) / (weights?.[i] ?? 1);
-  fates.forEach((fate, partition) => {
-    if (fate !== "promoted" && fate !== "restored") return;
+  dispositions.forEach((disposition, partition) => {
+    if (disposition !== "promoted" && disposition !== "restored") return;
     const candidates = replicas[partition]!;
     const incoming = survivors.get(map.assignments[partition]!.incoming);
     const staying = candidates.filter((i) => !members[i]!.leaving);
@@ -240,7 +242,7 @@ function promote(
     owner[partition] = successor;
     target[partition] = members[successor]!.leaving ? noMember : successor;
     // The other disks are stale as soon as the restored owner accepts a write.
-    replicas[partition] = fate === "restored" ? [] : candidates.filter((i) => i !== successor);
+    replicas[partition] = disposition === "restored" ? [] : candidates.filter((i) => i !== successor);
     load[successor]!++;
   });
 }
@@ -256,7 +258,7 @@ function indexesOf(ids: readonly string[], { survivors }: MemberStates): number[
  */
 function ownedAssignment(
   assignment: Assignment,
-  fate: Fate,
+  disposition: Disposition,
   partition: number,
   layout: Layout,
   states: MemberStates,
@@ -265,7 +267,7 @@ function ownedAssignment(
   const { living, survivors, dead } = states;
   const idOf = (i: number): string => (i === noMember ? "" : living[i]!.id);
   const ownerIsSilent = dead.get(assignment.owner)?.dead === "silent";
-  switch (fate) {
+  switch (disposition) {
     case "orphan":
       return assignment;
     case "awaited": {
@@ -293,7 +295,8 @@ function ownedAssignment(
       // If the dead owner's own takeover delay wasn't over, its predecessor may still be serving too.
       const isUncertain = (id: string): boolean => dead.get(id)?.dead === "silent";
       const wait =
-        assignment.wait || (fate === "restored" ? holdersOf(assignment).some(isUncertain) : ownerIsSilent);
+        assignment.wait ||
+        (disposition === "restored" ? holdersOf(assignment).some(isUncertain) : ownerIsSilent);
       return { ...assignment, owner, replicas, term: epoch, since: epoch, came: "promotion", wait };
     }
     case "empty": {
