@@ -66,8 +66,9 @@ async function fill(nodes, load) {
       progress(`${isFull ? "full" : "filling"} after ${second} s: ${figures} MB in the stores`);
     }
     if (isFull) return;
-    const { failed, told } = await load.call("counts");
-    if (failed > 0) throw new Error(`${failed} requests failed while filling the cache: ${told.join("; ")}`);
+    const { failed, errorMessages } = await load.call("counts");
+    if (failed > 0)
+      throw new Error(`${failed} requests failed while filling the cache: ${errorMessages.join("; ")}`);
     if (second > fillSecondsMax) throw new Error(`the nodes aren't full after ${fillSecondsMax} s`);
   }
 }
@@ -98,16 +99,16 @@ async function observe(nodes, load, seconds) {
     );
     before = now;
   }
-  const { requests, failed, told } = before;
+  const { requests, failed, errorMessages } = before;
   const stats = await statsOf(nodes);
   const evicted = stats.reduce((sum, { total_evicted }) => sum + total_evicted, 0);
-  const tables = (await getJson(nodes[0].port, "/status")).epoch - epoch;
-  return { ...seen, requests: requests - first.requests, failed, told, evicted, tables };
+  const maps = (await getJson(nodes[0].port, "/status")).epoch - epoch;
+  return { ...seen, requests: requests - first.requests, failed, errorMessages, evicted, maps };
 }
 
 function figures(seen, plainBytes) {
-  const { rss, store, hitPercents, requests, failed, told, evicted, tables } = seen;
-  if (failed > 0) progress(`failed: ${told.join("; ")}`);
+  const { rss, store, hitPercents, requests, failed, errorMessages, evicted, maps } = seen;
+  if (failed > 0) progress(`failed: ${errorMessages.join("; ")}`);
   const third = (at) => rss.filter(({ interval }) => Math.ceil((3 * interval) / intervals) === at);
   const [middle, last] = [2, 3].map((at) => highest(third(at).map(({ bytes }) => bytes)));
   const most = highest(rss.map(({ bytes }) => bytes));
@@ -119,7 +120,7 @@ function figures(seen, plainBytes) {
   return [
     atMost("failed requests", "requests", failed, 0),
     // A new partition map means that a node was declared dead. The machine may be too busy for three nodes.
-    atMost("partition maps published during the run", "maps", tables, 0),
+    atMost("partition maps published during the run", "maps", maps, 0),
     ...last.map((bytes, i) =>
       atMost(
         `peak RSS of ${node(i)}, last third of the run against the middle third`,

@@ -20,9 +20,9 @@ const connections = 64;
 const keyCount = 1_000;
 const scrapes = 50;
 /** Time slices of a few milliseconds each. */
-const callTurns = 200;
+const callPasses = 200;
 /** Time slices per node, round and case. */
-const turns = 10;
+const passes = 10;
 const kinds = ["with", "without"];
 const names = ["GET /get", "GET", "SET"];
 
@@ -70,15 +70,15 @@ async function withoutSockets(gets) {
   await worker.call("start");
   const compared = [];
   for (const name of ["get", "set"]) {
-    await worker.call("turns", name, callTurns);
-    const lists = await worker.call("turns", name, callTurns);
+    await worker.call("passes", name, callPasses);
+    const lists = await worker.call("passes", name, callPasses);
     const what = `a ${name} executed directly, without a server`;
     compared.push(
       compare({ name: what, unit: "ns", field: "nanos", subject: lists.with, baseline: lists.without }),
     );
   }
-  await worker.call("counting", callTurns);
-  const counting = await worker.call("counting", callTurns);
+  await worker.call("counting", callPasses);
+  const counting = await worker.call("counting", callPasses);
   await worker.kill();
   const getNanos = 1_000 * median(gets.map(({ serverCpuMicros }) => serverCpuMicros));
   const name = "recording one operation's metrics, against 3 % of a direct GET";
@@ -115,11 +115,11 @@ async function startNode(kind, load, name) {
  * `lists`.
  */
 async function measureBoth(nodes, order, name, seconds, lists) {
-  for (let turn = 0; turn < turns; turn++) {
-    for (const kind of turn % 2 === 0 ? order : order.toReversed()) {
+  for (let pass = 0; pass < passes; pass++) {
+    for (const kind of pass % 2 === 0 ? order : order.toReversed()) {
       const { worker, run } = nodes.get(kind);
       const before = await worker.cpuMicros();
-      const { operations } = await run[name](seconds / turns);
+      const { operations } = await run[name](seconds / passes);
       lists[kind].push({ serverCpuMicros: ((await worker.cpuMicros()) - before) / operations });
     }
   }

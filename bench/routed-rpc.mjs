@@ -16,7 +16,7 @@ const keyCount = 1_000;
 
 export async function run(plan) {
   const nats = await startNats();
-  const [a, b, asker, responder] = [
+  const [a, b, requester, responder] = [
     startWorker("node-a", "cache-node.mjs"),
     startWorker("node-b", "cache-node.mjs"),
     startWorker("the NATS client", "nats-peer.mjs"),
@@ -29,11 +29,11 @@ export async function run(plan) {
   const keyBytes = await a.call("fill", "node-b", keyCount, valueBytes);
   await responder.call("connect", nats.url);
   await responder.call("answer", valueBytes);
-  await asker.call("connect", nats.url);
+  await requester.call("connect", nats.url);
 
   const routed = { servers: [b], processes: [a, b] };
-  const requested = { servers: [responder, nats], processes: [asker, responder, nats] };
-  const ask = (calls) => (seconds) => asker.call("run", calls, seconds, keyBytes, valueBytes);
+  const requested = { servers: [responder, nats], processes: [requester, responder, nats] };
+  const ask = (calls) => (seconds) => requester.call("run", calls, seconds, keyBytes, valueBytes);
   const many = await measure(
     {
       baseline: { ...requested, run: ask(inFlight) },

@@ -17,7 +17,7 @@ const clusters = [
   { nodes: 10, partitions: 256, slowness: 2 },
   { nodes: 40, partitions: 1_024, slowness: 10, joinMegabytesMax: 3 },
 ];
-const tables = [
+const mapSizes = [
   { nodes: 200, partitions: 4_096 },
   { nodes: 1_000, partitions: 16_384, planMsMax: 100, applyMsMax: 1 },
 ];
@@ -27,7 +27,7 @@ const changesUnderLoad = 10;
 const messagesPerNodeMax = 4;
 const idleSeconds = 5;
 /** Processes for the nodes that don't have one of their own. */
-const crowds = 2;
+const hostProcesses = 2;
 /** More would keep a small machine so busy that nodes seem dead. */
 const startedAtOnce = 7;
 /** The cluster counts as stable once the partition map has been unchanged for this long. */
@@ -36,7 +36,7 @@ const restMsMax = 600_000;
 
 export async function run({ rounds }) {
   const results = [];
-  const stepsMax = clusters.length * (rounds + 1 + changesUnderLoad) + tables.length;
+  const stepsMax = clusters.length * (rounds + 1 + changesUnderLoad) + mapSizes.length;
   let steps = 0;
   const next = (text) => step(steps++, stepsMax, text);
   for (const size of clusters) {
@@ -62,10 +62,10 @@ export async function run({ rounds }) {
     addLoad(add, size, await cluster.endLoad());
     await cluster.stop();
   }
-  for (const size of tables) {
+  for (const size of mapSizes) {
     next(`a partition map of ${size.nodes} nodes`);
     const add = adder(results, size);
-    const worker = startWorker("tables", "large-maps.mjs");
+    const worker = startWorker("maps", "large-maps.mjs");
     const took = await worker.call("measure", size.nodes, size.partitions, rounds);
     await worker.kill();
     add("planning a join", "ms", took.planMs, size.planMsMax);
@@ -98,7 +98,7 @@ function addIdle(add, { nodes }, idle) {
 
 function addCosts(add, what, costs, megabytesMax) {
   const of = (field) => median(costs.map((cost) => cost[field]));
-  add(`${what}: partition maps`, "", of("tables"));
+  add(`${what}: partition maps`, "", of("maps"));
   add(`${what}: conflicts`, "", of("conflicts"));
   add(`${what}: into NATS`, "MB", of("inBytes") / 1e6);
   add(`${what}: out of NATS`, "MB", of("outBytes") / 1e6, megabytesMax);
@@ -142,7 +142,7 @@ class Cluster {
         { length: Math.min(startedAtOnce, size.nodes + 1 - next) },
         (_, i) => `node-${next + i}`,
       );
-      await cluster.add(`crowd-${next % crowds}`, ids);
+      await cluster.add(`crowd-${next % hostProcesses}`, ids);
       await cluster.#rest();
     }
     return cluster;
@@ -233,7 +233,7 @@ class Cluster {
       natsMicros: this.#nats.cpuMicros(),
       coordinatorMicros: await of("coordinator", "cpuMicros"),
       otherMicros: await of("other", "cpuMicros"),
-      tables: sum("tables"),
+      maps: sum("maps"),
       conflicts: sum("conflicts"),
     };
   }

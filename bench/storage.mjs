@@ -102,17 +102,17 @@ async function fill(name, entries) {
     await worker?.exit();
     worker = startWorker(name, "storage-subject.mjs", heap);
     const emptyBytes = await worker.call("open", name, entries);
-    const turns = [];
+    const ticks = [];
     const pauses = [];
     for (let from = 0; from < entries; from += sliceEntries) {
       step(from, entries, `entries in ${name}`);
       const slice = await worker.call("fill", from, Math.min(from + sliceEntries, entries));
-      for (const micros of slice.turns) turns.push(micros);
+      for (const micros of slice.ticks) ticks.push(micros);
       pauses.push(slice.gcMs);
     }
     gcMs.push(Math.max(...pauses));
-    onceMs.push(longestOf(turns));
-    shortest = shortest?.map((micros, turn) => Math.min(micros, turns[turn])) ?? turns;
+    onceMs.push(longestOf(ticks));
+    shortest = shortest?.map((micros, tick) => Math.min(micros, ticks[tick])) ?? ticks;
     entryBytes.push(((await worker.call("rss")) - emptyBytes) / entries);
   }
   return {
@@ -124,8 +124,8 @@ async function fill(name, entries) {
   };
 }
 
-function longestOf(turnsMicros) {
-  return turnsMicros.reduce((a, b) => Math.max(a, b), 0) / 1000;
+function longestOf(ticksMicros) {
+  return ticksMicros.reduce((a, b) => Math.max(a, b), 0) / 1000;
 }
 
 async function measureServers(entries) {

@@ -59,17 +59,17 @@ async function clientPorts(plan, nats, { ca, cert, key }) {
       results.push(...pair(name, measured.node, measured.redis, 0.9));
     }
   }
-  const asker = startWorker("the load", "http-load.mjs");
+  const requester = startWorker("the load", "http-load.mjs");
   for (const [name, { port }, caFile] of [
     ["secure", secure, ca],
     ["plain", plain, undefined],
   ]) {
-    await asker.call("open", name, port, ["/health"], connections, caFile);
+    await requester.call("open", name, port, ["/health"], connections, caFile);
   }
   const http = (name, { worker }) => ({
     servers: [worker],
     processes: [worker],
-    run: (seconds) => asker.call("run", name, seconds),
+    run: (seconds) => requester.call("run", name, seconds),
   });
   const measured = await measure({ subject: http("secure", secure), baseline: http("plain", plain) }, plan);
   results.push(

@@ -55,10 +55,10 @@ serve({
     nodes.without = await start("without", false);
   },
   /** Alternates `count` short slices (`a b b a`), so that background noise affects both nodes. */
-  async turns(name, count) {
+  async passes(name, count) {
     const lists = { with: [], without: [] };
-    for (let turn = 0; turn < count; turn++) {
-      for (const kind of turn % 2 === 0 ? ["with", "without"] : ["without", "with"]) {
+    for (let pass = 0; pass < count; pass++) {
+      for (const kind of pass % 2 === 0 ? ["with", "without"] : ["without", "with"]) {
         lists[kind].push({ nanos: nanosOf(() => run(nodes[kind], name)) });
       }
       // Let the nodes renew their leases and do other background work.
@@ -70,7 +70,7 @@ serve({
   counting(count) {
     const counters = new OperationCounters(runtime);
     const nanos = [];
-    for (let turn = 0; turn < count; turn++) {
+    for (let pass = 0; pass < count; pass++) {
       nanos.push(
         nanosOf(() => {
           for (let i = 0; i < operationsAtOnce; i++) {

@@ -88,7 +88,7 @@ class Load {
   hits = 0;
   misses = 0;
   failed = 0;
-  told = [];
+  errorMessages = [];
   #ports;
   #renewEvery;
   #numbers;
@@ -110,11 +110,11 @@ class Load {
 
   async #client(i) {
     const endpoints = this.#ports.map((port) => new Connection(port));
-    for (let turn = i; !this.#over; turn++) {
+    for (let iteration = i; !this.#over; iteration++) {
       const number = this.#numbers[this.#next++ % requestCount];
-      await this.#use(endpoints[turn % endpoints.length], number).catch((error) => {
+      await this.#use(endpoints[iteration % endpoints.length], number).catch((error) => {
         this.failed++;
-        if (this.told.length < errorMessagesMax) this.told.push(error.message);
+        if (this.errorMessages.length < errorMessagesMax) this.errorMessages.push(error.message);
       });
     }
     for (const endpoint of endpoints) endpoint.close();
@@ -150,8 +150,8 @@ serve({
     load = new Load(ports, { keyCount, clients, renewEvery });
   },
   counts() {
-    const { requests, hits, misses, failed, told } = load;
-    return { requests, hits, misses, failed, told };
+    const { requests, hits, misses, failed, errorMessages } = load;
+    return { requests, hits, misses, failed, errorMessages };
   },
   stop: () => load.stop(),
 });

@@ -34,7 +34,7 @@ function stabilized(map) {
  */
 async function withNode(map, use) {
   const coordination = new MemoryCoordination(new MemoryStore(runtime));
-  const bucket = await coordination.openBucket("tables");
+  const bucket = await coordination.openBucket("maps");
   const { revision } = await bucket.create("table", encodeMap(map));
   const partitions = map.assignments.length;
   const mapStore = new MapStore({ bucket, runtime, log, partitions, writer: "w", history: "h" });

@@ -15,7 +15,7 @@ import { serve } from "../support/serve.mjs";
 const mb = 1024 * 1024;
 const nodes = [];
 /** Partition map writes by this process's nodes: successes and revision conflicts. */
-const published = { tables: 0, conflicts: 0 };
+const published = { maps: 0, conflicts: 0 };
 /** When this process last saw a new partition map, in Unix milliseconds. */
 let changedAtMs = 0;
 let expected = 0;
@@ -106,7 +106,7 @@ function counted(coordination) {
       const write = bucket[method].bind(bucket);
       bucket[method] = async (key, ...args) => {
         const result = await write(key, ...args);
-        if (key === "table") published[result.written ? "tables" : "conflicts"]++;
+        if (key === "table") published[result.written ? "maps" : "conflicts"]++;
         return result;
       };
     }

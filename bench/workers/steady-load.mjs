@@ -42,11 +42,11 @@ class Clients {
     const times = [performance.now()];
     this.#acknowledged.set(partition, times);
     await pause(Math.random() * this.#pauseMs);
-    for (let turn = i; !this.#over; turn++) {
+    for (let iteration = i; !this.#over; iteration++) {
       const startedAtMs = performance.now();
       // Alternate reads and writes, rotating through the servers.
-      const port = this.#ports[(turn >> 1) % this.#ports.length];
-      await (turn % 2 === 0 ? post(port, key) : get(port, key));
+      const port = this.#ports[(iteration >> 1) % this.#ports.length];
+      await (iteration % 2 === 0 ? post(port, key) : get(port, key));
       const answeredAtMs = performance.now();
       times.push(answeredAtMs);
       this.#latenciesMs.push(answeredAtMs - startedAtMs);

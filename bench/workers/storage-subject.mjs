@@ -32,7 +32,7 @@ const observer = new PerformanceObserver((list) => {
 });
 observer.observe({ entryTypes: ["gc"] });
 
-const turn = () => new Promise((resolve) => setImmediate(resolve));
+const tick = () => new Promise((resolve) => setImmediate(resolve));
 
 function operate(writePercent, nowMs) {
   at = (at + 1) & load.mask;
@@ -54,7 +54,7 @@ async function run(writePercent, seconds) {
     const nowMs = Date.now();
     for (let i = 0; i < batch; i++) operate(writePercent, nowMs);
     operations += batch;
-    await turn();
+    await tick();
   }
   return { operations, perSecond: (operations * 1000) / (performance.now() - startedAtMs) };
 }
@@ -84,15 +84,15 @@ async function observe(writePercent, seconds) {
 async function watch(work, passed) {
   const gaps = new Spans();
   gcMs = 0;
-  await turn();
+  await tick();
   gaps.start();
   while (work()) {
-    await turn();
+    await tick();
     const ownMs = gaps.next();
     passed?.(ownMs);
   }
   // Collections reach the observer a few ticks late.
-  for (let i = 0; i < 8; i++) await turn();
+  for (let i = 0; i < 8; i++) await tick();
   return { stallMs: gaps.longestMs, stallOwnMs: gaps.ownMs, gcMs };
 }
 
@@ -127,7 +127,7 @@ serve({
   /** Stores the entries `[from, to)`. The result includes each tick's duration in µs. */
   async fill(from, to) {
     let number = from;
-    const turns = [];
+    const ticks = [];
     const stalls = await watch(
       () => {
         if (number === to) return false;
@@ -136,9 +136,9 @@ serve({
         for (; number < end; number++) store.set(number, keyOf(number), value, nowMs);
         return true;
       },
-      (ownMs) => turns.push(Math.round(ownMs * 1000)),
+      (ownMs) => ticks.push(Math.round(ownMs * 1000)),
     );
-    return { ...stalls, turns };
+    return { ...stalls, ticks };
   },
   run,
   observe,
