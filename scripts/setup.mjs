@@ -191,14 +191,14 @@ function run(what, command, args, options = {}) {
 async function withLock(work) {
   mkdirSync(dirname(lockFile), { recursive: true });
   const deadline = Date.now() + lockWaitMsMax;
-  for (let told = false; !tryLock(); told = true) {
+  for (let isLogged = false; !tryLock(); isLogged = true) {
     const holder = lockHolder();
     if (holder === undefined) continue;
     if (!alive(holder)) {
       rmSync(lockFile, { force: true });
       continue;
     }
-    if (!told) console.error(`Waiting for another set-up (process ${holder}) ...`);
+    if (!isLogged) console.error(`Waiting for another set-up (process ${holder}) ...`);
     if (Date.now() > deadline) fail(`timed out waiting for another set-up (process ${holder}).`);
     await sleep(200);
   }

@@ -9,8 +9,8 @@ const root = fileURLToPath(new URL("..", import.meta.url));
 
 test("the package has at most 10 MB, and no source maps, pictures or mutants in it", () => {
   const args = ["pack", "--dry-run", "--json", "--ignore-scripts"];
-  const told = execFileSync("npm", args, { cwd: root, encoding: "utf8", maxBuffer: 2 ** 26 });
-  const [packed] = JSON.parse(told) as [{ unpackedSize: number; files: { path: string }[] }];
+  const reported = execFileSync("npm", args, { cwd: root, encoding: "utf8", maxBuffer: 2 ** 26 });
+  const [packed] = JSON.parse(reported) as [{ unpackedSize: number; files: { path: string }[] }];
   expect(packed.unpackedSize).toBeLessThan(10_000_000);
   const paths = packed.files.map(({ path }) => path);
   expect(paths).toContain("dist/index.js");

@@ -105,7 +105,7 @@ test("watch reports expiry, tag invalidation and clear with their own event type
     () => each[0]!.told.length > 0 && each[1]!.told.length > 0,
     "the tag invalidations are delivered",
   );
-  expect(each.map(({ told }) => told)).toEqual([
+  expect(each.map(({ told: reported }) => reported)).toEqual([
     [{ type: "delete", key: "tagged" }],
     [{ type: "expire", key: "stale" }],
     [],

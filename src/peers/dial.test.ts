@@ -41,11 +41,11 @@ test("a lingering connection reports a clean close that a busy machine sends lat
   };
   const owner = { opened() {}, answer() {}, ended() {} };
   const dial = new Dial(context, { id: "a", incarnation: "a1", host: "h", port: 1 }, 1_000, owner);
-  let told = false;
+  let reported = false;
   dial.linger(() => {
-    told = true;
+    reported = true;
   });
   await runtime.advance(400);
   connection!.close({ refused: false, error: undefined });
-  expect(told).toBe(true);
+  expect(reported).toBe(true);
 });

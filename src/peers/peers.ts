@@ -414,7 +414,7 @@ export class Peers implements IncomingOwner {
     const { runtime } = this.#context;
     this.#listeners.clear();
     for (const giveUp of [...this.#probes]) giveUp();
-    for (const stranger of this.#unauthenticated) stranger.destroy();
+    for (const connection of this.#unauthenticated) connection.destroy();
     const dials: (Dial | undefined)[] = [];
     const ended: Promise<void>[] = [];
     for (const link of this.#outgoing.values()) {

@@ -11,15 +11,15 @@ class Emitter extends RingEmitter {
 test("a listener that throws is logged, and later listeners are still called", () => {
   const errors: object[] = [];
   const emitter = new Emitter({ ...silentLog, error: (fields) => void errors.push(fields) });
-  const told: number[][] = [];
+  const reported: number[][] = [];
   emitter.on("lost", () => {
     throw new Error("no");
   });
-  emitter.on("lost", (partitions) => void told.push(partitions));
-  emitter.once("lost", (partitions) => void told.push(partitions));
+  emitter.on("lost", (partitions) => void reported.push(partitions));
+  emitter.once("lost", (partitions) => void reported.push(partitions));
   emitter.say();
   emitter.say();
-  expect(told).toEqual([
+  expect(reported).toEqual([
     [1, 2],
     [1, 2],
     [1, 2],

@@ -16,7 +16,7 @@ const err = "the error with its stack";
 const epoch = "partition map epoch";
 const partition = "partition number";
 const peer = "the other node's id";
-const asker = "requesting user; empty without users";
+const requester = "requesting user; empty without users";
 const api = "`http` or `redis`";
 const location = "the store's URL without credentials, or its folder";
 
@@ -75,17 +75,17 @@ export const logEvents = {
   },
   drain: {
     level: "info",
-    fields: { user: asker, address: "client address" },
+    fields: { user: requester, address: "client address" },
     meaning: "A drain was requested over HTTP.",
   },
   forget: {
     level: "info",
-    fields: { dead: "the node's id", user: asker, address: "client address" },
+    fields: { dead: "the node's id", user: requester, address: "client address" },
     meaning: "A client asked to abandon a dead node, including data that exists only on its disk.",
   },
   flush: {
     level: "info",
-    fields: { user: asker, address: "client address" },
+    fields: { user: requester, address: "client address" },
     meaning: "A client ran FLUSHALL or FLUSHDB.",
   },
   "user-changed": {

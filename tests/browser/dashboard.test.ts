@@ -132,11 +132,11 @@ test("a joining node appears in the ring diagram, the plots and the events", asy
   const shown = [shows.badge("node-4"), shows.arcs("node-4"), `${pixelsOf(4)} > 5`].map((what) =>
     whenHolds(page, what),
   );
-  const told = [shows.event("node-4 joined"), shows.event("over to node-4")].map((what) =>
+  const reported = [shows.event("node-4 joined"), shows.event("over to node-4")].map((what) =>
     whenHolds(page, what),
   );
   await start("node-4");
-  await Promise.all([...shown, ...told]);
+  await Promise.all([...shown, ...reported]);
   await watched.screenshot("joining");
   await settled(serving());
   await whenHolds(page, shows.healthy);

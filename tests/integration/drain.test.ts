@@ -196,8 +196,8 @@ test("recover --accept-loss restarts partitions empty after all nodes died and w
     await Promise.all(old.map((node) => node.kill()));
     const [one, two] = await Promise.all(["new-1", "new-2"].map((node) => cluster.start(node)));
     const nodes = [one!, two!];
-    const told = await Promise.any(nodes.map((node) => node.logged("partitions-orphaned")));
-    expect(told.msg).toContain("`ringcache recover --accept-loss`");
+    const reported = await Promise.any(nodes.map((node) => node.logged("partitions-orphaned")));
+    expect(reported.msg).toContain("`ringcache recover --accept-loss`");
     const recover = (...args: string[]) => ringcache("recover", ...args, "--url", urlOf(one!));
     expect(await recover("--accept-loss", "new-2")).toMatchObject({
       code: 1,

@@ -74,8 +74,8 @@ class Soak {
     const [node] = this.running.splice(at, 1);
     // Some clients are moved beforehand, as a load balancer would do. The others find out from the node's
     // responses.
-    const told = this.clients.filter((client, i) => client.node === node && i % 2 === 0);
-    for (const client of told) await client.moveTo(this.#another());
+    const reported = this.clients.filter((client, i) => client.node === node && i % 2 === 0);
+    for (const client of reported) await client.moveTo(this.#another());
     await node!.terminate();
     this.leaves++;
     this.#idle.push(node!.id);

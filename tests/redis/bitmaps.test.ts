@@ -40,7 +40,7 @@ function comparable(reply: unknown): unknown {
   return Buffer.isBuffer(reply) ? createHash("sha1").update(reply).digest("hex") : reply;
 }
 
-const manners = {
+const modes = {
   alone: (client: Redis, request: Request) => client.callBuffer(...request),
   "in a transaction": (client: Redis, request: Request) =>
     client
@@ -54,17 +54,14 @@ const manners = {
     return client.callBuffer("EVAL", script, 1, ...rest);
   },
 };
-const eachManner = Object.keys(manners) as (keyof typeof manners)[];
+const eachMode = Object.keys(modes) as (keyof typeof modes)[];
 
 /** Sends each request to Redis and to the next node. */
-async function expectSame(
-  requests: readonly Request[],
-  manner: keyof typeof manners = "alone",
-): Promise<void> {
+async function expectSame(requests: readonly Request[], mode: keyof typeof modes = "alone"): Promise<void> {
   for (const request of requests) {
     const [expected, actual] = await Promise.all(
       [redis, clients[tick++ % 3]!].map((client) =>
-        manners[manner](client, request).then(comparable, comparable),
+        modes[mode](client, request).then(comparable, comparable),
       ),
     );
     expect(
@@ -77,7 +74,7 @@ async function expectSame(
   }
 }
 
-test.for(eachManner)("bitmaps of several megabytes are counted, searched and combined %s", async (manner) => {
+test.for(eachMode)("bitmaps of several megabytes are counted, searched and combined %s", async (mode) => {
   await expectSame([
     ["SET", "{a}noise", noise("a", 2.5 * mib + 3)],
     ["SET", "other", noise("b", 1.5 * mib), "EX", 1_000],
@@ -104,7 +101,7 @@ test.for(eachManner)("bitmaps of several megabytes are counted, searched and com
       ["GET", "other"],
       ["TTL", "other"],
     ],
-    manner,
+    mode,
   );
 });
 
@@ -117,7 +114,7 @@ test("a BITFIELD of thousands of fields is atomic", async () => {
   await expectSame([["GET", "fields"]]);
 });
 
-test.for(eachManner)("HyperLogLogs have Redis's bytes and counts, sparse and dense, %s", async (manner) => {
+test.for(eachMode)("HyperLogLogs have Redis's bytes and counts, sparse and dense, %s", async (mode) => {
   const elements = (seed: string, count: number): Buffer[] =>
     range(count).map((i) => noise(`${seed}${i}`, i % 41));
   for (const [i, count] of [0, 1, 30, 700, 700, 700, 3_000, 1].entries()) {
@@ -134,7 +131,7 @@ test.for(eachManner)("HyperLogLogs have Redis's bytes and counts, sparse and den
         ["GET", "{a}all"],
         ["GET", "{a}growing"],
       ],
-      manner,
+      mode,
     );
   }
 });

@@ -111,7 +111,7 @@ test("Redis Cluster clients see every key once while nodes join and leave", asyn
 });
 
 const joinsMin = Number(process.env.REDIS_JOINS || 3);
-/** Enough rounds of random commands to use each entry of `manners` twice. */
+/** Enough rounds of random commands to use each entry of `modes` twice. */
 const playedMin = 6;
 
 test("replies match Redis while nodes join and leave", { timeout: 240_000 }, async () => {
@@ -136,17 +136,17 @@ test("replies match Redis while nodes join and leave", { timeout: 240_000 }, asy
   const changing = changes().finally(() => {
     isOver = true;
   });
-  const manners: readonly SendMode[] = ["steps", "whole", "whole"];
+  const modes: readonly SendMode[] = ["steps", "whole", "whole"];
   const sides = { expected: redis.port, actual: subject.ports[0] };
   try {
     while (!isOver) {
-      const manner = manners[played++ % manners.length]!;
+      const mode = modes[played++ % modes.length]!;
       const protocol = played % 2 === 0 ? 2 : 3;
       // A failure during membership changes may not be reproducible, so report the first one without
       // shrinking.
-      const sequence = manner === "steps" ? sequenceOfTwo : sequenceOfOne;
+      const sequence = mode === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, manner)),
+        fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, mode)),
         { numRuns: 5, endOnFailure: true },
       );
     }

@@ -34,11 +34,11 @@ describe.each([0, 1])("%i replicas", (replicaCount) => {
 
   test.each<SendMode>(["steps", "whole"])(
     "replies match Redis across several databases: %s",
-    async (manner) => {
+    async (mode) => {
       const sides = { expected: redis.port, actual: subject.ports[2] };
-      const sequence = manner === "steps" ? databasesOfTwo : databasesOfOne;
+      const sequence = mode === "steps" ? databasesOfTwo : databasesOfOne;
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, manner, databases)),
+        fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, mode, databases)),
         { numRuns: runs(30) },
       );
     },
@@ -60,11 +60,11 @@ describe.each([0, 1])("%i replicas", (replicaCount) => {
       ["steps", 30],
       ["whole", 75],
       ["bytes", 15],
-    ])("replies match Redis: %s", async (manner, usual) => {
+    ])("replies match Redis: %s", async (mode, usual) => {
       const sides = { expected: redis.port, actual: subject.ports[protocol === 2 ? 0 : 1] };
-      const sequence = manner === "steps" ? sequenceOfTwo : sequenceOfOne;
+      const sequence = mode === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, manner)),
+        fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, mode)),
         { numRuns: runs(usual) },
       );
     });

@@ -183,8 +183,11 @@ async function play(ports: readonly number[], steps: readonly string[]): Promise
     const [who, ...rest] = step.split(" ");
     if (who === "~") {
       const [of, count] = rest.map(Number) as [number, number];
-      const told = (): number => players[of]!.frames.filter(isPush).length;
-      await until(() => told() >= count, `client ${of} receives ${count} invalidations: ${steps.join(", ")}`);
+      const reported = (): number => players[of]!.frames.filter(isPush).length;
+      await until(
+        () => reported() >= count,
+        `client ${of} receives ${count} invalidations: ${steps.join(", ")}`,
+      );
     } else
       await players[Number(who)]!.ask(
         ...rest.map((word) => word.replace(/^ID(\d)$/, (_, i) => ids[Number(i)]!)),

@@ -132,15 +132,15 @@ describe("processes", () => {
     const sim = new Simulation(1);
     const node = sim.node("a");
     let ran = 0;
-    let told = 0;
-    node.onCrash(() => told++);
+    let reported = 0;
+    node.onCrash(() => reported++);
     for (const atMs of [10, 20, 30]) node.after(atMs, () => ran++);
     sim.schedule(15, () => node.pause());
     sim.schedule(25, () => node.crash());
     sim.schedule(26, () => node.resume());
     sim.schedule(27, () => node.crash());
     await sim.run(100);
-    expect([ran, told, node.isCrashed]).toEqual([1, 1, true]);
+    expect([ran, reported, node.isCrashed]).toEqual([1, 1, true]);
   });
 });
 

@@ -60,14 +60,14 @@ async function playThrough(node: NodeProcess, changes: Promise<void>): Promise<v
     isOver = true;
   });
   const sides = { expected: redis.port, actual: redisPort(node) };
-  const manners: readonly SendMode[] = ["steps", "whole"];
+  const modes: readonly SendMode[] = ["steps", "whole"];
   try {
     for (let played = 0; !isOver; played++) {
-      const manner = manners[played % manners.length]!;
-      const sequence = manner === "steps" ? stringsOfTwo : stringsOfOne;
+      const mode = modes[played % modes.length]!;
+      const sequence = mode === "steps" ? stringsOfTwo : stringsOfOne;
       // A failure during a restart may not reproduce, so report the first one without shrinking.
       await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, played % 4 < 2 ? 2 : 3, manner)),
+        fc.asyncProperty(sequence, (steps) => play(steps, sides, played % 4 < 2 ? 2 : 3, mode)),
         { seed: played, numRuns: 5, endOnFailure: true },
       );
     }

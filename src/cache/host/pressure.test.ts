@@ -203,21 +203,21 @@ class Network {
 
 /** Returns the request's result, or its error code. */
 function submit(owned: OwnedPartition, request: Operation): unknown {
-  let told: unknown;
+  let reported: unknown;
   owned.submit(
     request,
     {
       waits: () => 0,
       done: (result) => {
-        told = plain(result);
+        reported = plain(result);
       },
       failed: ({ code }) => {
-        told = code;
+        reported = code;
       },
     },
     1,
   );
-  return told;
+  return reported;
 }
 
 function set(owned: OwnedPartition, key: string, sizeBytes = valueBytes, expected?: Buffer): unknown {

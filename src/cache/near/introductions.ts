@@ -73,16 +73,16 @@ export class Introductions {
     if (missing.length === 0) introduced.epoch = map.epoch;
     else if (!introduced.isInProgress) {
       introduced.isInProgress = true;
-      const told = Promise.allSettled(missing.map((member) => this.#introduce([introduced], member)));
-      void told.then(() => (introduced.isInProgress = false));
+      const sent = Promise.allSettled(missing.map((member) => this.#introduce([introduced], member)));
+      void sent.then(() => (introduced.isInProgress = false));
     }
     return missing.length === 0;
   }
 
   /** Must be awaited before the member becomes a replica. */
   async introduceAllTo(member: Member): Promise<void> {
-    const strangers = [...this.#own.values()].filter(({ to }) => !to.has(member.incarnation));
-    if (strangers.length > 0) await this.#introduce(strangers, member);
+    const unintroduced = [...this.#own.values()].filter(({ to }) => !to.has(member.incarnation));
+    if (unintroduced.length > 0) await this.#introduce(unintroduced, member);
   }
 
   /** Records clients that another owner has introduced. */
@@ -99,10 +99,10 @@ export class Introductions {
     return [...new Map([...own, ...this.#others.values()].map((one) => [one.incarnation, one])).values()];
   }
 
-  async #introduce(strangers: readonly Introduced[], member: Member): Promise<void> {
-    const payload = encodeIntroduction(strangers.map(({ client }) => client));
+  async #introduce(unintroduced: readonly Introduced[], member: Member): Promise<void> {
+    const payload = encodeIntroduction(unintroduced.map(({ client }) => client));
     await this.#ring.peers.requestPromise(member, PeerKind.near, payload, readLeaseMs);
-    for (const { to } of strangers) to.add(member.incarnation);
+    for (const { to } of unintroduced) to.add(member.incarnation);
   }
 
   #prune(): void {

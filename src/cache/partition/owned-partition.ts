@@ -541,12 +541,12 @@ export class OwnedPartition implements StreamOwner {
    * on every key.
    */
   #answer(answer: Answer, result: Result, waits: boolean, request: Request | undefined): boolean {
-    const told = this.readers?.gated(answer, request) ?? answer;
+    const gated = this.readers?.gated(answer, request) ?? answer;
     if (!waits || this.#closed) {
-      told.done(result);
-      return told === answer;
+      gated.done(result);
+      return gated === answer;
     }
-    this.#uncommitted.wait(this.data.lsn, told, detached(result), told.waits(this.streams));
+    this.#uncommitted.wait(this.data.lsn, gated, detached(result), gated.waits(this.streams));
     return false;
   }
 

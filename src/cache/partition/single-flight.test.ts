@@ -41,11 +41,15 @@ function partitionOf(since: number): OwnedPartition {
   return new OwnedPartition(testHost("a"), 0, since, data);
 }
 
-function ask(request: Request, told: (result: Result) => void, at = owned): void {
+function ask(request: Request, reported: (result: Result) => void, at = owned): void {
   const failed = (error: Error): void => {
     throw error;
   };
-  const answer = { waits: () => clockMs + 60_000, done: (result: Result) => told(detached(result)), failed };
+  const answer = {
+    waits: () => clockMs + 60_000,
+    done: (result: Result) => reported(detached(result)),
+    failed,
+  };
   at.submit(request, answer, clockMs);
 }
 
@@ -56,7 +60,7 @@ function now(request: Request, at = owned): Result {
   return answer!.result;
 }
 
-/** Loads the key as a new caller. `told` is set when the reply arrives. */
+/** Loads the key as a new caller. `reported` is set when the reply arrives. */
 function load(given: Partial<LoadRequest> = {}): { told: Loaded | undefined } {
   const caller: { told: Loaded | undefined } = { told: undefined };
   const own = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 2_000, eager: 0, waitsForLoad: false };
@@ -65,9 +69,9 @@ function load(given: Partial<LoadRequest> = {}): { told: Loaded | undefined } {
 }
 
 function grant(given?: Partial<LoadRequest>): Token {
-  const { told } = load(given);
-  expect(told?.status).toBe(Status.granted);
-  return told!.token;
+  const { told: reported } = load(given);
+  expect(reported?.status).toBe(Status.granted);
+  return reported!.token;
 }
 
 const bring = (token: Token, value = "made", tags: string[] = []): boolean =>
@@ -78,9 +82,10 @@ const present = (): string | undefined => text(foundOf(now(ofKey(Code.find, key)
 test("one caller loads the value, and all others wait for it", () => {
   const token = grant();
   const others = [load(), load(), load()];
-  expect(others.map(({ told }) => told)).toEqual([undefined, undefined, undefined]);
+  expect(others.map(({ told: reported }) => reported)).toEqual([undefined, undefined, undefined]);
   expect(bring(token)).toBe(true);
-  for (const { told } of others) expect([told?.status, text(told?.found)]).toEqual([Status.made, "made"]);
+  for (const { told: reported } of others)
+    expect([reported?.status, text(reported?.found)]).toEqual([Status.made, "made"]);
   expect([load().told?.status, present()]).toEqual([Status.hit, "made"]);
 });
 
@@ -111,11 +116,11 @@ test("a load superseded by a write isn't stored, and reaches only the callers th
     const isThere = present() === "newer" || present() === "oldnewer";
     const after = load({ waitsForLoad: true });
     expect(after.told?.status).toBe(isThere ? Status.hit : Status.granted);
-    const { told } = after;
+    const { told: reported } = after;
     expect(bring(token, "from before")).toBe(false);
     expect(text(before.told?.found)).toBe("from before");
     expect(present()).not.toBe("from before");
-    if (!isThere) expect(bring(told!.token, "new")).toBe(true);
+    if (!isThere) expect(bring(reported!.token, "new")).toBe(true);
   }
 });
 
@@ -205,12 +210,12 @@ test.each<[string, () => unknown]>([
   ["the partition moves to another node", () => owned.close(new RingcacheError("CLOSED", "moved"))],
 ])("a caller that waits on an existing entry is woken when %s, and not before", (_what, happen) => {
   now(putOf(key, bytes("held"), { expiry: fromNow(500) }));
-  let told: Result | undefined;
-  ask(waitUntilRemoved(key, 60_000), (result) => (told = result));
+  let reported: Result | undefined;
+  ask(waitUntilRemoved(key, 60_000), (result) => (reported = result));
   now(setOf(bytes("other"), bytes("v")));
   owned.expire(clockMs);
-  expect(told).toBeUndefined();
+  expect(reported).toBeUndefined();
   happen();
-  expect(loadedOf(told!).status).toBe(Status.again);
+  expect(loadedOf(reported!).status).toBe(Status.again);
   expect(owned.waiting).toBe(0);
 });

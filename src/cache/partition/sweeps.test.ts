@@ -70,15 +70,15 @@ test.each([10, 990, 5_000])(
 
 test("a wait that starts while the sweeper sleeps lasts its full timeout", async () => {
   await runtime.advance(990);
-  const told: number[] = [];
+  const reported: number[] = [];
   const load = (): void => {
     const how = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 500, eager: 0, waitsForLoad: false };
-    submit(loadOf(bytes("key"), how), () => told.push(runtime.nowMs));
+    submit(loadOf(bytes("key"), how), () => reported.push(runtime.nowMs));
   };
   load();
   load();
   const askedAtMs = runtime.nowMs;
   await runtime.advance(700);
-  expect(told).toHaveLength(2);
-  expect(told[1]! - askedAtMs).toBeGreaterThanOrEqual(500);
+  expect(reported).toHaveLength(2);
+  expect(reported[1]! - askedAtMs).toBeGreaterThanOrEqual(500);
 });

@@ -119,8 +119,9 @@ test("requests and replies survive encoding and decoding, with the time left rou
       const wanted = request.code === Code.get ? ofKey(Code.entry, request.keys[0]!.buffer) : request;
       expect(shown(read)).toEqual(shown(wanted));
       const isAlone = request.code !== atomicBatchCode && read.code === atomicBatchCode;
-      const told = request.code === Code.get && result !== null ? [result, 5] : isAlone ? [result] : result;
-      const answer = Buffer.from(encodeAnswer(read, told as Result));
+      const reported =
+        request.code === Code.get && result !== null ? [result, 5] : isAlone ? [result] : result;
+      const answer = Buffer.from(encodeAnswer(read, reported as Result));
       expect(plain(decodeAnswer(request, answer))).toEqual(plain(result));
     }),
   );

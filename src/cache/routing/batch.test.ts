@@ -15,16 +15,16 @@ const value = Buffer.from("v");
 let isLeased: boolean;
 let partition: ServedPartition;
 let batch: Batch;
-let told: [number: number, what: unknown][];
+let reported: [number: number, what: unknown][];
 
 const listener = {
-  done: (number: number, result: Parameters<typeof plain>[0]) => void told.push([number, plain(result)]),
-  failed: (number: number, { code }: { code: string }) => void told.push([number, code]),
+  done: (number: number, result: Parameters<typeof plain>[0]) => void reported.push([number, plain(result)]),
+  failed: (number: number, { code }: { code: string }) => void reported.push([number, code]),
 };
 
 beforeEach(() => {
   isLeased = true;
-  told = [];
+  reported = [];
   const ring = {
     nodeId: a.id,
     config: { partitions: 1, requestDeadlineMs: 5_000 },
@@ -57,9 +57,9 @@ test("a batched write, and a read of its key, are answered only once the replica
   expect([0, 1, 2].map((i) => batch.submit(i, listener, i) === undefined)).toEqual([false, false, true]);
   expect([batch.mayRead(1), batch.mayRead(2)]).toEqual([false, true]);
   expect(batch.end()).toBe(true);
-  expect(told).toEqual([[2, null]]);
+  expect(reported).toEqual([[2, null]]);
   replica.confirmed(1);
-  expect(told.slice(1)).toEqual([
+  expect(reported.slice(1)).toEqual([
     [0, "OK"],
     [1, "v"],
   ]);
@@ -86,7 +86,7 @@ test("a pending answer can be redirected to another listener", () => {
   batch.submit(0, listener, 0)!.redirect(listener, 7);
   batch.end();
   replica.confirmed(1);
-  expect(told).toEqual([[7, "OK"]]);
+  expect(reported).toEqual([[7, "OK"]]);
 });
 
 test("nothing is written while the memory is full", () => {
@@ -96,7 +96,7 @@ test("nothing is written while the memory is full", () => {
   expect([batch.isHere(0), batch.mayAdd(0)]).toEqual([true, false]);
   batch.submit(0, listener, 0);
   batch.end();
-  expect([told, partition.owned.data.store.size]).toEqual([[[0, "MEMORY_FULL"]], 0]);
+  expect([reported, partition.owned.data.store.size]).toEqual([[[0, "MEMORY_FULL"]], 0]);
 });
 
 test("results are withheld if the disk hasn't accepted the writes", () => {
@@ -112,7 +112,7 @@ test("results are withheld if the disk hasn't accepted the writes", () => {
     9,
   );
   answer.done(null);
-  expect(told.at(-1)).toEqual([9, "DISK_FULL"]);
+  expect(reported.at(-1)).toEqual([9, "DISK_FULL"]);
 });
 
 test("a batch executes nothing without a lease, and withholds its results if the lease expires meanwhile", () => {

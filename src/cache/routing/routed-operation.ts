@@ -184,8 +184,9 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     // Wait for the earlier operations, or overlapping reads of a popular key would keep forcing each other to
     // the owner. But don't delay a later write, and join an earlier read that is already queued for the
     // owner.
-    const goesAlong = this.isBeforeWrite || (this.previous?.lane !== undefined && !this.previous.isWrite);
-    if (goesAlong || replicas?.leaseFor(this.partition, runtime.monotonicMs()) === undefined) return false;
+    const mustGoToOwner = this.isBeforeWrite || (this.previous?.lane !== undefined && !this.previous.isWrite);
+    if (mustGoToOwner || replicas?.leaseFor(this.partition, runtime.monotonicMs()) === undefined)
+      return false;
     this.fallBehind();
     return true;
   }

@@ -22,8 +22,8 @@ class Loop {
 }
 
 /** Starts `syncs` syncs whose chunks take `chunkMs` each. The result counts the finished chunks. */
-function startSyncs(loop: Loop, syncs: number, chunkMs: number, isHurried = false): { chunks: number } {
-  const pace = new Pace(loop.runtime, () => isHurried);
+function startSyncs(loop: Loop, syncs: number, chunkMs: number, isUrgent = false): { chunks: number } {
+  const pace = new Pace(loop.runtime, () => isUrgent);
   const done = { chunks: 0 };
   const sync = async (): Promise<void> => {
     for (;;) {
@@ -48,12 +48,12 @@ test("on an idle node, syncs together work for a millisecond per tick, however m
 });
 
 test("on a busy node, syncs get half of the time, or four fifths while a node leaves", async () => {
-  for (const [isHurried, share] of [
+  for (const [isUrgent, share] of [
     [false, 0.5],
     [true, 0.8],
   ] as const) {
     const loop = new Loop();
-    const done = startSyncs(loop, 8, 0.5, isHurried);
+    const done = startSyncs(loop, 8, 0.5, isUrgent);
     for (let i = 0; i < 1_000; i++) await loop.tick(0.25);
     expect((done.chunks * 0.5) / loop.nowMs).toBeCloseTo(share, 1);
   }

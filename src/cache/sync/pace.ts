@@ -12,7 +12,7 @@ const idleMs = 0.1;
  * While a node leaves, other work gets only this multiple of the syncs' time, so syncs get four fifths. The
  * node's supervisor may soon kill it.
  */
-const hurriedShare = 0.25;
+const urgentShare = 0.25;
 /**
  * While the node has clients, shorter slices alternate with pauses. Encrypting, sending and applying a slice take several
  * times as long as making it, and requests would queue behind that work on both nodes.
@@ -21,7 +21,7 @@ const gentle = { sliceMs: 0.12, pauseMs: 1, checkedEveryMs: 100 } as const;
 
 export class Pace {
   readonly #runtime: Runtime;
-  readonly #isHurried: () => boolean;
+  readonly #isUrgent: () => boolean;
   /** In arrival order. */
   readonly #waiting: (() => void)[] = [];
   readonly #activity: () => number;
@@ -35,10 +35,10 @@ export class Pace {
   #sinceMs = 0;
 
   /** `activity`: a number that changes whenever the node executes an operation. */
-  constructor(runtime: Runtime, isHurried: () => boolean, activity: () => number = () => 0) {
+  constructor(runtime: Runtime, isUrgent: () => boolean, activity: () => number = () => 0) {
     this.#activity = activity;
     this.#runtime = runtime;
-    this.#isHurried = isHurried;
+    this.#isUrgent = isUrgent;
   }
 
   /** Resolves when the caller may process one chunk. It must then report its time with {@link worked}. */
@@ -55,7 +55,7 @@ export class Pace {
     this.#sinceMs = this.#runtime.monotonicMs();
     const workedMs = this.#sinceMs - fromMs;
     this.#leftMs -= workedMs;
-    this.#owedMs += workedMs * (this.#isHurried() ? hurriedShare : 1);
+    this.#owedMs += workedMs * (this.#isUrgent() ? urgentShare : 1);
   }
 
   #hasClients(nowMs: number): boolean {
@@ -77,7 +77,7 @@ export class Pace {
     this.#isArmed = false;
     this.#leftMs = 0;
     const nowMs = this.#runtime.monotonicMs();
-    const isGentle = this.#hasClients(nowMs) && !this.#isHurried();
+    const isGentle = this.#hasClients(nowMs) && !this.#isUrgent();
     if (isGentle && isSpent) {
       this.#isArmed = true;
       this.#runtime.after(gentle.pauseMs, this.#next);

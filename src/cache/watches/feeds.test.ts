@@ -101,9 +101,9 @@ test("a feed reports a gap when its buffer overflows and when the owner changes"
   ask("begin");
   for (let i = 0; i < 300; i++) write(`${"k".repeat(1_000)} ${i}`);
   await runtime.advance(0);
-  const { told } = ask("go on");
-  expect(told![0]).toBe("gap");
-  expect(told!.length).toBeLessThan(300);
+  const { told: reported } = ask("go on");
+  expect(reported![0]).toBe("gap");
+  expect(reported!.length).toBeLessThan(300);
   const waits = ask("go on", 1_000);
   partitions.remove(0, new Error("moved") as never);
   owned = own(7);

@@ -161,16 +161,16 @@ export class Feeds {
   }
 
   #publish(changes: readonly Change[]): void {
-    const told = new Set<Feed>();
+    const notified = new Set<Feed>();
     for (const change of changes) {
       for (const feed of this.#feedsOf(change)) {
         const isEvent = change.kind === ChangeKind.event;
         if (change.kind !== ChangeKind.gap && isEvent !== (feed.filter.events === true)) continue;
         feed.add(change);
-        told.add(feed);
+        notified.add(feed);
       }
     }
-    for (const feed of told) feed.answer();
+    for (const feed of notified) feed.answer();
   }
 
   *#feedsOf({ kind, name, partition }: Change): Generator<Feed> {

@@ -285,9 +285,9 @@ test("upgrade lists the nodes by release and suggests the next step", () => {
   // Nodes of the first releases report neither their release nor their feature level.
   const old = { ...member, id: "node-1" };
   const [two, three] = ["node-2", "node-3"].map((id) => ({ ...old, id, release: "0.2.0", feature_level: 2 }));
-  const told = (members: StatusReport["members"], feature_level: number): string =>
+  const reported = (members: StatusReport["members"], feature_level: number): string =>
     formatUpgrade({ ...report, members, feature_level });
-  expect(told([old, two!, three!], 1)).toBe(
+  expect(reported([old, two!, three!], 1)).toBe(
     `0.1.0           node-1
 0.2.0           node-2, node-3
 feature level   1
@@ -295,8 +295,8 @@ feature level   1
 The cluster runs two releases. You can upgrade the remaining nodes or roll back.
 `,
   );
-  expect(told([two!, three!], 1)).toContain(
+  expect(reported([two!, three!], 1)).toContain(
     "Every node supports feature level 2. It is enabled an hour after",
   );
-  expect(told([two!, three!], 2)).toContain("There is nothing to finish.");
+  expect(reported([two!, three!], 2)).toContain("There is nothing to finish.");
 });

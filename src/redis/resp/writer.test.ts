@@ -75,18 +75,18 @@ test("a sent buffer stays unchanged until its write completes, and is then reuse
   };
   const stream = new Writable({ write });
   const out = new ReplyWriter(new BufferPool(), 2, 16);
-  const told: string[] = [];
+  const reported: string[] = [];
   const texts = ["a", "b", "c"].map((letter) => letter.repeat(20_000));
   for (const text of texts) {
     out.text(text);
-    out.sendTo(stream, () => told.push(text[0]!));
+    out.sendTo(stream, () => reported.push(text[0]!));
     expect(out.size).toBe(0);
   }
-  expect([sent.length, told.length]).toEqual([1, 0]);
+  expect([sent.length, reported.length]).toEqual([1, 0]);
   const place = sent[0]!.bytes.buffer;
   expect(sent[0]!.bytes.toString()).toBe(`$20000\r\n${texts[0]}\r\n`);
   sent[0]!.written();
-  expect(told).toEqual(["a"]);
+  expect(reported).toEqual(["a"]);
   out.text("d".repeat(20_000));
   expect(out.parts[0]!.buffer).toBe(place);
   expect(sent[1]!.bytes.toString()).toBe(`$20000\r\n${texts[1]}\r\n`);

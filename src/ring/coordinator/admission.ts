@@ -124,16 +124,16 @@ export class Admission {
   }
 
   /**
-   * `misfit` says why the newcomer's release, link protection or kind is incompatible with the cluster, or is
+   * `mismatch` says why the newcomer's release, link protection or kind is incompatible with the cluster, or is
    * empty.
    */
-  #isAdmitted(newcomer: Member, members: readonly Member[], misfit: string): boolean {
+  #isAdmitted(newcomer: Member, members: readonly Member[], mismatch: string): boolean {
     const { incarnation } = newcomer;
     const known = this.#applications.get(incarnation);
     if (known !== undefined) {
       // The cluster's requirements may have risen since the check.
-      if (known.state === "admitted" && misfit !== "") known.state = "waiting";
-      if (known.state === "waiting") void this.#check(newcomer, known, members, misfit);
+      if (known.state === "admitted" && mismatch !== "") known.state = "waiting";
+      if (known.state === "waiting") void this.#check(newcomer, known, members, mismatch);
       return known.state === "admitted";
     }
     const { self } = this.#options;
@@ -144,7 +144,7 @@ export class Admission {
       why: "",
     };
     this.#applications.set(incarnation, application);
-    if (!isFounder) void this.#check(newcomer, application, members, misfit);
+    if (!isFounder) void this.#check(newcomer, application, members, mismatch);
     return isFounder;
   }
 
@@ -152,13 +152,13 @@ export class Admission {
     newcomer: Member,
     application: Application,
     members: readonly Member[],
-    misfit: string,
+    mismatch: string,
   ): Promise<void> {
     application.state = "checking";
     const { changed, log, runtime, self } = this.#options;
     // While there are no members, the founding node acts as the first.
     const present = members.length === 0 ? [self()] : members;
-    const why = await (misfit === "" ? this.#refusalReason(newcomer, present) : misfit);
+    const why = await (mismatch === "" ? this.#refusalReason(newcomer, present) : mismatch);
     if (this.#applications.get(newcomer.incarnation) !== application) return;
     if (why === "") {
       application.state = "admitted";
@@ -170,7 +170,7 @@ export class Admission {
     const sentence = `${id} was not admitted to the ring: ${why}.`;
     // Report an incompatibility immediately. A connectivity failure may be transient, as when the witness has
     // just died.
-    if (sentence !== application.why && (misfit !== "" || application.retryMs >= reportFromMs)) {
+    if (sentence !== application.why && (mismatch !== "" || application.retryMs >= reportFromMs)) {
       log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
       this.#setRefusal(newcomer, { incarnation, why: sentence });
       changed();

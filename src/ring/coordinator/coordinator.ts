@@ -130,7 +130,7 @@ export class Coordinator {
   /** Called when the crash detector has proven that this incarnation's process is dead. */
   processIsDead(peer: PeerIdentity): void {
     if (this.#stopped) return;
-    const isNews = this.#roster.prove(peer);
+    const isChanged = this.#roster.prove(peer);
     const client = this.#options.membership.clients().find((one) => one.incarnation === peer.incarnation);
     // Any member marks a client dead: that needs no planning, and the others may not have seen the client
     // exit.
@@ -139,7 +139,7 @@ export class Coordinator {
       return;
     }
     // This is called again for every refused connection attempt.
-    if (isNews) this.#dirty = true;
+    if (isChanged) this.#dirty = true;
     if (this.isCoordinator) this.#schedulePlan(0, true);
     else this.tick();
   }

@@ -113,14 +113,14 @@ describe("for any members and cuts", () => {
   test("it doesn't matter which side reports a cut", () => {
     fc.assert(
       fc.property(anyMembers, (given) => {
-        const told = given.map(({ id, unreachable }) => ({
+        const reported = given.map(({ id, unreachable }) => ({
           id,
           unreachable: [
             ...unreachable,
             ...given.filter((other) => other.unreachable.includes(id)).map((other) => other.id),
           ],
         }));
-        expect(mainComponent(told)).toEqual(mainComponent(given));
+        expect(mainComponent(reported)).toEqual(mainComponent(given));
       }),
     );
   });

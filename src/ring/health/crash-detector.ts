@@ -295,9 +295,11 @@ export class CrashDetector {
     const nowMs = this.#options.runtime.monotonicMs();
     const sinceMs = Math.min(nowMs - known.checkedAtMs, checkMsMax);
     // A silent member that could reach the store would find its record marked dead, and rejoin.
-    const cannotTell = presence === "unknown" && this.#options.coordination.mayLackPresence === true;
+    const isUnknowable = presence === "unknown" && this.#options.coordination.mayLackPresence === true;
     const isMissed =
-      (presence === "absent" || cannotTell) && known.refusal !== undefined && known.member.dead === "silent";
+      (presence === "absent" || isUnknowable) &&
+      known.refusal !== undefined &&
+      known.member.dead === "silent";
     known.missedMs = isMissed ? known.missedMs + sinceMs : 0;
     known.checkedAtMs = nowMs;
   }

@@ -176,19 +176,19 @@ export class Isolation {
     isolated();
   }
 
-  #component(sure: "outside" | "inside", isNewcomer = false): ReadonlySet<string> {
-    return mainComponent(this.#graph(sure, isNewcomer), this.#options.maps.map.assignments);
+  #component(toProve: "outside" | "inside", isNewcomer = false): ReadonlySet<string> {
+    return mainComponent(this.#graph(toProve, isNewcomer), this.#options.maps.map.assignments);
   }
 
   /**
-   * The reachability of the live members in map order, with this node last if it is joining. `sure` selects
+   * The reachability of the live members in map order, with this node last if it is joining. `toProve` selects
    * the conclusion that must be reliable: `outside` counts only fresh reports of broken links, and `inside`
    * counts only links that are known to have worked.
    */
-  #graph(sure: "outside" | "inside", isNewcomer = false): Reachability[] {
-    const onlyFresh = sure === "outside";
+  #graph(toProve: "outside" | "inside", isNewcomer = false): Reachability[] {
+    const onlyFresh = toProve === "outside";
     const cut = ({ unreachable, unknown }: Reach): readonly string[] =>
-      sure === "outside" ? unreachable : [...unreachable, ...unknown];
+      toProve === "outside" ? unreachable : [...unreachable, ...unknown];
     const { heartbeats, heartbeatMs, membership, runtime, maps } = this.#options;
     const { id } = membership.self;
     const freshSinceMs = runtime.monotonicMs() - freshHeartbeats * heartbeatMs;

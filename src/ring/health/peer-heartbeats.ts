@@ -101,7 +101,7 @@ export class PeerHeartbeats {
   #heartbeatDueMs: number;
   #isResting = false;
   /** The last result of the `afterRound` callback. */
-  #isCalm = false;
+  #mayRest = false;
   #self = "";
   #unreachable: string[] = [];
   #timer: Timer | undefined;
@@ -265,7 +265,7 @@ export class PeerHeartbeats {
     }
     this.#updateUnreachable();
     peers.silence.check();
-    this.#isCalm = this.#options.afterRound?.(this.#runMs - this.#lastRoundRunMs) ?? true;
+    this.#mayRest = this.#options.afterRound?.(this.#runMs - this.#lastRoundRunMs) ?? true;
     this.#lastRoundRunMs = this.#runMs;
     this.#rest();
   }
@@ -288,7 +288,7 @@ export class PeerHeartbeats {
 
   /** Sleeps until the next heartbeat if everything is healthy and idle. */
   #rest(): void {
-    if (this.#isResting || !this.#isCalm || this.#stopped) return;
+    if (this.#isResting || !this.#mayRest || this.#stopped) return;
     for (const state of this.#states.values()) if (!this.#isHealthyAndIdle(state)) return;
     this.#schedule(this.#options.heartbeatMs);
     this.#isResting = true;

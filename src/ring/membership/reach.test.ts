@@ -16,15 +16,20 @@ function listsOf(...maps: PartitionMap[]): ReachLists {
   return lists;
 }
 
-const recordOf = (told: object): MemberRecord => ({ ...member("node-1"), ...told, dead: false, beat: 1 });
+const recordOf = (reported: object): MemberRecord => ({
+  ...member("node-1"),
+  ...reported,
+  dead: false,
+  beat: 1,
+});
 const most: Reach = { unreachable: ids.filter((_, i) => i % 3 !== 0), unknown: ids.slice(0, 9) };
 
 test("a record lists a few unreachable members by id, and many as a bitmap", () => {
   const lists = listsOf(mapOf(ids));
   const few = { unreachable: ["node-7", "node-8"], unknown: ["node-9"] };
   expect(lists.encode(few)).toEqual(few);
-  const told = lists.encode(most);
-  expect(JSON.stringify(told).length).toBeLessThan(500);
+  const reported = lists.encode(most);
+  expect(JSON.stringify(reported).length).toBeLessThan(500);
   for (const reach of [few, most]) expect(lists.decode(recordOf(lists.encode(reach)))).toEqual(reach);
 });
 
@@ -34,8 +39,8 @@ test("ids are listed while the feature level doesn't allow bitmaps", () => {
 });
 
 test("a bitmap is decoded with the member list that it was encoded with", () => {
-  const told = recordOf(listsOf(mapOf(ids)).encode(most));
-  expect(listsOf(mapOf(ids), mapOf(ids.slice(5))).decode(told)).toEqual(most);
+  const reported = recordOf(listsOf(mapOf(ids)).encode(most));
+  expect(listsOf(mapOf(ids), mapOf(ids.slice(5))).decode(reported)).toEqual(most);
   // Without that member list, no member counts as either unreachable or reached.
-  expect(listsOf(mapOf(["a", "b"])).decode(told)).toEqual({ unreachable: [], unknown: ["a", "b"] });
+  expect(listsOf(mapOf(["a", "b"])).decode(reported)).toEqual({ unreachable: [], unknown: ["a", "b"] });
 });

@@ -107,8 +107,8 @@ export class RecordLog {
     for (const [key, revision, text] of records) {
       const known = this.#entries.get(key);
       if (text === undefined && known === undefined) return undefined;
-      const told = text === null || text === undefined ? undefined : Buffer.from(text);
-      changes.push({ key, revision, value: text === undefined ? known?.value : told });
+      const received = text === null || text === undefined ? undefined : Buffer.from(text);
+      changes.push({ key, revision, value: text === undefined ? known?.value : received });
     }
     return changes;
   }

@@ -50,7 +50,7 @@ export async function claimId(
 ): Promise<boolean> {
   const { bucket, runtime, log, leaseMs, isAlive, hasExited, isPast, write, waitMs, isStopped } =
     registration;
-  let rival: { revision: number; sinceMs: number } | undefined;
+  let holder: { revision: number; sinceMs: number } | undefined;
   const giveUpAtMs = runtime.monotonicMs() + 10 * leaseMs;
   while (!isStopped()) {
     try {
@@ -61,16 +61,16 @@ export async function claimId(
       const inTheWay = entry !== undefined && record?.dead !== true && !isOurs;
       let free = !inTheWay;
       if (inTheWay) {
-        const isFirst = rival === undefined;
-        rival ??= { revision: entry.revision, sinceMs: runtime.monotonicMs() };
+        const isFirst = holder === undefined;
+        holder ??= { revision: entry.revision, sinceMs: runtime.monotonicMs() };
         // A renewal while we wait proves that the holder is alive.
-        const isRenewed = entry.revision > rival.revision;
+        const isRenewed = entry.revision > holder.revision;
         if (record === undefined) {
           if (isRenewed) throw foreign(entry, bucket.name);
         } else if (isRenewed || (await isAlive(record))) throw idInUse(record);
         // Silence proves nothing, so wait out the lease. If the other members prove a crash, they mark the
         // record dead sooner.
-        free = runtime.monotonicMs() - rival.sinceMs >= waitMs(record);
+        free = runtime.monotonicMs() - holder.sinceMs >= waitMs(record);
         free ||= record !== undefined && (await hasExited?.(record)) === true;
         if (isFirst && !free) logWait(log, id, record);
       }

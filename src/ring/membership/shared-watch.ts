@@ -136,11 +136,11 @@ export class SharedWatch {
   }
 
   #onChange(change: Change): void {
-    const isNews = this.#log.note(change);
+    const isChanged = this.#log.note(change);
     if (change.key === this.#options.self().id && change.revision >= (this.#unseenRenewal?.revision ?? 0))
       this.#unseenRenewal = undefined;
     this.#options.change(change);
-    if (isNews && this.#waiting.size > 0) this.#scheduleReplies(coalesceMs);
+    if (isChanged && this.#waiting.size > 0) this.#scheduleReplies(coalesceMs);
   }
 
   /** Polls the current source for changes, or resumes the direct watch if there is none. */

@@ -21,7 +21,7 @@ const gatheredMsMax = 150;
  * The maximum number of consecutive requests to the coordinator. A node that receives maps late could
  * otherwise starve, because its base would always be outdated.
  */
-const gatheringsMax = 3;
+const requestsMax = 3;
 
 export interface OwnerChangesOptions {
   readonly runtime: Runtime;
@@ -69,12 +69,12 @@ export class OwnerChanges {
 
   async #run(): Promise<void> {
     const { decided, log, runtime, mapStore } = this.#options;
-    for (let gatherings = 0; !this.#stopped && this.#next(mapStore.map) !== undefined; ) {
+    for (let requests = 0; !this.#stopped && this.#next(mapStore.map) !== undefined; ) {
       this.#sinceMs = runtime.monotonicMs();
       try {
-        if (gatherings < gatheringsMax && (await this.#gather())) gatherings++;
+        if (requests < requestsMax && (await this.#gather())) requests++;
         else {
-          gatherings = 0;
+          requests = 0;
           await mapStore.publish((base) => this.#change(base));
         }
       } catch (error) {

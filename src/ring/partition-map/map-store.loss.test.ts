@@ -35,12 +35,12 @@ async function node(writer: string, history = "ours", before?: PartitionMap): Pr
   bucket.deaf = before !== undefined;
   const mapStore = new MapStore({ bucket, partitions: 2, runtime, log: silentLog, writer, history });
   made.push(mapStore);
-  const told: string[] = [];
-  mapStore.onLoss({ lost: () => void told.push("lost"), rolledBack: () => void told.push("undone") });
-  mapStore.subscribe((map) => void told.push(String(map.epoch)));
+  const reported: string[] = [];
+  mapStore.onLoss({ lost: () => void reported.push("lost"), rolledBack: () => void reported.push("undone") });
+  mapStore.subscribe((map) => void reported.push(String(map.epoch)));
   await mapStore.start();
   if (before !== undefined) mapStore.adoptFromDisk(before);
-  return { mapStore, bucket, told };
+  return { mapStore, bucket, told: reported };
 }
 
 /** A change that increments the assignments' term, which thus counts the applied changes. */
@@ -108,7 +108,7 @@ test("concurrent nodes restore a lost map exactly once per loss, and assignments
     }
     expect(nodes.map(term)).toEqual([2, 2, 2]);
   }
-  expect(nodes.flatMap(({ told }) => told)).not.toContain("undone");
+  expect(nodes.flatMap(({ told: reported }) => reported)).not.toContain("undone");
 });
 
 test.each(["lost", "stored-unanswered", "conflict"] as const)(

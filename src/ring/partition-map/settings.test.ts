@@ -88,23 +88,23 @@ describe("after the store has lost the settings", () => {
 
   test("only a node that started on the empty store is notified of changed settings", async () => {
     const theirs = await agreed(agree());
-    const told: Settings[] = [];
+    const reported: Settings[] = [];
     followSettings(bucket, theirs, silentLog, {
-      changed: (settings) => void told.push(settings),
+      changed: (settings) => void reported.push(settings),
       corrupted: () => {},
     });
     await runtime.settle();
-    expect(told).toEqual([]);
+    expect(reported).toEqual([]);
     expect(
       (await restoreSettings(bucket, ours, silentLog)) || (await restoreSettings(bucket, ours, silentLog)),
     ).toBe(true);
     await runtime.settle();
-    expect(told).toEqual([ours]);
+    expect(reported).toEqual([ours]);
     // From here on, the node belongs to the restored cluster.
     store.wipe();
     await runtime.settle();
     await agreed(agree());
-    expect(told).toEqual([ours]);
+    expect(reported).toEqual([ours]);
   });
 
   test("a running node refuses restored settings with a different partition count", async () => {

@@ -56,13 +56,13 @@ export function releaseMismatchOf(map: PartitionMap, node: Member): string {
     );
   }
   const [lowest, highest] = about.protocols;
-  const strangers = livingMembers(map).filter((member) => {
+  const incompatible = livingMembers(map).filter((member) => {
     const { protocols } = aboutOf(member);
     return member.id !== node.id && (protocols[0] > highest || protocols[1] < lowest);
   });
-  if (strangers.length === 0) return "";
+  if (incompatible.length === 0) return "";
   return (
-    `${runs}, which has no protocol in common with ringcache ${names(strangers)} of ${strangers[0]!.id}: ` +
+    `${runs}, which has no protocol in common with ringcache ${names(incompatible)} of ${incompatible[0]!.id}: ` +
     "upgrade through an intermediate release"
   );
 }
@@ -83,12 +83,12 @@ export function linkMismatchOf(map: PartitionMap, member: Member): string {
 
 /** Throws RELEASE_REFUSED; for a client also UPGRADE_INCOMPLETE. */
 export function requireCompatible(map: PartitionMap, self: Member, role: Role): void {
-  const misfit = releaseMismatchOf(map, self);
-  if (misfit !== "")
-    throw new RingcacheError("RELEASE_REFUSED", `${self.id} can't join the cluster: ${misfit}.`);
-  const linkMisfit = linkMismatchOf(map, self);
-  if (linkMisfit !== "")
-    throw new RingcacheError("JOIN_REFUSED", `${self.id} can't join the cluster: ${linkMisfit}.`);
+  const mismatch = releaseMismatchOf(map, self);
+  if (mismatch !== "")
+    throw new RingcacheError("RELEASE_REFUSED", `${self.id} can't join the cluster: ${mismatch}.`);
+  const linkMismatch = linkMismatchOf(map, self);
+  if (linkMismatch !== "")
+    throw new RingcacheError("JOIN_REFUSED", `${self.id} can't join the cluster: ${linkMismatch}.`);
   if (role === "member" || featureLevelOf(map) >= clientsLevel) return;
   throw new RingcacheError(
     "UPGRADE_INCOMPLETE",

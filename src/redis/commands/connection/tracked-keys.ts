@@ -197,7 +197,8 @@ export class TrackedKeys implements KeyTracking {
         isFirst = false;
         begun();
         // Backpressure: while this waits, the owners buffer changes up to their limit.
-        if (this.#pendingBytes > pendingBytesMax) await new Promise<void>((told) => (this.#onDrained = told));
+        if (this.#pendingBytes > pendingBytesMax)
+          await new Promise<void>((resolve) => (this.#onDrained = resolve));
       }
     } catch (error) {
       const { log } = this.#context;
@@ -233,12 +234,13 @@ export class TrackedKeys implements KeyTracking {
     const byPrefix = new Map<ReadonlySet<Session>, string[]>();
     for (const key of keys) {
       for (const clients of this.#prefixes.of(key)) {
-        const told = byPrefix.get(clients);
-        if (told === undefined) byPrefix.set(clients, [key]);
-        else told.push(key);
+        const matched = byPrefix.get(clients);
+        if (matched === undefined) byPrefix.set(clients, [key]);
+        else matched.push(key);
       }
     }
-    for (const [clients, told] of byPrefix) this.#enqueue(told, clients.values(), keyBytes * told.length);
+    for (const [clients, matched] of byPrefix)
+      this.#enqueue(matched, clients.values(), keyBytes * matched.length);
   }
 
   #invalidateKey(key: string): void {

@@ -178,7 +178,7 @@ test("the new value survives a handover that begins in the middle, and its repli
   const resume = await paused;
   const left = owner.leave();
   await vi.waitFor(
-    () => expect(first.ring.map.assignments.some((row) => row.incoming !== "")).toBe(true),
+    () => expect(first.ring.map.assignments.some((assignment) => assignment.incoming !== "")).toBe(true),
     pollOptions,
   );
   resume();
