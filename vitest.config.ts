@@ -7,7 +7,7 @@ const sampled = ["tests/simulation/{cluster,mutants,transaction-world}.test.ts"]
 const longSimulations = ["tests/simulation/{large,outage,disk-world}.test.ts"];
 /** Run in both tiers: `npm test` skips those whose program is missing. */
 const withOptionalPrograms = [
-  "src/{cli/main,cli/run,http/entries,peers/tls,tls/certificates}.test.ts",
+  "src/{cli/main,cli/run,http/handlers/entries,peers/tls,net/tls/certificates}.test.ts",
   "tests/integration/walkthrough.test.ts",
 ];
 /** Run one at a time: frameworks keep their default timeouts of about a second, as does PM2, and fifty nodes need a whole core. */
