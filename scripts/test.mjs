@@ -67,7 +67,8 @@ async function quickTier() {
   for (const [heading, args] of Object.entries(checks)) {
     if (!(await run(heading, args))) fail(`the step "${heading}" failed.`);
   }
-  return runProjects(["unit", "standalone", "optional"], { workers: 2 });
+  // Many tests wait for leases and timeouts, so two cores have room for a third worker.
+  return runProjects(["unit", "standalone", "optional"], { workers: 3 });
 }
 
 /** @returns {Promise<TestResult[]>} */
