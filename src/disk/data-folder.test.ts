@@ -6,6 +6,7 @@ import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import type { DataFolderOptions } from "./data-folder.ts";
 import { readMapFile } from "./data-folder.ts";
 import { writeJson } from "./json-file.ts";
+import { Reserve } from "./reserve.ts";
 
 /** A simulated machine that runs one process after another on the same disk. */
 class Machine {
@@ -225,6 +226,20 @@ test("a full disk is reported, keeps writing with its reserve, and recovers when
   expect(node.failures).toEqual([]);
   node = await machine.start();
   expect(node.text(0)).toBe("a=1,b=3");
+});
+
+test("a reserve that is closed while it is being created leaves the folder alone", async () => {
+  for (const capacityBytes of [0, 40_000]) {
+    const { disk, runtime } = new Machine();
+    disk.capacityBytes = capacityBytes;
+    const reserve = new Reserve(disk.mount(runtime), runtime, 4_096);
+    void reserve.create();
+    reserve.close();
+    await runtime.advance(500);
+    disk.capacityBytes = 40_000;
+    await runtime.advance(5_000);
+    expect([...disk.names.keys()]).toEqual([]);
+  }
 });
 
 test("a disk failure is reported once, and no write is confirmed afterwards", async () => {

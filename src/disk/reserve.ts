@@ -18,6 +18,8 @@ export class Reserve {
   readonly #runtime: Runtime;
   readonly #sizeBytes: number;
   #timer: Timer | undefined;
+  /** Another process may have the folder now, so a creation in progress must stop. */
+  #isClosed = false;
 
   constructor(disk: Disk, runtime: Runtime, sizeBytes: number) {
     this.#disk = disk;
@@ -31,8 +33,9 @@ export class Reserve {
       this.exists = await this.#make();
     } catch {
       // A partial reserve would only waste space.
-      await this.#disk.remove(path).catch(() => {});
+      if (!this.#isClosed) await this.#disk.remove(path).catch(() => {});
     }
+    if (this.#isClosed) return;
     this.isFull = !this.exists;
     if (this.isFull) this.#timer = this.#runtime.after(retryEveryMs, () => void this.create());
   }
@@ -51,6 +54,7 @@ export class Reserve {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#timer?.cancel();
   }
 
@@ -61,11 +65,13 @@ export class Reserve {
     // With less free space, the disk would be full again immediately.
     const freeBytes = await this.#disk.freeBytes();
     if (freeBytes !== undefined && freeBytes < 2 * sizeBytes) return false;
+    if (this.#isClosed) return false;
     // Use random, distinct chunks, because a file system may compress zeros or deduplicate blocks.
     const chunk = this.#runtime.randomBytes(Math.min(chunkBytesMax, sizeBytes));
     const file = await this.#disk.open(path, "write");
     try {
       for (let at = 0; at < sizeBytes; at += chunk.length) {
+        if (this.#isClosed) return false;
         chunk.writeUInt32BE(at);
         await file.write(chunk.subarray(0, sizeBytes - at), at);
       }
