@@ -1,5 +1,6 @@
 /** An application process with a near cache. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { usefulHits } from "../../build/library/near-admission.js";
 import { createCache } from "../../dist/index.js";
 import { serve } from "../support/serve.mjs";
 
@@ -23,7 +24,7 @@ serve({
       await cache.get(key);
     }
     // With fewer hits, the key would count as written too often.
-    for (let i = 0; i < 8; i++) cache.peek(key);
+    for (let i = 0; i < 2 * usefulHits; i++) cache.peek(key);
   },
   async readMany(keys) {
     for (const key of keys) await cache.get(key);
