@@ -71,7 +71,7 @@ export async function run({ rounds }) {
     add("planning a join", "ms", took.planMs, size.planMsMax);
     add("partition map: encode", "ms", took.encodeMs);
     add("partition map: decode", "ms", took.decodeMs);
-    add("partition map: size", "kB", took.tableBytes / 1e3);
+    add("partition map: size", "kB", took.mapBytes / 1e3);
     add("map delta of a join: decode and apply", "ms", took.applyMs, size.applyMsMax);
     add("map delta of a join: size", "kB", took.changeBytes / 1e3);
   }

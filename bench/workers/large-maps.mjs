@@ -78,6 +78,6 @@ serve({
     }
     // The first round runs code that hasn't been compiled.
     const medians = Object.entries(times).map(([name, [, ...all]]) => [name, median(all)]);
-    return { ...Object.fromEntries(medians), tableBytes: bytes.length, changeBytes: changeBytes.length };
+    return { ...Object.fromEntries(medians), mapBytes: bytes.length, changeBytes: changeBytes.length };
   },
 });
