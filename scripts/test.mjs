@@ -73,10 +73,11 @@ async function quickTier() {
 
 /** @returns {Promise<TestResult[]>} */
 async function fullTier() {
-  // Simulations run on a virtual clock, so they can use the CPU time that real clusters leave idle.
+  const system = await runProjects(["system", "optional"], { workers: 3 });
+  // Simulations run on a virtual clock, so they can use the CPU time that the remaining projects leave idle.
   const simulations = runProjects(["simulation"], { workers: 1, background: true });
   return [
-    ...(await runProjects(["system", "optional"], { workers: 3 })),
+    ...system,
     ...(await runProjects(["exclusive"], { workers: 1 })),
     ...(await runProjects(["scenarios"], { workers: 3 })),
     ...(await runProjects(["edges"], { workers: 2 })),

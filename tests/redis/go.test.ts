@@ -12,7 +12,10 @@ const cwd = pathOf("tests/redis/go");
 let subject: RedisSubject;
 
 beforeAllWith(["go"], async () => {
-  await runTool("go", ["build", "-o", program, "."], { cwd });
+  // Compiling takes far longer than the tests, so skip optimization and debug information.
+  await runTool("go", ["build", "-gcflags=all=-N -l -dwarf=false", "-ldflags=-s -w", "-o", program, "."], {
+    cwd,
+  });
   subject = await startRedisSubject();
 });
 afterAll(() => subject?.end());
