@@ -53,5 +53,5 @@ test("bench lists the benchmarks when none is named, and rejects an unknown one"
   expect(listed.stdout).toContain("routed-rpc");
   const refused = await bench("nope");
   expect(refused.code).toBe(2);
-  expect(refused.stderr).toContain('no benchmark "nope"');
+  expect(refused.stderr).toContain('unknown benchmark "nope"');
 });
