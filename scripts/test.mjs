@@ -14,6 +14,12 @@ const tier = process.argv[2] === "--full" ? "full" : "quick";
 const vitestArgs = process.argv.slice(tier === "full" ? 3 : 2);
 
 /**
+ * Node.js 20 parses extra CA certificates at startup, which can take 200 ms, and the tests start thousands of
+ * processes. Only downloads need the certificates: see `tests/support/download-env.ts`.
+ */
+const { NODE_EXTRA_CA_CERTS: extraCertificates, ...inheritedEnv } = process.env;
+
+/**
  * @param {string} heading
  * @param {string[]} args A script and its arguments.
  * @param {{ env?: NodeJS.ProcessEnv, background?: boolean }} [options] `background`: at the lowest CPU priority.
@@ -24,7 +30,7 @@ async function run(heading, args, { env, background } = {}) {
   const child = spawn(process.execPath, args, {
     cwd: root,
     stdio: "inherit",
-    env: { ...process.env, ...env },
+    env: { ...inheritedEnv, TEST_DOWNLOAD_CA_CERTS: extraCertificates, ...env },
   });
   if (background && child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_LOW);
   const [code] = await once(child, "exit");

@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { downloadEnv } from "./download-env.ts";
 
 const folder = fileURLToPath(new URL("../../.artefacts/node-versions/", import.meta.url));
 const fetchMsMax = 240_000;
@@ -24,6 +25,7 @@ export async function nodeBinary(major: number): Promise<string> {
   // Fetch the package for this OS and CPU directly. Going through the `node` package takes twice as long.
   const name = `node-${process.platform}-${process.arch}@${major}`;
   const packed = await run("npm", ["pack", "--silent", "--pack-destination", fresh, name], {
+    env: downloadEnv,
     timeout: fetchMsMax,
   });
   await run("tar", ["-xzf", join(fresh, packed.stdout.trim()), "-C", fresh, "package/bin/node"], {

@@ -4,6 +4,7 @@ import { cpSync, existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { downloadEnv } from "./download-env.ts";
 
 export const root: string = fileURLToPath(new URL("../..", import.meta.url));
 
@@ -17,7 +18,12 @@ export function installProject(source: string, name: string, flags: readonly str
     return existsSync(manifest) && JSON.parse(readFileSync(manifest, "utf8")).version === version;
   });
   const quietly = ["--no-package-lock", "--no-audit", "--no-fund", "--loglevel", "error"];
-  if (!isInstalled) execFileSync("npm", ["install", ...quietly, ...flags], { cwd: folder, stdio: "inherit" });
+  if (!isInstalled)
+    execFileSync("npm", ["install", ...quietly, ...flags], {
+      cwd: folder,
+      env: downloadEnv,
+      stdio: "inherit",
+    });
   return folder;
 }
 

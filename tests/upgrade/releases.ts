@@ -4,6 +4,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { About } from "../../src/config/release.ts";
+import { downloadEnv } from "../support/download-env.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
@@ -16,7 +17,11 @@ export const releases = [
 /** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */
 export function folderOf(commit: string): string {
   const script = join(root, "scripts", "revision.mjs");
-  return execFileSync(process.execPath, [script, commit], { encoding: "utf8", stdio: "pipe" }).trim();
+  return execFileSync(process.execPath, [script, commit], {
+    encoding: "utf8",
+    env: downloadEnv,
+    stdio: "pipe",
+  }).trim();
 }
 
 /** The `ringcache` command of that commit. */
