@@ -199,6 +199,8 @@ test("two servers share pages, data and revalidations, and data survives a new d
   const before = await Promise.all(paths.map((path) => one.get(path)));
   await one.stop();
   const third = await serve(deploy("second"));
+  // A busy machine may answer the first requests before it has joined the cluster.
+  await onceCached(() => third.get("/load/0?tag=fetch-joined"));
   expect(await third.get("/data")).toBe(before[1]);
   // Pages aren't shared across builds, because they refer to their build's files.
   expect(await third.get("/page")).not.toBe(before[2]);

@@ -76,7 +76,7 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
     ],
     ...["0 GET a", "1 PEXPIRE a 30", "~ 0 5", "0 GET b", "0 CLIENT TRACKING OFF", "1 SET b 5", "0 GET b"],
   ],
-  "expiry invalidates a key": ["0 HELLO 3", "0 CLIENT TRACKING ON", "1 SET a 1 PX 60", "0 GET a", "~ 0 1"],
+  "expiry invalidates a key": ["0 HELLO 3", "0 CLIENT TRACKING ON", "1 SET a 1 PX 1000", "0 GET a", "~ 0 1"],
   "reads and writes in a transaction are tracked": [
     ...["0 HELLO 3", "0 CLIENT TRACKING ON", "1 SET {a}1 1", "0 MULTI", "0 GET {a}1", "0 EXEC"],
     ...["1 MULTI", "1 SET {a}1 2", "1 EXEC", "~ 0 1"],
@@ -173,6 +173,25 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
+/**
+ * Sends a SET or MSET and waits until the server at `port` has seen the changes. They arrive after the reply, so a
+ * read in between could receive an invalidation that Redis wouldn't send.
+ */
+async function writeAndPropagate(writer: Client, args: readonly string[], port: number): Promise<void> {
+  const observer = new Client(port);
+  await observer.ask("HELLO", "3");
+  await observer.ask("CLIENT", "TRACKING", "ON", "BCAST");
+  if ((await writer.ask(...args)).text === "QUEUED") return;
+  const keys = args[0] === "SET" ? [args[1]] : args.filter((_, i) => i % 2 === 1);
+  const changed = () =>
+    observer.frames.filter(isPush).flatMap(({ elements }) => elements![1]!.elements ?? []);
+  await until(
+    () => keys.every((key) => changed().some(({ text }) => text === key)),
+    `${args.join(" ")} has propagated`,
+  );
+  await observer.ask("CLIENT", "TRACKING", "OFF");
+}
+
 /** Runs the steps, and returns each client's replies and invalidations. */
 async function play(ports: readonly number[], steps: readonly string[]): Promise<unknown> {
   const players = ports.map((port) => new Client(port));
@@ -188,6 +207,8 @@ async function play(ports: readonly number[], steps: readonly string[]): Promise
         () => reported() >= count,
         `client ${of} receives ${count} invalidations: ${steps.join(", ")}`,
       );
+    } else if (rest[0] === "SET" || rest[0] === "MSET") {
+      await writeAndPropagate(players[Number(who)]!, rest, ports[0]!);
     } else
       await players[Number(who)]!.ask(
         ...rest.map((word) => word.replace(/^ID(\d)$/, (_, i) => ids[Number(i)]!)),
