@@ -59,13 +59,15 @@ export const programs = {
   chromium: {
     variable: "CHROMIUM",
     aliases: [
+      "chromium-headless-shell",
       "chromium-browser",
       "google-chrome-stable",
       "google-chrome",
       "/Applications/Chromium.app/Contents/MacOS/Chromium",
       "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
     ],
-    apt: ["chromium", "fonts-liberation"],
+    // The full browser renders its own user interface for every test, even in headless mode.
+    apt: ["chromium-headless-shell", "fonts-liberation"],
     brew: ["--cask", "chromium"],
   },
   helm: { variable: "HELM", conda: "kubernetes-helm", brew: ["helm"] },
