@@ -65,7 +65,7 @@ export interface About {
   readonly refused?: readonly number[];
 }
 
-export const thisRelease: About = { release: "0.4.0", protocols: [2, 4], level: 4 };
+export const thisRelease: About = { release: "0.5.0", protocols: [2, 4], level: 5 };
 
 /** Assumed for releases before 0.2.0, which advertise no metadata. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };

@@ -1,7 +1,8 @@
-/** The types, options and members exported by 0.1.0 to 0.3.0. The type check fails when one disappears. Only add to this list. */
+/** The types, options and members exported by 0.1.0 to 0.4.0. The type check fails when one disappears. Only add to this list. */
 
 import type * as keyv from "../../src/adapters/keyv.ts";
 import type * as next from "../../src/adapters/next.ts";
+import type * as session from "../../src/adapters/session.ts";
 import type * as undici from "../../src/adapters/undici.ts";
 import type * as unstorage from "../../src/adapters/unstorage.ts";
 import type * as main from "../../src/index.ts";
@@ -458,4 +459,24 @@ export type Released = [
   Pick<main.LoadOptions, "forceFresh" | "onError">,
   Pick<main.ErrorContext, "key" | "namespace" | "reason">,
   main.ErrorHandler,
+  Pick<main.Cache<unknown>, "whenJoined" | "bindToProcess" | "rateLimit">,
+  Pick<main.CacheNode, "runtimeConfig" | "tryRead" | "namespaceUsage" | "clusterWarnings">,
+  Pick<main.CreateCacheOptions<unknown>, "join" | "noEvict">,
+  Pick<ring.MemberOptions, "coordination">,
+  Pick<main.BindOptions, "reportReady">,
+  Pick<main.DefaultOptions, "rethrow">,
+  Pick<main.NamespacePolicy, "near" | "evict" | "failFast">,
+  Pick<main.NamespaceOptions<unknown>, keyof main.NamespacePolicy>,
+  Pick<main.RateLimit, "allowed" | "remaining" | "resetAt">,
+  Pick<main.RateLimitOptions, "limit" | "window" | "signal" | "timeout">,
+  Pick<main.NodeSnapshot, "warnings" | "certificatesRemainingMs" | "reads" | "exemptBytes">,
+  Pick<main.StatusReport, "redis_port" | "eviction" | "awaited_disks">,
+  main.Inferred<unknown, string>,
+  main.Pairs<unknown>,
+  keyv.KeyvRingcacheOptions,
+  Pick<session.SessionStoreOptions, "namespace" | "ttl" | "evict">,
+  Pick<
+    session.RingcacheSessionStore,
+    "get" | "set" | "touch" | "destroy" | "all" | "length" | "clear" | "regenerate" | "load" | "createSession"
+  >,
 ];

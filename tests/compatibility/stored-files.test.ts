@@ -1,10 +1,11 @@
-/** Files written by each release that has persistence. `tests/upgrade/fixtures.upgrade.ts` records them. */
+/** Files written by each release that has persistence. `tests/upgrade/fixtures.upgrade.ts` explains how to record them. */
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { releases } from "../upgrade/releases.ts";
 import { checkout, connect, ringcache, startDev } from "./dev-cluster.ts";
+import { expectClusters, extract } from "./stored-cluster.ts";
 import { decompressData, expectEntries, password } from "./stored-files.ts";
 
 describe.each(releases.filter(({ level }) => level >= 2))("files of $version", ({ version }) => {
@@ -50,3 +51,13 @@ describe.each(releases.filter(({ level }) => level >= 2))("files of $version", (
     await expect(redis.auth("ops", "wrong")).rejects.toThrow(/^WRONGPASS/);
   });
 });
+
+test.each(releases.filter(({ level }) => level >= 4))(
+  "clusters resume from a coordination folder of $version",
+  async ({ version, level }) => {
+    const files = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
+    onTestFinished(() => rmSync(files, { recursive: true, force: true }));
+    extract(new URL(`fixtures/${version}/clusters.json.gz`, import.meta.url), files);
+    await expectClusters(level, join(files, "coordination"), files);
+  },
+);

@@ -12,6 +12,7 @@ export const releases = [
   { version: "0.1.0", level: 1, commit: "57dd5e7" },
   { version: "0.2.0", level: 2, commit: "c123569" },
   { version: "0.3.0", level: 3, commit: "21b0d42" },
+  { version: "0.4.0", level: 4, commit: "d10a94fb" },
 ] as const;
 
 /** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */
@@ -34,7 +35,7 @@ export function fakeRelease(about: About): string {
   const folder = join(root, ".artefacts", "upgrade", about.release, "dist");
   cpSync(join(root, "dist"), folder, { recursive: true });
   const said = /(?<=\bconst thisRelease = )\{.*?\}(?=;)/s;
-  const files = readdirSync(join(folder, "chunks")).map((name) => join(folder, "chunks", name));
+  const files = readdirSync(join(folder, "cli")).map((name) => join(folder, "cli", name));
   const file = files.find((one) => said.test(readFileSync(one, "utf8")));
   if (file === undefined) throw new Error("no file in the build contains the release version");
   writeFileSync(file, readFileSync(file, "utf8").replace(said, JSON.stringify(about)));

@@ -1,9 +1,9 @@
-# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.4.0
+# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.5.0
 #
 # Pods need users to serve remote clients. Run `ringcache user add app write --users users` for each, then
 # `kubectl create secret generic ringcache-users --from-file=users`.
 
-# Built from deploy/Dockerfile.
+# Built from deploy/Dockerfile. The chart that is attached to a release names that release's published image.
 image: ringcache:latest
 # Kubernetes would always pull a `latest` tag, and ignore an image that was built or loaded on the machine.
 imagePullPolicy: IfNotPresent

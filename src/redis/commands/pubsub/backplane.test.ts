@@ -154,7 +154,7 @@ test("a slow store channel is not overtaken when the feature level rises, and no
   await old.cache.drain();
   await old.cache.leave();
   const { ring } = from.cache;
-  await expect.poll(() => ring.call(ring.coordinator, finishUpgradeMethod)).toBe(4);
+  await expect.poll(() => ring.call(ring.coordinator, finishUpgradeMethod)).toBe(thisRelease.level);
   await expect.poll(() => clients.connect(from.port).publish("news", "")).toBe(2);
   await stream.advance(100);
   await expectReceived(subscribers, await stream.stop());
