@@ -1,6 +1,6 @@
 /**
- * From the modules in `build` to the package in `dist`: one file for each thing that can be imported or run, and chunks that they share. A start
- * that opened each module and those of the dependencies by itself took twice as long.
+ * Bundles the modules in `build` into the package in `dist`: the library as ES modules and as CommonJS, and the command.
+ * Loading each module and dependency from its own file would double the startup time.
  */
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { deflateSync } from "node:zlib";
 import { defineConfig } from "rolldown";
 import { declarations } from "./scripts/bundle/declarations.mjs";
-import { functionScope } from "./scripts/bundle/function-scope.mjs";
+import { commonJsScope, functionScope } from "./scripts/bundle/function-scope.mjs";
 import { luaBinary } from "./scripts/bundle/lua-binary.mjs";
 import { pgClientOnly } from "./scripts/bundle/pg-client-only.mjs";
 import { threadProgram } from "./scripts/bundle/script-thread.mjs";
@@ -20,7 +20,6 @@ const moduleName = (file) => file.replace(/^(\.\/)?dist\//, "").replace(/\.js$/,
 const libraryEntries = Object.values(manifest.exports)
   .flatMap((entry) => entry.default?.default ?? [])
   .map(moduleName);
-const entries = [...libraryEntries, ...Object.values(manifest.bin).map(moduleName)];
 
 /** prom-client can add traces to its metrics, and loads OpenTelemetry's API for it at once. Here it isn't asked to. */
 const withoutExemplars = {
@@ -28,6 +27,17 @@ const withoutExemplars = {
   resolveId: (id, importer) =>
     id === "@opentelemetry/api" && importer?.includes("prom-client") ? "\0no-api" : undefined,
   load: (id) => (id === "\0no-api" ? "export {}" : undefined),
+};
+
+/** The `redis` package adds the commands of Redis's modules to its client, which `import` and `export` don't use. */
+const redisClientOnly = {
+  name: "redis-client-only",
+  resolveId: {
+    filter: { id: /^redis$/ },
+    async handler(id, importer) {
+      return this.resolve("@redis/client", (await this.resolve(id, importer)).id);
+    },
+  },
 };
 
 /**
@@ -107,61 +117,91 @@ function closureOf(name, context) {
 }
 
 /**
- * Each file takes a start half a millisecond to find, read and link. So what every command needs is in one or two, and what only nodes need in a few more. What else commands and
- * adapters share that run no node is left to the bundler, so that they load no more than they use.
+ * Each file adds about a millisecond to a start, so the library loads two: the ring, and the rest of the cache. The bundler
+ * places what only adapters and lazily loaded store clients need.
  */
-function chunkOf(id, context) {
+function libraryChunkOf(id, context) {
+  // A chunk that contained an entry point would add its internal exports to the public ones.
+  if (context.getModuleInfo(id).isEntry) return null;
+  if (closureOf("ring/index", context).has(id)) return "ring";
+  return closureOf("index", context).has(id) ? "cache" : null;
+}
+
+/** Commands that run no node share small chunks, which the bundler chooses, so that they load only what they use. */
+function commandChunkOf(id, context) {
   const isIn = (name) => closureOf(name, context).has(id);
-  if (isIn("cli/run")) return isIn("index") ? "base" : "command-line";
+  if (isIn("cli/run")) return "run";
   const { dynamicallyImportedIds } = context.getModuleInfo(moduleAt("cli/run"));
   const commands = dynamicallyImportedIds.map((command) => `cli/commands/${basename(command, ".js")}`);
   const runsNode = (name) => closureOf(name, context).has(moduleAt("ring/ring"));
-  const light = [...entries, ...commands].filter((name) => !runsNode(name));
-  if (light.some(isIn)) return null;
-  if (isIn("ring/index")) return "ring";
-  if (isIn("cli/commands/start")) return isIn("index") ? "node" : "start-up";
-  return isIn("redis/server/server") ? "redis-door" : null;
+  if (commands.filter((name) => !runsNode(name)).some(isIn)) return null;
+  if (isIn("cli/commands/start")) return "node";
+  return isIn("redis/server/server") ? "redis-server" : null;
 }
+
+/** @param {(id: string, context: unknown) => string | null} chunkOf */
+const splitBy = (chunkOf) => ({
+  includeDependenciesRecursively: false,
+  groups: [{ name: chunkOf, debugName: chunkOf.name }],
+});
 
 /** @param {string[]} names */
 const inputOf = (names) => Object.fromEntries(names.map((name) => [name, `build/${name}.js`]));
 
 const common = defineConfig({
   platform: "node",
+  experimental: { attachDebugInfo: "none" },
   preserveEntrySignatures: "allow-extension",
   external: (id, importer) => id === "@opentelemetry/api" && !importer?.includes("prom-client"),
 });
 
+/** Documentation comments are a fifth of the code, and V8 would scan them at every start. */
+const comments = { jsdoc: false };
+const commonPlugins = [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii];
+const startupPlugins = [onlyWhatIsUsed, constantClasses, requireAnywhere];
+
 const esm = defineConfig({
   ...common,
-  input: inputOf(entries),
+  input: inputOf(libraryEntries),
+  plugins: [...commonPlugins, ...startupPlugins, functionScope, declarations(libraryEntries)],
+  output: {
+    dir: "dist",
+    format: "esm",
+    comments,
+    entryFileNames: "[name].js",
+    chunkFileNames: "chunks/[name].js",
+    codeSplitting: splitBy(libraryChunkOf),
+    minifyInternalExports: false,
+  },
+});
+
+/** The executable, which loads {@link command} through the compile cache. */
+const executable = defineConfig({
+  ...common,
+  input: inputOf(Object.values(manifest.bin).map(moduleName)),
+  plugins: [onlyWhatIsUsed],
+  output: { dir: "dist", format: "esm", comments },
+});
+
+const command = defineConfig({
+  ...common,
+  input: { run: "build/cli/run.js" },
   plugins: [
+    ...commonPlugins,
+    ...startupPlugins,
+    redisClientOnly,
     embeddedLua,
     embeddedThread,
-    onlyWhatIsUsed,
-    constantClasses,
-    withoutExemplars,
-    pgClientOnly,
-    requireAnywhere,
-    functionScope,
-    withoutMutants,
-    onlyAscii,
+    commonJsScope,
     thirdParty,
-    declarations(libraryEntries),
   ],
   output: {
     dir: "dist",
     format: "esm",
-    entryFileNames: "[name].js",
-    chunkFileNames: ({ name }) => `${name === "pages" ? "dashboard" : "chunks"}/[name].js`,
-    // It finds the files of the page beside itself.
-    codeSplitting: {
-      includeDependenciesRecursively: false,
-      groups: [
-        { name: "pages", test: /build.dashboard.pages\.js$/, priority: 1 },
-        { name: chunkOf, debugName: "by program", test: /(?<!build.cli.main\.js)$/ },
-      ],
-    },
+    comments,
+    entryFileNames: "cli/[name].cjs",
+    chunkFileNames: "cli/[name].cjs",
+    codeSplitting: splitBy(commandChunkOf),
     minifyInternalExports: false,
   },
 });
@@ -173,10 +213,11 @@ const esm = defineConfig({
 const commonjs = defineConfig({
   ...common,
   input: inputOf(libraryEntries),
-  plugins: [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii],
+  plugins: commonPlugins,
   output: {
     dir: "dist",
     format: "cjs",
+    comments,
     strict: true,
     exports: "named",
     entryFileNames: "[name].cjs",
@@ -186,4 +227,4 @@ const commonjs = defineConfig({
   },
 });
 
-export default [esm, commonjs];
+export default [esm, commonjs, executable, command];

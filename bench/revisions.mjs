@@ -4,7 +4,8 @@
  * 100-byte values), the HTTP server by 64 connections, and calls between nodes by each revision's own
  * `routed-rpc` worker.
  *
- * Reports throughput and operations per CPU second over all nodes. A ratio below 1 is a regression.
+ * Reports throughput and operations per CPU second over all nodes. A ratio below 1 is a regression. `start` reports
+ * CPU time instead, so there a ratio above 1 is. It needs a base of 0.4.0 or later.
  */
 import { join } from "node:path";
 import { buildRevision } from "../scripts/revision.mjs";
@@ -13,6 +14,7 @@ import { benchmark } from "./redis.mjs";
 import { compare, measure } from "./support/compare.mjs";
 import { startNats, startServer, startWorker } from "./support/processes.mjs";
 import { settled } from "./support/settle.mjs";
+import { startCases, startCpuMs } from "./support/start-cost.mjs";
 
 const target = 0.95;
 
@@ -20,7 +22,7 @@ export async function run(plan) {
   const nats = await startNats();
   const folders = { subject: root, baseline: buildRevision(plan.base) };
   const results = [];
-  for (const part of [local, replicated, http, routed])
+  for (const part of [start, local, replicated, http, routed].filter(({ name }) => plan.only.test(name)))
     results.push(...(await part(plan, nats.url, folders)));
   return results;
 }
@@ -43,6 +45,24 @@ async function ratios(name, subjects, plan) {
       ...{ field: "perCpuSecond", subject, baseline, target },
     }),
   ];
+}
+
+async function start({ rounds }, _nats, folders) {
+  const results = [];
+  for (const [name, argsOf] of Object.entries(startCases)) {
+    const measured = { subject: [], baseline: [] };
+    // The first start fills the compile cache.
+    await both(folders, (folder) => startCpuMs(argsOf, folder));
+    for (let round = 0; round < rounds; round++)
+      await both(folders, async (folder, side) =>
+        measured[side].push({ ms: await startCpuMs(argsOf, folder) }),
+      );
+    const bound = { target: 1.05, atMost: true };
+    results.push(
+      compare({ name: `start of ${name}: CPU time`, unit: "ms", field: "ms", ...measured, ...bound }),
+    );
+  }
+  return results;
 }
 
 /** Starts a separate cluster and waits until it is stable. */

@@ -199,6 +199,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push("src/coordination/credential-file.ts");
   // It runs before any command.
   prepared.push("src/cli/args/env-file.ts");
+  // A failure to use the cache is handled, and a chunk that can't be read fails its import.
+  prepared.push("src/cli/compile-cache.ts");
   // They run in a process of their own, not in a node.
   prepared.push(
     "src/cli/client/password.ts",

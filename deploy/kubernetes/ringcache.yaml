@@ -153,7 +153,7 @@ spec:
             - { name: peers, containerPort: 7400 }
           volumeMounts:
             - { name: data, mountPath: /data }
-            # For the Node.js compile cache.
+            # For the compile cache.
             - { name: tmp, mountPath: /tmp }
             # Mounted as a directory, so that updates to the Secret reach running nodes.
             - { name: users, mountPath: /etc/ringcache, readOnly: true }

@@ -20,12 +20,12 @@ Emscripten, Copyright (c) 2010-2014 Emscripten authors
 
 /** The packages of node-redis have no licence file. */
 const redisNotice = `
-This package and the @redis packages are under the MIT terms that are printed elsewhere in this file:
+This package is under the MIT terms that are printed elsewhere in this file:
 Copyright (c) 2022-2023, Redis, inc.
 `;
 
 /** @type {Record<string, string>} */
-const notices = { [luaPackage]: luaNotice, redis: redisNotice };
+const notices = { [luaPackage]: luaNotice, "@redis/client": redisNotice };
 
 /**
  * Emits `LICENCES.txt` and a CycloneDX SBOM, `sbom.cdx.json`.

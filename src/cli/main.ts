@@ -3,8 +3,9 @@
  * The entry point of `ringcache`. It installs signal handlers before loading anything else, because process 1
  * of a container ignores signals that it has no handler for.
  */
-import module from "node:module";
 import { constants } from "node:os";
+import { fileURLToPath } from "node:url";
+import { CompileCache } from "./compile-cache.ts";
 import { holdReloadSignals } from "./node/reload-signals.ts";
 
 const signals = ["SIGINT", "SIGTERM"] as const;
@@ -20,8 +21,11 @@ function end(name: (typeof signals)[number]): void {
 
 for (const name of signals) process.on(name, end);
 const releaseReloadSignals = holdReloadSignals();
-// Caches compiled code in the system's temporary folder for the next start. Available since Node 22.8.
-(module as { enableCompileCache?: () => unknown }).enableCompileCache?.();
-const { run } = await import("./run.ts");
+const cache = new CompileCache(process.env);
+const { run } = cache.load(fileURLToPath(new URL("run.cjs", import.meta.url))) as typeof import("./run.ts");
+const code = await run(process.argv.slice(2), process, undefined, {
+  beforeClientCommand: releaseReloadSignals,
+  warmedUp: () => cache.save(),
+});
 // All output has been written by now, and no handle that could keep the process alive is still needed.
-process.exit(await run(process.argv.slice(2), process, undefined, releaseReloadSignals));
+process.exit(code);

@@ -41,7 +41,11 @@ async function withPassword(user: string, terminal: Terminal): Promise<string> {
 }
 
 /** Commands are imported on demand: `get` needs neither a coordination store nor the logger. */
-async function load(line: CommandLine, terminal: Terminal): Promise<() => Promise<number>> {
+async function load(
+  line: CommandLine,
+  terminal: Terminal,
+  started: () => void,
+): Promise<() => Promise<number>> {
   const { command, operands, values, flags } = line;
   const files = optionFiles(line, terminal.env);
   const output = { out: writerTo(terminal.stdout), err: writerTo(terminal.stderr) };
@@ -60,15 +64,15 @@ async function load(line: CommandLine, terminal: Terminal): Promise<() => Promis
   const commands: Record<CommandName, () => Promise<() => Promise<number>>> = {
     start: async () => {
       const { start } = await import("./commands/start.ts");
-      return () => start(values, files, systemRuntime);
+      return () => start(values, files, systemRuntime, started);
     },
     dev: async () => {
       const { dev } = await import("./commands/dev.ts");
-      return () => dev(values, files, systemRuntime);
+      return () => dev(values, files, systemRuntime, started);
     },
     dashboard: async () => {
       const { dashboard } = await import("./commands/dashboard.ts");
-      return () => dashboard(values, files, systemRuntime, flags.has("node"));
+      return () => dashboard(values, files, systemRuntime, started, flags.has("node"));
     },
     status: async () => client((await import("./commands/status.ts")).status),
     top: async () => client((await import("./commands/status.ts")).status),
@@ -124,12 +128,18 @@ function isBareInvocation(args: readonly string[], { env, stdin, stdout }: Termi
 
 const nodeCommands: readonly CommandName[] = ["start", "dev", "dashboard"];
 
-/** `beforeClientCommand` is called before a command that doesn't start a node. */
+export interface RunHooks {
+  /** Called before a command that doesn't start a node. */
+  beforeClientCommand?(): void;
+  /** Called when the code that a start needs has run: once a node serves, or after any other command. */
+  warmedUp?(): void;
+}
+
 export async function run(
   args: readonly string[],
   terminal: Terminal,
   printError: (line: string) => void = writeToStderr,
-  beforeClientCommand: () => void = () => {},
+  { beforeClientCommand = () => {}, warmedUp = () => {} }: RunHooks = {},
 ): Promise<number> {
   try {
     const { corrections, warnings } = readEnvFiles(terminal.execArgv ?? [], terminal.env);
@@ -142,12 +152,15 @@ export async function run(
     }
     const request = parse(args, withFiles(terminal.env));
     if (request.kind === "run") {
-      if (!nodeCommands.includes(request.command)) beforeClientCommand();
+      const isClientCommand = !nodeCommands.includes(request.command);
+      if (isClientCommand) beforeClientCommand();
       if (request.title !== undefined) process.title = request.title;
       for (const warning of inputWarnings(request.values, terminal.env))
         printError(`ringcache: warning: ${warning}\n`);
-      const command = await load(request, terminal);
-      return await command();
+      const command = await load(request, terminal, warmedUp);
+      const code = await command();
+      if (isClientCommand) warmedUp();
+      return code;
     }
     await writerTo(terminal.stdout)(
       request.kind === "version"

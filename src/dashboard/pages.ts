@@ -1,18 +1,11 @@
-/**
- * The dashboard's static files, read shortly after startup and served from memory. The build copies them and
- * their libraries next to this module.
- */
+/** The dashboard's static files, read at the first request and then served from memory. */
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { extname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
-import type { Runtime } from "../base/runtime.ts";
 
-/**
- * Reading is delayed to keep startup fast, but not until the first request, when file descriptors may be
- * exhausted.
- */
-const readAfterMs = 5_000;
+/** This module is bundled into `dist/cli`, and the build copies the page and its libraries to `dist/dashboard`. */
+const pageFolder = new URL("../dashboard/page/", import.meta.url);
 
 const types: Readonly<Record<string, string>> = {
   ".html": "text/html; charset=utf-8",
@@ -29,24 +22,19 @@ interface Page {
 }
 
 /** Looks up files by URL path: the HTML page is at `/`, and its assets are under `/dashboard/`. */
-export function dashboardPages(runtime: Runtime): { get(path: string): Page | undefined } {
+export function dashboardPages(folder: URL = pageFolder): { get(path: string): Page | undefined } {
   let pages: ReadonlyMap<string, Page> | undefined;
-  const get = (path: string): Page | undefined => {
-    pages ??= readPages();
-    return pages.get(path);
+  return {
+    get(path) {
+      if (path !== "/" && !path.startsWith("/dashboard/")) return undefined;
+      // If reading fails, for example for lack of file descriptors, the next request tries again.
+      pages ??= readPages(fileURLToPath(folder));
+      return pages.get(path);
+    },
   };
-  runtime.after(readAfterMs, () => {
-    try {
-      get("/");
-    } catch {
-      // The next request tries again.
-    }
-  });
-  return { get };
 }
 
-function readPages(): ReadonlyMap<string, Page> {
-  const folder = fileURLToPath(new URL("page/", import.meta.url));
+function readPages(folder: string): ReadonlyMap<string, Page> {
   const pages = new Map<string, Page>();
   for (const entry of readdirSync(folder, { withFileTypes: true, recursive: true })) {
     const file = join(entry.parentPath, entry.name);

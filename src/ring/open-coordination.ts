@@ -4,7 +4,7 @@ import type { Runtime } from "../base/runtime.ts";
 import type { StoreAddress } from "../coordination/address.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import { FolderCoordination } from "../coordination/folder/folder.ts";
-import { connectNats, type NatsOptions } from "../coordination/nats/nats.ts";
+import type { NatsOptions } from "../coordination/nats/nats.ts";
 import { parseNatsUrls } from "../coordination/nats/url.ts";
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import { isExposed } from "../net/addresses.ts";
@@ -36,6 +36,7 @@ export async function connectStore(
     const { connectPostgres } = await import("../coordination/postgres/postgres.ts");
     return await connectPostgres({ url: address.url, currentUrl, runtime, log, failed });
   }
+  const { connectNats } = await import("../coordination/nats/nats.ts");
   return await connectNats({ ...nats, url: address.url, currentUrl, runtime, log, failed });
 }
 

@@ -7,6 +7,7 @@ import { CacheNode } from "../../src/cache/node.ts";
 import type { ClusterReport } from "../../src/cache/reports/report.ts";
 import { defaultNodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
+import { dashboardPages } from "../../src/dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../src/http/server.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
@@ -63,16 +64,14 @@ beforeAll(async () => {
     members.every((member) => member.partitions >= Math.floor(partitions / count)) &&
     unsettled_partitions === 0;
   await eventually(async () => service.status(), isWhole, "every node owns its share of partitions", 240_000);
-  // Imported from dist, because the build copies the page's libraries there.
-  const built = new URL("../../dist/dashboard/pages.js", import.meta.url).href;
-  const { dashboardPages }: typeof import("../../src/dashboard/pages.ts") = await import(built);
   http = await startHttp({
     host: "127.0.0.1",
     port: 0,
     service,
     log: silentLog,
     runtime,
-    pages: dashboardPages(runtime),
+    // The build copies the page's libraries there.
+    pages: dashboardPages(new URL("../../dist/dashboard/page/", import.meta.url)),
   });
   url = `http://127.0.0.1:${http.port}`;
   load = setInterval(work, 500);

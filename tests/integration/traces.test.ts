@@ -103,7 +103,7 @@ test("without an OpenTelemetry setup, ringcache works and imports no OpenTelemet
     await one.http.set(key, "v");
     expect((await one.http.get(key)).body).toMatchObject({ value: "v" });
     const imports = readFileSync(importsFile, "utf8").split("\n");
-    const own = imports.filter((line) => /\/dist\/.*\.js$/.test(line));
+    const own = imports.filter((line) => /\/dist\/.*\.c?js$/.test(line));
     // Check that the import log works: built-in modules are certain to be imported.
     expect(own.some((line) => line.startsWith("node:"))).toBe(true);
     expect(own.filter((line) => line.includes("opentelemetry"))).toEqual([]);

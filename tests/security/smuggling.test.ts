@@ -11,12 +11,13 @@ import { RawClient, rawRequest } from "../support/raw-http.ts";
 import { StoreService } from "../support/store-service.ts";
 
 const service = new StoreService(systemRuntime);
+const builtPage = new URL("../../dist/dashboard/page/", import.meta.url);
 let http: HttpApi;
 
 beforeAll(async () => {
   http = await startHttp({
     ...{ host: "127.0.0.1", port: 0, service, log: silentLog, runtime: systemRuntime },
-    ...{ pages: dashboardPages(systemRuntime), limits: { closeGraceMs: 0, lingerMs: 100 } },
+    ...{ pages: dashboardPages(builtPage), limits: { closeGraceMs: 0, lingerMs: 100 } },
   });
 });
 afterAll(() => http.close());

@@ -1,5 +1,6 @@
-/** Preload with `--import` to append every import to $IMPORTS_FILE, as `SPECIFIER by IMPORTER`. */
-import { register } from "node:module";
+/** Preload with `--import` to append every import and `require` to $IMPORTS_FILE, as `SPECIFIER by IMPORTER`. */
+import { appendFileSync } from "node:fs";
+import { Module, register } from "node:module";
 
 const hooks = `
   import { appendFileSync } from "node:fs";
@@ -9,3 +10,9 @@ const hooks = `
   }
 `;
 register(`data:text/javascript,${encodeURIComponent(hooks)}`);
+
+const { require } = Module.prototype;
+Module.prototype.require = function (specifier) {
+  appendFileSync(process.env.IMPORTS_FILE, `${specifier} by ${this.filename}\n`);
+  return require.call(this, specifier);
+};

@@ -9,12 +9,13 @@ export function dashboard(
   values: Values,
   files: OptionFiles,
   runtime: Runtime,
+  started: () => void,
   isNamed: boolean,
 ): Promise<number> {
   // RINGCACHE_NODE is ignored, because where it is set, it names an existing node of the cluster.
   const node = isNamed ? values.node : `dashboard-${generateNodeId().slice(-40)}`;
   const cluster = `the cluster "${values.platform}"`;
-  return start({ ...values, node, role: "client" }, files, runtime, {
+  return start({ ...values, node, role: "client" }, files, runtime, started, {
     isInteractive: true,
     waitsFor: (step) =>
       step === "a member"

@@ -52,7 +52,12 @@ async function closeAll({ servers, nodes, store }: Opened): Promise<void> {
 }
 
 /** `ringcache dev`: a whole cluster in this process, for trying out and for development. */
-export async function dev(values: Values, files: OptionFiles, runtime: Runtime): Promise<number> {
+export async function dev(
+  values: Values,
+  files: OptionFiles,
+  runtime: Runtime,
+  started: () => void,
+): Promise<number> {
   const sink = new LogSink(1, runtime);
   const log = await createLog({ level: values["log-level"], format: values["log-format"], sink });
   for (const name of ["http", "redis", "redis-cluster"] as const) {
@@ -76,6 +81,7 @@ export async function dev(values: Values, files: OptionFiles, runtime: Runtime):
   }
   warnIfProtected(values, log);
   sink.write(gettingStartedText(nodes, values["tls-ca"], howToJoin(opened.store?.path, values.platform)));
+  started();
   fixHeapGrowth();
   await stop.requested;
   await stopWithin(runtime, log, closingMs, () => closeAll(opened));
@@ -98,7 +104,7 @@ async function startNodes(
   const open: (HttpApi | RedisServer)[] = [];
   const processMetrics = new ProcessExposition(runtime, { log: sink, servers: open });
   const endpoints: Endpoints[] = [];
-  const pages = dashboardPages(runtime);
+  const pages = dashboardPages();
   const tls = await openServerTls(values, runtime, log);
   if (tls !== undefined) reloads.push(tls.certificates);
   const clientsMax = clientsPerPort(values.nodes * (values.redis === undefined ? 1 : 2));

@@ -51,11 +51,15 @@ export interface Variation {
   serving?(url: string): string;
 }
 
-/** `ringcache start`: joins the cluster and serves until a signal, then hands everything over and leaves. */
+/**
+ * `ringcache start`: joins the cluster and serves until a signal, then hands everything over and leaves. Calls
+ * `started` once it serves.
+ */
 export async function start(
   values: Values,
   files: OptionFiles,
   runtime: Runtime,
+  started: () => void,
   variation: Variation = {},
 ): Promise<number> {
   const sink = new LogSink(1, runtime);
@@ -96,6 +100,7 @@ export async function start(
   warnIfProtected(values, log);
   if (variation.serving !== undefined) sink.write(variation.serving(`${schemeOf("http", values)}${http}/`));
   void running.ready.then(notifySupervisor);
+  started();
   fixHeapGrowth();
   limitGarbage(runtime, config, running.memoryLimitBytes);
   const by = await stop.requested;
@@ -170,7 +175,7 @@ async function startNode(
       isInsecure: allowsRemoteClients(values),
       hosts: values.host,
       limits: httpLimits(values["request-deadline"], clientsMax),
-      pages: dashboardPages(runtime),
+      pages: dashboardPages(),
       control: nodeControl(
         values,
         () => node,

@@ -30,7 +30,7 @@ const v8Collector: Collector = {
  * node then collects its whole heap more than ten times a second. A fixed growth factor, within the range that V8
  * chooses from, leaves those buffers to the much cheaper young collections.
  *
- * Call it once the node has started: a changed option invalidates the compile cache.
+ * Call it once the node has started and the compile cache is saved: a changed option invalidates cached bytecode.
  */
 export function fixHeapGrowth(): void {
   if (maySet(/--heap.growing.percent/)) setFlagsFromString("--heap-growing-percent=200");

@@ -7,8 +7,8 @@ import { type Runtime, sleep } from "../../base/runtime.ts";
 
 /**
  * prom-client is imported this long after startup, because it would take a tenth of the startup time. The
- * import can't wait for the first scrape: file descriptors may have run out by then, and Node doesn't retry a
- * failed import.
+ * import can't wait for the first scrape: file descriptors may have run out by then, or the package may have been
+ * replaced.
  */
 const loadAfterMs = 5_000;
 

@@ -137,7 +137,7 @@ spec:
             {{- if .Values.storage }}
             - { name: data, mountPath: /data }
             {{- end }}
-            # For the Node.js compile cache.
+            # For the compile cache.
             - { name: tmp, mountPath: /tmp }
             # Mounted as a directory, so that updates to the Secret reach running nodes.
             - { name: users, mountPath: /etc/ringcache, readOnly: true }
