@@ -1,4 +1,6 @@
-/** The projects of both test tiers. `scripts/test.mjs` says which tier runs which, and in what order. */
+/** The projects of the test tiers. `scripts/test.mjs` says which tier runs which, and in what order. */
+import { dirname, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 import { configDefaults, defineConfig, type Plugin, type TestUserConfig } from "vitest/config";
 import { bundleSimulator } from "./scripts/bundle-simulator.mjs";
 
@@ -10,12 +12,17 @@ const withOptionalPrograms = [
   "src/{cli/main,cli/run,http/handlers/entries,peers/tls,net/tls/certificates}.test.ts",
   "tests/integration/walkthrough.test.ts",
 ];
-/** Run one at a time: frameworks keep their default timeouts of about a second, as does PM2, and fifty nodes need a whole core. */
-const exclusive = [
-  "tests/applications/deployments.test.ts",
-  "tests/redis/frameworks.test.ts",
-  "tests/browser/many-nodes.test.ts",
+/** Run one at a time: PM2 keeps its default timeouts of about a second, and fifty nodes need a whole core. */
+const exclusive = ["tests/applications/deployments.test.ts", "tests/browser/many-nodes.test.ts"];
+/** Unit tests that run scripts for many seconds, and are left to the full tier. */
+const slowUnits = ["src/redis/scripting/{long-scripts,timeout}.test.ts"];
+/** For the extended tier. They run one at a time, because frameworks keep their default timeouts too. */
+const otherEcosystems = [
+  "tests/redis/{frameworks,go,java,python,rust}.test.ts",
+  "tests/next/next-15.test.ts",
 ];
+/** Split between the full and the extended tier by `releasesOfTier`. */
+const upgrades = ["tests/upgrade/{node-kind,operations,rolling}.upgrade.ts"];
 const withNodeOnly = [
   "tests/*.test.ts",
   "tests/{compatibility,folder,fuzz,simulation,storage}/*.test.ts",
@@ -35,6 +42,24 @@ function nativeSimulator(): Plugin {
   };
 }
 
+/**
+ * Replaces the sources with the modules in `build`, which Node runs natively. Vitest's module runner would transform each
+ * one, and turn every use of an import into a getter call. Only `scripts/test.mjs` enables this, because it builds first.
+ */
+function compiledSources(): Plugin {
+  const [sources, modules] = ["src/", "build/"].map((name) => fileURLToPath(new URL(name, import.meta.url)));
+  return {
+    name: "compiled-sources",
+    enforce: "pre",
+    resolveId(id, importer = "") {
+      const file = resolve(dirname(importer), id);
+      if (!id.startsWith(".") || !file.startsWith(sources!) || !/(?<!\.test)\.ts$/.test(file))
+        return undefined;
+      return modules + file.slice(sources!.length).replace(/\.ts$/, ".js");
+    },
+  };
+}
+
 function project(name: string, include: string[], { exclude = [], ...options }: TestUserConfig = {}) {
   return {
     extends: true as const,
@@ -43,28 +68,33 @@ function project(name: string, include: string[], { exclude = [], ...options }: 
 }
 
 export default defineConfig({
-  plugins: [nativeSimulator()],
+  plugins: [nativeSimulator(), ...(process.env.TEST_BUILT ? [compiledSources()] : [])],
   test: {
     maxConcurrency: 2,
     // Deadlines detect a hang. They are far above what a busy machine needs.
     testTimeout: 180_000,
     hookTimeout: 180_000,
     expect: { poll: { timeout: 30_000 } },
-    setupFiles: ["tests/support/seed.ts"],
-    server: { deps: { external: [/\.artefacts\/simulation\//] } },
+    setupFiles: ["tests/support/cpu-time.ts", "tests/support/seed.ts"],
+    server: { deps: { external: [/\.artefacts\/simulation\//, /\/build\/.*\.js$/] } },
     projects: [
       // Files share a process, because starting one costs more than most of them: tests must clean up.
-      project("unit", ["src/**/*.test.ts"], { exclude: withOptionalPrograms, isolate: false }),
+      project("unit", ["src/**/*.test.ts"], {
+        exclude: [...withOptionalPrograms, ...slowUnits],
+        isolate: false,
+      }),
       project("standalone", withNodeOnly, { exclude: longSimulations, env: { TEST_SAMPLE: "1" } }),
       project("optional", withOptionalPrograms),
       // At the lowest priority, a test may get almost no CPU time until the other projects have finished.
       project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 5_400_000 }),
-      project("system", ["tests/**/*.test.ts"], {
-        exclude: [...withNodeOnly, ...withOptionalPrograms, ...exclusive],
+      project("system", ["tests/**/*.test.ts", ...slowUnits], {
+        exclude: [...withNodeOnly, ...withOptionalPrograms, ...exclusive, ...otherEcosystems],
       }),
       project("exclusive", exclusive),
       project("scenarios", ["tests/chaos/*.chaos.ts", "tests/upgrade/*.upgrade.ts"]),
       project("edges", ["tests/edges/*.edges.ts"]),
+      project("ecosystems", otherEcosystems),
+      project("earlier-releases", upgrades, { env: { TEST_EARLIER_RELEASES: "1" } }),
     ],
   },
 });

@@ -16,6 +16,7 @@ export const toolsFolder = fileURLToPath(new URL("../.artefacts/tools", import.m
  * @property {string[]} [apt] Debian packages to install.
  * @property {string[]} [unpack] Debian packages to unpack instead, because installing them enables a system service.
  * @property {RegExp} [unpackDependencies] Which of their missing dependencies to unpack too. Installing them needs root.
+ * @property {boolean} [isExtended] Only `npm run test:extended` needs it.
  * @property {string} [conda] The conda-forge package of a program that Debian lacks; needs micromamba.
  * @property {string[]} [brew] Arguments of `brew install`. Absent if macOS includes the program or doesn't need it.
  */
@@ -78,11 +79,12 @@ export const programs = {
   ip: { apt: ["iproute2"] },
   nft: { apt: ["nftables"] },
   strace: { apt: ["strace"] },
-  go: { apt: ["golang-go"], brew: ["go"] },
+  go: { isExtended: true, apt: ["golang-go"], brew: ["go"] },
   mvn: { apt: ["maven", "default-jdk-headless"], brew: ["maven"] },
   pip3: { apt: ["python3-pip"], brew: ["python"] },
-  cargo: { apt: ["cargo"], brew: ["rust"] },
+  cargo: { isExtended: true, apt: ["cargo"], brew: ["rust"] },
   php: {
+    isExtended: true,
     probe: [fileURLToPath(new URL("../tests/redis/frameworks/autoload.php", import.meta.url))],
     apt: [
       "php-cli",
@@ -96,6 +98,7 @@ export const programs = {
     ],
   },
   ruby: {
+    isExtended: true,
     probe: ["-e", "gem 'activesupport'; gem 'redis'"],
     apt: ["ruby", "ruby-activesupport", "ruby-redis"],
   },

@@ -1,7 +1,8 @@
 // @ts-check
 /**
- * `npm run setup:tools [-- NAME...]` installs the missing programs of `npm run test:full`. No other script changes
- * the machine. Servers are unpacked into the checkout, so that they never become system services.
+ * `npm run setup:tools [-- NAME...]` installs the missing programs of `npm run test:full`, and with `--extended` those
+ * of `npm run test:extended` too. No other script changes the machine. Servers are unpacked into the checkout, so that
+ * they never become system services.
  */
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
@@ -56,7 +57,8 @@ function installWithApt({ apt, unpack, unpackDependencies }) {
   rmSync(downloads, { recursive: true });
 }
 
-const names = process.argv.slice(2);
+const isExtended = process.argv.includes("--extended");
+const names = process.argv.slice(2).filter((name) => name !== "--extended");
 const unknown = names.find((name) => !Object.hasOwn(programs, name));
 if (unknown !== undefined)
   fail(`unknown program "${unknown}". Choose from ${Object.keys(programs).join(", ")}.`);
@@ -64,7 +66,7 @@ if (unknown !== undefined)
 /** @type {string[]} */
 const missing = [];
 for (const [name, program] of Object.entries(programs)) {
-  if (names.length > 0 && !names.includes(name)) continue;
+  if (names.length > 0 ? !names.includes(name) : program.isExtended && !isExtended) continue;
   if (process.platform === "darwin" && program.brew === undefined) continue;
   if (findProgram(name) === undefined) {
     if ((program.apt || program.unpack) && findProgram("apt-get")) installWithApt(program);

@@ -23,7 +23,7 @@ import { pageLibraries } from "./bundle/third-party.mjs";
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
-/** The unbundled modules: input to the bundler and to component benchmarks. */
+/** The unbundled modules: input to the bundler, the tests and component benchmarks. */
 const modules = join(root, "build");
 /** The bundle that is run and published. See `rolldown.config.mjs`. */
 const dist = join(root, "dist");
@@ -128,6 +128,7 @@ function build() {
     "tsconfig.json",
     "--noEmitOnError",
     "--declaration",
+    "--sourceMap",
   ]);
   // Discard stdout, where rolldown lists its output files.
   run("The bundle", process.execPath, [binOf("rolldown", "rolldown"), "-c"], {

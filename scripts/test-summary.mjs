@@ -10,7 +10,7 @@
  * @property {string} [error] Why it failed.
  */
 
-/** @typedef {"quick" | "full"} Tier */
+/** @typedef {"quick" | "full" | "extended"} Tier */
 
 /**
  * @param {TestResult} result

@@ -1,17 +1,20 @@
 // @ts-check
-/** `npm test`, and with `--full` first, `npm run test:full`. Other arguments go to Vitest. */
+/** Runs a tier of tests: the quick one, or that named by a first argument of `--full` or `--extended`. Other arguments go to Vitest. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { constants, setPriority } from "node:os";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { binOf, fail, root, setup } from "./setup.mjs";
 import { summarize } from "./test-summary.mjs";
 
 /** @typedef {import("./test-summary.mjs").TestResult} TestResult */
 
-const tier = process.argv[2] === "--full" ? "full" : "quick";
-const vitestArgs = process.argv.slice(tier === "full" ? 3 : 2);
+const tier =
+  /** @type {const} */ (["full", "extended"]).find((name) => process.argv[2] === `--${name}`) ?? "quick";
+const vitestArgs = process.argv.slice(tier === "quick" ? 2 : 3);
+
+const cpuTimesFile = join(root, ".artefacts", `cpu-times-${tier}.txt`);
 
 /**
  * Node.js 20 parses extra CA certificates at startup, which can take 200 ms, and the tests start thousands of
@@ -51,7 +54,8 @@ async function runProjects(projects, { workers, background }) {
     ...projects.map((name) => `--project=${name}`),
     ...vitestArgs,
   ];
-  const ok = await run(`Tests: ${project}`, args, { env: { TEST_RESULTS: file }, background });
+  const env = { TEST_RESULTS: file, TEST_CPU_TIMES: cpuTimesFile, TEST_BUILT: "1" };
+  const ok = await run(`Tests: ${project}`, args, { env, background });
   /** @type {TestResult[]} */
   const results = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : [];
   rmSync(file, { force: true });
@@ -81,7 +85,7 @@ async function quickTier() {
 async function fullTier() {
   const system = await runProjects(["system", "optional"], { workers: 3 });
   // Simulations run on a virtual clock, so they can use the CPU time that the remaining projects leave idle.
-  const simulations = runProjects(["simulation"], { workers: 1, background: true });
+  const simulations = runProjects(["simulation"], { workers: 2, background: true });
   return [
     ...system,
     ...(await runProjects(["exclusive"], { workers: 1 })),
@@ -91,11 +95,26 @@ async function fullTier() {
   ];
 }
 
+/** @returns {Promise<TestResult[]>} */
+function extendedTier() {
+  return runProjects(["ecosystems", "earlier-releases"], { workers: 1 });
+}
+
+/** Sorts the lines that `tests/support/cpu-time.ts` has written. */
+function rankCpuTimes() {
+  const lines = readFileSync(cpuTimesFile, "utf8").split("\n").filter(Boolean);
+  lines.sort((a, b) => Number.parseFloat(b) - Number.parseFloat(a));
+  writeFileSync(cpuTimesFile, `${["   CPU s  wall s  file", ...lines].join("\n")}\n`);
+}
+
 await setup();
-const results = await (tier === "full" ? fullTier() : quickTier());
+mkdirSync(dirname(cpuTimesFile), { recursive: true });
+writeFileSync(cpuTimesFile, "");
+const results = await { quick: quickTier, full: fullTier, extended: extendedTier }[tier]();
+rankCpuTimes();
 const isCi = !["", "0", "false"].includes(process.env.CI ?? "");
 const { lines, ok } = summarize(results, { tier, isCi });
 if (results.length === 0)
-  console.log(`\nNo test of the ${tier} tier matches. docs/testing.md lists both tiers.`);
+  console.log(`\nNo test of the ${tier} tier matches. docs/testing.md lists the tiers.`);
 console.log(`\n${lines.join("\n")}`);
 process.exitCode = ok ? 0 : 1;

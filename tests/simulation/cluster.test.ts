@@ -8,7 +8,7 @@ disableDiagnostics();
 const seeds = (length: number): number[] =>
   casesOfTier(
     Array.from({ length }, (_, i) => i + 1),
-    4,
+    8,
   );
 
 test.each(seeds(40))("all faults combined: seed %i", async (seed) => {

@@ -4,9 +4,10 @@ import { expect, onTestFinished, test } from "vitest";
 import { createCache } from "../../src/index.ts";
 import { joinRing } from "../../src/ring/index.ts";
 import { startNatsServer } from "../support/nats-server.ts";
+import { releasesOfTier } from "../support/tier.ts";
 import { folderOf, releases } from "./releases.ts";
 
-test.each(releases)(
+test.each(releasesOfTier(releases))(
   "clusters of $version admit their own kind, and a ring can't join a cache",
   async ({ commit, level }) => {
     const server = await startNatsServer();

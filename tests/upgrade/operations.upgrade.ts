@@ -10,6 +10,7 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { redisPort } from "../support/redis-subject.ts";
+import { releasesOfTier } from "../support/tier.ts";
 import { programOf, releases } from "./releases.ts";
 
 let redis: RedisServer;
@@ -29,16 +30,19 @@ function start(id: string, release: "old" | "new"): Promise<NodeProcess> {
   return cluster.spawn(id, release === "old" ? { script: previousRelease } : {}).serving();
 }
 
-test.each(releases)("a cluster mixed with $version replies as Redis does", async ({ commit }) => {
-  previousRelease = programOf(commit);
-  cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0", "--platform", commit]);
-  const old = await start("old", "old");
-  const others = [await start("other-0", "old"), await start("other-1", "old")];
-  await settled([old, ...others]);
-  await playThrough(old, restartAs([old], others, ["new", "new"]));
-  const [first, second] = others as [NodeProcess, NodeProcess];
-  await playThrough(first, restartAs([first], [second, old], ["old", "new"]));
-});
+test.each(releasesOfTier(releases))(
+  "a cluster mixed with $version replies as Redis does",
+  async ({ commit }) => {
+    previousRelease = programOf(commit);
+    cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0", "--platform", commit]);
+    const old = await start("old", "old");
+    const others = [await start("other-0", "old"), await start("other-1", "old")];
+    await settled([old, ...others]);
+    await playThrough(old, restartAs([old], others, ["new", "new"]));
+    const [first, second] = others as [NodeProcess, NodeProcess];
+    await playThrough(first, restartAs([first], [second, old], ["old", "new"]));
+  },
+);
 
 /** Restarts the nodes in `others` one at a time, each on the corresponding release. */
 async function restartAs(

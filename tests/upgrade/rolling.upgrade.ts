@@ -4,53 +4,59 @@ import { thisRelease } from "../../src/config/release.ts";
 import type { Endpoint } from "../chaos/load.ts";
 import { onStage, type Stage } from "../chaos/stage.ts";
 import { eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
+import { releasesOfTier } from "../support/tier.ts";
 import { fakeRelease, programOf, releases } from "./releases.ts";
 
 /** Only distinguishes a hung partition from a busy machine. */
 const gapMsMax = 10_000;
 const readyMsMax = 40_000;
-const firstRelease = programOf(releases[0].commit);
 
-test.each(releases)("a rolling upgrade from $version under load", async ({ version, level, commit }) => {
-  const previousRelease = programOf(commit);
-  const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
-  await onStage(options, async (stage) => {
-    const [first, second, third] = stage.endpoints as [Endpoint, Endpoint, Endpoint];
-    await replace(stage, first);
-    // Kill an old node in the mixed cluster, so that replicas on one release take over from an owner on the
-    // other.
-    await stage.kill(second);
-    await begin(stage, second, previousRelease);
-    await replace(stage, second);
-    // Roll one node back, then upgrade it again.
-    await replace(stage, first, previousRelease);
-    await replace(stage, first);
-    expect((await ringcache(stage, "upgrade")).stdout).toMatch(
-      new RegExp(`^${version} +node-3\n${thisRelease.release} +node-\\d, node-\\d\n`),
-    );
-    const early = await ringcache(stage, "upgrade", "--finish");
-    expect([early.code, early.stderr]).toEqual([1, expect.stringContaining(`node-3 (ringcache ${version})`)]);
-    await replace(stage, third);
-    expect((await first.node.status()).feature_level).toBe(level);
-    expect((await ringcache(stage, "upgrade", "--finish")).code).toBe(0);
-    const isFinished = ({ feature_level }: { feature_level?: number }): boolean =>
-      feature_level === thisRelease.level;
-    for (const { node } of stage.endpoints) {
-      await eventually(() => node.status(), isFinished, `${node.id} reports the new feature level`);
-    }
-    await (level === 1
-      ? refusesFirstRelease(stage, previousRelease)
-      : refusesOthers(stage, previousRelease, version));
-    return stage.nodes;
-  });
-});
+test.each(releasesOfTier(releases))(
+  "a rolling upgrade from $version under load",
+  async ({ version, level, commit }) => {
+    const previousRelease = programOf(commit);
+    const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
+    await onStage(options, async (stage) => {
+      const [first, second, third] = stage.endpoints as [Endpoint, Endpoint, Endpoint];
+      await replace(stage, first);
+      // Kill an old node in the mixed cluster, so that replicas on one release take over from an owner on the
+      // other.
+      await stage.kill(second);
+      await begin(stage, second, previousRelease);
+      await replace(stage, second);
+      // Roll one node back, then upgrade it again.
+      await replace(stage, first, previousRelease);
+      await replace(stage, first);
+      expect((await ringcache(stage, "upgrade")).stdout).toMatch(
+        new RegExp(`^${version} +node-3\n${thisRelease.release} +node-\\d, node-\\d\n`),
+      );
+      const early = await ringcache(stage, "upgrade", "--finish");
+      expect([early.code, early.stderr]).toEqual([
+        1,
+        expect.stringContaining(`node-3 (ringcache ${version})`),
+      ]);
+      await replace(stage, third);
+      expect((await first.node.status()).feature_level).toBe(level);
+      expect((await ringcache(stage, "upgrade", "--finish")).code).toBe(0);
+      const isFinished = ({ feature_level }: { feature_level?: number }): boolean =>
+        feature_level === thisRelease.level;
+      for (const { node } of stage.endpoints) {
+        await eventually(() => node.status(), isFinished, `${node.id} reports the new feature level`);
+      }
+      await (level === 1
+        ? refusesFirstRelease(stage, previousRelease)
+        : refusesOthers(stage, previousRelease, version));
+      return stage.nodes;
+    });
+  },
+);
 
 /**
  * Restarts the node gracefully. Its clients detect the shutdown from its responses and use other nodes until
  * it is back.
  */
 async function replace(stage: Stage, endpoint: Endpoint, script?: string): Promise<void> {
-  if (endpoint.node.script === firstRelease) await takeOutOfRotation(endpoint);
+  if (endpoint.node.script.includes(releases[0].commit)) await takeOutOfRotation(endpoint);
   await endpoint.node.terminate();
   expect(endpoint.state).toBe("leaving");
   await begin(stage, endpoint, script);
