@@ -37,7 +37,7 @@ function mountSmallDisk(): void {
 
 function optionsOf(title: string): StageOptions {
   const store = async () => ({ ...(await startFolderStore()), url: cluster.nats });
-  return { title, gapMsMax: 10_000, store };
+  return { title, thinkMs: 300, gapMsMax: 10_000, store };
 }
 
 /** Every lease has had time to expire, and the cluster can still change. */

@@ -74,6 +74,8 @@ function clientOf(node: NodeProcess): HttpClient {
 
 export interface LoadOptions {
   readonly partitions: number;
+  /** The history assumes that the keys don't exist yet, so each load on a cluster needs its own prefix. */
+  readonly keyPrefix: string;
   /** Keys in each partition. */
   readonly keysPerPartition: number;
   /** Clients per key, each connected to a different node. */
@@ -220,10 +222,10 @@ export class Load {
 }
 
 /** The same number of keys in every partition. */
-function keysOf({ partitions, keysPerPartition }: LoadOptions): string[] {
+function keysOf({ partitions, keyPrefix, keysPerPartition }: LoadOptions): string[] {
   const byPartition = Array.from({ length: partitions }, (): string[] => []);
   for (let i = 0, missing = partitions * keysPerPartition; missing > 0; i++) {
-    const key = `key-${i}`;
+    const key = `${keyPrefix}-${i}`;
     const keys = byPartition[partitionOf(slotOf(Buffer.from(key)), partitions)]!;
     if (keys.length === keysPerPartition) continue;
     keys.push(key);

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "../support/node-process.ts";
 import { backends } from "../support/test-store.ts";
-import { onStage, pause, type Stage } from "./stage.ts";
+import { pause, type Stage, shareStage } from "./stage.ts";
 
 /**
  * Longer than the default lease (3 s) and deadline (5 s), so an operation that waits for the paused node
@@ -16,11 +16,8 @@ const stoppedMs = 9_000;
 const failoverGapMsMax = 10_000;
 
 describe.each(backends)("with $name", ({ name, start }) => {
-  const optionsOf = (title: string) => ({
-    title: `${title} (${name})`,
-    gapMsMax: failoverGapMsMax,
-    store: start,
-  });
+  const onStage = shareStage({ gapMsMax: failoverGapMsMax, store: start });
+  const optionsOf = (title: string) => ({ title: `${title} (${name})` });
 
   test("kill -9 of a node", async () => {
     await onStage(optionsOf("kill -9 of a node"), async (stage) => {
@@ -53,9 +50,10 @@ describe.each(backends)("with $name", ({ name, start }) => {
     ["the coordinator", (stage: Stage) => stage.coordinator()],
   ])("SIGSTOP of %s for longer than any operation waits, then SIGCONT", async (who, choose) => {
     const title = `SIGSTOP of ${who} for longer than any operation waits, then SIGCONT`;
-    await onStage(optionsOf(title), async (stage) => {
+    await onStage({ ...optionsOf(title), thinkMs: 300 }, async (stage) => {
       const victim = await choose(stage);
       const [witness] = stage.others(victim);
+      const fencings = victim.node.events("fenced").length;
       victim.state = "failing";
       victim.node.signal("SIGSTOP");
       const owns = async (): Promise<number> =>
@@ -66,7 +64,7 @@ describe.each(backends)("with $name", ({ name, start }) => {
       ]);
       victim.node.signal("SIGCONT");
       // Only after resuming can the node learn that it was declared dead. It then rejoins.
-      await victim.node.logged("fenced");
+      await victim.node.until(() => victim.node.events("fenced")[fencings], `${victim.id} is fenced`, 15_000);
       await eventually(owns, (count) => count > 0, `${victim.id} owns partitions again`);
       victim.state = "open";
       return stage.nodes;

@@ -5,7 +5,7 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { expect } from "vitest";
+import { afterAll, expect } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
 import {
   checkLinearizability,
@@ -48,12 +48,17 @@ export interface StageOptions {
   readonly script?: string;
 }
 
+type ScenarioOptions = Pick<StageOptions, "title" | "thinkMs">;
+type Faults = (stage: Stage) => Promise<readonly NodeProcess[]>;
+
 export class Stage {
   readonly store: TestStore;
   readonly cluster: Cluster;
   readonly endpoints: readonly Endpoint[];
-  readonly load: Load;
-  readonly #options: StageOptions;
+  /** The clients of the current scenario. */
+  load: Load;
+  #options: StageOptions;
+  #loads = 0;
   readonly #ballast: Ballast;
   readonly #processes: NodeProcess[];
 
@@ -63,8 +68,7 @@ export class Stage {
     this.cluster = cluster;
     this.#processes = nodes;
     this.endpoints = nodes.map((node) => new Endpoint(node));
-    const { thinkMs = 120 } = options;
-    this.load = new Load(this.endpoints, { partitions, keysPerPartition: 1, clientsPerKey: 2, thinkMs });
+    this.load = this.#newLoad();
     const { entries, sizeBytes } = options.ballast ?? { entries: 500, sizeBytes: 100 };
     this.#ballast = new Ballast(entries, sizeBytes);
   }
@@ -89,6 +93,28 @@ export class Stage {
       await store.stop();
       throw error;
     }
+  }
+
+  #newLoad(): Load {
+    const { thinkMs = 120 } = this.#options;
+    const keyPrefix = `key-${++this.#loads}`;
+    return new Load(this.endpoints, {
+      partitions,
+      keyPrefix,
+      keysPerPartition: 1,
+      clientsPerKey: 2,
+      thinkMs,
+    });
+  }
+
+  /** Prepares the cluster for another scenario, by restarting the nodes that the last one left dead. */
+  async reuse(scenario: ScenarioOptions): Promise<void> {
+    this.#options = { ...this.#options, thinkMs: undefined, ...scenario };
+    for (const endpoint of this.endpoints) {
+      if (endpoint.state === "dead") endpoint.reopen(await this.spawn(endpoint.id).serving());
+    }
+    await this.#restored(this.nodes);
+    this.load = this.#newLoad();
   }
 
   async close(): Promise<void> {
@@ -219,20 +245,40 @@ export class Stage {
   }
 }
 
-/** Runs one scenario and always stops its processes. */
-export async function onStage(
-  options: StageOptions,
-  faults: (stage: Stage) => Promise<readonly NodeProcess[]>,
-): Promise<void> {
-  const stage = await Stage.open(options);
+async function play(stage: Stage, { suite = "chaos", title }: StageOptions, faults: Faults): Promise<void> {
   try {
     await stage.run(() => faults(stage));
   } catch (error) {
-    console.log(`${options.suite ?? "chaos"}: ${options.title}: FAILED; the logs are in ${stage.keepLogs()}`);
+    console.log(`${suite}: ${title}: FAILED; the logs are in ${stage.keepLogs()}`);
     throw error;
-  } finally {
-    await stage.close();
   }
+}
+
+/** Runs one scenario and always stops its processes. */
+export async function onStage(options: StageOptions, faults: Faults): Promise<void> {
+  const stage = await Stage.open(options);
+  await play(stage, options, faults).finally(() => stage.close());
+}
+
+/**
+ * Returns a function that runs the scenarios of a suite one after another on the same cluster. They must not add nodes,
+ * and the nodes' logs include earlier scenarios. After a failure, the next scenario gets a new cluster.
+ */
+export function shareStage(common: Omit<StageOptions, keyof ScenarioOptions>) {
+  let stage: Stage | undefined;
+  afterAll(() => stage?.close());
+  return async (scenario: ScenarioOptions, faults: Faults): Promise<void> => {
+    const options = { ...common, ...scenario };
+    try {
+      await stage?.reuse(scenario);
+      stage ??= await Stage.open(options);
+      await play(stage, options, faults);
+    } catch (error) {
+      await stage?.close();
+      stage = undefined;
+      throw error;
+    }
+  };
 }
 
 function lostKeys(

@@ -13,7 +13,7 @@ const leaseMs = 3_000;
 const awayMs = 5 * leaseMs;
 /** No partition should stall at all. This is only margin for a busy machine. */
 const gapMsMax = 10_000;
-/** Several scenarios run side by side. */
+/** The scenarios mostly wait, and some run side by side. */
 const thinkMs = 300;
 
 async function expectDisconnected(stage: Stage): Promise<void> {
@@ -61,7 +61,7 @@ test.concurrent.each(backends)(
 
 test.each(backends)("the store fails and comes back without its data: $name", async ({ name, start }) => {
   const title = `the store fails and comes back without its data: ${name}`;
-  await onStage({ title, gapMsMax, store: start }, async (stage) => {
+  await onStage({ title, thinkMs, gapMsMax, store: start }, async (stage) => {
     const [first] = stage.nodes;
     const { epoch } = await first!.status();
     await stage.store.destroy();

@@ -6,16 +6,15 @@
 import { Agent, request } from "node:http";
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
+import { Redis } from "ioredis";
 
 const entries = 3_000;
 const valueBytes = 1_000;
-const thinkMs = 5;
-/** Concurrent requests when all entries are read back. */
-const lanes = 12;
+const thinkMs = 25;
 
 const endpoints = process.argv.slice(2).map((ports) => {
   const [http, redis] = ports.split(":").map(Number);
-  return { http, agent: new Agent({ keepAlive: true }), redis: new RedisClient(redis) };
+  return { http, redisPort: redis, agent: new Agent({ keepAlive: true }), redis: new RedisClient(redis) };
 });
 
 let isWatching = false;
@@ -134,23 +133,22 @@ async function client(endpoint, number, protocol) {
 
 /** Reads all entries, spread over the nodes, and returns those that are missing or changed. */
 async function missing() {
+  const numbers = Array.from({ length: entries }, (_, i) => i);
   const lost = [];
-  let next = 0;
-  const lane = async () => {
-    for (let i = next++; i < entries; i = next++) {
-      const answer = await http(endpoints[i % endpoints.length], "GET", `/get?key=${keyOf(i)}`).catch(String);
-      if (!answer.includes(contentOf(i))) lost.push(`${keyOf(i)}: ${answer.slice(0, 100)}`);
-    }
-  };
-  await Promise.all(Array.from({ length: lanes }, lane));
+  for (const [n, { redisPort }] of endpoints.entries()) {
+    const share = numbers.filter((i) => i % endpoints.length === n);
+    const redis = new Redis(redisPort, "127.0.0.1", { retryStrategy: () => null });
+    const values = await redis.mget(share.map(keyOf)).catch((error) => share.map(() => error));
+    redis.disconnect();
+    for (const [at, i] of share.entries())
+      if (values[at] !== contentOf(i)) lost.push(`${keyOf(i)}: ${String(values[at]).slice(0, 100)}`);
+  }
   return lost;
 }
 
-for (let i = 0; i < entries; i++) {
-  const body = JSON.stringify({ key: keyOf(i), value: contentOf(i) });
-  const answer = await http(endpoints[i % endpoints.length], "POST", "/set", body);
-  if (!answer.startsWith("200 ")) throw new Error(`${keyOf(i)} wasn't stored: ${answer}`);
-}
+const loader = new Redis(endpoints[0].redisPort, "127.0.0.1");
+await Promise.all(Array.from({ length: entries }, (_, i) => loader.set(keyOf(i), contentOf(i))));
+await loader.quit();
 endpoints.forEach((endpoint, i) => {
   void client(endpoint, i, "http");
   void client(endpoint, i, "redis");

@@ -25,7 +25,7 @@ afterAll(async () => {
 });
 beforeEach(async () => {
   nats = await startNatsServer();
-  cluster = new Cluster(nats.url, ["--start-timeout", "8s"]);
+  cluster = new Cluster(nats.url, ["--start-timeout", "8s", "--partitions", "16"]);
 });
 afterEach(async () => {
   await cluster.end();

@@ -27,7 +27,7 @@ async function restoreAttic({ shell }: Deployment, id: string, node: NodeProcess
 
 /** node-1 stops early, and later all nodes start once without their volumes. */
 async function staleAndNewAttics(context: TestContext) {
-  const deployment = await deploy(context, ids, ["--partitions", "32"]);
+  const deployment = await deploy(context);
   const { nodes, start, killAll } = deployment;
   await nodes[0]!.terminate();
   const values = await changeAll(nodes[1]!);
@@ -192,7 +192,7 @@ describe.concurrent("backups", () => {
 
   test("a different --partitions is refused with an explanation, and the documented procedure changes the count", async (context) => {
     const members = ids.slice(0, 2);
-    const { nodes, path, shell, spawn, start } = await deploy(context, members);
+    const { nodes, path, shell, spawn, start } = await deploy(context, members, ["--partitions", "64"]);
     const [backup, restore] = printedCommands("backups.md", "Changing the partition count");
     expect(await shell(backup!.replace("URL", urlOf(nodes[0]!)))).toMatchObject({ code: 0 });
     await stopAll(nodes);

@@ -14,7 +14,8 @@ let redis: RedisServer;
 let subject: RedisSubject;
 
 beforeAllWith(["redis-server", "nats-server"], async () => {
-  [redis, subject] = await Promise.all([startRedisServer(), startRedisSubject()]);
+  // All keys share a slot, and each of the many FLUSHALLs visits every partition.
+  [redis, subject] = await Promise.all([startRedisServer(), startRedisSubject(["--partitions", "6"])]);
 });
 afterAll(async () => {
   await Promise.all([redis?.stop(), subject?.end()]);

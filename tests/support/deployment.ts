@@ -49,7 +49,8 @@ export async function deploy({ onTestFinished }: TestContext, members = ids, com
   const root = mkdtempSync(join(tmpdir(), "ringcache-recovery-"));
   const path = (name: string) => join(root, name);
   const nats = await startNatsServer({ storeDir: path("nats") });
-  const cluster = new Cluster(nats.url, common);
+  // Each start of a cluster moves partitions between disks, and these tests start many.
+  const cluster = new Cluster(nats.url, [...(members.length > 1 ? ["--partitions", "16"] : []), ...common]);
   onTestFinished(async () => {
     await cluster.end();
     await nats.stop();
