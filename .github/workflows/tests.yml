@@ -14,26 +14,30 @@ concurrency:
 
 jobs:
   all:
-    name: Everything, Node 20
+    name: Quick and full tiers, Node 20
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v6
         with:
-          # The upgrade tests need the previous release from the Git history.
+          # The upgrade tests build releases from the Git history.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
           node-version: 20
           cache: npm
+      # Installs Valkey, which Ubuntu lacks in the required version.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       # The network and disk fault tests need root, and CI doesn't allow them to be skipped.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 
   node:
     name: Node ${{ matrix.node }}, ${{ matrix.os }}
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 40
+    timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
@@ -50,6 +54,6 @@ jobs:
           node-version: ${{ matrix.node }}
           cache: npm
       - run: npm test
-      - run: npm run setup:tools -- nats-server redis-server prometheus promtool
+      - run: npm run setup:tools -- nats-server redis-server postgres pgbouncer prometheus promtool
       # Tests that need root on Linux are skipped here; the job above runs them.
       - run: CI=false npm run test:full -- tests/integration
