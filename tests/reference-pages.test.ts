@@ -1,5 +1,7 @@
 /** Keeps the generated pages equal to their sources. Regenerate them with `npx vitest run tests/reference-pages.test.ts -u`. */
+import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
+import { parseAst } from "rolldown/parseAst";
 import { expect, test } from "vitest";
 import { errorTable } from "../src/base/errors.ts";
 import { type Option, optionNames, options } from "../src/cli/args/options.ts";
@@ -219,6 +221,18 @@ test("docs/metrics.md is the table of metrics", async () => {
     "",
   ].join("\n");
   await expect(page).toMatchFileSnapshot("../docs/metrics.md");
+});
+
+test("docs/api.md has one section for each export of the package, types included", () => {
+  const read = (path: string): string => readFileSync(new URL(path, import.meta.url), "utf8");
+  const exported = parseAst(read("../src/index.ts"), { lang: "ts" }).body.flatMap((statement) => {
+    if (statement.type !== "ExportNamedDeclaration" || statement.declaration !== null)
+      throw new Error("src/index.ts must list its exports by name");
+    return statement.specifiers.map(({ exported }) => ("name" in exported ? exported.name : exported.value));
+  });
+  const sections = [...read("../docs/api.md").matchAll(/^## (.+)$/gm)].map(([, name]) => name);
+  expect(exported).toContain("createCache");
+  expect(sections.sort()).toEqual(exported.sort());
 });
 
 test("docs/api.md matches the library's type declarations", async () => {

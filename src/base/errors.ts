@@ -2,8 +2,8 @@ import { types } from "node:util";
 import { brand } from "./brand.ts";
 
 /**
- * Every error that a user can encounter, with its stable code, its HTTP status and its meaning. A test keeps
- * `docs/errors.md` in sync with this table.
+ * Every error that a user can encounter, with its stable code, its HTTP status and its meaning.
+ * `docs/errors.md` is generated from it.
  */
 export const errorTable = {
   // Invalid or unauthorized requests.

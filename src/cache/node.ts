@@ -50,6 +50,10 @@ import type { Watcher } from "./watches/watcher.ts";
 const commitWaitMs = 1_000;
 const reviewEveryMs = 60_000;
 
+/**
+ * The node behind a cache, available as `cache.node`. Applications use its `ring`, its reports, such as `status`, `stats`
+ * and `metrics`, and `whenReady`. The members that take requests or callbacks serve ringcache's own APIs.
+ */
 export class CacheNode implements CacheService {
   readonly ring: Ring;
   /** Slot locks for the Redis server. */

@@ -91,11 +91,11 @@ export const defaultSlowLogThresholdMs = 10;
 export const roles = ["member", "client"] as const;
 export type Role = (typeof roles)[number];
 
-/**
- * Eviction policies. `s3-fifo`: evicts rarely used entries, by the S3-FIFO algorithm. `lru`: evicts the least
- * recently used entries, approximated by CLOCK (second chance). `none`: rejects writes instead of evicting.
- */
 export const evictionPolicies = ["s3-fifo", "lru", "none"] as const;
+/**
+ * `s3-fifo`: evicts rarely used entries, by the S3-FIFO algorithm. `lru`: evicts the least recently used entries,
+ * approximated by CLOCK (second chance). `none`: rejects writes instead of evicting.
+ */
 export type EvictionPolicy = (typeof evictionPolicies)[number];
 
 /** The share of a node's memory that entries which are exempt from eviction may fill, replicas included. */

@@ -1,6 +1,7 @@
 /** Generates `docs/api.md` from the library's built type declarations and their doc comments. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { evictionPolicies } from "../../src/config/config.ts";
 
 const comment = String.raw`(?:/\*\*((?:(?!\*/)[\s\S])*)\*/\n *)?`;
 
@@ -30,11 +31,17 @@ function code(text: string): string {
 function* membersOf(body: string): Generator<string> {
   const pattern = new RegExp(String.raw`^ {4}${comment}(\S.*(?:\n {5,}.*|\n {4}\}.*)*)`, "gm");
   for (const [, commented, declaration] of body.matchAll(pattern)) {
-    if (/^(#|constructor\b)/.test(declaration!)) continue;
+    if (/^(#|(private )?constructor\b)/.test(declaration!)) continue;
     const text = textOf(commented);
     yield `- ${code(onOneLine(declaration!))}${text === "" ? "" : `: ${text}`}`;
   }
 }
+
+/** Replaces declarations that are too long to show, or that only refer to a constant which isn't exported. */
+const summaries: Readonly<Record<string, string>> = {
+  errorTable: ": Record<ErrorCode, { readonly status: number; readonly meaning: string }>",
+  EvictionPolicy: `= ${evictionPolicies.map((policy) => `"${policy}"`).join(" | ")}`,
+};
 
 function chapterOf(name: string, source: string): string[] {
   const start = String.raw`^${comment}export (?:declare )?(class|interface|type|function|const) ${name}\b`;
@@ -44,7 +51,7 @@ function chapterOf(name: string, source: string): string[] {
   const [, commented, kind, rest] = found as unknown as [string, string | undefined, string, string];
   const isOpen = kind === "class" || kind === "interface";
   const whole = isOpen ? source.slice(found.index).match(/^export[^{]*\{\n([\s\S]*?)^\}/m) : null;
-  const head = isOpen ? rest.slice(0, rest.indexOf("{")) : rest;
+  const head = isOpen ? rest.slice(0, rest.indexOf("{")) : (summaries[name] ?? rest);
   return [
     `## ${name}`,
     "",
@@ -73,9 +80,7 @@ const leading = [
 /** `root` is the project folder, which must be built. */
 export function apiPage(root: string): string {
   const read = (path: string): string => readFileSync(join(root, "build", path), "utf8");
-  const exported = [
-    ...read("index.d.ts").matchAll(/^export (?:type )?\{([^}]*)\} from "\.\/(library\/[^"]+)"/gm),
-  ];
+  const exported = [...read("index.d.ts").matchAll(/^export (?:type )?\{([^}]*)\} from "\.\/([^"]+)"/gm)];
   const declarations = exported.flatMap(([, names, path]) => {
     const source = read(path!.replace(/\.(ts|js)$/, ".d.ts"));
     return names!

@@ -6,7 +6,7 @@ import type { MovesReading } from "./moves.ts";
 import type { NamespaceReading } from "./namespaces.ts";
 import type { OperationsReading } from "./operations.ts";
 
-/** Plain data throughout, so it can be sent to another node as JSON. */
+/** A node's state and its counters since startup. It is plain data, so it can be sent to another node as JSON. */
 export interface NodeSnapshot {
   readonly node: string;
   readonly platform: string;
@@ -62,8 +62,9 @@ export interface NodeSnapshot {
   /** The memory used by requests, replies and queues. */
   readonly buffersBytes: number;
   readonly buffersMaxBytes: number;
-  /** Clients disconnected and, below, requests refused because the buffer limit was reached. */
+  /** Clients disconnected because the buffer limit was reached. */
   readonly clientsClosed: number;
+  /** Requests refused because the buffer limit was reached. */
   readonly requestsRefused: number;
   readonly evicted: number;
   readonly expired: number;
@@ -72,8 +73,9 @@ export interface NodeSnapshot {
   readonly ownedStates: OwnedStates;
   readonly copyStates: ReplicaStates;
   readonly moves: MovesReading;
-  /** Bytes sent and received for replica syncs. */
+  /** Bytes sent for replica syncs. */
   readonly copyBytesSent: number;
+  /** Bytes received for replica syncs. */
   readonly copyBytesReceived: number;
   /** Null if the node doesn't persist data. */
   readonly disk: DiskReading | null;
@@ -191,9 +193,11 @@ export interface PeerReading {
   readonly lostLinks: number;
 }
 
+/** A node's activity between two snapshots, as {@link ratesBetween} returns it. */
 export interface Rates {
-  /** Operations of this node's own clients, over all APIs. Below: those that failed. */
+  /** Operations of this node's own clients, over all APIs. */
   readonly operationsPerSecond: number;
+  /** Those of them that failed. */
   readonly failuresPerSecond: number;
   /** 0 to 1; undefined if nothing was looked up. */
   readonly hitRatio: number | undefined;
