@@ -107,6 +107,17 @@ test.each([
   expect(partsIn(loads())).toEqual([]);
 });
 
+test("the command runs if its compile cache is to be on a file system that allows no folders", async () => {
+  const env = { ...process.env, NODE_COMPILE_CACHE: "/proc/missing" };
+  const args = [join(dist, "cli", "main.js"), "--version"];
+  const { stdout } = await promisify(execFile)(process.execPath, args, {
+    env,
+    timeout: 60_000,
+    killSignal: "SIGKILL",
+  });
+  expect(stdout).toMatch(/^\d+\.\d+\.\d+\n$/);
+});
+
 test("a second start of the command accepts the bytecode that the first one saved", async () => {
   const cachedFiles = async (): Promise<Record<string, number>> => {
     await (await start()).terminate();

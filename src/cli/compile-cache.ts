@@ -6,12 +6,11 @@
  */
 import { lstatSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { tmpdir } from "node:os";
 import { basename, dirname, join, resolve } from "node:path";
 import { cachedDataVersionTag } from "node:v8";
 import { Script } from "node:vm";
 import { crc32 } from "node:zlib";
-import { processOwner } from "../base/machine.ts";
+import { processOwner, temporaryFolder } from "../base/machine.ts";
 
 /** A cache file starts with the CRC-32 of the source and of the bytecode. V8 itself checks only the source's length. */
 const headerBytes = 8;
@@ -37,7 +36,7 @@ export class CompileCache {
   constructor(env: NodeJS.ProcessEnv) {
     this.#folder = env.NODE_DISABLE_COMPILE_CACHE
       ? undefined
-      : privateFolderIn(env.NODE_COMPILE_CACHE || tmpdir());
+      : privateFolderIn(env.NODE_COMPILE_CACHE || temporaryFolder());
   }
 
   /** Like `require` for an absolute path. The chunks that it requires are loaded in the same way, and form no cycle. */
@@ -97,8 +96,9 @@ function privateFolderIn(parent: string): string | undefined {
   // Windows has no user IDs, and a temporary folder for each user.
   const uid = processOwner();
   const folder = join(parent, `ringcache-compile-cache-${uid ?? "user"}`);
+  // Either may exist. A recursive `mkdirSync` never returns on a file system that answers ENOENT, such as /proc.
+  for (const path of [parent, folder]) attempt(() => mkdirSync(path, { mode: 0o700 }));
   return attempt(() => {
-    mkdirSync(folder, { recursive: true, mode: 0o700 });
     const stats = lstatSync(folder);
     const isPrivate = uid === undefined || (stats.uid === uid && (stats.mode & 0o022) === 0);
     return stats.isDirectory() && isPrivate ? folder : undefined;
