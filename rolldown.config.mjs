@@ -179,7 +179,14 @@ const esm = defineConfig({
 const executable = defineConfig({
   ...common,
   input: inputOf(Object.values(manifest.bin).map(moduleName)),
-  plugins: [onlyWhatIsUsed],
+  plugins: [
+    onlyWhatIsUsed,
+    {
+      name: "command-chunk",
+      resolveId: (id) => (id === "./run.js" ? { id: "./run.cjs", external: true } : null),
+    },
+  ],
+  makeAbsoluteExternalsRelative: false,
   output: { dir: "dist", format: "esm", comments },
 });
 

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { build } from "esbuild";
 import { Redis } from "ioredis";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { urlOf } from "./support/deployment.ts";
@@ -116,6 +117,20 @@ test("the command runs if its compile cache is to be on a file system that allow
     killSignal: "SIGKILL",
   });
   expect(stdout).toMatch(/^\d+\.\d+\.\d+\n$/);
+});
+
+test("the command serves HTTP, metrics and Lua when it is bundled into a single file", async () => {
+  const script = join(folder, "ringcache.mjs");
+  await build({
+    ...{ entryPoints: [join(dist, "cli", "main.js")], outfile: script, external: ["@opentelemetry/api"] },
+    ...{ bundle: true, platform: "node", format: "esm", logLevel: "error" },
+  });
+  const node = await cluster.spawn("node-1", { script, args: ["--redis", "127.0.0.1:0"] }).serving();
+  expect((await node.http.set("k", "v")).status).toBe(200);
+  expect(await (await fetch(`${urlOf(node)}/metrics`)).text()).toContain("process_cpu_seconds_total");
+  const redis = new Redis(redisPort(node), "127.0.0.1");
+  expect(await redis.eval("return redis.call('GET', KEYS[1]) .. '!'", 1, "k")).toBe("v!");
+  await redis.quit();
 });
 
 test("a second start of the command accepts the bytecode that the first one saved", async () => {

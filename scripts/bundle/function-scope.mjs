@@ -6,6 +6,9 @@
 
 /** @typedef {import("rolldown").Plugin} Plugin */
 
+/** A single-file ESM bundle of the command has neither `__filename` nor a `require` for Node's modules. */
+const moduleUrl =
+  'process.getBuiltinModule("node:url").pathToFileURL(typeof __filename === "string" ? __filename : process.argv[1]).href';
 const requestPath = /[\\/]build[\\/](cache|library|peers|redis|storage)[\\/]/;
 
 /**
@@ -44,8 +47,10 @@ export const commonJsScope = {
       '"use strict";',
       ...imports.flatMap(requiresOf),
       body
-        .replace(/\bimport\(("[^"]+")\)/g, "Promise.resolve().then(() => require($1))")
-        .replaceAll("import.meta.url", 'require("node:url").pathToFileURL(__filename).href'),
+        .replace(/\bimport\(("\.[^"]+")\)/g, "Promise.resolve().then(() => require($1))")
+        // Other imports are of optional packages. A bundler lets those be missing only directly inside their `try`.
+        .replace(/\bawait import\(("[^"]+")\)/g, "require($1)")
+        .replaceAll("import.meta.url", moduleUrl),
       `module.exports = { ${exports.map(({ name, local }) => `${name}: ${local}`).join(", ")} };`,
     ].join("\n");
   },
@@ -53,7 +58,8 @@ export const commonJsScope = {
 
 /** @param {ReturnType<typeof split>["imports"][number]} declaration */
 function requiresOf({ source, specifiers }) {
-  const required = `require(${JSON.stringify(source.value)})`;
+  const load = source.value.startsWith("node:") ? "process.getBuiltinModule" : "require";
+  const required = `${load}(${JSON.stringify(source.value)})`;
   const named = specifiers.flatMap((specifier) =>
     specifier.type === "ImportSpecifier" ? [`${nameOf(specifier.imported)}: ${specifier.local.name}`] : [],
   );

@@ -3,6 +3,7 @@
  * The entry point of `ringcache`. It installs signal handlers before loading anything else, because process 1
  * of a container ignores signals that it has no handler for.
  */
+import { existsSync } from "node:fs";
 import { constants } from "node:os";
 import { fileURLToPath } from "node:url";
 import { CompileCache } from "./compile-cache.ts";
@@ -22,7 +23,11 @@ function end(name: (typeof signals)[number]): void {
 for (const name of signals) process.on(name, end);
 const releaseReloadSignals = holdReloadSignals();
 const cache = new CompileCache(process.env);
-const { run } = cache.load(fileURLToPath(new URL("run.cjs", import.meta.url))) as typeof import("./run.ts");
+const chunk = fileURLToPath(new URL("run.cjs", import.meta.url));
+// If the command has been bundled into a single file, the bundler has inlined this import instead.
+const { run } = existsSync(chunk)
+  ? (cache.load(chunk) as typeof import("./run.ts"))
+  : await import("./run.ts");
 const code = await run(process.argv.slice(2), process, undefined, {
   beforeClientCommand: releaseReloadSignals,
   warmedUp: () => cache.save(),

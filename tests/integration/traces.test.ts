@@ -102,11 +102,20 @@ test("without an OpenTelemetry setup, ringcache works and imports no OpenTelemet
     const key = await keyOf(one, "node-2");
     await one.http.set(key, "v");
     expect((await one.http.get(key)).body).toMatchObject({ value: "v" });
-    const imports = readFileSync(importsFile, "utf8").split("\n");
-    const own = imports.filter((line) => /\/dist\/.*\.c?js$/.test(line));
-    // Check that the import log works: built-in modules are certain to be imported.
-    expect(own.some((line) => line.startsWith("node:"))).toBe(true);
-    expect(own.filter((line) => line.includes("opentelemetry"))).toEqual([]);
+    const ownImports = (): string[] =>
+      readFileSync(importsFile, "utf8")
+        .split("\n")
+        .filter((line) => /\/dist\/.*\.c?js$/.test(line) && line.includes("opentelemetry"));
+    expect(ownImports()).toEqual([]);
+    // Check that the import log works: with a setup, it shows that very import.
+    const preloads = ["import-log.mjs", "otel-sdk.mjs"].map(
+      (name) => `--import=${new URL(`../support/${name}`, import.meta.url)}`,
+    );
+    const files = [`IMPORTS_FILE=${importsFile}`, `SPANS_FILE=${spansFile}`];
+    await cluster
+      .spawn("node-3", { launcher: ["env", `NODE_OPTIONS=${preloads.join(" ")}`, ...files] })
+      .serving();
+    expect(ownImports()).toContainEqual(expect.stringMatching(/^@opentelemetry\/api by /));
   } finally {
     await cluster.end();
   }
