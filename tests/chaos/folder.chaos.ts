@@ -8,7 +8,7 @@ import { Cluster, eventually, Program, settled } from "../support/node-process.t
 import { nodeBinary } from "../support/node-versions.ts";
 import { needsPrograms } from "../support/requirements.ts";
 import { startFolderStore } from "../support/test-store.ts";
-import { onStage, pause, type Stage, type StageOptions } from "./stage.ts";
+import { lightLoad, onStage, pause, type Stage, type StageOptions } from "./stage.ts";
 
 const leaseMs = 3_000;
 let parent: string;
@@ -37,7 +37,7 @@ function mountSmallDisk(): void {
 
 function optionsOf(title: string): StageOptions {
   const store = async () => ({ ...(await startFolderStore()), url: cluster.nats });
-  return { title, thinkMs: 300, gapMsMax: 10_000, store };
+  return { title, ...lightLoad, gapMsMax: 10_000, store };
 }
 
 /** Every lease has had time to expire, and the cluster can still change. */

@@ -11,6 +11,8 @@ import type { NodeProcess } from "../support/node-process.ts";
 const answerMsMax = 30_000;
 /** The pause after an error, so that a server that fails fast isn't flooded. */
 const errorPauseMs = 50;
+/** Clients wake up together at this interval. A burst of requests costs a node far less than the same number one by one. */
+const tickMs = 25;
 
 /**
  * - `open`: clients expect every request to succeed.
@@ -291,6 +293,8 @@ function withinTime(asked: Promise<JsonAnswer>): Promise<JsonAnswer> {
   return Promise.race([asked, late]).finally(() => clearTimeout(timer));
 }
 
+/** Waits until the first tick that is at least `ms` away. */
 function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
+  const now = performance.now();
+  return new Promise((resolve) => setTimeout(resolve, Math.ceil((now + ms) / tickMs) * tickMs - now));
 }

@@ -7,7 +7,7 @@ import type { StatusReport } from "../../src/cache/reports/report.ts";
 import { eventually, type NodeProcess } from "../support/node-process.ts";
 import type { Endpoint } from "./load.ts";
 import { Network, whyNoNetwork } from "./network.ts";
-import { onStage, pause, type Stage } from "./stage.ts";
+import { lightLoad, onStage, pause, type Stage } from "./stage.ts";
 
 const machines = ["nats", "node-1", "node-2", "node-3", "node-4"];
 /**
@@ -22,8 +22,6 @@ const cutMs = 12_000;
 const gapMsMax = 15_000;
 /** Allows for TCP's exponential retransmission backoff. */
 const healedMsMax = 40_000;
-/** Scenarios mostly wait: several run side by side, each in a network of its own. */
-const thinkMs = 300;
 
 async function inNetwork(
   context: TestContext,
@@ -34,7 +32,7 @@ async function inNetwork(
   if (why !== undefined) context.skip(why);
   const network = new Network(machines);
   try {
-    await onStage({ title, thinkMs, gapMsMax, network }, (stage) => faults(stage, network));
+    await onStage({ title, ...lightLoad, gapMsMax, network }, (stage) => faults(stage, network));
   } finally {
     network.remove();
   }

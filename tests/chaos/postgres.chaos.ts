@@ -4,12 +4,11 @@ import { Cluster, eventually, type NodeProcess, Program, settled } from "../supp
 import { PostgresServer, password, startPgBouncer, urlOf } from "../support/postgres-server.ts";
 import { beforeAllWith } from "../support/requirements.ts";
 import { startPostgresStore, type TestStore } from "../support/test-store.ts";
-import { onStage, pause, type Stage } from "./stage.ts";
+import { lightLoad, onStage, pause, type Stage } from "./stage.ts";
 
 const leaseMs = 3_000;
 /** Only distinguishes a hung partition from a busy machine. */
 const gapMsMax = 10_000;
-const thinkMs = 300;
 const sessionsOfNodes = "FROM pg_stat_activity WHERE application_name = 'ringcache'";
 
 beforeAllWith(["postgres", "pgbouncer"], () => {});
@@ -31,7 +30,7 @@ function scenario(
     restart: () => server.restart(),
     stop: () => server.stop(),
   });
-  return onStage({ title: `PostgreSQL: ${title}`, thinkMs, gapMsMax, store }, faults);
+  return onStage({ title: `PostgreSQL: ${title}`, ...lightLoad, gapMsMax, store }, faults);
 }
 
 async function expectStatus(stage: Stage, coordination: string): Promise<void> {

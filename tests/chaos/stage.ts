@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
+import { defaultNodeConfig } from "../../src/config/config.ts";
 import {
   checkLinearizability,
   describeOperation,
@@ -21,7 +22,6 @@ import { Endpoint, Load } from "./load.ts";
 import type { Network } from "./network.ts";
 
 const artefacts = fileURLToPath(new URL("../../.artefacts", import.meta.url));
-const partitions = 64;
 const ids = ["node-1", "node-2", "node-3"];
 /** A fault-free period that measures the baseline gap on this machine. */
 const undisturbedMs = 1_500;
@@ -30,9 +30,14 @@ const restoredMsMax = 40_000;
 /** How long clients keep running after the recovery. */
 const afterwardsMs = 500;
 
+/** For scenarios that mostly wait, such as an outage of several leases, and can therefore run side by side. */
+export const lightLoad = { partitions: 16, thinkMs: 250 } as const;
+
 export interface StageOptions {
   readonly title: string;
-  /** How long a client thinks between two operations, on average; more for scenarios that run side by side. */
+  /** Each partition has one key with two clients. Default: as in the product. */
+  readonly partitions?: number;
+  /** How long a client thinks between two operations, on average. */
   readonly thinkMs?: number;
   /** Extra entries that clients don't touch, so that a handover or rebuild has data to transfer. */
   readonly ballast?: { readonly entries: number; readonly sizeBytes: number };
@@ -74,7 +79,7 @@ export class Stage {
   }
 
   static async open(options: StageOptions): Promise<Stage> {
-    const { network, script } = options;
+    const { network, script, partitions = defaultNodeConfig.partitions } = options;
     const store = await (options.store?.() ??
       startNatsStore(
         network && { host: network.address("nats"), port: 4222, launcher: network.launcher("nats") },
@@ -96,7 +101,7 @@ export class Stage {
   }
 
   #newLoad(): Load {
-    const { thinkMs = 120 } = this.#options;
+    const { partitions = defaultNodeConfig.partitions, thinkMs = 120 } = this.#options;
     const keyPrefix = `key-${++this.#loads}`;
     return new Load(this.endpoints, {
       partitions,
@@ -215,6 +220,7 @@ export class Stage {
    * moving.
    */
   async #restored(nodes: readonly NodeProcess[]): Promise<void> {
+    const { partitions = defaultNodeConfig.partitions } = this.#options;
     const copies = JSON.stringify({ [Math.min(2, nodes.length)]: partitions });
     const isWhole = (status: StatusReport): boolean =>
       status.under_replicated_partitions === 0 &&

@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 import { eventually } from "../support/node-process.ts";
 import { backends, startNatsStore } from "../support/test-store.ts";
-import { onStage, pause, type Stage } from "./stage.ts";
+import { lightLoad, onStage, pause, type Stage } from "./stage.ts";
 
 const leaseMs = 3_000;
 /**
@@ -13,8 +13,6 @@ const leaseMs = 3_000;
 const awayMs = 5 * leaseMs;
 /** No partition should stall at all. This is only margin for a busy machine. */
 const gapMsMax = 10_000;
-/** The scenarios mostly wait, and some run side by side. */
-const thinkMs = 300;
 
 async function expectDisconnected(stage: Stage): Promise<void> {
   for (const node of stage.nodes) {
@@ -36,7 +34,7 @@ async function expectNobodyDead(stage: Stage): Promise<void> {
 
 test.concurrent("clients don't notice when NATS freezes", async () => {
   const server = await startNatsStore();
-  const options = { title: "NATS stands still (SIGSTOP)", thinkMs, gapMsMax, store: async () => server };
+  const options = { title: "NATS stands still (SIGSTOP)", ...lightLoad, gapMsMax, store: async () => server };
   await onStage(options, async (stage) => {
     await server.pause();
     await pause(awayMs);
@@ -49,7 +47,7 @@ test.concurrent("clients don't notice when NATS freezes", async () => {
 test.concurrent.each(backends)(
   "clients don't notice an outage of the coordination store: $name",
   async ({ name, start }) => {
-    await onStage({ title: `store outage: ${name}`, thinkMs, gapMsMax, store: start }, async (stage) => {
+    await onStage({ title: `store outage: ${name}`, ...lightLoad, gapMsMax, store: start }, async (stage) => {
       await stage.store.terminate();
       await Promise.all([pause(awayMs), expectDisconnected(stage)]);
       await stage.store.restart();
@@ -61,7 +59,7 @@ test.concurrent.each(backends)(
 
 test.each(backends)("the store fails and comes back without its data: $name", async ({ name, start }) => {
   const title = `the store fails and comes back without its data: ${name}`;
-  await onStage({ title, thinkMs, gapMsMax, store: start }, async (stage) => {
+  await onStage({ title, ...lightLoad, gapMsMax, store: start }, async (stage) => {
     const [first] = stage.nodes;
     const { epoch } = await first!.status();
     await stage.store.destroy();
