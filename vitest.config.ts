@@ -5,8 +5,8 @@ import { configDefaults, defineConfig, type Plugin, type TestUserConfig } from "
 import { bundleSimulator } from "./scripts/bundle-simulator.mjs";
 
 /** Split between the tiers by `casesOfTier`. */
-const sampled = ["tests/simulation/{cluster,mutants,transaction-world}.test.ts"];
-const longSimulations = ["tests/simulation/{large,outage,disk-world}.test.ts"];
+const sampled = ["tests/simulation/{cluster,transaction-world}.test.ts"];
+const longSimulations = ["tests/simulation/{disk-world,large,memory-limits,mutants,outage}.test.ts"];
 /** Run in both tiers: `npm test` skips those whose program is missing. */
 const withOptionalPrograms = [
   "src/{cli/main,cli/run,http/handlers/entries,peers/tls,net/tls/certificates}.test.ts",
@@ -14,8 +14,13 @@ const withOptionalPrograms = [
 ];
 /** Run one at a time: PM2 keeps its default timeouts of about a second, and fifty nodes need a whole core. */
 const exclusive = ["tests/applications/deployments.test.ts", "tests/browser/many-nodes.test.ts"];
-/** Unit tests that run scripts for many seconds, and are left to the full tier. */
-const slowUnits = ["src/redis/scripting/{long-scripts,timeout}.test.ts"];
+/** Unit tests that run long scripts or move many megabytes through a cluster, and are left to the full tier. */
+const slowUnits = [
+  "src/cache/{partition/exempt-share,routing/lane}.test.ts",
+  "src/redis/commands/data/{chunked/replacement,collections}.test.ts",
+  "src/redis/execution/isolation-limits.test.ts",
+  "src/redis/scripting/{forwarding,long-scripts,rollback,scripting,timeout}.test.ts",
+];
 /** For the extended tier. They run one at a time, because frameworks keep their default timeouts too. */
 const otherEcosystems = [
   "tests/redis/{frameworks,go,java,python,rust}.test.ts",

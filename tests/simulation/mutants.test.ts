@@ -3,7 +3,6 @@
  * of seeds, under a profile that triggers it. The seed that finds it must pass without the mutant.
  */
 import { afterEach, expect, test } from "vitest";
-import { casesOfTier } from "../support/tier.ts";
 import {
   AppWorld,
   DiskWorld,
@@ -144,23 +143,20 @@ async function fails(profile: World, seed: number): Promise<boolean> {
   return violations.length > 0;
 }
 
-test.each(casesOfTier(Object.keys(mutants) as Bug[], 12))(
-  "the simulator finds the mutant %s",
-  async (bug) => {
-    const { profile, seeds, first = 1 } = bugs[bug];
-    mutants[bug] = true;
-    let found: number | undefined;
-    for (const seed of new Set([first, ...Array.from({ length: seeds }, (_, i) => i + 1)])) {
-      if (await fails(profile, seed)) {
-        found = seed;
-        break;
-      }
+test.each(Object.keys(mutants) as Bug[])("the simulator finds the mutant %s", async (bug) => {
+  const { profile, seeds, first = 1 } = bugs[bug];
+  mutants[bug] = true;
+  let found: number | undefined;
+  for (const seed of new Set([first, ...Array.from({ length: seeds }, (_, i) => i + 1)])) {
+    if (await fails(profile, seed)) {
+      found = seed;
+      break;
     }
-    expect(found, `not found within ${seeds} seeds`).toBeDefined();
-    mutants[bug] = false;
-    const run = `${profile} ${found}`;
-    if (sound.has(run)) return;
-    expect(await fails(profile, found!), `seed ${found} also fails without the mutant`).toBe(false);
-    sound.add(run);
-  },
-);
+  }
+  expect(found, `not found within ${seeds} seeds`).toBeDefined();
+  mutants[bug] = false;
+  const run = `${profile} ${found}`;
+  if (sound.has(run)) return;
+  expect(await fails(profile, found!), `seed ${found} also fails without the mutant`).toBe(false);
+  sound.add(run);
+});
