@@ -110,7 +110,10 @@ test("a snapshot counts replica syncs, handovers, failovers and peer traffic", a
   const routed = countOf(asking.operations.latency[Via.http]![Path.routed]!);
   expect(routed).toBe(asked.operations.forPeers[Kind.get]);
   expect([asked.hits + asking.hits, asking.hits]).toEqual([100, 100 - routed]);
-  expect(asking.peers).toMatchObject([{ peer: "a", up: true, inFlight: 0, failedCalls: 0, lostLinks: 0 }]);
+  // The nodes also call each other in the background, so a call may be in flight at any given moment.
+  await expect
+    .poll(() => b.snapshot().peers)
+    .toMatchObject([{ peer: "a", up: true, inFlight: 0, failedCalls: 0, lostLinks: 0 }]);
   expect(asking.peers[0]!.bytesOut).toBeGreaterThan(100 * routed * 0.1);
 
   // The other node sees this as a crash.
