@@ -56,6 +56,8 @@ export interface StageOptions {
 type ScenarioOptions = Pick<StageOptions, "title" | "thinkMs">;
 type Faults = (stage: Stage) => Promise<readonly NodeProcess[]>;
 
+const partitionsOf = (options: StageOptions): number => options.partitions ?? defaultNodeConfig.partitions;
+
 export class Stage {
   readonly store: TestStore;
   readonly cluster: Cluster;
@@ -79,7 +81,8 @@ export class Stage {
   }
 
   static async open(options: StageOptions): Promise<Stage> {
-    const { network, script, partitions = defaultNodeConfig.partitions } = options;
+    const { network, script } = options;
+    const partitions = partitionsOf(options);
     const store = await (options.store?.() ??
       startNatsStore(
         network && { host: network.address("nats"), port: 4222, launcher: network.launcher("nats") },
@@ -101,10 +104,10 @@ export class Stage {
   }
 
   #newLoad(): Load {
-    const { partitions = defaultNodeConfig.partitions, thinkMs = 120 } = this.#options;
+    const { thinkMs = 120 } = this.#options;
     const keyPrefix = `key-${++this.#loads}`;
     return new Load(this.endpoints, {
-      partitions,
+      partitions: partitionsOf(this.#options),
       keyPrefix,
       keysPerPartition: 1,
       clientsPerKey: 2,
@@ -220,7 +223,7 @@ export class Stage {
    * moving.
    */
   async #restored(nodes: readonly NodeProcess[]): Promise<void> {
-    const { partitions = defaultNodeConfig.partitions } = this.#options;
+    const partitions = partitionsOf(this.#options);
     const copies = JSON.stringify({ [Math.min(2, nodes.length)]: partitions });
     const isWhole = (status: StatusReport): boolean =>
       status.under_replicated_partitions === 0 &&
