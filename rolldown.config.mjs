@@ -10,7 +10,8 @@ import { defineConfig } from "rolldown";
 import { declarations } from "./scripts/bundle/declarations.mjs";
 import { commonJsScope, functionScope } from "./scripts/bundle/function-scope.mjs";
 import { luaBinary } from "./scripts/bundle/lua-binary.mjs";
-import { pgClientOnly } from "./scripts/bundle/pg-client-only.mjs";
+import { buildNodeProgram } from "./scripts/bundle/node-program.mjs";
+import { commonPlugins, onlyWhatIsUsed, startupPlugins } from "./scripts/bundle/plugins.mjs";
 import { threadProgram } from "./scripts/bundle/script-thread.mjs";
 import { thirdParty } from "./scripts/bundle/third-party.mjs";
 
@@ -21,14 +22,6 @@ const libraryEntries = Object.values(manifest.exports)
   .flatMap((entry) => entry.default?.default ?? [])
   .map(moduleName);
 
-/** prom-client can add traces to its metrics, and loads OpenTelemetry's API for it at once. Here it isn't asked to. */
-const withoutExemplars = {
-  name: "without-exemplars",
-  resolveId: (id, importer) =>
-    id === "@opentelemetry/api" && importer?.includes("prom-client") ? "\0no-api" : undefined,
-  load: (id) => (id === "\0no-api" ? "export {}" : undefined),
-};
-
 /** The `redis` package adds the commands of Redis's modules to its client, which `import` and `export` don't use. */
 const redisClientOnly = {
   name: "redis-client-only",
@@ -37,50 +30,6 @@ const redisClientOnly = {
     async handler(id, importer) {
       return this.resolve("@redis/client", (await this.resolve(id, importer)).id);
     },
-  },
-};
-
-/**
- * Whoever imports a module of Node as a module gets all that it exports, and Node loads and compiles what that takes: a client for WebSockets for `node:http`, which alone was a
- * third of a start, and streams of files for `node:fs`. `getBuiltinModule` gives the same without asking for it.
- */
-const onlyWhatIsUsed = {
-  name: "only-what-is-used",
-  renderChunk: (code) =>
-    code.replace(/^import \{([^}]*)\} from "(node:[\w/]+)";$/gm, (_, names, id) => {
-      return `const {${names.replaceAll(" as ", ": ")}} = process.getBuiltinModule("${id}");`;
-    }),
-};
-
-/** What is required here are modules of Node only. Asked for in this way they are found in a user's bundle too, where `import.meta.url` may mean nothing. */
-const requireAnywhere = {
-  name: "require-anywhere",
-  renderChunk: (code) => code.replace("createRequire(import.meta.url)", "process.getBuiltinModule"),
-};
-
-/** The bundler declares classes with `var`. V8 optimizes `new` and `instanceof` better if the binding is constant. */
-const constantClasses = {
-  name: "constant-classes",
-  renderChunk: (code) => code.replace(/^var (\w+ = class\b)/gm, "const $1"),
-};
-
-/** One character beyond Latin-1 makes V8 keep all of a file with two bytes for each, and take longer to compile it. */
-const onlyAscii = {
-  name: "only-ascii",
-  generateBundle(_, bundle) {
-    const escaped = (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
-    for (const file of Object.values(bundle)) {
-      if (file.type === "chunk") file.code = file.code.replace(/[^\0-\x7f]/g, escaped);
-    }
-  },
-};
-
-/** The known bugs are for the simulator's tests, which run the sources: here each is off, and what it would do is left out. */
-const withoutMutants = {
-  name: "without-mutants",
-  transform: {
-    filter: { id: /[\\/]build[\\/]/, code: /\bmutants\./ },
-    handler: (code) => code.replace(/(?<!\/)\bmutants\.\w+/g, "false"),
   },
 };
 
@@ -99,6 +48,19 @@ const embeddedThread = {
   load: {
     filter: { id: /script-thread\.mjs$/ },
     handler: async () => `export const threadProgram = async () => ${JSON.stringify(await threadProgram())};`,
+  },
+};
+
+/** @type {Promise<string> | undefined} */
+let nodeProgram;
+const embeddedNode = {
+  name: "embedded-node",
+  load: {
+    filter: { id: /node-program\.mjs$/ },
+    async handler() {
+      nodeProgram ??= buildNodeProgram(10);
+      return `export const nodeProgram = () => ${JSON.stringify(await nodeProgram)};`;
+    },
   },
 };
 
@@ -151,19 +113,18 @@ const inputOf = (names) => Object.fromEntries(names.map((name) => [name, `build/
 const common = defineConfig({
   platform: "node",
   experimental: { attachDebugInfo: "none" },
+  checks: { pluginTimings: false },
   preserveEntrySignatures: "allow-extension",
   external: (id, importer) => id === "@opentelemetry/api" && !importer?.includes("prom-client"),
 });
 
 /** Documentation comments are a fifth of the code, and V8 would scan them at every start. */
 const comments = { jsdoc: false };
-const commonPlugins = [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii];
-const startupPlugins = [onlyWhatIsUsed, constantClasses, requireAnywhere];
 
 const esm = defineConfig({
   ...common,
   input: inputOf(libraryEntries),
-  plugins: [...commonPlugins, ...startupPlugins, functionScope, declarations(libraryEntries)],
+  plugins: [...commonPlugins, ...startupPlugins, embeddedNode, functionScope, declarations(libraryEntries)],
   output: {
     dir: "dist",
     format: "esm",
@@ -220,7 +181,7 @@ const command = defineConfig({
 const commonjs = defineConfig({
   ...common,
   input: inputOf(libraryEntries),
-  plugins: commonPlugins,
+  plugins: [...commonPlugins, embeddedNode],
   output: {
     dir: "dist",
     format: "cjs",

@@ -2,8 +2,8 @@
  * ringcache in an application's own process.
  *
  * ```ts
- * import { createCache } from "ringcache";
- * const cache = await createCache<User>({ node: "web-1" });
+ * import { sharedCache } from "ringcache";
+ * const cache = sharedCache<User>({ coordination: process.env.DATABASE_URL });
  * await cache.set("user:1", { name: "Alice" }, { ttl: 60 });
  * ```
  */
@@ -14,12 +14,7 @@ export type { StatsReport, StatusReport } from "./cache/reports/report.ts";
 export type { EvictionPolicy } from "./config/config.ts";
 export { Cache, type Inferred } from "./library/cache.ts";
 export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
-export {
-  type CacheDataOptions,
-  type CreateCacheOptions,
-  createCache,
-  type NearOptions,
-} from "./library/create-cache.ts";
+export { type CreateCacheOptions, createCache } from "./library/create-cache.ts";
 export type { CodecOptions, CompressOptions } from "./library/encoding/codec.ts";
 export {
   bytesSerializer,
@@ -39,12 +34,15 @@ export type { ManyContext, ManyFactory, Pairs } from "./library/loading-many.ts"
 export type { Lease, LockOptions } from "./library/locks.ts";
 export type { Results } from "./library/many.ts";
 export type { NamespaceOptions } from "./library/namespaces.ts";
+export type { CacheDataOptions, NearOptions, NodeOptions } from "./library/node/node-options.ts";
 export type { CallOptions } from "./library/options/calls.ts";
 export type { Duration } from "./library/options/durations.ts";
 export type { Condition, EntryOptions, SetOptions } from "./library/options/entry-options.ts";
 export type { ErrorContext, ErrorHandler } from "./library/options/hidden-errors.ts";
 export type { DefaultOptions, LoadOptions } from "./library/options/load-options.ts";
 export type { NamespacePolicy } from "./library/scope.ts";
+export { type SharedCache, type SharedCacheOptions, sharedCache } from "./library/shared-cache.ts";
+export type { ValueOptions } from "./library/value-options.ts";
 export type {
   Change,
   ClearChange,

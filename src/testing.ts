@@ -20,6 +20,7 @@ import { Cache } from "./library/cache.ts";
 import { Codec } from "./library/encoding/codec.ts";
 import { Host } from "./library/host.ts";
 import { type NamespaceOptions, namespaceOptionNames, policyOf } from "./library/namespaces.ts";
+import { DirectNode } from "./library/node/direct-node.ts";
 import { type Duration, requireDuration } from "./library/options/durations.ts";
 import { checkDefaults } from "./library/options/load-options.ts";
 import { MemoryTransport } from "./peers/memory-transport.ts";
@@ -51,7 +52,7 @@ export class TestCache<V = unknown> extends Cache<V> {
   readonly #clock: TestClock;
 
   constructor(node: CacheNode, clock: TestClock, options: TestCacheOptions<V>) {
-    const host = new Host({ node, runtime: clock, release: async () => {} });
+    const host = new Host(new DirectNode({ node, runtime: clock, release: async () => {} }));
     super(host, { codec: new Codec(options), defaults: options.defaults, policy: policyOf(options) });
     this.#clock = clock;
   }

@@ -63,7 +63,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/coordination": "folder|nats|postgres .",
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
-  "src/library": ". lifecycle options|encoding",
+  "src/library": ". thread lifecycle node near options|encoding",
   "src/net": "tls .",
   "src/redis": "server commands scripting lua|execution cluster registry resp",
   "src/redis/commands": ". connection admin transactions data pubsub",

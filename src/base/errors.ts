@@ -128,6 +128,10 @@ export const errorTable = {
     meaning: "The factory took longer than `hardTimeout`.",
   },
   CLOSED: { status: 503, meaning: "This node, link or ring has been closed." },
+  NODE_INACCESSIBLE: {
+    status: 500,
+    meaning: "`cache.node` was used with `sharedCache`, whose node runs on another thread.",
+  },
   INTERNAL: { status: 500, meaning: "An internal error in ringcache. Please report it." },
   // Startup failures.
   OPTION_INVALID: { status: 500, meaning: "An option is unknown, missing or out of range." },

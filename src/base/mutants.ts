@@ -87,6 +87,12 @@ export const mutants = {
   nearWithoutLease: false,
   /** An owner hands a partition over while other nodes have near-cache entries of it. */
   handBeforeReaders: false,
+  /** A node's thread acknowledges an invalidation, and tells its application's thread only afterwards. */
+  ackBeforeInvalidating: false,
+  /** A node whose thread has died is declared dead while its application may still read the near cache. */
+  deadThreadIsDeadProcess: false,
+  /** The near cache answers a read although the application has sent a write of the key to the node's thread. */
+  nearReadOvertakes: false,
   /** A new owner doesn't notify watchers that they may have missed changes. */
   takeOverSilently: false,
   /** Changes count as received by a watcher as soon as they are sent. */

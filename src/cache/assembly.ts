@@ -11,7 +11,7 @@ import { keyOf } from "../storage/span.ts";
 import type { LogControl } from "../telemetry/log.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
-import type { Spans } from "../telemetry/tracing.ts";
+import type { OperationSpans } from "../telemetry/tracing.ts";
 import { CacheHost } from "./host/cache-host.ts";
 import { NearReader } from "./near/near-reader.ts";
 import { Readers } from "./near/readers.ts";
@@ -19,6 +19,7 @@ import { Partitions } from "./partition/partitions.ts";
 import { Stores } from "./partition/stores.ts";
 import { type DataOptions, Persistence } from "./persistence/persistence.ts";
 import { readSavedState } from "./persistence/saved-state.ts";
+import { driftFactor, readLeaseMs } from "./protocol/leases.ts";
 import type { WriteAnswer } from "./protocol/wire.ts";
 import { LeaseGrantor } from "./replica-reads/lease-grantor.ts";
 import { ReplicaReader } from "./replica-reads/replica-reader.ts";
@@ -46,11 +47,13 @@ export interface CacheNodeOptions extends Omit<RingOptions, "host" | "closed"> {
   /** Lets CONFIG SET change the log level; absent if the application owns the logger. */
   readonly logControl?: LogControl;
   /** Creates trace spans for operations. Default: no tracing. */
-  readonly spans?: Spans | undefined;
+  readonly spans?: OperationSpans | undefined;
   /** Where partitions are persisted. Default: in memory only. */
   readonly data?: DataOptions | undefined;
   /** The consistency mode of the near cache (see `cache/near/`). Default: no near cache. */
   readonly near?: NearConsistency | undefined;
+  /** The node runs on a thread of its own, and its near cache is on the application's. Default: false. */
+  readonly isThread?: boolean;
   /** Counters that the library began to use before the node started. Default: new counters. */
   readonly namespaces?: Namespaces;
   /** The budget for the buffers of the node and its servers, excluding entries. Default: a new budget. */
@@ -73,7 +76,7 @@ export interface Parts extends CountedParts {
 
 /** Joins the ring. Throws the same errors as {@link Ring.join}, after closing everything that it opened. */
 export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring; parts: Parts }> {
-  const { config, runtime, log } = options;
+  const { config, runtime, log, isThread = false } = options;
   const partitions = new Partitions(runtime, config.partitions);
   const counters = options.counts === false ? undefined : new OperationCounters(runtime);
   const { spans } = options;
@@ -108,6 +111,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
       about: {
         ...(options.about ?? thisRelease),
         ...(options.near && { near: options.near }),
+        ...(options.near && isThread && { lingersMs: Math.ceil(readLeaseMs * driftFactor) }),
         ...(config.role === "member" && { memory: stores.memory.limitBytes }),
       },
       host: (joining) => {
@@ -125,7 +129,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         });
         const { namespaces = new Namespaces() } = options;
         const isEventual = options.near === "eventual";
-        const near = options.near && new NearReader({ ring: joining, runtime, isEventual, namespaces });
+        const near = options.near && new NearReader({ ring: joining, runtime, isEventual, isThread });
         readers.local = near;
         const watches = new Watches(joining, runtime, partitions);
         const host = new CacheHost({
@@ -149,9 +153,11 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           partitions,
           replicas: host.replicas,
           near,
+          isThrifty: isThread,
         });
         router.replicas = replicas;
-        if (near !== undefined) {
+        // Entries on another thread are tracked by their owners alone, so they need no second lease.
+        if (near !== undefined && !isThread) {
           near.neighbours = {
             trackAtReplica: (partition, key, nowMs) => replicas.leaseFor(partition, nowMs)?.track(keyOf(key)),
             orderOf: (key) => hashOf(keyOf(key), libraryCaller),

@@ -10,6 +10,7 @@ import { Cache } from "../library/cache.ts";
 import { Codec } from "../library/encoding/codec.ts";
 import { jsonSerializer } from "../library/encoding/serializers.ts";
 import { Host } from "../library/host.ts";
+import { DirectNode } from "../library/node/direct-node.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { fromNow } from "./keyspace/expiry.ts";
@@ -61,7 +62,7 @@ test("a TTL starts when the owner receives it and survives handovers and failove
     const bytes = Buffer.from(key);
     // Set the TTL either through the library, or with a separate expire operation as the Redis server does.
     if (i % 2 === 0)
-      await new Cache(new Host({ node, runtime: systemRuntime, release: async () => {} }), {
+      await new Cache(new Host(new DirectNode({ node, runtime: systemRuntime, release: async () => {} })), {
         codec: new Codec({ serializer: jsonSerializer }),
       }).set(key, 1, {
         ttl: 600,

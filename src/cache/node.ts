@@ -357,7 +357,7 @@ export class CacheNode implements CacheService {
     if (!this.transactions.isIdle) await this.#waitAtMost(this.transactions.finished());
     // Close the near cache before leaving: a new owner sends no invalidations to a node that isn't in the
     // map.
-    near?.close();
+    near?.release();
     this.#parts.router.replicas?.close();
     if (persistence?.isOn === true && this.ring.state === "open") await this.#withdraw(persistence);
     else await this.ring.close();

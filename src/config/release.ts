@@ -51,6 +51,11 @@ export interface About {
    */
   readonly near?: NearConsistency;
   /**
+   * The node runs on a thread of its own, and its application may read the near cache for this long after that thread
+   * has died and its connections have closed. Understood from {@link threadLevel}.
+   */
+  readonly lingersMs?: number;
+  /**
    * The machine that the node runs on; if absent, the advertised host identifies it. Earlier releases ignore
    * it.
    */
@@ -64,6 +69,9 @@ export interface About {
   /** Partitions that it has recently refused for lack of memory; absent if none. Earlier releases ignore it. */
   readonly refused?: readonly number[];
 }
+
+/** From this feature level, a crash is proven only after `About.lingersMs`, and a reader can release its lease. */
+export const threadLevel = 5;
 
 export const thisRelease: About = { release: "0.5.0", protocols: [2, 4], level: 5 };
 

@@ -11,6 +11,7 @@ import { Cache } from "./cache.ts";
 import { Codec } from "./encoding/codec.ts";
 import { bytesSerializer, jsonSerializer, type Serializer } from "./encoding/serializers.ts";
 import { Host } from "./host.ts";
+import { DirectNode } from "./node/direct-node.ts";
 
 const nodes: CacheNode[] = [];
 
@@ -37,7 +38,7 @@ afterEach(async () => {
 });
 
 function cacheOf<V>(node: CacheNode, serializer: Serializer<V>): Cache<V> {
-  return new Cache(new Host({ node, runtime, release: async () => {} }), {
+  return new Cache(new Host(new DirectNode({ node, runtime, release: async () => {} })), {
     codec: new Codec({ serializer: serializer }),
   });
 }

@@ -1,10 +1,12 @@
 /** The library's public API: a cache of typed values, backed by a node in the application's process. */
 
+import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
 import type { CacheNode } from "../cache/node.ts";
+import type { StatusReport } from "../cache/reports/report.ts";
 import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import {
@@ -45,29 +47,51 @@ export type Inferred<V, T> = V & (unknown extends V ? T : unknown);
 // They infer `Own` from `this`, because a condition on `V` would stop a typed cache from being passed as a `Cache`.
 export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
+  /** Replaces closing a host that other caches share. */
+  readonly #release: (() => Promise<void>) | undefined;
 
-  /** Use `createCache` instead of calling this. */
-  constructor(host: Host, options: ScopeOptions<V>) {
+  /** Use `sharedCache` or `createCache` instead of calling this. */
+  constructor(host: Host, options: ScopeOptions<V>, release?: () => Promise<void>) {
     this.#scope = new Scope(host, options);
-  }
-
-  /** The underlying node, with its ring, events and statistics. Throws NOT_READY before {@link whenJoined} resolves. */
-  get node(): CacheNode {
-    return this.#scope.host.node;
+    this.#release = release;
   }
 
   /**
-   * Resolves once the node has joined, which only takes time with `join: "background"`. Rejects with CLOSED, and with
+   * The underlying node, with its ring, events and statistics. Only for `createCache`: with `sharedCache` it throws
+   * NODE_INACCESSIBLE. Throws NOT_READY before {@link whenJoined} resolves.
+   */
+  get node(): CacheNode {
+    const { handle, isShared } = this.#scope.host;
+    if (!isShared) return handle.node!;
+    throw new RingcacheError(
+      "NODE_INACCESSIBLE",
+      "sharedCache runs its node on another thread: use cache.status() and cache.metrics(), or createCache for cache.node",
+    );
+  }
+
+  /** The cluster's members, partitions and warnings, as this node sees them. Throws NOT_READY and CLOSED. */
+  status(): Promise<StatusReport> {
+    return this.#keptAlive(this.#scope.host.report((handle) => handle.status()));
+  }
+
+  /** This node's metrics in the Prometheus text format. Throws NOT_READY and CLOSED. */
+  metrics(): Promise<string> {
+    return this.#keptAlive(this.#scope.host.report((handle) => handle.metrics()));
+  }
+
+  /**
+   * Resolves once the node has joined, which takes time with `sharedCache` and `join: "background"`. Rejects with CLOSED, and with
    * errors that need an operator, such as COORDINATION_REFUSED.
    */
   async whenJoined(): Promise<void> {
-    await this.#scope.host.joining?.joined();
+    await this.#scope.host.handle.joining?.joined();
   }
 
   /**
    * Ties the cache to its process. On SIGTERM and SIGINT it hands its entries over before the application's own
    * listeners run, or before the process exits if there are none. Resolves when another process can be stopped
-   * safely, and reports that to PM2 and `node:cluster`. Await it before the application listens.
+   * safely, and reports that to PM2 and `node:cluster`. Await it before the application listens. `sharedCache`
+   * hands over without it.
    */
   bindToProcess(options: BindOptions = {}): Promise<void> {
     return this.#keptAlive(bindToProcess(this.#scope.host, options));
@@ -328,11 +352,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Hands over this process's partitions, leaves the ring and releases the resources that `createCache` opened. Has
-   * no effect on a namespace.
+   * Hands over this process's partitions, leaves the ring and releases the node's resources. If `sharedCache` was
+   * called several times, the last cache to close does that. Has no effect on a namespace.
    */
   async close(): Promise<void> {
-    if (this.#scope.prefix === "") await this.#scope.host.close();
+    if (this.#scope.prefix === "") await (this.#release?.() ?? this.#scope.host.close());
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -347,5 +371,6 @@ export class Cache<V = unknown> implements AsyncDisposable {
     return keptAlive(this.#scope.host.runtime, call);
   }
 }
+brand(Cache, "Cache");
 
 function nothing(): undefined {}

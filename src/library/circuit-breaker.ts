@@ -9,8 +9,8 @@
 import { type Outcome, RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import { atomicBatchOf, Code, operation } from "../cache/keyspace/operation.ts";
-import type { CacheNode } from "../cache/node.ts";
-import { livingMembers } from "../ring/partition-map/partition-map.ts";
+import { partitionOf, slotOf } from "../ring/partition-map/slots.ts";
+import type { NodeHandle } from "./node/node-handle.ts";
 
 const slowMsMax = 250;
 const outageMsMax = 1_000;
@@ -30,14 +30,6 @@ export function isUnavailable(error: unknown): error is RingcacheError {
 /** A key, or the number of a partition. */
 type Target = Buffer | number;
 
-export interface GuardedNode {
-  readonly runtime: Runtime;
-  readonly requestDeadlineMs: number;
-  /** Undefined once the node has joined. Until then all circuits share its state. */
-  readonly joining: { readonly isOverdue: boolean; error(): RingcacheError } | undefined;
-  readonly node: CacheNode;
-}
-
 export class CircuitBreaker {
   /** A request that takes longer starts the probes. */
   readonly slowMs: number;
@@ -45,7 +37,7 @@ export class CircuitBreaker {
   readonly #clusterOutageMs: number;
   /** One partition's circuit opens after this long: just before the slow request reaches its deadline. */
   readonly #partitionOutageMs: number;
-  readonly #host: GuardedNode;
+  readonly #handle: NodeHandle;
   readonly #runtime: Runtime;
   /** When each unanswered probe began, by partition. */
   readonly #probes = new Map<number, number>();
@@ -55,9 +47,9 @@ export class CircuitBreaker {
   /** Nor has any member accepted a connection since then. */
   #areMembersDown = false;
 
-  constructor(host: GuardedNode) {
-    const { requestDeadlineMs, runtime } = host;
-    this.#host = host;
+  constructor(handle: NodeHandle) {
+    const { requestDeadlineMs, runtime } = handle;
+    this.#handle = handle;
     this.#runtime = runtime;
     this.slowMs = Math.min(slowMsMax, requestDeadlineMs / 4);
     this.#partitionOutageMs = requestDeadlineMs - 2 * this.slowMs;
@@ -66,12 +58,19 @@ export class CircuitBreaker {
 
   /** Whether some partition may be unavailable. */
   get isProbing(): boolean {
-    return this.#probes.size > 0 || this.#host.joining !== undefined;
+    return this.#probes.size > 0 || this.#handle.joining !== undefined;
   }
 
   isOpen(key: Target): boolean {
     if (!this.isProbing) return false;
-    if (this.#host.joining !== undefined) return this.#host.joining.isOverdue;
+    if (!this.#seemsOpen(key)) return false;
+    // Answers may have arrived while the event loop was blocked.
+    this.#handle.poll();
+    return this.#seemsOpen(key);
+  }
+
+  #seemsOpen(key: Target): boolean {
+    if (this.#handle.joining !== undefined) return this.#handle.joining.status.isOverdue;
     const nowMs = this.#runtime.monotonicMs();
     const silenceMsMax = this.#areMembersDown ? this.#clusterOutageMs : this.#partitionOutageMs;
     if (this.#isSilent && nowMs - this.#sampledAtMs >= silenceMsMax) return true;
@@ -110,26 +109,28 @@ export class CircuitBreaker {
 
   /** Starts probing, because a request for the key has been slow. */
   suspect(key: Target): void {
-    if (this.#host.joining !== undefined) return;
+    if (this.#handle.joining !== undefined) return;
     const nowMs = this.#runtime.monotonicMs();
     if (!this.#isSilent && nowMs - this.#sampledAtMs >= this.#clusterOutageMs) {
       this.#sampledAtMs = nowMs;
       this.#isSilent = true;
       this.#areMembersDown = false;
       this.#runtime.after(this.slowMs, () => void this.#dialMembers(nowMs));
-      const { partitionCount } = this.#host.node;
+      const { partitionCount } = this.#handle.facts;
       const step = Math.ceil(partitionCount / sampledPartitionsMax);
       for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);
     }
     this.#probe(this.#partitionOf(key));
+    // The probes are being timed, so they must leave even if the event loop is about to be blocked.
+    this.#handle.poll();
   }
 
   #partitionOf(key: Target): number {
-    return typeof key === "number" ? key : this.#host.node.ring.partitionFor(key);
+    return typeof key === "number" ? key : partitionOf(slotOf(key), this.#handle.facts.partitionCount);
   }
 
   #openError(outcome: Outcome): RingcacheError {
-    const notJoined = this.#host.joining?.error();
+    const notJoined = this.#handle.joining?.status.error;
     if (notJoined !== undefined) {
       return new RingcacheError(notJoined.code, notJoined.message, { cause: notJoined.cause, outcome });
     }
@@ -142,10 +143,9 @@ export class CircuitBreaker {
    * may have owned every partition. Only clients check, because a member is itself a survivor.
    */
   async #dialMembers(sampledAtMs: number): Promise<void> {
-    const { config, peers, map } = this.#host.node.ring;
-    if (!this.#isSilent || config.role !== "client") return;
-    const results = await Promise.all(livingMembers(map).map((member) => peers.probe(member, outageMsMax)));
-    if (this.#sampledAtMs === sampledAtMs) this.#areMembersDown = !results.includes("alive");
+    if (!this.#isSilent) return;
+    const areDown = await this.#handle.areMembersDown(outageMsMax);
+    if (this.#sampledAtMs === sampledAtMs) this.#areMembersDown = areDown;
   }
 
   /** Repeats a cheap read until the partition answers or the node closes. Does not keep the process alive. */
@@ -153,7 +153,7 @@ export class CircuitBreaker {
     if (this.#probes.has(partition)) return;
     this.#probes.set(partition, this.#runtime.monotonicMs());
     const send = (): void =>
-      this.#host.node.execute(atomicBatchOf([operation(Code.size, [])], partition), (error) => {
+      this.#handle.execute(atomicBatchOf([operation(Code.size, [])], partition), (error) => {
         if (isUnavailable(error)) {
           this.#runtime.after(probeRetryMs, send);
           return;

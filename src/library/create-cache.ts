@@ -1,226 +1,24 @@
-/** Opens a cache in the application's process. */
-import { resolve } from "node:path";
-import { messageOf, RingcacheError } from "../base/errors.ts";
-import { machineMemoryBytes } from "../base/machine.ts";
+/** Opens a cache whose node runs on the application's thread. */
 import { keptAlive, systemRuntime } from "../base/runtime.ts";
-import { CacheNode } from "../cache/node.ts";
-import type { DataOptions } from "../cache/persistence/persistence.ts";
-import {
-  type AtticPolicy,
-  atticPolicies,
-  type EvictionPolicy,
-  maxMemoryBytesMin,
-  noEvictPatternBytesMax,
-  noEvictPatternsMax,
-  type Role,
-} from "../config/config.ts";
-import {
-  described,
-  requireChoice,
-  requireFunction,
-  requireOptions,
-  withDefaults,
-} from "../config/options.ts";
-import { type NearConsistency, nearConsistencies } from "../config/release.ts";
-import { storedNodeOf } from "../disk/identity.ts";
-import { type Fsync, fsyncPolicies } from "../disk/journal-sync.ts";
-import { NodeDisk } from "../disk/node-disk.ts";
-import { parseSizeBytes } from "../input/size.ts";
-import { buffersBytesMin } from "../net/buffer-budget.ts";
-import { openMembership } from "../ring/join.ts";
-import {
-  configOf,
-  Embedded,
-  loggerOf,
-  type MemberOptions,
-  memberOptionNames,
-  memberOptionsOf,
-  type StorageConfig,
-  storeOf,
-} from "../ring/member-options.ts";
-import { startWithFreeId } from "../ring/node-id.ts";
-import { checkStoreAddress } from "../ring/open-coordination.ts";
-import type { PartitionsHook } from "../ring/ownership/ownership.ts";
-import type { Log } from "../telemetry/log.ts";
-import { Namespaces } from "../telemetry/metrics/namespaces.ts";
-import { findSpans } from "../telemetry/tracing.ts";
+import { requireChoice } from "../config/options.ts";
+import { memberOptionsOf } from "../ring/member-options.ts";
 import { Cache } from "./cache.ts";
-import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
-import { Host, type HostParts, type JoiningParts } from "./host.ts";
-import type { ErrorHandler } from "./options/hidden-errors.ts";
-import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
+import { Host } from "./host.ts";
+import { DirectNode } from "./node/direct-node.ts";
+import { checkedNodeOptions, type NodeOptions, nodeOptionNames } from "./node/node-options.ts";
+import { startNode, unstartedNode } from "./node/start-node.ts";
+import { scopeOptionsOf, type ValueOptions, valueOptionNames } from "./value-options.ts";
 
-export interface CacheDataOptions {
-  /** Data folder, exclusive to this node. Created if it doesn't exist. */
-  readonly dir: string;
-  /**
-   * When writes are synced to disk: before they are acknowledged, once a second (the default), or when the OS
-   * decides.
-   */
-  readonly fsync?: Fsync;
-  /** Size at which the folder's attic is full, at least 32 MiB. Default: twice `maxMemory`, at least 1 GiB. */
-  readonly atticMax?: number | string;
-  /**
-   * When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas that would go there.
-   */
-  readonly atticFull?: AtticPolicy;
-}
-
-export interface NearOptions {
-  /** Near-cache memory limit, in bytes or as a size such as `"64mb"`. At least 1 MiB. */
-  readonly maxMemory: number | string;
-  /**
-   * With `"linearizable"` (the default), no read returns an old value once any caller has seen the new one. With
-   * `"eventual"`, writes don't wait for invalidations, and a value may be outdated for one message delay, at most 500
-   * ms.
-   */
-  readonly consistency?: NearConsistency;
-}
-
-export interface CreateCacheOptions<V> extends MemberOptions, CodecOptions<V> {
+export interface CreateCacheOptions<V> extends NodeOptions, ValueOptions<V> {
   /**
    * With `"wait"` (the default), `createCache` resolves once the node has joined. With `"background"` it resolves at
    * once and keeps trying to join; meanwhile the cache behaves as in an outage.
    */
   readonly join?: "wait" | "background";
-  /** Defaults for options that a call omits. */
-  readonly defaults?: DefaultOptions;
-  /** Called with failures that a stale value or the fallback hides, unless `defaults` or the call name another handler. */
-  readonly onError?: ErrorHandler;
-  /**
-   * Memory limit for this node's entries, including replicas: bytes, a size such as `"512mb"`, or a percentage of
-   * machine or container memory such as `"10%"`. At least 4 MiB. Default: 10%, at most 256 MiB.
-   */
-  readonly maxMemory?: number | string;
-  /**
-   * Memory limit for queued operations and network buffers, in the format of `maxMemory`. At least 32 MiB. Default: a
-   * quarter of `maxMemory`, at least 64 MiB.
-   */
-  readonly maxBuffers?: number | string;
-  /**
-   * Enables a near cache, which keeps values read by this process until their owners invalidate them. Default:
-   * disabled.
-   */
-  readonly near?: false | NearOptions;
-  /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Default: `"s3-fifo"`. */
-  readonly eviction?: EvictionPolicy;
-  /** Like `--no-evict`, for a member of a cluster whose servers have that flag. Must match on all members. */
-  readonly noEvict?: readonly string[];
-  /**
-   * Persists entries on disk, so that they survive a restart of this process or the whole cluster. Default: memory
-   * only.
-   */
-  readonly data?: CacheDataOptions;
-  /**
-   * Called with newly owned partitions before they are served. Operations on them wait for the hook, so awaiting one
-   * inside it deadlocks. If the hook throws, the error is logged and activation continues.
-   */
-  readonly onOwn?: PartitionsHook;
-  /**
-   * Called with partitions that this process releases. The new owner's `onOwn` starts after it finishes, unless this
-   * node was declared dead: in that case the new owners are already serving.
-   */
-  readonly onRelease?: PartitionsHook;
 }
 
-type StorageOptions = Pick<
-  CreateCacheOptions<unknown>,
-  "maxMemory" | "maxMemoryBytes" | "maxBuffers" | "eviction" | "noEvict" | "role"
->;
-const optionNames = [
-  ...memberOptionNames,
-  ...codecOptionNames,
-  "join",
-  "defaults",
-  "onError",
-  "maxMemory",
-  "maxBuffers",
-  "noEvict",
-  "data",
-  "near",
-];
+export const createCacheOptionNames: readonly string[] = [...nodeOptionNames, ...valueOptionNames, "join"];
 const joinModes = ["wait", "background"] as const;
-const embeddedShare = 1 / 10;
-const nearBytesMin = 1024 * 1024;
-/** The default memory limit is low, because the cache shares the process with the application. */
-const embeddedBytesMax = 256 * 1024 * 1024;
-
-function storageOf(options: StorageOptions): Partial<StorageConfig> {
-  const { maxMemoryBytes, maxBuffers, eviction, noEvict, role } = options;
-  const maxMemory = options.maxMemory ?? (maxMemoryBytes === 0 ? "50%" : maxMemoryBytes);
-  const preset = Math.min(machineMemoryBytes() * embeddedShare, embeddedBytesMax);
-  return {
-    maxMemoryBytes:
-      maxMemory === undefined
-        ? Math.max(Math.floor(preset), maxMemoryBytesMin)
-        : sizeOf("maxMemory", maxMemory, maxMemoryBytesMin),
-    ...(maxBuffers !== undefined && { maxBuffersBytes: sizeOf("maxBuffers", maxBuffers, buffersBytesMin) }),
-    ...(eviction !== undefined && { eviction }),
-    ...(noEvict !== undefined && role !== "client" && { noEvict: patternsOf(noEvict) }),
-  };
-}
-
-function patternsOf(given: readonly string[]): readonly string[] {
-  const isPattern = (item: unknown): boolean =>
-    typeof item === "string" && item !== "" && Buffer.byteLength(item) <= noEvictPatternBytesMax;
-  if (Array.isArray(given) && given.length <= noEvictPatternsMax && given.every(isPattern))
-    return [...new Set(given)];
-  throw new RingcacheError(
-    "OPTION_INVALID",
-    `noEvict must be an array of up to ${noEvictPatternsMax} glob patterns of 1 to ${noEvictPatternBytesMax} bytes, not ${described(given)}`,
-  );
-}
-
-function checkedData(data: CacheDataOptions, role: Role | undefined): CacheDataOptions {
-  if (role === "client") {
-    throw new RingcacheError("OPTION_INVALID", "a client stores no entries: remove the data option");
-  }
-  requireOptions(data, ["dir", "fsync", "atticMax", "atticFull"], "data", '{ dir: "/var/lib/cache" }');
-  const { dir, fsync = "everysec", atticFull = "refuse" } = data;
-  if (typeof dir !== "string" || dir === "") {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `data.dir must be the path of a folder, not ${described(dir)}`,
-    );
-  }
-  return {
-    ...data,
-    fsync: requireChoice(fsync, fsyncPolicies, "data.fsync"),
-    atticFull: requireChoice(atticFull, atticPolicies, "data.atticFull"),
-  };
-}
-
-/** A disk failure is only logged, so that the application keeps running. */
-function dataOf({ dir, fsync = "everysec", atticMax, atticFull }: CacheDataOptions, log: Log): DataOptions {
-  const failed = (error: unknown): void => {
-    const message = "the disk is no longer writable: this node keeps serving from memory";
-    log.error({ event: "disk-failed", error: messageOf(error) }, message);
-  };
-  const atticBytesMax = atticMax === undefined ? 0 : sizeOf("data.atticMax", atticMax, buffersBytesMin);
-  return { disk: new NodeDisk(resolve(dir)), fsync, atticBytesMax, atticFull, failed };
-}
-
-/** Throws OPTION_INVALID. */
-function nearOf(
-  near: false | NearOptions = false,
-): { sizeBytesMax: number; consistency: NearConsistency } | undefined {
-  if (near === false) return undefined;
-  requireOptions(near, ["maxMemory", "consistency"], "near", '{ maxMemory: "64mb" }');
-  const { maxMemory, consistency = "linearizable" } = near;
-  return {
-    sizeBytesMax: sizeOf("near.maxMemory", maxMemory, nearBytesMin),
-    consistency: requireChoice(consistency, nearConsistencies, "near.consistency"),
-  };
-}
-
-function sizeOf(name: string, given: number | string, bytesMin: number): number {
-  const bytes = typeof given === "string" ? parseSizeBytes(given) : given;
-  if (Number.isSafeInteger(bytes) && bytes >= bytesMin) return bytes;
-  throw new RingcacheError(
-    "OPTION_INVALID",
-    `${name} must be a whole number of bytes or a size such as "512mb" or "10%", at least ${bytesMin / 1024 ** 2} MiB, not ${described(given)}`,
-  );
-}
 
 /**
  * Starts a cache node in this process and resolves once it has joined the ring. Call `bindToProcess`, or `close` before
@@ -232,72 +30,11 @@ export function createCache<V = unknown>(options: CreateCacheOptions<V> = {}): P
   return keptAlive(systemRuntime, openCache(options));
 }
 
-async function openCache<V>(options: CreateCacheOptions<V>): Promise<Cache<V>> {
-  options = memberOptionsOf(options, optionNames, "createCache");
-  const { onOwn, onRelease, onError, defaults, data, join = "wait" } = options;
-  if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
-  if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
-  if (onError !== undefined) requireFunction(onError, "onError");
-  const isBackground = requireChoice(join, joinModes, "join") === "background";
-  const codec = new Codec(options);
-  if (defaults !== undefined) checkDefaults(defaults, systemRuntime);
-  if (data !== undefined) options = { ...options, data: checkedData(data, options.role) };
-  return new Cache(new Host(isBackground ? joiningParts(options) : await startNode(options)), {
-    codec,
-    defaults: onError === undefined ? defaults : withDefaults<DefaultOptions>({ onError }, defaults),
-  });
-}
-
-/** Invalid options throw here, not in the background. */
-function joiningParts<V>(options: CreateCacheOptions<V>): JoiningParts {
-  const { requestDeadlineMs } = configOf(options, storageOf(options));
-  const log = loggerOf(options);
-  nearOf(options.near);
-  if (options.data !== undefined) dataOf(options.data, log);
-  const store = storeOf(options);
-  if (!(store instanceof Embedded)) checkStoreAddress(store);
-  const namespaces = new Namespaces();
-  const start = (signal: AbortSignal): Promise<HostParts> => startNode(options, { namespaces, signal });
-  return { runtime: systemRuntime, log, requestDeadlineMs, namespaces, start };
-}
-
-interface Background {
-  readonly namespaces?: Namespaces;
-  readonly signal?: AbortSignal;
-}
-
-async function startNode<V>(options: CreateCacheOptions<V>, background: Background = {}): Promise<HostParts> {
-  const node = options.node ?? (options.data && (await nodeOfFolder(options.data.dir)));
-  const named = node === undefined ? options : { ...options, node };
-  return await startWithFreeId(named, (attempt) => startNodeOnce(attempt, background));
-}
-
-function nodeOfFolder(dir: string): Promise<string | undefined> {
-  // An unusable folder is reported when the node opens it.
-  return storedNodeOf(new NodeDisk(resolve(dir))).catch(() => undefined);
-}
-
-async function startNodeOnce<V>(
-  options: CreateCacheOptions<V>,
-  { namespaces, signal }: Background,
-): Promise<HostParts> {
-  const { onOwn, onRelease } = options;
-  const near = nearOf(options.near);
-  const membership = await openMembership(options, storageOf(options), signal);
-  try {
-    const spans = await findSpans(membership.log);
-    const node = await CacheNode.start({
-      ...membership,
-      spans,
-      near: near?.consistency,
-      data: options.data && dataOf(options.data, membership.log),
-      ...(namespaces && { namespaces }),
-      ...(onOwn && { onOwn }),
-      ...(onRelease && { onRelease }),
-    });
-    return { node, spans, nearBytesMax: near?.sizeBytesMax, ...membership };
-  } catch (error) {
-    await membership.release();
-    throw error;
-  }
+async function openCache<V>(given: CreateCacheOptions<V>): Promise<Cache<V>> {
+  const options = checkedNodeOptions(memberOptionsOf(given, createCacheOptionNames, "createCache"));
+  const isBackground = requireChoice(options.join ?? "wait", joinModes, "join") === "background";
+  const scopeOptions = scopeOptionsOf(options);
+  const handle = new DirectNode(isBackground ? unstartedNode(options) : await startNode(options));
+  handle.joining?.start();
+  return new Cache(new Host(handle), scopeOptions);
 }

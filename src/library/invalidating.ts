@@ -32,8 +32,8 @@ export async function invalidateTag(
   const names = [...new Set(Array.isArray(tags) ? tags : [tags])].map(tagBytes);
   // An invalidation must be the only write of its request.
   const parts = names.map((name) => operation(Code.invalidate, [], { flags, values: [name] }));
-  if (scope.host.joining !== undefined) await scope.joined(call);
-  const tagsAtOnce = Math.ceil(requestsAtOnce / scope.host.node.partitionCount);
+  if (scope.host.handle.joining !== undefined) await scope.joined(call);
+  const tagsAtOnce = Math.ceil(requestsAtOnce / scope.host.handle.facts.partitionCount);
   for (let from = 0; from < parts.length; from += tagsAtOnce) {
     await Promise.all(parts.slice(from, from + tagsAtOnce).map((part) => inAll(scope, part, call)));
   }
@@ -41,15 +41,15 @@ export async function invalidateTag(
 
 /** See `Cache.clear`. */
 export async function clear(scope: Scope<unknown>, call: CallOptions = {}): Promise<void> {
-  if (scope.host.joining !== undefined) await scope.joined(call);
+  if (scope.host.handle.joining !== undefined) await scope.joined(call);
   const part =
     scope.prefix === ""
-      ? clearOf(0, scope.host.node.ring.featureLevel)
+      ? clearOf(0, scope.host.handle.facts.featureLevel)
       : operation(Code.invalidate, [], { flags: Invalidation.clear, values: [Buffer.from(scope.prefix)] });
   await inAll(scope, part, call);
 }
 
 function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
   const run = (request: AtomicBatch): Promise<void> => scope.run(request, () => undefined, call);
-  return runOnAllPartitions(scope.host.node.partitionCount, part, run);
+  return runOnAllPartitions(scope.host.handle.facts.partitionCount, part, run);
 }

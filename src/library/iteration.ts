@@ -66,9 +66,8 @@ async function* pagesOf(
     throw new RingcacheError("OPTION_INVALID", `prefix must be a string, not ${described(prefix)}`);
   }
   const pattern = patternOf(scope.prefix + prefix);
-  if (scope.host.joining !== undefined) await scope.joined(options);
-  const { ring } = scope.host.node;
-  const partitions = ring.map.assignments.length;
+  if (scope.host.handle.joining !== undefined) await scope.joined(options);
+  const partitions = scope.host.handle.facts.partitionCount;
   for (let partition = 0; partition < partitions; partition++) {
     for (let cursor = 0; cursor < cursorEnd; ) {
       const scan = scanOf(0, cursor, pageEntries, pattern);

@@ -458,7 +458,7 @@ export function loadTargetOf<V>(scope: Scope<V>, key: string): LoadTarget<V> {
     name: key,
     namespace: scope.namespace,
     key: bytes,
-    reader: pendingRead?.source.session,
+    reader: pendingRead?.session,
     runtime: host.runtime,
     loads: host.loads,
     counts: scope.counts,

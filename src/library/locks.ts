@@ -76,7 +76,7 @@ export async function withoutLocks(
   keys: readonly Buffer[],
   call: CallOptions,
 ): Promise<readonly Buffer[]> {
-  if (scope.host.node.ring.featureLevel < locksLevel) return keys;
+  if (scope.host.handle.facts.featureLevel < locksLevel) return keys;
   const entries: Buffer[] = [];
   for (const key of keys) {
     if (key.indexOf(lockPrefix) === 0 || key.includes(separator + lockPrefix)) {

@@ -22,21 +22,13 @@ export async function getMany<V>(
   requireIterable(keys, "getMany", '["user:1"]');
   checkCall(call, "getMany");
   const all = [...keys];
-  const { host } = scope;
-  const { runtime } = host;
+  const { handle, runtime } = scope.host;
   const startedMs = runtime.monotonicMs();
   const found = await readMany(scope, all, call);
   const durationMs = runtime.monotonicMs() - startedMs;
-  const slowLog = host.joining === undefined ? host.node.slowLog : undefined;
-  if (
-    slowLog !== undefined &&
-    durationMs >= slowLog.thresholdMs &&
-    all.length > 0 &&
-    !found.errors.has(all[0]!)
-  ) {
-    const key = scope.key(all[0]!);
-    slowLog.add({ interface: "library", command: "getMany", database: 0, key }, durationMs);
-  }
+  const isSlow = handle.joining === undefined && durationMs >= handle.facts.slowLogThresholdMs;
+  if (isSlow && all.length > 0 && !found.errors.has(all[0]!))
+    handle.logSlow("getMany", scope.key(all[0]!), durationMs);
   scope.counts.hits += found.size;
   scope.counts.misses += all.length - found.size;
   return found;

@@ -59,9 +59,9 @@ function readEntry<V>(
   const key = scope.key(name);
   const pendingRead = isNear ? scope.near!.beginRead(key, true) : undefined;
   const request: Operation =
-    pendingRead === undefined || pendingRead.bucket !== undefined
+    pendingRead?.session === undefined
       ? ofKey(Code.find, key)
-      : operation(Code.nearFind, [key], { numbers: [pendingRead.source.session] });
+      : operation(Code.nearFind, [key], { numbers: [pendingRead.session] });
   const decode = (result: Result): Read<V> => {
     const found = foundOf(result);
     if (found === undefined || found.isStale || (found.flags & Flag.nothing) !== 0 || isDue(found, eager))

@@ -21,7 +21,7 @@ import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import type { Codec, Encoded } from "./encoding/codec.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
 import type { Host } from "./host.ts";
-import type { NearValues } from "./near-cache.ts";
+import type { NearValues } from "./near/near-cache.ts";
 import { type CallOptions, run, withCallTimeout } from "./options/calls.ts";
 import { putWith, type SetOptions } from "./options/entry-options.ts";
 import type { DefaultOptions } from "./options/load-options.ts";
@@ -71,13 +71,13 @@ export class Scope<V> {
     this.defaults = defaults;
     this.policy = policy;
     this.namespace = prefix.slice(0, -separator.length);
-    this.counts = host.namespaces.of(this.namespace);
+    this.counts = host.handle.namespaces.of(this.namespace);
   }
 
   /** Undefined if the near cache is disabled. */
   get near(): NearValues<V> | undefined {
     if (this.policy.near === false) return undefined;
-    this.#near ??= this.host.near?.of(this.prefix, this.codec);
+    this.#near ??= this.host.handle.near?.of(this.prefix, this.codec);
     return this.#near;
   }
 
@@ -106,9 +106,10 @@ export class Scope<V> {
   /** Like `LocalReads.read`. Throws KEY_MISSING and KEY_INVALID. */
   readOwn(key: string): V | undefined | typeof notLocal {
     requireKey(key);
-    const { codec, host, prefix } = this;
-    if (host.ownReads === undefined) return notLocal;
-    return host.ownReads.read(prefix + key, (value) => codec.decode(value, key));
+    const { codec, prefix } = this;
+    const { ownReads } = this.host.handle;
+    if (ownReads === undefined) return notLocal;
+    return ownReads.read(prefix + key, (value) => codec.decode(value, key));
   }
 
   /** Throws OPTION_INVALID and TTL_INVALID. */
@@ -119,17 +120,16 @@ export class Scope<V> {
 
   /** Wraps each call of the factory in a span if OpenTelemetry is set up. */
   traced<C, T>(factory: (context: C) => T | Promise<T>): (context: C) => T | Promise<T> {
-    const { spans } = this.host;
+    const { spans } = this.host.handle;
     if (spans === undefined) return factory;
-    const { node } = this.host;
-    const { platform } = node.ring.config;
+    const { clusterName, nodeId } = this.host.handle.facts;
     const attributes = {
       "db.system.name": "ringcache",
-      "db.namespace": platform,
-      "ringcache.node": node.nodeId,
+      "db.namespace": clusterName,
+      "ringcache.node": nodeId,
       "ringcache.namespace": this.counts.namespace,
     };
-    return (context) => spans.during(`LOAD ${platform}`, attributes, async () => factory(context));
+    return (context) => spans.during(`LOAD ${clusterName}`, attributes, async () => factory(context));
   }
 
   /**
@@ -179,7 +179,7 @@ export class Scope<V> {
   #send<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
     const { runtime } = this.host;
     const answer = run(
-      this.host,
+      this.host.handle,
       request,
       (result) => (isFailure(result) ? refuse(result) : of(result)),
       call,

@@ -26,9 +26,10 @@ import {
   loadedOf,
   loadOf,
 } from "../cache/operations/types/loads.ts";
-import type { CircuitBreaker, GuardedNode } from "./circuit-breaker.ts";
+import type { CircuitBreaker } from "./circuit-breaker.ts";
 import { decodeThrown, encodeThrown } from "./encoding/thrown.ts";
-import { type CallOptions, type Executor, run } from "./options/calls.ts";
+import type { NodeHandle } from "./node/node-handle.ts";
+import { type CallOptions, run } from "./options/calls.ts";
 
 /**
  * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its
@@ -46,10 +47,9 @@ const waitSeconds = 10;
 /** A removal that follows a fallback has to outlast the outage. This is the longest deadline of an operation. */
 const removalDeadlineMs = 600_000;
 
-export interface LoadHost extends Executor, Pick<GuardedNode, "node"> {
+export interface LoadHost {
+  readonly handle: NodeHandle;
   readonly breaker: CircuitBreaker;
-  /** Undefined once the node has joined. */
-  readonly joining: object | undefined;
   joined(): Promise<unknown>;
 }
 
@@ -68,9 +68,8 @@ export class SharedLoads {
 
   /** Equal for all caches of one cluster. */
   get clusterId(): string | object {
-    if (this.#host.joining !== undefined) return this;
-    const { ring } = this.#host.node;
-    return ring.map.history?.id ?? ring.incarnation;
+    if (this.#host.handle.joining !== undefined) return this;
+    return this.#host.handle.facts.clusterId;
   }
 
   /**
@@ -78,7 +77,7 @@ export class SharedLoads {
    * callers share one request, and only the first may get the right to load.
    */
   request(key: Buffer, lifeMs: number, eager: number, reader?: number): Promise<Loaded> {
-    if (this.#host.joining !== undefined)
+    if (this.#host.handle.joining !== undefined)
       return this.#joined(key).then(() => this.request(key, lifeMs, eager));
     const name = `${lifeMs}:${eager}:${nameOf({ buffer: key })}`;
     const asked = this.#requests.get(name);
@@ -100,8 +99,8 @@ export class SharedLoads {
 
   /** Asks for the right to load the value, whatever is stored or being loaded. Throws UPGRADE_INCOMPLETE. */
   async force(key: Buffer, lifeMs: number): Promise<Loaded> {
-    if (this.#host.joining !== undefined) await this.#joined(key);
-    if (this.#host.node.ring.featureLevel < forcedLoadLevel) {
+    if (this.#host.handle.joining !== undefined) await this.#joined(key);
+    if (this.#host.handle.facts.featureLevel < forcedLoadLevel) {
       throw new RingcacheError(
         "UPGRADE_INCOMPLETE",
         `forceFresh needs feature level ${forcedLoadLevel}: see \`ringcache upgrade\``,
@@ -184,14 +183,15 @@ export class SharedLoads {
   remove(key: Buffer): Promise<void> {
     const removed = new Promise<void>((resolve, reject) => {
       const done = (error: unknown): void => (error === undefined ? resolve() : reject(error));
-      this.#host.execute(ofKey(Code.delete, key), done, removalDeadlineMs);
+      this.#host.handle.execute(ofKey(Code.delete, key), done, removalDeadlineMs);
     });
     return this.#host.breaker.guard(key, removed);
   }
 
   /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */
   fail(key: Buffer, token: Token, error: RingcacheError, backoffMs: number): Promise<void> {
-    const mayPassCause = error.cause !== undefined && this.#host.node.ring.featureLevel >= failureCauseLevel;
+    const mayPassCause =
+      error.cause !== undefined && this.#host.handle.facts.featureLevel >= failureCauseLevel;
     const cause = mayPassCause ? encodeThrown(error.cause) : undefined;
     return this.abandon(key, token, { outcome: "failed", message: error.message, cause, backoffMs });
   }
@@ -221,15 +221,15 @@ export class SharedLoads {
     }
   }
 
-  #load(key: Buffer, load: Omit<LoadRequest, "holder">, call?: CallOptions): Promise<Loaded> {
-    const request = loadOf(key, { ...load, holder: this.#host.node.ring.incarnation });
+  #load(key: Buffer, load: LoadRequest, call?: CallOptions): Promise<Loaded> {
+    const request = loadOf(key, load);
     const loadedAs = (result: Result): Loaded => {
       const { found, ...loaded } = loadedOf(result);
       // A result's bytes are valid only during this callback, so they are copied.
       return { ...loaded, found: found && copyOfFound(found) };
     };
     let answer: Promise<Loaded> | undefined;
-    const send = (): Promise<Loaded> => (answer = run(this.#host, request, loadedAs, call));
+    const send = (): Promise<Loaded> => (answer = run(this.#host.handle, request, loadedAs, call));
     return this.#host.breaker.call(key, "none", send, load.waitMs).catch((error: unknown) => {
       if (answer !== undefined) this.decline(key, answer);
       throw error;
@@ -241,7 +241,7 @@ export class SharedLoads {
   }
 
   #run<T>(key: Buffer, request: Request, of: (result: Result) => T): Promise<T> {
-    return this.#host.breaker.guard(key, run(this.#host, request, of));
+    return this.#host.breaker.guard(key, run(this.#host.handle, request, of));
   }
 }
 

@@ -3,10 +3,10 @@ import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { ChangeKind, type Filter, type Change as Told } from "../cache/watches/change.ts";
-import type { Watcher } from "../cache/watches/watcher.ts";
 import { requireOptions } from "../config/options.ts";
 import { hasPrefix } from "../storage/databases.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
+import type { KeyWatcher } from "./node/node-handle.ts";
 import { throwIfAborted, unlessAborted } from "./options/calls.ts";
 import type { Scope } from "./scope.ts";
 
@@ -69,7 +69,7 @@ class Changes implements AsyncIterableIterator<Change> {
   readonly #filter: Filter;
   readonly #signal: AbortSignal | undefined;
   /** Created by the first call of `next`, and closed when the iteration ends. */
-  #watcher: Watcher | undefined;
+  #watcher: KeyWatcher | undefined;
   #isDone = false;
 
   constructor(scope: Scope<unknown>, filter: Filter, signal: AbortSignal | undefined) {
@@ -100,11 +100,11 @@ class Changes implements AsyncIterableIterator<Change> {
   }
 
   #nextFromCluster(): Promise<Told | undefined> {
-    const { host } = this.#scope;
+    const { handle } = this.#scope.host;
     if (this.#isDone) return Promise.resolve(undefined);
-    if (host.joining !== undefined)
-      return host.joining.joined().then(() => this.#nextFromCluster(), endIfClosed);
-    this.#watcher ??= host.node.watchKeys(this.#filter);
+    if (handle.joining !== undefined)
+      return handle.joining.joined().then(() => this.#nextFromCluster(), endIfClosed);
+    this.#watcher ??= handle.watchKeys(this.#filter);
     return this.#watcher.next();
   }
 

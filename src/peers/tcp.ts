@@ -156,34 +156,43 @@ export function failedStream(remote: string, handlers: StreamHandlers, error: Er
   return { remote, queuedBytes: 0, write() {}, pause() {}, resume() {}, end() {}, destroy() {} };
 }
 
-export const tcpTransport: Transport = {
-  async listen(host, port, accept): Promise<Listener> {
-    const server = createServer(socketOptions, (socket) => {
-      const handlers = accept(new TcpStream(socket, formatEnd(socket.remoteAddress, socket.remotePort)));
-      socket.on("data", (bytes: Buffer) => handlers.data(bytes));
-      new CloseTracker(handlers).follow(socket);
-    });
-    const actualPort = await listenOn(server, "The peer port", host, port);
-    // A failed accept, for example for lack of file descriptors, affects only one connection. Keep listening.
-    server.on("error", () => {});
-    return {
-      host,
-      port: actualPort,
-      // Don't wait for the callback of `close`, which runs only after every connection has closed.
-      close: async () => void server.close(),
-    };
-  },
+function transportOf(keepsProcessAlive: boolean): Transport {
+  const opened = <T extends { unref(): T }>(handle: T): T => (keepsProcessAlive ? handle : handle.unref());
+  return {
+    async listen(host, port, accept): Promise<Listener> {
+      const server = createServer(socketOptions, (socket) => {
+        const handlers = accept(
+          new TcpStream(opened(socket), formatEnd(socket.remoteAddress, socket.remotePort)),
+        );
+        socket.on("data", (bytes: Buffer) => handlers.data(bytes));
+        new CloseTracker(handlers).follow(socket);
+      });
+      const actualPort = await listenOn(server, "The peer port", host, port);
+      // A failed accept, for example for lack of file descriptors, affects only one connection. Keep listening.
+      opened(server).on("error", () => {});
+      return {
+        host,
+        port: actualPort,
+        // Don't wait for the callback of `close`, which runs only after every connection has closed.
+        close: async () => void server.close(),
+      };
+    },
 
-  connect(host, port, handlers): ByteStream {
-    const remote = formatAddress({ host, port });
-    try {
-      const onread = new Slab((bytes) => handlers.data(bytes));
-      const socket = connect({ host, port, ...socketOptions, onread });
-      socket.once("connect", () => handlers.open?.());
-      new CloseTracker(handlers).follow(socket);
-      return new TcpStream(socket, remote);
-    } catch (error) {
-      return failedStream(remote, handlers, isError(error) ? error : new Error(String(error)));
-    }
-  },
-};
+    connect(host, port, handlers): ByteStream {
+      const remote = formatAddress({ host, port });
+      try {
+        const onread = new Slab((bytes) => handlers.data(bytes));
+        const socket = opened(connect({ host, port, ...socketOptions, onread }));
+        socket.once("connect", () => handlers.open?.());
+        new CloseTracker(handlers).follow(socket);
+        return new TcpStream(socket, remote);
+      } catch (error) {
+        return failedStream(remote, handlers, isError(error) ? error : new Error(String(error)));
+      }
+    },
+  };
+}
+
+export const tcpTransport: Transport = transportOf(true);
+/** Its sockets don't keep the process alive. */
+export const unreferencedTcpTransport: Transport = transportOf(false);

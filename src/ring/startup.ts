@@ -26,6 +26,8 @@ export class Startup {
   #endsAtMs: number;
   readonly #over: Promise<never>;
   isAborted = false;
+  /** The last attempt to use the coordination store has failed. */
+  isStoreFailing = false;
   /** Explains the wait better than the pending step does, unless it returns an empty string. */
   cause: () => string = () => "";
   #fail: (error: RingcacheError) => void = () => {};
@@ -61,6 +63,7 @@ export class Startup {
       return;
     }
     this.#lastFailure = error;
+    this.isStoreFailing = true;
   };
 
   /** What the start is waiting for; empty while it does its own work, and once it is over. */
@@ -107,6 +110,7 @@ export class Startup {
     for (let delayMs = retryMsMin; ; delayMs = Math.min(2 * delayMs, retryMsMax)) {
       try {
         const result = await this.within(waitsFor, step());
+        this.isStoreFailing = false;
         if (result !== undefined) return result;
       } catch (error) {
         if (this.#isOver || !isTransientStoreError(error)) throw error;

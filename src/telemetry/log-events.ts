@@ -119,7 +119,19 @@ export const logEvents = {
   "join-failed": {
     level: "warn",
     fields: { code: "error code", error: "cause of the failure" },
-    meaning: 'A cache with `join: "background"` could not join and keeps trying. Logged once per error code.',
+    meaning:
+      'A `sharedCache`, or a cache with `join: "background"`, could not join and keeps trying. Logged once per error code.',
+  },
+  "thread-failed": {
+    level: "error",
+    fields: { error: "cause of the failure" },
+    meaning:
+      "The thread of a `sharedCache` node has died. Its unanswered writes fail with outcome `unknown`, and a new thread joins.",
+  },
+  "thread-unavailable": {
+    level: "warn",
+    fields: { error: "cause of the failure" },
+    meaning: "`sharedCache` could not start a thread, so its node runs on the application's event loop.",
   },
   "id-waits": {
     level: "warn",
@@ -152,7 +164,8 @@ export const logEvents = {
   "log-dropped": {
     level: "warn",
     fields: { lines: "count" },
-    meaning: "Earlier log lines were dropped because the disk was full or stdout was not being read.",
+    meaning:
+      "Earlier log lines were dropped because the disk was full, stdout was not being read, or the event loop of an application with `sharedCache` was blocked.",
   },
   defect: {
     level: "error",

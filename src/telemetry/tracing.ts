@@ -9,24 +9,28 @@ import type { Log } from "./log.ts";
 
 export type Attributes = Readonly<Record<string, string | number | boolean | readonly string[]>>;
 
-/** A started span. */
+/** A started span. `atMs`, here and in {@link Spans}, dates a start or end that is reported late, in Unix milliseconds. */
 export interface OpenSpan {
   /** For {@link Spans.server} on another node; at most {@link contextSizeBytesMax} bytes. */
   readonly context: Buffer;
   /** Starts a child span in this process. */
-  child(name: string, attributes: Attributes): OpenSpan;
+  child(name: string, attributes: Attributes, atMs?: number): OpenSpan;
   /** `error` is the error type if the span failed. */
-  end(attributes?: Attributes, error?: string): void;
+  end(attributes?: Attributes, error?: string, atMs?: number): void;
 }
 
-export interface Spans {
+/** The spans that a node starts. */
+export interface OperationSpans {
   /** Starts a client span under the active context. Undefined if it isn't recorded. */
   client(name: string, attributes: Attributes): OpenSpan | undefined;
   /**
    * Starts a server span for another node's request. Undefined if it isn't recorded or the context is
    * invalid.
    */
-  server(name: string, attributes: Attributes, context: Uint8Array): OpenSpan | undefined;
+  server(name: string, attributes: Attributes, context: Uint8Array, atMs?: number): OpenSpan | undefined;
+}
+
+export interface Spans extends OperationSpans {
   /** Runs `work` in a new span under the active context. Spans that `work` starts become its children. */
   during<T>(name: string, attributes: Attributes, work: () => Promise<T>): Promise<T>;
   /** Runs `fn` in the trace context from these headers, unless a span is already active. */
@@ -37,14 +41,19 @@ const idsBytes = 25;
 const traceStateCharsMax = 512;
 export const contextSizeBytesMax: number = idsBytes + traceStateCharsMax;
 
-/** Undefined unless this process has registered a tracer provider by now. Never throws. */
-export async function findSpans(log: Log): Promise<Spans | undefined> {
+/** Whether this thread has registered a tracer provider by now. */
+export function hasTracer(): boolean {
   // Every 1.x version of the API keeps its registrations under this global symbol, so checking needs no
   // import.
   const registered = (globalThis as Record<symbol, { readonly trace?: unknown } | undefined>)[
     Symbol.for("opentelemetry.js.api.1")
   ];
-  if (registered?.trace === undefined) return undefined;
+  return registered?.trace !== undefined;
+}
+
+/** Undefined unless {@link hasTracer}. Never throws. */
+export async function findSpans(log: Log): Promise<Spans | undefined> {
+  if (!hasTracer()) return undefined;
   try {
     return new OtelSpans(await import("@opentelemetry/api"));
   } catch (error) {
@@ -68,11 +77,11 @@ class OtelSpans implements Spans {
     return this.open(name, SpanKind.CLIENT, attributes, context.active());
   }
 
-  server(name: string, attributes: Attributes, bytes: Uint8Array): OpenSpan | undefined {
+  server(name: string, attributes: Attributes, bytes: Uint8Array, atMs?: number): OpenSpan | undefined {
     const { ROOT_CONTEXT, SpanKind, trace } = this.#api;
     const from = decodeContext(bytes, this.#api);
     if (from === undefined) return undefined;
-    return this.open(name, SpanKind.SERVER, attributes, trace.setSpanContext(ROOT_CONTEXT, from));
+    return this.open(name, SpanKind.SERVER, attributes, trace.setSpanContext(ROOT_CONTEXT, from), atMs);
   }
 
   async during<T>(name: string, attributes: Attributes, work: () => Promise<T>): Promise<T> {
@@ -96,8 +105,19 @@ class OtelSpans implements Spans {
     else context.with(propagation.extract(active, headers), fn);
   }
 
-  open(name: string, kind: Api.SpanKind, attributes: Attributes, parent: Api.Context): OtelSpan | undefined {
-    const span = this.#tracer.startSpan(name, { kind, attributes: attributes as Api.Attributes }, parent);
+  open(
+    name: string,
+    kind: Api.SpanKind,
+    attributes: Attributes,
+    parent: Api.Context,
+    atMs?: number,
+  ): OtelSpan | undefined {
+    const options = {
+      kind,
+      attributes: attributes as Api.Attributes,
+      ...(atMs !== undefined && { startTime: atMs }),
+    };
+    const span = this.#tracer.startSpan(name, options, parent);
     return span.isRecording() ? new OtelSpan(this, this.#api, span, parent) : undefined;
   }
 }
@@ -117,19 +137,19 @@ class OtelSpan implements OpenSpan {
     this.context = encodeContext(span.spanContext());
   }
 
-  child(name: string, attributes: Attributes): OpenSpan {
+  child(name: string, attributes: Attributes, atMs?: number): OpenSpan {
     const { SpanKind, trace } = this.#api;
     const within = trace.setSpan(this.#parent, this.#span);
-    return this.#spans.open(name, SpanKind.INTERNAL, attributes, within) ?? notRecorded;
+    return this.#spans.open(name, SpanKind.INTERNAL, attributes, within, atMs) ?? notRecorded;
   }
 
-  end(attributes?: Attributes, error?: string): void {
+  end(attributes?: Attributes, error?: string, atMs?: number): void {
     if (attributes !== undefined) this.#span.setAttributes(attributes as Api.Attributes);
     if (error !== undefined) {
       this.#span.setAttribute("error.type", error);
       this.#span.setStatus({ code: this.#api.SpanStatusCode.ERROR });
     }
-    this.#span.end();
+    this.#span.end(atMs);
   }
 }
 

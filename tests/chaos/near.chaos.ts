@@ -21,24 +21,23 @@ import { pause } from "./stage.ts";
 const script = fileURLToPath(new URL("../support/near-child.mjs", import.meta.url));
 const title = "near caches while processes join, hang and die, and the network is cut";
 const keys = 24;
-const lastsMs = 60_000;
 const startMsMax = 30_000;
 
 class Application extends Program {
   readonly id: string;
 
-  constructor(id: string, role: Role, nats: string, network: Network | undefined) {
+  constructor(entryPoint: string, id: string, role: Role, nats: string, network: Network | undefined) {
     const host = network?.address(machineOf(id));
     const options = {
       node: id,
-      nats,
+      coordination: nats,
       partitions: 16,
       backups: 1,
-      near: { maxMemory: "1mb" },
+      ...(entryPoint === "createCache" && { near: { maxMemory: "1mb" } }),
       role,
       ...(host !== undefined && { peerHost: host, advertiseHost: host }),
     };
-    super([JSON.stringify(options), String(keys)], script, network?.launcher(machineOf(id)));
+    super([JSON.stringify(options), String(keys), entryPoint], script, network?.launcher(machineOf(id)));
     this.id = id;
   }
 
@@ -105,7 +104,12 @@ function saveLogs(all: readonly Application[], history: readonly Operation[]): v
   console.log(`chaos: ${title}: the logs are in ${folder}`);
 }
 
-test(title, async () => {
+const runs = [
+  { entryPoint: "createCache", lastsMs: 60_000, kinds: ["hang", "cut", "kill", "join"] },
+  { entryPoint: "sharedCache", lastsMs: 45_000, kinds: ["hang", "kill the thread", "kill", "join", "cut"] },
+];
+
+test.each(runs)(`${title}: $entryPoint`, async ({ entryPoint, lastsMs, kinds }) => {
   const why = whyNoNetwork();
   const network = why === undefined ? new Network(["nats", "m0", "m1", "m2"]) : undefined;
   const nats = await startNatsServer(
@@ -113,7 +117,7 @@ test(title, async () => {
   );
   const all: Application[] = [];
   const start = async (role: Role = "member"): Promise<Application> => {
-    const application = new Application(`n${all.length + 1}`, role, nats.url, network);
+    const application = new Application(entryPoint, `n${all.length + 1}`, role, nats.url, network);
     all.push(application);
     return await application.ready();
   };
@@ -125,14 +129,14 @@ test(title, async () => {
       await pause(3_000);
       const victim = running[round % running.length]!;
       const other = running[(round + 1) % running.length]!;
-      const kind = ["hang", "cut", "kill", "join"][round % 4];
+      const kind = kinds[round % kinds.length];
       client.signal(round % 2 === 0 ? "SIGKILL" : "SIGTERM");
       client = await start("client");
       if (kind === "hang") {
         victim.signal("SIGSTOP");
         // Longer than a near-cache lease but shorter than a member lease. Every other pause is longer than
         // both.
-        await pause(round % 8 === 0 ? 1_000 : 5_000);
+        await pause(round % (2 * kinds.length) === 0 ? 1_000 : 5_000);
         victim.signal("SIGCONT");
       } else if (kind === "cut" && network !== undefined) {
         const [from, to] = [machineOf(victim.id), machineOf(other.id)];
@@ -140,7 +144,8 @@ test(title, async () => {
         network.cut(from, to);
         await pause(1_500);
         network.heal(from, to);
-      } else if (kind === "kill") {
+      } else if (kind === "kill the thread") victim.send(kind);
+      else if (kind === "kill") {
         victim.signal("SIGKILL");
         await victim.exited;
         running = [...running.filter((one) => one !== victim), await start()];
@@ -160,7 +165,7 @@ test(title, async () => {
     const errors = seen.flatMap((one) => one.errors);
     const verdict = checkLinearizability(history);
     console.log(
-      `chaos: ${title}: ${history.length} operations, ${near} of them answered by near caches, ${errors.length} errors, ${describeVerdict(verdict)}`,
+      `chaos: ${title}: ${entryPoint}: ${history.length} operations, ${near} of them answered by near caches, ${errors.length} errors, ${describeVerdict(verdict)}`,
     );
     if (!verdict.ok) saveLogs(all, history);
     expect(describeVerdict(verdict)).toBe("linearizable");

@@ -22,6 +22,8 @@ const applicationsPerNode = 4;
 const faultsMs = 8_000;
 const faultEveryMs = [150, 900] as const;
 const pauseMsMax = 700;
+/** One seed in this many runs the nodes on threads of their own. */
+const threadsEvery = 4;
 const restMs = 1_000;
 /** The probability that applications also run on client nodes. */
 const clientNodesChance = 0.3;
@@ -75,6 +77,7 @@ export class AppWorld {
       zones: [],
       memoryBytes: random.chance(0.15) ? lowMemoryBytes : enoughBytes,
       eviction: "s3-fifo",
+      threads: seed % threadsEvery === 0,
       violation: (kind, what) => this.judge.violation(kind, what),
     });
     this.#cluster.network.lossAtCrash = 0.5;

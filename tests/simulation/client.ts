@@ -57,6 +57,7 @@ export class Client {
   /** Sends a random request. Calls `then` once it has succeeded, failed or ended with an unknown outcome. */
   ask(node: ClusterNode, then: Then): void {
     const random = this.#random;
+    for (const application of this.#clients.cluster.applications) this.#peek(application);
     if (random.chance(this.#clients.bursts)) this.#burst(node, then);
     else if (random.chance(this.#clients.library))
       this.#callLibrary(node, [this.#generator.calls((key) => this.#clients.history.lastSeen(key))], then);
@@ -84,6 +85,16 @@ export class Client {
       }),
     );
     transmit(this.#connection(node, redisPort), exchanges);
+  }
+
+  /** Reads an application's near cache without yielding, whether its node's thread is running, hung or dead. */
+  #peek(node: ClusterNode): void {
+    const on = this.#generator.key();
+    const text = node.library!.peek(on);
+    if (text === undefined) return;
+    const steps: Step[] = [{ on, kind: "get" }];
+    const call = this.#begin(libraryRequestOf(steps), node, undefined, () => {});
+    call.completed([{ on, kind: "get", result: this.#clients.values.nameOf(text) }]);
   }
 
   /** Several requests on one key, which must take effect in their order. */
@@ -188,8 +199,7 @@ export class Client {
       if (--left === 0) then();
     };
     const exchanges = calls.map((steps) => {
-      const ask: ClientRequest = { steps, unit: "partition", requests: [[]], repliesOf: () => undefined };
-      const call = this.#begin(ask, node, pipeline, () => {
+      const call = this.#begin(libraryRequestOf(steps), node, pipeline, () => {
         call.recordOutcome();
         ended();
       });
@@ -200,7 +210,9 @@ export class Client {
     });
     process.after(libraryDelayMs, async () => {
       const outcomes = calls.map((steps) =>
-        executeSteps(node.library!, steps, this.#clients.values).catch((error: unknown) => error),
+        executeSteps(node.library!, node.handle!, steps, this.#clients.values).catch(
+          (error: unknown) => error,
+        ),
       );
       for (const [i, call] of exchanges.entries()) {
         const outcome = await outcomes[i];
@@ -232,6 +244,10 @@ export class Client {
     }
     return connection;
   }
+}
+
+function libraryRequestOf(steps: Step[]): ClientRequest {
+  return { steps, unit: "partition", requests: [[]], repliesOf: () => undefined };
 }
 
 function transmit(connection: RedisClient, exchanges: readonly Exchange[]): void {

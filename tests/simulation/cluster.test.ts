@@ -31,6 +31,11 @@ test.each(seeds(8))("with disks: seed %i", async (seed) => {
   expect(report.violations).toEqual([]);
 });
 
+test.each(seeds(4))("with nodes on their own threads: seed %i", async (seed) => {
+  const report = await runScenario(seed, { profile: profiles.threadsAndEverything });
+  expect(report.violations).toEqual([]);
+});
+
 test.each(seeds(40))("an operator destroys no last copy: seed %i", async (seed) => {
   expect(await new OperatorWorld(seed).run()).toEqual([]);
 });

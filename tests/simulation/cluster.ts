@@ -19,6 +19,8 @@ import type { Fsync } from "../../src/disk/journal-sync.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
 import { Host } from "../../src/library/host.ts";
+import { DirectNode } from "../../src/library/node/direct-node.ts";
+import type { NodeHandle } from "../../src/library/node/node-handle.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { StoreMemory } from "../../src/storage/memory.ts";
 import type { Log } from "../../src/telemetry/log.ts";
@@ -29,6 +31,7 @@ import { SimCoordination } from "./sim-coordination.ts";
 import type { SimNode, Simulation } from "./sim-runtime.ts";
 import { simServer } from "./sim-socket.ts";
 import { SimStore } from "./sim-store.ts";
+import { behindThread } from "./sim-thread.ts";
 import { SimNetwork } from "./sim-transport.ts";
 
 /** Lower the thresholds so that a few members already make a large, fragmented collection. */
@@ -57,6 +60,7 @@ const drainTimeoutMs = 3_600_000;
 const sampleEveryMs = 10_000;
 /** Small enough to force near-cache evictions. */
 const nearBytesMax = 4_096;
+const applicationsMax = 8;
 
 /** Transient startup errors that store faults can cause. The start is retried. */
 const transientCodes = new Set([
@@ -87,6 +91,8 @@ export interface ClusterOptions {
   readonly hooks?: Hooks | undefined;
   /** Enables near caches with this consistency. Default: disabled. */
   readonly near?: NearConsistency | undefined;
+  /** Nodes run on threads of their own, with near caches, as those of `sharedCache` do. Default: false. */
+  readonly threads?: boolean | undefined;
   /** Enables persistence with this fsync policy. Default: no disks. */
   readonly fsync?: Fsync | undefined;
   /** Overrides the default timing, which leaves room for store faults. */
@@ -111,6 +117,8 @@ export class ClusterNode {
   cache: CacheNode | undefined;
   memory: StoreMemory | undefined;
   library: Cache<string> | undefined;
+  /** The library's handle to the node. */
+  handle: NodeHandle | undefined;
   redis: RedisServer | undefined;
   readonly zone: string;
   state: "starting" | "up" | "leaving" | "gone" = "starting";
@@ -151,6 +159,8 @@ export class Cluster {
   usesDisks = true;
   /** Incarnations that were fenced while their process kept running, so their data may still be in memory. */
   readonly fenced = new Set<string>();
+  /** With `threads`: the latest nodes to come up. Their applications outlive them. */
+  readonly applications: ClusterNode[] = [];
   /** Called in the tick in which a node comes up. */
   onUp: ((node: ClusterNode) => void) | undefined;
   readonly #options: ClusterOptions;
@@ -255,7 +265,7 @@ export class Cluster {
           isInsecure: true,
           createServer: simServer(this.clientNetwork.transportOf(process)),
         });
-        const { about, selfWatchingMax } = this.#options;
+        const { about, selfWatchingMax, threads = false } = this.#options;
         const config = this.#config(node);
         node.memory = new StoreMemory(config.maxMemoryBytes);
         node.cache = await CacheNode.start({
@@ -265,15 +275,13 @@ export class Cluster {
           transport: this.network.transportOf(process),
           ...this.#options.hooks?.of(node),
           data: node.role === "client" || !this.usesDisks ? undefined : this.disks?.mount(process),
-          near: this.#options.near,
+          near: threads ? "linearizable" : this.#options.near,
+          isThread: threads,
           sampleEveryMs,
           ...(about !== undefined && { about }),
           ...(selfWatchingMax !== undefined && { selfWatchingMax }),
         });
-        const host = { node: node.cache, runtime, nearBytesMax, release: async () => {} };
-        node.library = new Cache(new Host(host), {
-          codec: new Codec({ serializer: latin1 }),
-        });
+        this.#openLibrary(node, node.cache);
         const { ring } = node.cache;
         ring.on("fenced", () => this.fenced.add(ring.incarnation));
         services.attach(node.cache);
@@ -293,6 +301,16 @@ export class Cluster {
         [node.process, node.coordination] = this.#newProcess(node.id);
       }
     }
+  }
+
+  #openLibrary(node: ClusterNode, cache: CacheNode): void {
+    const { process } = node;
+    const started = { node: cache, runtime: process.runtime, release: async () => {} };
+    if (this.#options.threads === true) {
+      node.handle = behindThread(this.sim, process, new DirectNode(started), nearBytesMax);
+      if (this.applications.push(node) > applicationsMax) this.applications.shift();
+    } else node.handle = new DirectNode({ ...started, nearBytesMax });
+    node.library = new Cache(new Host(node.handle), { codec: new Codec({ serializer: latin1 }) });
   }
 
   #newProcess(host: string): [SimNode, SimCoordination] {

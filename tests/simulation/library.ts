@@ -5,6 +5,8 @@ import { atomicBatchOf, Code, operation, type Request } from "../../src/cache/ke
 import { putOf } from "../../src/cache/operations/types/entries.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import type { Serializer } from "../../src/library/encoding/serializers.ts";
+import type { NodeHandle } from "../../src/library/node/node-handle.ts";
+import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
 import { Invalidation } from "../../src/storage/invalidations.ts";
 import type { Values } from "./keys.ts";
 import type { Step } from "./linearizability.ts";
@@ -23,6 +25,7 @@ const tag = Buffer.from("tag");
  */
 export async function executeSteps(
   cache: Cache<string>,
+  handle: NodeHandle,
   steps: readonly Step[],
   values: Values,
 ): Promise<readonly Step[]> {
@@ -31,20 +34,20 @@ export async function executeSteps(
     const isClear = first.kind === "drop";
     const flags = isClear ? Invalidation.clear : Invalidation.deleteTag;
     const invalidate = operation(Code.invalidate, [], { flags, values: [isClear ? noBytes : tag] });
-    const partition = cache.node.ring.partitionFor(Buffer.from(first.on));
-    await execute(cache, atomicBatchOf([invalidate], partition));
+    const partition = partitionOf(slotOf(Buffer.from(first.on)), handle.facts.partitionCount);
+    await execute(handle, atomicBatchOf([invalidate], partition));
     return steps;
   }
   if (first.kind !== "set" || first.isTagged !== true) return [await executeStep(cache, first, values)];
   const expiry = first.ttlMs ? fromNow(first.ttlMs) : 0;
   const value = latin1.encode(values.textOf(first.value));
-  await execute(cache, putOf(Buffer.from(first.on), value, { expiry, tags: [tag] }));
+  await execute(handle, putOf(Buffer.from(first.on), value, { expiry, tags: [tag] }));
   return steps;
 }
 
-function execute({ node }: Cache<string>, request: Request): Promise<void> {
+function execute(handle: NodeHandle, request: Request): Promise<void> {
   return new Promise((resolve, reject) => {
-    node.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
+    handle.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
   });
 }
 

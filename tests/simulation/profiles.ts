@@ -27,6 +27,7 @@ export interface RunProfile extends Profile {
   readonly nodes?: readonly [min: number, max: number];
   /** See `ClusterOptions`. */
   readonly timing?: Timing;
+  readonly threads?: boolean;
   /** See `RequestGeneratorOptions`. */
   readonly appends: number;
   readonly longValues: number;
@@ -290,6 +291,26 @@ const lostInvalidations: RunProfile = {
   library: 1,
 };
 
+/** As `nearCaches`, with each node on a thread of its own. Its application is often blocked, and survives it. */
+const threads: RunProfile = { ...nearCaches, threads: true, bursts: 0.2, hooks: 0 };
+
+/** Threads that die, and failovers that would end well within a near-cache lease. */
+const deadThreads: RunProfile = {
+  ...quickFailovers,
+  threads: true,
+  weights: { join: 8, kill: 6, restart: 3 },
+};
+
+/** Threads under all other faults, and sometimes with disks. */
+const threadsAndEverything: RunProfile = {
+  ...everything,
+  threads: true,
+  hooks: 0,
+  library: 0.7,
+  weights: { ...everything.weights, stop: 4 },
+  disks: 0.3,
+};
+
 /** Plans that change while owners still introduce their near-cache clients to new replicas. */
 const replans: RunProfile = {
   ...nearCaches,
@@ -458,6 +479,9 @@ export const profiles = {
   quickFailovers,
   clientNearCaches,
   lostInvalidations,
+  threads,
+  deadThreads,
+  threadsAndEverything,
   replans,
   tags,
   returningOwners,

@@ -177,8 +177,8 @@ class Scenario {
     const violation = (kind: string, what: string): void => this.#violation(kind, what);
     const { careful, delayMs, bytesPerMs, splitsMax } = this.#settings;
     const hooks = this.#settings.hooks ? new Hooks(this.#sim.random.fork(), violation) : undefined;
-    const { timing } = this.#profile;
-    const cluster = new Cluster(this.#sim, { ...this.#settings, hooks, timing, violation });
+    const { threads, timing } = this.#profile;
+    const cluster = new Cluster(this.#sim, { ...this.#settings, hooks, threads, timing, violation });
     this.#cluster = cluster;
     cluster.network.profile = { delayMs, jitterMs: delayMs, bytesPerMs };
     cluster.network.splitsMax = splitsMax;

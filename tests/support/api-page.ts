@@ -64,8 +64,13 @@ function chapterOf(name: string, source: string): string[] {
 
 /** These open the page; the other declarations follow alphabetically. */
 const leading = [
+  "sharedCache",
+  "SharedCacheOptions",
+  "SharedCache",
   "createCache",
   "CreateCacheOptions",
+  "NodeOptions",
+  "ValueOptions",
   "CacheDataOptions",
   "NearOptions",
   "CodecOptions",
@@ -96,7 +101,7 @@ export function apiPage(root: string): string {
   return [
     "# API reference",
     "",
-    "Import these declarations from `ringcache`. `createCache`, `Cache` and their main options come first; the rest is in",
+    "Import these declarations from `ringcache`. `sharedCache`, `createCache`, `Cache` and their main options come first; the rest is in",
     "alphabetical order. See the [library guide](library.md) for concepts and the [recipes](recipes.md) for examples.",
     "",
     "This page is generated from the type declarations by `npm run build && npx vitest run tests/reference-pages.test.ts -u`.",

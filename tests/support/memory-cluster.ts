@@ -10,6 +10,7 @@ import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.t
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
 import { Host } from "../../src/library/host.ts";
+import { DirectNode } from "../../src/library/node/direct-node.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { silentLog as log } from "../../src/telemetry/log.ts";
@@ -81,9 +82,12 @@ export class MemoryCluster {
 
   /** The library of the node with that index. */
   cache(index = 0): Cache {
-    return new Cache(new Host({ node: this.nodes[index]!, runtime, release: async () => {} }), {
-      codec: new Codec({}),
-    });
+    return new Cache(
+      new Host(new DirectNode({ node: this.nodes[index]!, runtime, release: async () => {} })),
+      {
+        codec: new Codec({}),
+      },
+    );
   }
 
   /** A new connection to the node with that index. */

@@ -8,25 +8,32 @@
 
 import { mutants } from "../../base/mutants.ts";
 import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
+import { threadLevel } from "../../config/release.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
-import type { NamespaceCounts, Namespaces } from "../../telemetry/metrics/namespaces.ts";
-import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
-import { allBuckets, decodeRenewal, encodeRenewRequest, Renewal, splitBucketId } from "./near-wire.ts";
+import { readLeaseMs, renewEveryMs, threadRenewEveryMs } from "../protocol/leases.ts";
+import {
+  allBuckets,
+  decodeRenewal,
+  encodeRelease,
+  encodeRenewRequest,
+  Renewal,
+  splitBucketId,
+} from "./near-wire.ts";
 import type { LocalReader } from "./readers.ts";
 
 const nearLevel = 2;
 /** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
 /** Buckets whose IDs are equal modulo this number are invalidated together. */
-const trackedBucketsMax = 65_536;
+export const trackedBucketsMax = 65_536;
 const never = Number.NEGATIVE_INFINITY;
 const usedKeysMax = 256;
 /** Longer keys are not reported to the owner as used. */
-const usedKeyCharsMax = 128;
+export const usedKeyCharsMax = 128;
 
 /** A reader's session with one owner. */
 export class Source {
@@ -77,7 +84,17 @@ export interface NearReaderOptions {
   };
   readonly runtime: Runtime;
   readonly isEventual: boolean;
-  readonly namespaces: Namespaces;
+  /** The entries are on another thread, which learns of their validity through {@link NearReader.observer}. */
+  readonly isThread: boolean;
+}
+
+/** Is told of every change to the validity of entries, before an owner is. */
+export interface ValidityObserver {
+  /** `index` is the bucket ID modulo {@link trackedBucketsMax}. */
+  bucketDropped(index: number): void;
+  partitionDropped(partition: number): void;
+  /** The lease has been renewed, or the session is over. */
+  sourceChanged(source: Source): void;
 }
 
 /** The near cache's dependencies on the rest of its node. */
@@ -96,6 +113,7 @@ export interface NearNeighbours {
 
 export class NearReader implements LocalReader {
   neighbours: NearNeighbours | undefined;
+  observer: ValidityObserver | undefined;
   readonly isOver = false;
   readonly knownTo: LocalReader["knownTo"] = new Set();
   readonly ownSession: number;
@@ -125,10 +143,6 @@ export class NearReader implements LocalReader {
     this.#own = new Source(this.ownSession, undefined, runtime.monotonicMs());
   }
 
-  countsOf(namespace: string): NamespaceCounts {
-    return this.#options.namespaces.of(namespace);
-  }
-
   /** The logical time to store with an entry that is requested now: see {@link EntryValidity}. */
   get now(): number {
     return this.#now;
@@ -136,7 +150,8 @@ export class NearReader implements LocalReader {
 
   /** Whether all members support near caches: see `config/release.ts`. */
   get isOn(): boolean {
-    return this.#options.ring.featureLevel >= nearLevel;
+    const { isThread, ring } = this.#options;
+    return ring.featureLevel >= (isThread ? threadLevel : nearLevel);
   }
 
   partitionOf(key: Buffer): number {
@@ -164,7 +179,7 @@ export class NearReader implements LocalReader {
     const nowMs = runtime.monotonicMs();
     this.#timer ??= this.#schedule();
     if (owner === ring.nodeId) {
-      this.#own.leaseEndsAtMs = nowMs + Math.min(ring.leaseLeftMs, readLeaseMs);
+      this.#renewOwn(nowMs);
       this.#own.usedAtMs = nowMs;
       return this.#own;
     }
@@ -220,19 +235,25 @@ export class NearReader implements LocalReader {
     this.invalidations += buckets.length;
     for (const bucket of buckets) {
       const parts = splitBucketId(bucket);
-      if (parts.bucket === allBuckets) this.#partitionsDroppedAt[parts.partition] = now;
-      else this.#droppedAt[bucket % trackedBucketsMax] = now;
+      if (parts.bucket === allBuckets) this.dropPartitions([parts.partition]);
+      else {
+        this.#droppedAt[bucket % trackedBucketsMax] = now;
+        this.observer?.bucketDropped(bucket % trackedBucketsMax);
+      }
     }
   }
 
   dropPartitions(partitions: readonly number[]): void {
     const now = ++this.#now;
-    for (const partition of partitions) this.#partitionsDroppedAt[partition] = now;
+    for (const partition of partitions) {
+      this.#partitionsDroppedAt[partition] = now;
+      this.observer?.partitionDropped(partition);
+    }
   }
 
   /** Invalidates all entries, because this incarnation was fenced or is leaving. */
   reset(): void {
-    for (const source of [this.#own, ...this.#sources.values()]) source.end();
+    for (const source of [this.#own, ...this.#sources.values()]) this.#end(source);
     this.#sources.clear();
     this.#own = new Source(this.ownSession, undefined, this.#options.runtime.monotonicMs());
   }
@@ -243,19 +264,39 @@ export class NearReader implements LocalReader {
     this.#isClosed = true;
   }
 
+  /** Like {@link close}, and tells the owners, whose writes would otherwise wait for the leases to expire. */
+  release(): void {
+    const { ring } = this.#options;
+    const sources = [...this.#sources.values()];
+    this.close();
+    if (ring.featureLevel < threadLevel) return;
+    for (const { owner, session } of sources)
+      ring.peers.requestPromise(owner!, PeerKind.near, encodeRelease(session), readLeaseMs).catch(() => {});
+  }
+
+  #end(source: Source): void {
+    source.end();
+    this.observer?.sourceChanged(source);
+  }
+
+  #renewOwn(nowMs: number): void {
+    this.#own.leaseEndsAtMs = nowMs + Math.min(this.#options.ring.leaseLeftMs, readLeaseMs);
+    this.observer?.sourceChanged(this.#own);
+  }
+
   #schedule(): Timer {
-    return this.#options.runtime.after(renewEveryMs, () => {
+    return this.#options.runtime.after(this.#options.isThread ? threadRenewEveryMs : renewEveryMs, () => {
       this.#timer = undefined;
       const { ring, runtime } = this.#options;
       const nowMs = runtime.monotonicMs();
       const members = new Set(ring.map.members.map(({ incarnation }) => incarnation));
       for (const [incarnation, source] of [...this.#sources]) {
         if (!members.has(incarnation) || nowMs - source.usedAtMs > idleMs) {
-          source.end();
+          this.#end(source);
           this.#sources.delete(incarnation);
         } else void this.#renew(incarnation, source);
       }
-      this.#own.leaseEndsAtMs = nowMs + Math.min(ring.leaseLeftMs, readLeaseMs);
+      this.#renewOwn(nowMs);
       if (this.#sources.size > 0 || nowMs - this.#own.usedAtMs <= idleMs) this.#timer ??= this.#schedule();
     });
   }
@@ -276,14 +317,15 @@ export class NearReader implements LocalReader {
       return;
     }
     if (leaseMs === Renewal.unknown) {
-      source.end();
+      this.#end(source);
       if (this.#sources.get(incarnation) === source) this.#sources.delete(incarnation);
-    } else if (leaseMs > 0) {
+    } else if (leaseMs > 0 && !source.isOver) {
       source.isNew = false;
       // Cap it by this node's own lease: after that, the node may be declared dead and get no more
       // invalidations.
       const endsAtMs = Math.min(askedAtMs + leaseMs, runtime.monotonicMs() + ring.leaseLeftMs);
       source.leaseEndsAtMs = Math.max(source.leaseEndsAtMs, endsAtMs);
+      this.observer?.sourceChanged(source);
     }
   }
 }

@@ -7,7 +7,7 @@ export const bucketsPerPartition = 4_096;
 /** A special bucket number that means the whole partition. */
 export const allBuckets: number = bucketsPerPartition;
 
-export const NearMessage = { renew: 1, drop: 2, ownershipEpoch: 3, introduce: 4 } as const;
+export const NearMessage = { renew: 1, drop: 2, ownershipEpoch: 3, introduce: 4, release: 5 } as const;
 
 /** Replies to a renewal request that refuse the lease. Any other reply is the lease's duration. */
 export const Renewal = {
@@ -57,6 +57,18 @@ export function decodeRenewRequest(bytes: Buffer): RenewRequest {
   }
   const flags = bytes.readUInt8(9);
   return { session: bytes.readDoubleBE(1), isNew: (flags & 1) !== 0, isEventual: (flags & 2) !== 0, used };
+}
+
+/** u8 {@link NearMessage}, f64 session: the reader has no usable entries left. Needs `threadLevel`. */
+export function encodeRelease(session: number): Buffer {
+  const bytes = Buffer.allocUnsafe(9);
+  bytes.writeDoubleBE(session, bytes.writeUInt8(NearMessage.release));
+  return bytes;
+}
+
+/** Returns the session. */
+export function decodeRelease(bytes: Buffer): number {
+  return bytes.readDoubleBE(1);
 }
 
 /** i16: the lease's duration in milliseconds, or a {@link Renewal}. */

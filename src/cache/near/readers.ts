@@ -19,6 +19,7 @@ import { Introductions, type IntroductionsOptions } from "./introductions.ts";
 import {
   decodeDrops,
   decodeIntroduction,
+  decodeRelease,
   decodeRenewRequest,
   encodeDrops,
   encodeRenewal,
@@ -157,6 +158,7 @@ export class Readers {
     if (kind === NearMessage.drop) local?.dropBuckets(decodeDrops(payload));
     else if (kind === NearMessage.ownershipEpoch) local?.dropPartitions(decodeDrops(payload));
     else if (kind === NearMessage.introduce) this.introductions.addIntroduced(decodeIntroduction(payload));
+    else if (kind === NearMessage.release) this.#sessions.get(decodeRelease(payload))?.session.end();
     else throw new RingcacheError("METHOD_UNKNOWN", `unknown near-cache message type ${kind}`);
     request.reply(nothing);
   }

@@ -3,6 +3,8 @@
 /** How long a reader may serve reads locally without renewing its lease. */
 export const readLeaseMs = 500;
 export const renewEveryMs = 150;
+/** A node on its own thread renews later, because no application delays its timers. */
+export const threadRenewEveryMs = 400;
 /**
  * The grantor assumes that a lease lasts longer by this factor, because clocks drift apart by less than 2%.
  */

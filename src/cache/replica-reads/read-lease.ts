@@ -31,8 +31,8 @@ const clockMarginMs = 2;
 export interface Lessor {
   readonly incarnation: string;
   readonly hints: ReadHints;
-  /** Something was read since the leases were last renewed. */
-  isUsed: boolean;
+  /** The reads since the leases were last renewed or reviewed. */
+  reads: number;
 }
 
 export class ReadLease implements ReplicaReads {

@@ -23,7 +23,12 @@ export interface ReplicaReaderOptions {
   readonly partitions: Partitions;
   readonly replicas: Pick<Replicas, "get" | "entries">;
   readonly near: NearReader | undefined;
+  /** Takes leases only while they save more messages than they cost. Default: after any read. */
+  readonly isThrifty?: boolean;
 }
+
+/** A thrifty reader renews its leases from an owner after this many reads in one interval. */
+const thriftyReadsMin = 4;
 
 /** Whether a replica can answer requests of that kind. */
 export function isReplicaRead({ code, keys }: Request): boolean {
@@ -37,12 +42,14 @@ export class ReplicaReader {
   readonly #leases: (ReadLease | undefined)[];
   /** By incarnation: the owners whose leases are being renewed. */
   readonly #lessors = new Map<string, Lessor>();
+  readonly #readsMin: number;
   #timer: Timer | undefined;
   #isClosed = false;
 
   constructor(options: ReplicaReaderOptions) {
     const { ring } = options;
     this.#options = options;
+    this.#readsMin = options.isThrifty === true ? thriftyReadsMin : 1;
     this.#leases = new Array<undefined>(ring.config.partitions).fill(undefined);
     ring.peers.sendNotices(PeerKind.readHints, ({ incarnation }) =>
       this.#lessors.get(incarnation)?.hints.take(),
@@ -57,7 +64,7 @@ export class ReplicaReader {
   leaseFor(partition: number, nowMs: number): ReadLease | undefined {
     const lease = this.#leases[partition];
     if (lease?.isValid(nowMs) === true && this.#options.ring.state === "open") {
-      lease.lessor.isUsed = true;
+      lease.lessor.reads++;
       return lease;
     }
     const owner = this.#ownerOf(partition);
@@ -94,12 +101,12 @@ export class ReplicaReader {
   #want(incarnation: string): void {
     const known = this.#lessors.get(incarnation);
     if (known !== undefined) {
-      known.isUsed = true;
+      known.reads++;
       return;
     }
-    const lessor = { incarnation, hints: new ReadHints(), isUsed: false };
+    const lessor = { incarnation, hints: new ReadHints(), reads: 1 };
     this.#lessors.set(incarnation, lessor);
-    void this.#renew(lessor);
+    if (lessor.reads >= this.#readsMin) void this.#renew(lessor);
     this.#timer ??= this.#schedule();
   }
 
@@ -114,7 +121,8 @@ export class ReplicaReader {
         if (lease.source.isOver) this.#leases[partition] = undefined;
       }
       for (const lessor of this.#lessors.values()) {
-        if (lessor.isUsed) void this.#renew(lessor);
+        if (lessor.reads >= this.#readsMin) void this.#renew(lessor);
+        else if (lessor.reads > 0) lessor.reads = 0;
         else if (!holding.has(lessor)) this.#lessors.delete(lessor.incarnation);
       }
       this.#timer = this.#lessors.size === 0 ? undefined : this.#schedule();
@@ -124,14 +132,14 @@ export class ReplicaReader {
   #reportNearHits(partition: number, { lessor, replica, source }: ReadLease): void {
     source.renewals++;
     if (source.used.length === 0 || source.isOver) return;
-    lessor.isUsed = true;
+    lessor.reads++;
     for (const key of source.used) lessor.hints.add(partition, replica.store.hash(keyOf(Buffer.from(key))));
     source.used = [];
   }
 
   async #renew(lessor: Lessor): Promise<void> {
     const { replicas, ring, runtime } = this.#options;
-    lessor.isUsed = false;
+    lessor.reads = 0;
     const owner = ring.map.members.find(
       ({ incarnation, dead }) => incarnation === lessor.incarnation && dead === "",
     );

@@ -12,6 +12,7 @@ import { Cache } from "../../library/cache.ts";
 import { Codec } from "../../library/encoding/codec.ts";
 import { bytesSerializer } from "../../library/encoding/serializers.ts";
 import { Host } from "../../library/host.ts";
+import { DirectNode } from "../../library/node/direct-node.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
@@ -46,7 +47,7 @@ beforeAll(async () => {
     await ring.waitForNodes(2);
     await ring.waitForPartitions();
   }
-  cache = new Cache(new Host({ node: nodes[0]!, runtime, release: async () => {} }), {
+  cache = new Cache(new Host(new DirectNode({ node: nodes[0]!, runtime, release: async () => {} })), {
     codec: new Codec({ serializer: bytesSerializer }),
   });
 });

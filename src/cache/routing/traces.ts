@@ -5,7 +5,7 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { apis, Kind, type Via } from "../../telemetry/metrics/operations.ts";
-import type { Attributes, OpenSpan, Spans } from "../../telemetry/tracing.ts";
+import type { Attributes, OpenSpan, OperationSpans } from "../../telemetry/tracing.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, partsOf } from "../operations/execute.ts";
@@ -32,12 +32,12 @@ const refusals: Readonly<Record<number, string>> = {
 };
 
 export class OperationTraces {
-  readonly #spans: Spans;
+  readonly #spans: OperationSpans;
   readonly #node: string;
   readonly #common: Attributes;
   readonly #clusterName: string;
 
-  constructor(spans: Spans, node: string, clusterName: string) {
+  constructor(spans: OperationSpans, node: string, clusterName: string) {
     this.#spans = spans;
     this.#node = node;
     this.#clusterName = clusterName;
@@ -46,9 +46,14 @@ export class OperationTraces {
 
   /** Starts the span of an operation of this node's clients. Undefined if it isn't recorded. */
   begin(request: Request, partition: number, via: Via): ClientSpan | undefined {
-    const attributes = { ...this.#attributes(request, partition), "ringcache.door": apis[via] };
-    const span = this.#spans.client(this.#nameOf(request), attributes);
+    const span = this.open(request, partition, via);
     return span && new ClientSpan(span, kindOf(request), this.#node);
+  }
+
+  /** Like {@link begin}, for a thread that leaves the operation to another. */
+  open(request: Request, partition: number, via: Via): OpenSpan | undefined {
+    const attributes = { ...this.#attributes(request, partition), "ringcache.door": apis[via] };
+    return this.#spans.client(this.#nameOf(request), attributes);
   }
 
   /**

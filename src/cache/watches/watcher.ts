@@ -82,11 +82,8 @@ export class Watcher {
   /** The next change, or undefined once this is closed. Throws OVERLOADED if an owner has too many watchers. */
   async next(): Promise<Change | undefined> {
     while (!this.#isClosed) {
-      const change = this.#changes.shift();
-      if (change !== undefined) {
-        if (this.#changes.length === waitingMax - 1) this.#wake();
-        return change;
-      }
+      const change = this.take();
+      if (change !== undefined) return change;
       if (this.#error !== undefined) {
         this.close();
         throw this.#error;
@@ -94,6 +91,13 @@ export class Watcher {
       await this.#nextWake();
     }
     return undefined;
+  }
+
+  /** The next change, if it has arrived. */
+  take(): Change | undefined {
+    const change = this.#changes.shift();
+    if (this.#changes.length === waitingMax - 1) this.#wake();
+    return change;
   }
 
   close(): void {

@@ -2,6 +2,7 @@
  * Converts values to and from their stored form: serialized, and optionally compressed if that makes them
  * smaller.
  */
+import { isAscii } from "node:buffer";
 import { promisify } from "node:util";
 import { deflateRaw, inflateRaw } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
@@ -17,6 +18,7 @@ import {
   decodeError,
   decoderOf,
   isBuiltIn,
+  jsonSerializer,
   type Serializer,
   type SerializerName,
   serializerOf,
@@ -47,6 +49,9 @@ export interface Encoded {
   readonly plainBytes: number;
 }
 
+/** Serialized bytes that are kept for later decoding. JSON in ASCII is kept as text, which is smaller and faster to parse. */
+export type Retained = Buffer | string;
+
 const deflate = promisify(deflateRaw);
 const inflate = promisify(inflateRaw);
 const deflated = Compression.deflate << 24;
@@ -60,6 +65,7 @@ export class Codec<V> {
   readonly compressAboveBytes: number | undefined;
   readonly serializer: Serializer<V>;
   readonly #flags: number;
+  readonly #isCustom: boolean;
   /**
    * Whether the serializer's result is copied, because the application may reuse the buffer before it is
    * sent.
@@ -74,7 +80,8 @@ export class Codec<V> {
     this.#decode = decoderOf(this.serializer);
     this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structured : 0;
     if (compress !== undefined) this.compressAboveBytes = aboveBytesOf(compress);
-    this.#copies = (this.serializer as object) === bytesSerializer || !isBuiltIn(this.serializer);
+    this.#isCustom = !isBuiltIn(this.serializer);
+    this.#copies = (this.serializer as object) === bytesSerializer || this.#isCustom;
   }
 
   /** Throws VALUE_TOO_LARGE, and the serializer's errors. */
@@ -118,6 +125,22 @@ export class Codec<V> {
     } catch (cause) {
       throw decodeError(this.serializer, key, value.buffer, cause);
     }
+  }
+
+  /** Copies bytes that {@link decode} has accepted. */
+  retain(bytes: Buffer): Retained {
+    if (this.serializer.decode === jsonSerializer.decode && isAscii(bytes)) return bytes.toString("latin1");
+    // A slice of Node's pool would keep the whole pool alive.
+    const own = Buffer.allocUnsafeSlow(bytes.length);
+    own.set(bytes);
+    return own;
+  }
+
+  /** Returns a new value on every call. */
+  decodeRetained(retained: Retained, key: string): V {
+    if (typeof retained === "string") return JSON.parse(retained) as V;
+    // A custom serializer might change the bytes, or return a view of them.
+    return this.decode(spanOf(this.#isCustom ? Buffer.from(retained) : retained), key);
   }
 
   /** Decodes an entry's value. Its bytes must stay valid until the promise settles. */

@@ -103,6 +103,11 @@ export function isBuiltIn(serializer: object): boolean {
   return Object.values<object>(named).includes(serializer);
 }
 
+/** Undefined for a custom serializer. */
+export function builtInNameOf(serializer: unknown): SerializerName | undefined {
+  return (Object.keys(named) as SerializerName[]).find((name) => named[name] === serializer);
+}
+
 /** Throws OPTION_INVALID. */
 export function serializerOf<V>(given: Serializer<V> | SerializerName): Serializer<V> {
   if (typeof given === "string") {
@@ -117,7 +122,7 @@ export function serializerOf<V>(given: Serializer<V> | SerializerName): Serializ
 
 /** The error for a value that failed to decode. A custom serializer's error is passed on unchanged. */
 export function decodeError(serializer: object, key: string, value: Buffer, cause: unknown): unknown {
-  const [name] = Object.entries(named).find(([, builtIn]) => builtIn === serializer) ?? [];
+  const name = builtInNameOf(serializer);
   if (name === undefined) return cause;
   const isStructured = name === "string" && value[0] === structuredMark;
   const fitting = isUtf8(value) ? "string" : isStructured ? "structured" : "bytes";

@@ -1,7 +1,7 @@
 /** `bindToProcess`: ties a cache to the start and the shutdown of its process. */
 import cluster from "node:cluster";
-import type { CacheNode } from "../../cache/node.ts";
 import { requireBoolean, requireOptions } from "../../config/options.ts";
+import type { NodeHandle } from "../node/node-handle.ts";
 
 export interface BindOptions {
   /** Whether a PM2 or `node:cluster` worker sends the message `"ready"` to its parent. Default: true. */
@@ -9,9 +9,7 @@ export interface BindOptions {
 }
 
 export interface Bindable {
-  readonly node: CacheNode;
-  /** Undefined once the node has joined. */
-  readonly joining: { readonly firstAttempt: Promise<void> } | undefined;
+  readonly handle: Pick<NodeHandle, "joining" | "whenReady">;
   readonly closed: Promise<void>;
   closeOnSignals(): void;
 }
@@ -22,8 +20,9 @@ export async function bindToProcess(host: Bindable, options: BindOptions): Promi
   const { reportReady = true } = options;
   requireBoolean(reportReady, "reportReady");
   host.closeOnSignals();
-  await host.joining?.firstAttempt;
-  if (host.joining === undefined) await Promise.race([host.node.whenReady(), host.closed]);
+  const { handle } = host;
+  await handle.joining?.joinedOrStuck();
+  if (handle.joining === undefined) await Promise.race([handle.whenReady(), host.closed]);
   // Other parents, such as test runners, fail on a message that they don't know.
   const isWorker = cluster.isWorker || process.env.pm_id !== undefined;
   if (reportReady && isWorker && process.connected) process.send?.("ready", () => {});

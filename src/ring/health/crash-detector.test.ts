@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { thisRelease } from "../../config/release.ts";
 import type { Presence, StoreEndpoint } from "../../coordination/coordination.ts";
 import type { LinkEvent, RequestHandler } from "../../peers/messages.ts";
 import type { ProbeResult } from "../../peers/peers.ts";
@@ -94,6 +95,21 @@ test.each(["refused", "replaced"] as const)(
     tell(how);
     expect(dead).toEqual(["b", "b"]);
     expect(lines).toEqual(["peer-process-gone: the process of b is gone"]);
+  },
+);
+
+test.each([false, true])(
+  "the crash of a node on its own thread is proven only after its near cache has lapsed (isLocal: %s)",
+  async (isLocal) => {
+    endpoint = { ...endpoint, isLocal };
+    crashDetector.setMembers([{ ...b, about: { ...thisRelease, lingersMs: 510 } }, c]);
+    await runtime.advance(10);
+    presence = "absent";
+    tell("up", "closed", "down", "refused");
+    await runtime.advance(505);
+    expect(dead).toEqual([]);
+    await runtime.advance(80);
+    expect(dead).toEqual(["b"]);
   },
 );
 

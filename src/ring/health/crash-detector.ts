@@ -14,6 +14,9 @@
  * Between processes on one machine, the kernel answers for both the address and the store, so those two
  * suffice, even for a node that never had a link to the member. See {@link CrashDetector.hasExited}.
  *
+ * The same evidence appears if only the node's thread has died, while its application still reads the near cache. So the
+ * proof waits for `About.lingersMs`.
+ *
  * Otherwise the lease decides. A member that answers through the store is alive, whatever happens at its
  * address.
  *
@@ -30,7 +33,7 @@ import type { LinkEvent, PeerAddress, PeerIdentity } from "../../peers/messages.
 import type { Peers } from "../../peers/peers.ts";
 import { hasNoAddress } from "../../peers/return-calls.ts";
 import type { Log } from "../../telemetry/log.ts";
-import type { Member } from "../partition-map/partition-map.ts";
+import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
 /** Long enough for a store client to reconnect after its connection broke. */
@@ -187,13 +190,15 @@ export class CrashDetector {
    * its port, if it has one, refuses connections or now belongs to this node. Another incarnation on the port
    * is no proof, because it may be the same process, fenced and about to offer its data.
    */
-  async hasExited(peer: PeerAddress): Promise<boolean> {
+  async hasExited(peer: PeerAddress & Pick<Member, "about">): Promise<boolean> {
     const { address, coordination, peers, clusterName } = this.#options;
     if (coordination.endpoint.isLocal !== true) return false;
     if ((await coordination.seek(nameInStore(clusterName, peer), probeTimeoutMs)) !== "absent") return false;
-    if (hasNoAddress(peer)) return true;
     const isReplaced = peer.host === address.host && peer.port === address.port;
-    if (!isReplaced && (await peers.probe(peer, probeTimeoutMs)) !== "refused") return false;
+    const hasPort = !hasNoAddress(peer);
+    if (hasPort && !isReplaced && (await peers.probe(peer, probeTimeoutMs)) !== "refused") return false;
+    await this.#outlast(peer);
+    if (!hasPort) return true;
     if (!this.#stopped && !this.isDead(peer)) this.#announce(peer, isReplaced ? "replaced" : "refused");
     return true;
   }
@@ -212,6 +217,12 @@ export class CrashDetector {
    */
   #isLocal(member: Member): boolean {
     return this.#options.coordination.endpoint.isLocal === true && !hasNoAddress(member);
+  }
+
+  /** Waits until the peer's application can no longer read its near cache. Call it once the evidence is complete. */
+  async #outlast(peer: Pick<Member, "about">): Promise<void> {
+    const { lingersMs = 0 } = aboutOf(peer);
+    if (lingersMs > 0 && !mutants.deadThreadIsDeadProcess) await sleep(this.#options.runtime, lingersMs);
   }
 
   #announce(peer: PeerIdentity, proof: "refused" | "replaced"): void {
@@ -283,6 +294,7 @@ export class CrashDetector {
       ((known.hasAnswered && known.closedAtMs !== never) || known.missedMs >= lostMs);
     const isMissed = presence === "absent" || known.missedMs >= lostMs;
     const isDead = isMissed && isProven() && (await this.#isAbsentElsewhere(member));
+    if (isDead) await this.#outlast(member);
     known.isProbing = false;
     // A link may have been opened meanwhile.
     if (this.#stopped || known.refusal === undefined) return;

@@ -61,7 +61,7 @@ export interface MembershipOptions extends MembershipViewOptions, SharingOptions
   /** Whether another incarnation that holds this node's id answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
   /** Whether the process of that record has certainly ended, as this machine's kernel says. */
-  hasExited?(peer: PeerAddress): Promise<boolean>;
+  hasExited?(record: MemberRecord): Promise<boolean>;
   /** Whether the record's incarnation has certainly ended, because this node now has its disk. */
   isPredecessor?(record: MemberRecord): boolean;
   /** The lease was renewed after it had lapsed, or for the first time. */

@@ -23,7 +23,7 @@ export interface Registration {
   /** Whether another incarnation that holds the id answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
   /** Whether the process of that record has certainly ended, as this machine's kernel says. */
-  hasExited?(peer: PeerAddress): Promise<boolean>;
+  hasExited?(record: MemberRecord): Promise<boolean>;
   /** Writes this node's record over `revision`, or creates it for 0. Returns false on a conflict. */
   write(revision: number): Promise<boolean>;
   /**

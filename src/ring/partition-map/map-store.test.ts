@@ -59,6 +59,14 @@ test("the outcome of each publication attempt is reported", async () => {
   expect(outcomes).toEqual(["failed", "decided", "decided"]);
 });
 
+test("writes that are all stored but fail are retried with a backoff", async () => {
+  const { mapStore, bucket, outcomes } = await newMapStore("a");
+  bucket.faults.push(...Array.from({ length: 100 }, () => "stored-unanswered" as const));
+  mapStore.publish((map) => ({ ...map, epoch: map.epoch + 1 })).catch(() => {});
+  await runtime.settle();
+  expect(outcomes).toHaveLength(9);
+});
+
 test.each([
   ["conflict"],
   ["lost"],

@@ -31,6 +31,11 @@ import { decodeRecoveryRequest, type RecoveryRequest, recoveryKey } from "./reco
 
 /** Delay between retries while the store doesn't answer or returns stale reads. */
 const retryDelayMs = 20;
+/**
+ * After this many unconfirmed writes, every retry waits. A folder that can't be synced stores each write and fails at
+ * once, which would otherwise occupy the event loop for good.
+ */
+const unconfirmedMax = 8;
 const retryDelayMsMax = 500;
 /** More maps than could have been published without any live node seeing one of them. */
 const restoredEpochStep = 1_000;
@@ -312,6 +317,7 @@ export class MapStore {
 
   async #publish(change: (map: PartitionMap) => PartitionMap | undefined): Promise<void> {
     let delayMs = retryDelayMs;
+    let unconfirmed = 0;
     for (;;) {
       while (this.#restoration !== undefined && !this.#closed) await this.#restoration.ended;
       if (this.#closed) throw new RingcacheError("CLOSED", "the ring was closed");
@@ -348,8 +354,9 @@ export class MapStore {
         );
         this.#options.stored?.(error);
         if (mutants.timeoutIsFailure) return;
+        unconfirmed++;
       }
-      if (!(await this.#catchUp(base))) {
+      if (!(await this.#catchUp(base)) || unconfirmed > unconfirmedMax) {
         await sleep(this.#options.runtime, delayMs * (0.5 + this.#options.runtime.random()));
         delayMs = Math.min(delayMs * 2, retryDelayMsMax);
       } else {

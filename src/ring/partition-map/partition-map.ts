@@ -151,7 +151,7 @@ export function featureLevelOf({ featureLevel }: PartitionMap): number {
  * Missing or invalid metadata counts as that of the first releases, so it never causes a map or record to be
  * rejected.
  */
-export function aboutOf({ about }: Member): About {
+export function aboutOf({ about }: Pick<Member, "about">): About {
   return isAboutLike(about) ? about : firstReleases;
 }
 

@@ -272,6 +272,8 @@ export interface Found {
    * the reader may not cache it.
    */
   readonly place?: number | undefined;
+  /** Follows `place` in a result that a node's thread passes to its application: see `library/thread/validity-table.ts`. */
+  readonly stamp?: readonly number[] | undefined;
 }
 
 /**
@@ -340,8 +342,8 @@ function foundResult(value: Span, flags: number, plainBytes: number): Result {
 /** Decodes the result of {@link find}. The bytes are valid only as long as the result's. */
 export function foundOf(result: Result): Found | undefined {
   if (result === null) return undefined;
-  const [value, flags, since, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs, place] =
-    result as readonly [Span, ...Seven, readonly Span[], number, number, number, number?];
+  const fields = result as FoundResult;
+  const [value, flags, since, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs] = fields;
   return {
     value: value.buffer,
     flags: flags & givenFlags,
@@ -355,8 +357,19 @@ export function foundOf(result: Result): Found | undefined {
     lifeMs,
     idleMs,
     staleMs,
-    place,
+    place: fields[placeIndex],
+    stamp: fields[13],
   };
+}
+
+const placeIndex = 12;
+type FoundResult = readonly [Span, ...Seven, readonly Span[], number, number, number, number?, number[]?];
+
+/** Adds {@link Found.stamp} to a result of {@link find} that has a `place`, unless `stampOf` returns undefined. */
+export function withStamp(result: Result, stampOf: (place: number) => readonly number[] | undefined): Result {
+  const place = Array.isArray(result) ? (result[placeIndex] as number | undefined) : undefined;
+  const stamp = place === undefined ? undefined : stampOf(place);
+  return stamp === undefined ? result : [...(result as readonly Result[]), stamp];
 }
 
 /** A copy that outlives the result. */

@@ -4,7 +4,7 @@
  * {@link abandon}.
  */
 import { Flag } from "../../../storage/extension.ts";
-import { type Key, Span } from "../../../storage/span.ts";
+import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Entry } from "../../keyspace/entry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -16,8 +16,11 @@ import { notifyWaiters, retryResult, Status, type Token } from "./load-completio
 import type { Execute } from "./strings.ts";
 
 export interface LoadRequest {
-  /** The caller's incarnation and its ID for this call, so that a retry gets the same token. */
-  readonly holder: string;
+  /**
+   * The caller's incarnation and its ID for this call, so that a retry gets the same token. The library leaves the
+   * incarnation to {@link withHolder}.
+   */
+  readonly holder?: string;
   readonly call: number;
   /** The load's timeout if this caller is chosen. With 0, it only waits for other callers. */
   readonly lifeMs: number;
@@ -54,12 +57,32 @@ export interface Loaded {
 }
 
 export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
-  const { holder, call, lifeMs, waitMs, eager, waitsForLoad, reader = -1 } = load;
+  const { holder = "", call, lifeMs, waitMs, eager, waitsForLoad, reader = -1 } = load;
   return operation(Code.load, [key], {
     flags: load.isForced === true ? forced : waitsForLoad ? 1 : 0,
     numbers: [call, lifeMs, waitMs, eager, reader],
     values: [Buffer.from(holder, "latin1")],
   });
+}
+
+/** The same load with another {@link LoadRequest.holder}. */
+export function withHolder(load: Operation, holder: string): Operation {
+  return load.flags === untilRemoved ? load : { ...load, values: [spanOf(Buffer.from(holder, "latin1"))] };
+}
+
+/** Whether the load has a {@link LoadRequest.reader}. */
+export function hasReader({ numbers }: Operation): boolean {
+  return numbers[4]! >= 0;
+}
+
+/** The same load with another {@link LoadRequest.reader}. */
+export function withReader(load: Operation, reader = -1): Operation {
+  return { ...load, numbers: load.numbers.with(4, reader) };
+}
+
+/** The same result of {@link load}, with its entry replaced by what `change` returns. */
+export function withFound(result: Result, change: (found: Result) => Result): Result {
+  return Array.isArray(result) ? result.with(3, change(result[3])) : result;
 }
 
 /** Decodes the result of {@link load}. The bytes are valid only as long as the result's. */

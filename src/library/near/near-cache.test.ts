@@ -1,9 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { afterEach, expect, test } from "vitest";
-import { until } from "../../tests/support/recorder.ts";
-import { Embedded } from "../ring/member-options.ts";
-import type { Cache } from "./cache.ts";
-import { type CreateCacheOptions, createCache } from "./create-cache.ts";
+import { until } from "../../../tests/support/recorder.ts";
+import { Embedded } from "../../ring/member-options.ts";
+import type { Cache } from "../cache.ts";
+import { type CreateCacheOptions, createCache } from "../create-cache.ts";
 
 const caches: Cache<unknown>[] = [];
 
@@ -204,7 +204,7 @@ test("namespace objects with the same name share near-cache entries, even after 
 });
 
 test("100,000 dropped namespaces retain little more than near.maxMemory", () => {
-  const file = new URL("../../dist/index.js", import.meta.url).href;
+  const file = new URL("../../../dist/index.js", import.meta.url).href;
   const script = `const { createCache, Embedded } = await import(${JSON.stringify(file)});
     const cache = await createCache({ nats: new Embedded(), near: { maxMemory: "1mb" } });
     const heapBytes = () => (gc(), process.memoryUsage().heapUsed);

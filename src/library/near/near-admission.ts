@@ -2,8 +2,8 @@
  * The near cache's admission policy. It excludes values that would cost more than they save: those of
  * frequently written keys, and most values while the near cache as a whole costs more than its hits save.
  */
-import type { Runtime } from "../base/runtime.ts";
-import type { NearReader } from "../cache/near/near-reader.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { NearReader } from "../../cache/near/near-reader.ts";
 
 /**
  * Fetching, keeping and invalidating a value costs about as much as this many hits save. An entry with fewer

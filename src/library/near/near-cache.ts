@@ -1,25 +1,30 @@
 /**
- * The near cache: decoded values that this process has read. `cache/near/` tracks which of them are still
- * valid. Callers share the values, so they are frozen. A value that can't be frozen is decoded from its bytes
- * on every read.
+ * The near cache: values that this process has read. A `NearTracker` knows which of them are still valid. Values are
+ * either frozen and shared between callers, or kept encoded and decoded on every read.
  *
  * Eviction uses SIEVE (Zhang et al., NSDI '24), which keeps used entries without reordering a list on each
  * hit.
  */
 
-import { mutants } from "../base/mutants.ts";
-import type { Runtime } from "../base/runtime.ts";
-import type { EntryValidity, NearReader, Source } from "../cache/near/near-reader.ts";
-import { copyOfFound, type Found } from "../cache/operations/types/entries.ts";
-import { spanOf } from "../storage/span.ts";
-import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
-import { type Codec, isPacked } from "./encoding/codec.ts";
-import { requireKey } from "./encoding/keys.ts";
-import { freezeAndMeasure } from "./encoding/sharing.ts";
-import { NearAdmission } from "./near-admission.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { copyOfFound, type Found } from "../../cache/operations/types/entries.ts";
+import { spanOf } from "../../storage/span.ts";
+import type { NamespaceCounts, Namespaces } from "../../telemetry/metrics/namespaces.ts";
+import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";
+import { requireKey } from "../encoding/keys.ts";
+import { freezeAndMeasure } from "../encoding/sharing.ts";
+import {
+  type Admission,
+  EntryState,
+  type NearTracker,
+  type PendingRead,
+  type Validity,
+} from "./near-tracker.ts";
 
-/** An entry's overhead beyond its key and value: the object, its list links and its map slot. */
-const entryBytes = 250;
+/** An entry's overhead beyond its key and value: the object, its validity and its map slot. */
+const entryBytes = 300;
+/** The overhead of a Buffer with memory of its own. */
+const bufferBytes = 200;
 /** The overhead of a {@link Group}, beyond its prefix and entries. */
 const groupBytes = 500;
 /** Allows for 2% clock drift between nodes, so that a near-cache entry never outlives the owner's entry. */
@@ -30,13 +35,21 @@ const lifeShare = 0.98;
  */
 const usesPerIdle = 8;
 
-/** The state captured before a read is sent, so that invalidations during the read apply to its result. */
-export interface PendingRead extends Omit<EntryValidity, "bucket"> {
-  readonly askedAtMs: number;
-  /** See `NearNeighbours.orderOf`. */
-  readonly order: number;
-  /** The key's invalidation bucket, if this node's replica tracks the key. Otherwise the owner assigns it. */
-  readonly bucket: number | undefined;
+export interface NearCacheOptions {
+  readonly tracker: NearTracker;
+  readonly admission: Admission;
+  readonly runtime: Runtime;
+  readonly namespaces: Namespaces;
+  readonly sizeBytesMax: number;
+  /** Whether callers share the values that can be frozen. Otherwise each gets an object of its own. */
+  readonly sharesValues: boolean;
+}
+
+/** What an entry holds: a frozen value, or else its encoded form. */
+interface Content<V> {
+  readonly value: V | undefined;
+  readonly encoded: Retained | undefined;
+  readonly sizeBytes: number;
 }
 
 /** The entries of one namespace and serializer. It is registered only while it has entries, so dropped namespaces leave nothing behind. */
@@ -54,48 +67,36 @@ function overheadBytesOf({ prefix }: Group<unknown>): number {
 }
 
 /** All entries have the same object shape, which keeps look-ups monomorphic. */
-class NearEntry<V> implements EntryValidity {
-  readonly source: Source;
-  readonly partition: number;
-  readonly bucket: number;
-  readonly requestedAt: number;
-  readonly order: number;
+class NearEntry<V> implements Content<V> {
+  readonly validity: Validity;
   readonly name: string;
   readonly group: Group<V>;
   readonly value: V | undefined;
-  /** Set if the value must be decoded for each read. Otherwise callers share {@link value}. */
-  readonly bytes: Buffer | undefined;
+  readonly encoded: Retained | undefined;
   readonly sizeBytes: number;
   /** On the monotonic clock. */
   readonly storedAtMs: number;
   readonly endsAtMs: number;
   isUsed = false;
   hits = 0;
-  /** The source's renewal count when this entry was last reported as used. */
-  reportedInRenewal = -1;
   newer: NearEntry<unknown> | undefined = undefined;
   older: NearEntry<unknown> | undefined = undefined;
 
   constructor(
     name: string,
     group: Group<V>,
-    { source, partition, requestedAt, askedAtMs, order, bucket: replicaPlace }: PendingRead,
-    { place: bucket = replicaPlace, ttlMs, ageMs = 0, idleMs }: Found,
-    value: V,
-    plain: Buffer,
+    validity: Validity,
+    askedAtMs: number,
+    { ttlMs, ageMs = 0, idleMs }: Found,
+    { value, encoded, sizeBytes }: Content<V>,
   ) {
-    const sharedBytes = freezeAndMeasure(value);
     const lifeMs = Math.min(ttlMs === 0 ? Infinity : ttlMs, idleMs === 0 ? Infinity : idleMs / usesPerIdle);
-    this.source = source;
-    this.partition = partition;
-    this.bucket = bucket!;
-    this.requestedAt = requestedAt;
-    this.order = order;
+    this.validity = validity;
     this.name = name;
     this.group = group;
-    this.value = sharedBytes === undefined ? undefined : value;
-    this.bytes = sharedBytes === undefined ? Buffer.from(plain) : undefined;
-    this.sizeBytes = entryBytes + 2 * name.length + (sharedBytes ?? plain.length);
+    this.value = value;
+    this.encoded = encoded;
+    this.sizeBytes = entryBytes + 2 * name.length + sizeBytes;
     this.storedAtMs = askedAtMs - ageMs;
     this.endsAtMs = askedAtMs + lifeMs * lifeShare;
   }
@@ -107,10 +108,7 @@ class NearEntry<V> implements EntryValidity {
 }
 
 export class NearCache {
-  readonly reader: NearReader;
-  readonly runtime: Runtime;
-  readonly admission: NearAdmission;
-  readonly #sizeBytesMax: number;
+  readonly options: NearCacheOptions;
   readonly #registries = new WeakMap<object, Registry<unknown>>();
   #newest: NearEntry<unknown> | undefined;
   #oldest: NearEntry<unknown> | undefined;
@@ -119,11 +117,8 @@ export class NearCache {
   #sizeBytes = 0;
   #size = 0;
 
-  constructor(reader: NearReader, runtime: Runtime, sizeBytesMax: number) {
-    this.reader = reader;
-    this.runtime = runtime;
-    this.admission = new NearAdmission(runtime, reader);
-    this.#sizeBytesMax = sizeBytesMax;
+  constructor(options: NearCacheOptions) {
+    this.options = options;
   }
 
   get size(): number {
@@ -146,7 +141,7 @@ export class NearCache {
 
   add(entry: NearEntry<unknown>): void {
     const { group } = entry;
-    if (entry.sizeBytes + overheadBytesOf(group) > this.#sizeBytesMax) return;
+    if (entry.sizeBytes + overheadBytesOf(group) > this.options.sizeBytesMax) return;
     if (group.entries.size === 0) {
       group.registry.set(group.prefix, group);
       this.#sizeBytes += overheadBytesOf(group);
@@ -158,7 +153,7 @@ export class NearCache {
     this.#newest = entry;
     this.#oldest ??= entry;
     group.entries.set(entry.name, entry);
-    while (this.#sizeBytes > this.#sizeBytesMax) this.#evict();
+    while (this.#sizeBytes > this.options.sizeBytesMax) this.#evict();
   }
 
   remove(entry: NearEntry<unknown>): void {
@@ -186,7 +181,7 @@ export class NearCache {
       entry = entry.newer ?? this.#oldest!;
     }
     this.#hand = entry.newer;
-    this.admission.ended(entry.hits);
+    this.options.admission.ended(entry.hits);
     this.remove(entry);
   }
 }
@@ -194,7 +189,8 @@ export class NearCache {
 /** One namespace's view of the near cache. */
 export class NearValues<V> {
   readonly #near: NearCache;
-  readonly #reader: NearReader;
+  readonly #tracker: NearTracker;
+  readonly #admission: Admission;
   readonly #runtime: Runtime;
   readonly #prefix: string;
   readonly #codec: Codec<V>;
@@ -206,12 +202,13 @@ export class NearValues<V> {
   constructor(near: NearCache, prefix: string, codec: Codec<V>, registry: Registry<V>) {
     this.#near = near;
     this.#registry = registry;
-    this.#reader = near.reader;
-    this.#runtime = near.runtime;
+    this.#tracker = near.options.tracker;
+    this.#admission = near.options.admission;
+    this.#runtime = near.options.runtime;
     this.#codec = codec;
     this.#prefix = prefix;
     // A prefix is the namespace and a separator.
-    this.#counts = near.reader.countsOf(prefix.slice(0, -1));
+    this.#counts = near.options.namespaces.of(prefix.slice(0, -1));
   }
 
   get #group(): Group<V> | undefined {
@@ -219,19 +216,14 @@ export class NearValues<V> {
     return this.#lastGroup;
   }
 
-  /** Whether all members support near caches. */
-  get isEnabled(): boolean {
-    return this.#reader.isOn;
-  }
-
   /** After a miss: whether the value should be kept this time. */
   admits(name: string): boolean {
-    return this.isEnabled && this.#near.admission.admits(this.#prefix, requireKey(name));
+    return this.#tracker.isOn && this.#admission.admits(this.#prefix, requireKey(name));
   }
 
-  /** Like {@link find}, but reads the clock only once for consecutive synchronous calls. */
+  /** Like {@link find}, for `Cache.peek`. */
   peek(name: string): V | undefined {
-    const value = this.#group === undefined ? undefined : this.find(name, undefined, this.#reader.callbackMs);
+    const value = this.#group === undefined ? undefined : this.find(name, undefined, this.#tracker.peekMs);
     // Hits include near hits. A miss isn't counted: it says nothing about the cluster, and a `get` usually follows.
     if (value !== undefined) this.#counts.hits++;
     return value;
@@ -242,44 +234,28 @@ export class NearValues<V> {
     const entry = this.#group?.entries.get(name);
     if (entry === undefined) return undefined;
     const nowMs = atMs ?? this.#runtime.monotonicMs();
-    const reader = this.#reader;
-    if (nowMs >= entry.endsAtMs || !reader.isValid(entry, nowMs)) {
-      if (reader.isOverwritten(entry)) this.#near.admission.invalidated(this.#prefix, name, entry.hits);
-      else if (nowMs >= entry.endsAtMs) this.#near.admission.ended(entry.hits);
-      // An entry whose lease has lapsed is kept, because the lease may still be renewed.
-      if (nowMs >= entry.endsAtMs || reader.isInvalidated(entry))
-        this.#near.remove(entry as NearEntry<unknown>);
+    const state = entry.validity.stateAt(nowMs);
+    if (state !== EntryState.valid || nowMs >= entry.endsAtMs) {
+      this.#miss(entry, state, nowMs >= entry.endsAtMs);
       return undefined;
     }
     if (eager !== undefined && entry.isOld(nowMs, eager)) return undefined;
-    if (reader.neighbours?.hasEarlier(entry.partition, entry.order) === true) return undefined;
     entry.isUsed = true;
     entry.hits++;
-    reader.hits++;
     this.#counts.nearHits++;
-    const { source } = entry;
-    if (entry.reportedInRenewal !== source.renewals) {
-      entry.reportedInRenewal = source.renewals;
-      reader.recordHit(source, this.#prefix + name, nowMs);
-    }
-    return entry.bytes === undefined ? entry.value : this.#codec.decode(spanOf(entry.bytes), name);
+    entry.validity.recordHit(this.#prefix, name, nowMs);
+    return entry.encoded === undefined ? entry.value : this.#codec.decodeRetained(entry.encoded, name);
   }
 
-  /**
-   * Call before sending a read, and pass the result to {@link keep} along with the reply. Returns undefined
-   * if nothing can be cached at the moment. `isRead` means that the reply will be a stored, fresh value,
-   * which a replica can track.
-   */
+  #miss(entry: NearEntry<V>, state: EntryState, hasExpired: boolean): void {
+    if (state === EntryState.overwritten) this.#admission.invalidated(this.#prefix, entry.name, entry.hits);
+    else if (hasExpired) this.#admission.ended(entry.hits);
+    if (hasExpired || state !== EntryState.suspended) this.#near.remove(entry as NearEntry<unknown>);
+  }
+
+  /** See `NearTracker.beginRead`. Pass the result to {@link keep} along with the reply. */
   beginRead(key: Buffer, isRead = false): PendingRead | undefined {
-    const { reader, runtime } = this.#near;
-    const partition = reader.partitionOf(key);
-    const askedAtMs = runtime.monotonicMs();
-    const tracked = isRead ? reader.neighbours?.trackAtReplica(partition, key, askedAtMs) : undefined;
-    const source = tracked?.source ?? reader.sourceOf(partition);
-    const order = reader.neighbours?.orderOf(key) ?? 0;
-    return (
-      source && { order, source, partition, bucket: tracked?.bucket, requestedAt: reader.now, askedAtMs }
-    );
+    return this.#tracker.beginRead(key, isRead);
   }
 
   /**
@@ -295,14 +271,31 @@ export class NearValues<V> {
 
   #keep(name: string, pendingRead: PendingRead, found: Found, plain: Buffer): V {
     const value = this.#codec.decode(spanOf(plain), name);
-    if ((found.place ?? pendingRead.bucket) === undefined) return value;
+    const validity = pendingRead.validityOf(found);
+    if (validity === undefined) return value;
     const before = this.#group?.entries.get(name);
     if (before !== undefined) this.#near.remove(before as NearEntry<unknown>);
-    const asked = mutants.keepOvertakenEntry
-      ? { ...pendingRead, requestedAt: this.#near.reader.now }
-      : pendingRead;
     const group = this.#group ?? { prefix: this.#prefix, entries: new Map(), registry: this.#registry };
-    this.#near.add(new NearEntry(name, group, asked, found, value, plain) as NearEntry<unknown>);
+    const entry = new NearEntry(
+      name,
+      group,
+      validity,
+      pendingRead.askedAtMs,
+      found,
+      this.#contentOf(value, plain),
+    );
+    this.#near.add(entry as NearEntry<unknown>);
     return value;
+  }
+
+  #contentOf(value: V, plain: Buffer): Content<V> {
+    const sharedBytes = this.#near.options.sharesValues ? freezeAndMeasure(value) : undefined;
+    if (sharedBytes !== undefined) return { value, encoded: undefined, sizeBytes: sharedBytes };
+    const encoded = this.#codec.retain(plain);
+    return {
+      value: undefined,
+      encoded,
+      sizeBytes: plain.length + (typeof encoded === "string" ? 0 : bufferBytes),
+    };
   }
 }

@@ -1,0 +1,82 @@
+/** Tracks near-cache entries for a node on the application's thread, by asking its `NearReader`. */
+import { mutants } from "../../base/mutants.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { EntryValidity, NearReader, Source } from "../../cache/near/near-reader.ts";
+import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
+
+export class DirectTracker implements NearTracker {
+  readonly #reader: NearReader;
+  readonly #runtime: Runtime;
+
+  constructor(reader: NearReader, runtime: Runtime) {
+    this.#reader = reader;
+    this.#runtime = runtime;
+  }
+
+  get isOn(): boolean {
+    return this.#reader.isOn;
+  }
+
+  get peekMs(): number {
+    return this.#reader.callbackMs;
+  }
+
+  beginRead(key: Buffer, isRead: boolean): PendingRead | undefined {
+    const reader = this.#reader;
+    const partition = reader.partitionOf(key);
+    const askedAtMs = this.#runtime.monotonicMs();
+    const tracked = isRead ? reader.neighbours?.trackAtReplica(partition, key, askedAtMs) : undefined;
+    const source = tracked?.source ?? reader.sourceOf(partition);
+    if (source === undefined) return undefined;
+    const order = reader.neighbours?.orderOf(key) ?? 0;
+    const askedAt = reader.now;
+    return {
+      askedAtMs,
+      session: tracked === undefined ? source.session : undefined,
+      validityOf: ({ place: bucket = tracked?.bucket }) => {
+        if (bucket === undefined) return undefined;
+        const requestedAt = mutants.keepOvertakenEntry ? reader.now : askedAt;
+        return new DirectValidity(reader, { source, partition, bucket, requestedAt }, order);
+      },
+    };
+  }
+}
+
+class DirectValidity implements Validity, EntryValidity {
+  readonly source: Source;
+  readonly partition: number;
+  readonly bucket: number;
+  readonly requestedAt: number;
+  readonly #reader: NearReader;
+  /** See `NearNeighbours.orderOf`. */
+  readonly #order: number;
+  /** The source's renewal count when the entry was last reported as used. */
+  #reportedInRenewal = -1;
+
+  constructor(reader: NearReader, { source, partition, bucket, requestedAt }: EntryValidity, order: number) {
+    this.source = source;
+    this.partition = partition;
+    this.bucket = bucket;
+    this.requestedAt = requestedAt;
+    this.#reader = reader;
+    this.#order = order;
+  }
+
+  stateAt(nowMs: number): EntryState {
+    const reader = this.#reader;
+    if (reader.isValid(this, nowMs)) {
+      const isBehind = reader.neighbours?.hasEarlier(this.partition, this.#order) === true;
+      return isBehind ? EntryState.suspended : EntryState.valid;
+    }
+    if (reader.isOverwritten(this)) return EntryState.overwritten;
+    return reader.isInvalidated(this) ? EntryState.dropped : EntryState.suspended;
+  }
+
+  recordHit(prefix: string, name: string, nowMs: number): void {
+    const { source } = this;
+    this.#reader.hits++;
+    if (this.#reportedInRenewal === source.renewals) return;
+    this.#reportedInRenewal = source.renewals;
+    this.#reader.recordHit(source, prefix + name, nowMs);
+  }
+}

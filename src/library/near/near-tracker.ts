@@ -1,0 +1,52 @@
+/** How the near cache learns which of its entries are valid. The node may be on this thread or on its own. */
+import type { Found } from "../../cache/operations/types/entries.ts";
+
+export const EntryState = {
+  /** The entry equals the owner's value. */
+  valid: 0,
+  /** It may become valid again: its lease has lapsed, or this process has an unfinished write of its key. */
+  suspended: 1,
+  /** Its key, or another key in its bucket, has been written. */
+  overwritten: 2,
+  /** Its partition has been invalidated, or its session has ended. */
+  dropped: 3,
+} as const;
+export type EntryState = (typeof EntryState)[keyof typeof EntryState];
+
+/** Belongs to one entry. Times are on the monotonic clock. */
+export interface Validity {
+  stateAt(nowMs: number): EntryState;
+  /** Counts a hit and reports it to the owner, which would otherwise evict the most popular keys. */
+  recordHit(prefix: string, name: string, nowMs: number): void;
+}
+
+/** The state captured before a read is sent, so that invalidations during the read apply to its result. */
+export interface PendingRead {
+  readonly askedAtMs: number;
+  /** The reader that the request must name. Undefined if this node's replica tracks the key instead of the owner. */
+  readonly session: number | undefined;
+  /** Undefined if the entry may not be cached. */
+  validityOf(found: Found): Validity | undefined;
+}
+
+export interface NearTracker {
+  /** False until all members support this kind of near cache. */
+  readonly isOn: boolean;
+  /** The time for `peek`, which may be that of an earlier call if nothing can have been invalidated since. */
+  readonly peekMs: number;
+  /**
+   * Call before sending a read. Returns undefined if nothing can be cached at the moment. `isRead` means that the
+   * reply will be a stored, fresh value, which a replica can track.
+   */
+  beginRead(key: Buffer, isRead: boolean): PendingRead | undefined;
+}
+
+/** Decides which values are worth caching. */
+export interface Admission {
+  /** Whether to cache the value. Call it once per miss. */
+  admits(prefix: string, name: string): boolean;
+  /** Records that a write invalidated the key's entry after `hits` hits. */
+  invalidated(prefix: string, name: string, hits: number): void;
+  /** Records that an entry was dropped after `hits` hits, for example by expiry or eviction. */
+  ended(hits: number): void;
+}

@@ -1,0 +1,64 @@
+/**
+ * Gives a process one node per cluster. The registry is on `globalThis`, because a hot reload evaluates the
+ * application's modules again, and a bundler may include this package several times.
+ */
+
+import { defaultNodeConfig } from "../config/config.ts";
+import { Embedded, storeOf } from "../ring/member-options.ts";
+import type { Cache } from "./cache.ts";
+import { builtInNameOf } from "./encoding/serializers.ts";
+import {
+  checkedConfigOf,
+  checkedNodeOptions,
+  type NodeOptions,
+  nodeOptionNames,
+} from "./node/node-options.ts";
+import { SharedNode } from "./shared-node.ts";
+import type { ValueOptions } from "./value-options.ts";
+
+interface Registered {
+  /** Compared element by element. */
+  readonly key: readonly unknown[];
+  readonly node: SharedNode;
+}
+
+const registryName = Symbol.for("ringcache.shared-nodes");
+
+/** Opens a cache on the process's node for this cluster, which joins at its first use or at `start`. Throws OPTION_INVALID. */
+export function openShared<V>(given: NodeOptions & ValueOptions<V>): { cache: Cache<V>; node: SharedNode } {
+  const set = Object.entries(checkedNodeOptions(given)).filter(
+    ([name, value]) => nodeOptionNames.includes(name) && value !== undefined,
+  );
+  const options: NodeOptions = Object.fromEntries(set);
+  if (options.coordination !== undefined && !(options.coordination instanceof Embedded))
+    Object.assign(options, { coordination: String(options.coordination) });
+  checkedConfigOf(options);
+  const holder = globalThis as { [registryName]?: Set<Registered> };
+  holder[registryName] ??= new Set();
+  const registry = holder[registryName];
+  const key = keyOf(options);
+  const found = [...registry].find(
+    (other) => !other.node.isClosing && other.key.every((part, i) => part === key[i]),
+  );
+  const node = found?.node ?? new SharedNode(options);
+  // The node may belong to another copy of this package, which recognizes only its own serializers.
+  const serializer = builtInNameOf(given.serializer);
+  const cache = node.open(options, serializer === undefined ? given : { ...given, serializer });
+  if (found === undefined) {
+    const registered = { key, node };
+    registry.add(registered);
+    void node.closed.then(() => registry.delete(registered));
+  }
+  return { cache, node };
+}
+
+/**
+ * Credentials are part of the key, because they can select a tenant. So are hooks, which only adapters can pass: a node
+ * calls just one pair.
+ */
+function keyOf(options: NodeOptions): readonly unknown[] {
+  const { platform = defaultNodeConfig.platform, natsDomain, natsFiles, onOwn, onRelease } = options;
+  const store = storeOf(options);
+  const address = store instanceof Embedded ? store : JSON.stringify([store, natsDomain, natsFiles]);
+  return [address, platform, onOwn, onRelease];
+}

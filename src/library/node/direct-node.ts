@@ -1,0 +1,200 @@
+/** The handle to a node on this thread. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { Code, type Request } from "../../cache/keyspace/operation.ts";
+import type { CacheNode } from "../../cache/node.ts";
+import { withHolder } from "../../cache/operations/types/loads.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import type { StatusReport } from "../../cache/reports/report.ts";
+import type { LocalReads } from "../../cache/routing/local-reads.ts";
+import type { Filter } from "../../cache/watches/change.ts";
+import type { Watcher } from "../../cache/watches/watcher.ts";
+import { livingMembers } from "../../ring/partition-map/partition-map.ts";
+import { type Log, silentLog } from "../../telemetry/log.ts";
+import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
+import type { Spans } from "../../telemetry/tracing.ts";
+import { DirectTracker } from "../near/direct-tracker.ts";
+import { NearAdmission } from "../near/near-admission.ts";
+import { NearCache } from "../near/near-cache.ts";
+import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
+import { Joining } from "./joining.ts";
+import type { NodeFacts, NodeHandle } from "./node-handle.ts";
+
+export interface StartedNode {
+  readonly node: CacheNode;
+  readonly runtime: Runtime;
+  /** Absent: nothing is logged. */
+  readonly log?: Log;
+  /** Absent: factories aren't traced. */
+  readonly spans?: Spans | undefined;
+  /** The memory limit of a near cache on this thread. Absent if there is none. */
+  readonly nearBytesMax?: number | undefined;
+  /** Closes the resources that were opened for the node. Called after it has left. */
+  release(): Promise<void>;
+}
+
+/** A node that starts when it is first needed. */
+export interface UnstartedNode {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly requestDeadlineMs: number;
+  /** The counters that the node will report. */
+  readonly namespaces: Namespaces;
+  /** See `BackgroundJoinOptions`. */
+  start(attempt: JoinAttempt): Promise<StartedNode>;
+  /** Called before the first attempt. */
+  starting?(): void;
+}
+
+export class DirectNode implements NodeHandle {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly requestDeadlineMs: number;
+  readonly namespaces: Namespaces;
+  joining: Joining | undefined;
+  ownReads: LocalReads | undefined;
+  near: NearCache | undefined;
+  spans: Spans | undefined;
+  /** Called when the join's status changes or the node has joined, before the waiting calls continue. */
+  onJoinChange: (() => void) | undefined;
+  #started: StartedNode | undefined;
+  #join: BackgroundJoin<StartedNode> | undefined;
+
+  constructor(given: StartedNode | UnstartedNode) {
+    this.runtime = given.runtime;
+    this.log = given.log ?? silentLog;
+    this.requestDeadlineMs = ("node" in given ? given.node.ring.config : given).requestDeadlineMs;
+    this.namespaces = ("node" in given ? given.node : given).namespaces;
+    if ("node" in given) this.#attach(given);
+    else this.joining = new Joining(this.runtime, () => this.#start(given));
+  }
+
+  get node(): CacheNode {
+    if (this.#started === undefined) throw this.joining!.status.error;
+    return this.#started.node;
+  }
+
+  get facts(): NodeFacts {
+    const { ring, nodeId, slowLog } = this.node;
+    return {
+      nodeId,
+      clusterName: ring.config.platform,
+      clusterId: ring.map.history?.id ?? ring.incarnation,
+      partitionCount: ring.config.partitions,
+      featureLevel: ring.featureLevel,
+      slowLogThresholdMs: slowLog.thresholdMs,
+    };
+  }
+
+  get isStalled(): boolean {
+    const ring = this.#started?.node.ring;
+    return ring?.state === "leaving" && !ring.isMember;
+  }
+
+  execute(request: Request, done: Done, deadlineMs?: number): void {
+    const node = this.#started?.node;
+    if (node === undefined)
+      this.onceJoined(deadlineMs, done, (leftMs) => this.execute(request, done, leftMs));
+    else if (request.code !== Code.load) node.execute(request, done, deadlineMs);
+    else node.execute(withHolder(request, node.ring.incarnation), done, deadlineMs);
+  }
+
+  tryRead(request: Request, done: Done, waitMs: number): void {
+    if (this.#started !== undefined) this.#started.node.tryRead(request, done, waitMs);
+    else this.execute(request, done, waitMs);
+  }
+
+  /** Calls `go` with what is left of the deadline when the node joins, or else `done` with an error. */
+  onceJoined(deadlineMs: number | undefined, done: Done, go: (leftMs: number) => void): void {
+    const waitMs = deadlineMs ?? this.requestDeadlineMs;
+    const untilMs = this.runtime.monotonicMs() + waitMs;
+    this.joining!.wait(waitMs, (error) => {
+      if (error !== undefined) done(error, null, "");
+      else go(Math.max(untilMs - this.runtime.monotonicMs(), 1));
+    });
+  }
+
+  /** Nothing is queued between the library and this node. */
+  poll(): void {}
+
+  watchKeys(filter: Filter): Watcher {
+    return this.node.watchKeys(filter);
+  }
+
+  async areMembersDown(timeoutMs: number): Promise<boolean> {
+    const { config, peers, map } = this.node.ring;
+    if (config.role !== "client") return false;
+    const results = await Promise.all(livingMembers(map).map((member) => peers.probe(member, timeoutMs)));
+    return !results.includes("alive");
+  }
+
+  logSlow(command: string, key: Uint8Array, durationMs: number): void {
+    this.node.slowLog.add({ interface: "library", command, database: 0, key }, durationMs);
+  }
+
+  whenReady(): Promise<void> {
+    return this.node.whenReady();
+  }
+
+  async status(): Promise<StatusReport> {
+    return this.node.status();
+  }
+
+  metrics(): Promise<string> {
+    return this.node.metrics();
+  }
+
+  async drain(): Promise<void> {
+    if (this.joining !== undefined)
+      await this.#stopJoining(new RingcacheError("NOT_READY", "the process is shutting down"));
+    await this.#started?.node.drain();
+  }
+
+  async leave(): Promise<void> {
+    if (this.joining !== undefined)
+      await this.#stopJoining(new RingcacheError("CLOSED", "the cache was closed"));
+    await this.#started?.node.leave();
+    await this.#started?.release();
+  }
+
+  #start({ runtime, log, start, starting }: UnstartedNode): void {
+    starting?.();
+    this.#join = new BackgroundJoin({
+      runtime,
+      log,
+      start,
+      joined: (started) => this.#attach(started),
+      changed: (status) => {
+        this.joining!.update(status);
+        this.onJoinChange?.();
+      },
+    });
+  }
+
+  async #stopJoining(reason: RingcacheError): Promise<void> {
+    this.joining!.stop(reason);
+    this.onJoinChange?.();
+    await this.#join?.stop();
+  }
+
+  #attach(started: StartedNode): void {
+    const { joining, namespaces, runtime } = this;
+    const { node, spans, nearBytesMax } = started;
+    this.#started = started;
+    this.joining = undefined;
+    this.ownReads = node.ownReads();
+    this.spans = spans;
+    if (node.near !== undefined && nearBytesMax !== undefined) {
+      this.near = new NearCache({
+        tracker: new DirectTracker(node.near, runtime),
+        admission: new NearAdmission(runtime, node.near),
+        runtime,
+        namespaces,
+        sizeBytesMax: nearBytesMax,
+        sharesValues: true,
+      });
+    }
+    this.onJoinChange?.();
+    joining?.succeed();
+  }
+}

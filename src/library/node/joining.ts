@@ -1,0 +1,98 @@
+/** A node that has not joined yet, as its callers see it. It holds their calls until then. */
+import { RingcacheError } from "../../base/errors.ts";
+import { keptAlive, type Runtime } from "../../base/runtime.ts";
+
+const waitersMax = 16_384;
+
+export interface JoinStatus {
+  /** The cache counts as unavailable: loads fall back instead of waiting. */
+  readonly isOverdue: boolean;
+  /** An attempt has failed or has stopped making progress, so the process shouldn't wait for the cache. */
+  readonly isStuck: boolean;
+  /** Why the cache can't be used yet. */
+  readonly error: RingcacheError;
+  /** While set, calls fail with it at once. */
+  readonly refusal: RingcacheError | undefined;
+}
+
+/** Called once, without an error if the node has joined. */
+type Waiter = (error?: RingcacheError) => void;
+
+export const notJoinedMessage = "the cache has not joined its cluster";
+
+export class Joining {
+  status: JoinStatus = {
+    isOverdue: false,
+    isStuck: false,
+    error: new RingcacheError("NOT_READY", notJoinedMessage),
+    refusal: undefined,
+  };
+  readonly #runtime: Runtime;
+  readonly #waiters = new Set<Waiter>();
+  readonly #joinedOrStuck: Promise<void>;
+  #resolveJoinedOrStuck!: () => void;
+  #begin: (() => void) | undefined;
+
+  /** `begin` starts the node. */
+  constructor(runtime: Runtime, begin: () => void) {
+    this.#runtime = runtime;
+    this.#begin = begin;
+    this.#joinedOrStuck = new Promise((resolve) => {
+      this.#resolveJoinedOrStuck = resolve;
+    });
+  }
+
+  /** Starts the node, unless it has been started or stopped. Every way of waiting for it calls this. */
+  start(): void {
+    const begin = this.#begin;
+    this.#begin = undefined;
+    if (this.status.refusal === undefined) begin?.();
+  }
+
+  /** Waiters are called in FIFO order, which preserves the order of operations. */
+  wait(deadlineMs: number | undefined, waiter: Waiter): void {
+    this.start();
+    const { error, refusal } = this.status;
+    if (refusal !== undefined || this.#waiters.size >= waitersMax) {
+      waiter(refusal ?? error);
+      return;
+    }
+    const end: Waiter = (failure) => {
+      timer?.cancel();
+      this.#waiters.delete(end);
+      waiter(failure);
+    };
+    const timer =
+      deadlineMs === undefined ? undefined : this.#runtime.after(deadlineMs, () => end(this.status.error));
+    this.#waiters.add(end);
+  }
+
+  /** Resolves when the node has joined. Rejects after `deadlineMs`, if given, and when the join is refused or stopped. */
+  joined(deadlineMs?: number): Promise<void> {
+    const joined = new Promise<void>((resolve, reject) => {
+      this.wait(deadlineMs, (error) => (error === undefined ? resolve() : reject(error)));
+    });
+    return keptAlive(this.#runtime, joined);
+  }
+
+  joinedOrStuck(): Promise<void> {
+    this.start();
+    return this.#joinedOrStuck;
+  }
+
+  update(status: JoinStatus): void {
+    this.status = status;
+    if (status.isStuck) this.#resolveJoinedOrStuck();
+    if (status.refusal !== undefined) for (const waiter of this.#waiters) waiter(status.refusal);
+  }
+
+  /** Fails all calls with `reason`. */
+  stop(reason: RingcacheError): void {
+    this.update({ isOverdue: true, isStuck: true, error: reason, refusal: reason });
+  }
+
+  succeed(): void {
+    this.#resolveJoinedOrStuck();
+    for (const waiter of this.#waiters) waiter();
+  }
+}

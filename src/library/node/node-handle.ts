@@ -1,0 +1,72 @@
+/**
+ * The boundary between the library and its node. `DirectNode` calls a node on the application's thread, and `ThreadNode`
+ * exchanges messages with one on its own thread.
+ */
+import type { Runtime } from "../../base/runtime.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
+import type { CacheNode } from "../../cache/node.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import type { StatusReport } from "../../cache/reports/report.ts";
+import type { LocalReads } from "../../cache/routing/local-reads.ts";
+import type { Filter } from "../../cache/watches/change.ts";
+import type { Watcher } from "../../cache/watches/watcher.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
+import type { Spans } from "../../telemetry/tracing.ts";
+import type { NearCache } from "../near/near-cache.ts";
+import type { Joining } from "./joining.ts";
+
+/** What the library needs to know about its node without waiting. */
+export interface NodeFacts {
+  readonly nodeId: string;
+  readonly clusterName: string;
+  /** Equal for all nodes of one cluster. */
+  readonly clusterId: string;
+  readonly partitionCount: number;
+  readonly featureLevel: number;
+  /** Infinity if nothing is logged. */
+  readonly slowLogThresholdMs: number;
+}
+
+export type KeyWatcher = Pick<Watcher, "next" | "close">;
+
+export interface NodeHandle {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly requestDeadlineMs: number;
+  readonly namespaces: Namespaces;
+  /** Undefined once the node has joined. */
+  readonly joining: Joining | undefined;
+  /** Absent if the node is on another thread. Throws NOT_READY until it has joined. */
+  readonly node?: CacheNode;
+  /** Undefined if no read can be answered synchronously, if the near cache is disabled, or if nothing is traced. */
+  readonly ownReads: LocalReads | undefined;
+  readonly near: NearCache | undefined;
+  readonly spans: Spans | undefined;
+  /** The handover can't continue, because the node has lost its lease. */
+  readonly isStalled: boolean;
+
+  /** Like `CacheNode.execute`, but waits for the node to join. Names the node as the holder of a load. */
+  execute(request: Request, done: Done, deadlineMs?: number): void;
+  /** Like `CacheNode.tryRead`, but waits for the node to join. */
+  tryRead(request: Request, done: Done, waitMs: number): void;
+  /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
+  poll(): void;
+  /** Hands over the node's partitions but keeps executing operations. A node that is still joining is stopped. */
+  drain(): Promise<void>;
+  /** Leaves the ring and releases the node's resources. Later calls fail with CLOSED. */
+  leave(): Promise<void>;
+
+  // The remaining members need a node that has joined.
+
+  readonly facts: NodeFacts;
+  watchKeys(filter: Filter): KeyWatcher;
+  /** Whether this node is a client and no member accepts a connection within `timeoutMs`. */
+  areMembersDown(timeoutMs: number): Promise<boolean>;
+  /** Adds a call that consists of several operations to the slow log. */
+  logSlow(command: string, key: Uint8Array, durationMs: number): void;
+  /** See `CacheNode.whenReady`. */
+  whenReady(): Promise<void>;
+  status(): Promise<StatusReport>;
+  metrics(): Promise<string>;
+}

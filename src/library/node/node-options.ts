@@ -1,0 +1,209 @@
+/** The options of the library's node, and their validation. */
+import { resolve } from "node:path";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { machineMemoryBytes } from "../../base/machine.ts";
+import type { DataOptions } from "../../cache/persistence/persistence.ts";
+import {
+  type AtticPolicy,
+  atticPolicies,
+  type EvictionPolicy,
+  maxMemoryBytesMin,
+  type NodeConfig,
+  noEvictPatternBytesMax,
+  noEvictPatternsMax,
+  type Role,
+} from "../../config/config.ts";
+import { described, requireChoice, requireFunction, requireOptions } from "../../config/options.ts";
+import { type NearConsistency, nearConsistencies } from "../../config/release.ts";
+import { type Fsync, fsyncPolicies } from "../../disk/journal-sync.ts";
+import { NodeDisk } from "../../disk/node-disk.ts";
+import { parseSizeBytes } from "../../input/size.ts";
+import { buffersBytesMin } from "../../net/buffer-budget.ts";
+import {
+  configOf,
+  Embedded,
+  type MemberOptions,
+  memberOptionNames,
+  type StorageConfig,
+  storeOf,
+} from "../../ring/member-options.ts";
+import { checkStoreAddress } from "../../ring/open-coordination.ts";
+import type { PartitionsHook } from "../../ring/ownership/ownership.ts";
+import { type Log, silentLog } from "../../telemetry/log.ts";
+
+export interface CacheDataOptions {
+  /** Data folder, exclusive to this node. Created if it doesn't exist. */
+  readonly dir: string;
+  /**
+   * When writes are synced to disk: before they are acknowledged, once a second (the default), or when the OS
+   * decides.
+   */
+  readonly fsync?: Fsync;
+  /** Size at which the folder's attic is full, at least 32 MiB. Default: twice `maxMemory`, at least 1 GiB. */
+  readonly atticMax?: number | string;
+  /**
+   * When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas that would go there.
+   */
+  readonly atticFull?: AtticPolicy;
+}
+
+export interface NearOptions {
+  /** Near-cache memory limit, in bytes or as a size such as `"64mb"`. At least 1 MiB. */
+  readonly maxMemory: number | string;
+  /**
+   * With `"linearizable"` (the default), no read returns an old value once any caller has seen the new one. With
+   * `"eventual"`, writes don't wait for invalidations, and a value may be outdated for one message delay, at most 500
+   * ms.
+   */
+  readonly consistency?: NearConsistency;
+}
+
+/** The options that configure the node of `createCache`. `sharedCache` takes most of them. */
+export interface NodeOptions extends MemberOptions {
+  /**
+   * Memory limit for this node's entries, including replicas: bytes, a size such as `"512mb"`, or a percentage of
+   * machine or container memory such as `"10%"`. At least 4 MiB. Default: 10%, at most 256 MiB.
+   */
+  readonly maxMemory?: number | string;
+  /**
+   * Memory limit for queued operations and network buffers, in the format of `maxMemory`. At least 32 MiB. Default: a
+   * quarter of `maxMemory`, at least 64 MiB.
+   */
+  readonly maxBuffers?: number | string;
+  /**
+   * Enables a near cache, which keeps values read by this process until their owners invalidate them. Default:
+   * disabled, except with `sharedCache`.
+   */
+  readonly near?: false | NearOptions;
+  /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Default: `"s3-fifo"`. */
+  readonly eviction?: EvictionPolicy;
+  /** Like `--no-evict`, for a member of a cluster whose servers have that flag. Must match on all members. */
+  readonly noEvict?: readonly string[];
+  /**
+   * Persists entries on disk, so that they survive a restart of this process or the whole cluster. Default: memory
+   * only.
+   */
+  readonly data?: CacheDataOptions;
+  /**
+   * Called with newly owned partitions before they are served. Operations on them wait for the hook, so awaiting one
+   * inside it deadlocks. If the hook throws, the error is logged and activation continues.
+   */
+  readonly onOwn?: PartitionsHook;
+  /**
+   * Called with partitions that this process releases. The new owner's `onOwn` starts after it finishes, unless this
+   * node was declared dead: in that case the new owners are already serving.
+   */
+  readonly onRelease?: PartitionsHook;
+}
+
+export const nodeOptionNames: readonly string[] = [
+  ...memberOptionNames,
+  "maxMemory",
+  "maxBuffers",
+  "noEvict",
+  "data",
+  "near",
+];
+
+const embeddedShare = 1 / 10;
+const nearBytesMin = 1024 * 1024;
+/** The default memory limit is low, because the cache shares the process with the application. */
+const embeddedBytesMax = 256 * 1024 * 1024;
+
+export function storageOf(options: NodeOptions): Partial<StorageConfig> {
+  const { maxMemoryBytes, maxBuffers, eviction, noEvict, role } = options;
+  const maxMemory = options.maxMemory ?? (maxMemoryBytes === 0 ? "50%" : maxMemoryBytes);
+  const preset = Math.min(machineMemoryBytes() * embeddedShare, embeddedBytesMax);
+  return {
+    maxMemoryBytes:
+      maxMemory === undefined
+        ? Math.max(Math.floor(preset), maxMemoryBytesMin)
+        : sizeOf("maxMemory", maxMemory, maxMemoryBytesMin),
+    ...(maxBuffers !== undefined && { maxBuffersBytes: sizeOf("maxBuffers", maxBuffers, buffersBytesMin) }),
+    ...(eviction !== undefined && { eviction }),
+    ...(noEvict !== undefined && role !== "client" && { noEvict: patternsOf(noEvict) }),
+  };
+}
+
+function patternsOf(given: readonly string[]): readonly string[] {
+  const isPattern = (item: unknown): boolean =>
+    typeof item === "string" && item !== "" && Buffer.byteLength(item) <= noEvictPatternBytesMax;
+  if (Array.isArray(given) && given.length <= noEvictPatternsMax && given.every(isPattern))
+    return [...new Set(given)];
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `noEvict must be an array of up to ${noEvictPatternsMax} glob patterns of 1 to ${noEvictPatternBytesMax} bytes, not ${described(given)}`,
+  );
+}
+
+function checkedData(data: CacheDataOptions, role: Role | undefined): CacheDataOptions {
+  if (role === "client") {
+    throw new RingcacheError("OPTION_INVALID", "a client stores no entries: remove the data option");
+  }
+  requireOptions(data, ["dir", "fsync", "atticMax", "atticFull"], "data", '{ dir: "/var/lib/cache" }');
+  const { dir, fsync = "everysec", atticFull = "refuse" } = data;
+  if (typeof dir !== "string" || dir === "") {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `data.dir must be the path of a folder, not ${described(dir)}`,
+    );
+  }
+  return {
+    ...data,
+    fsync: requireChoice(fsync, fsyncPolicies, "data.fsync"),
+    atticFull: requireChoice(atticFull, atticPolicies, "data.atticFull"),
+  };
+}
+
+/** A disk failure is only logged, so that the application keeps running. */
+export function dataOf(
+  { dir, fsync = "everysec", atticMax, atticFull }: CacheDataOptions,
+  log: Log,
+): DataOptions {
+  const failed = (error: unknown): void => {
+    const message = "the disk is no longer writable: this node keeps serving from memory";
+    log.error({ event: "disk-failed", error: messageOf(error) }, message);
+  };
+  const atticBytesMax = atticMax === undefined ? 0 : sizeOf("data.atticMax", atticMax, buffersBytesMin);
+  return { disk: new NodeDisk(resolve(dir)), fsync, atticBytesMax, atticFull, failed };
+}
+
+/** Throws OPTION_INVALID. */
+export function nearOf(
+  near: false | NearOptions = false,
+): { sizeBytesMax: number; consistency: NearConsistency } | undefined {
+  if (near === false) return undefined;
+  requireOptions(near, ["maxMemory", "consistency"], "near", '{ maxMemory: "64mb" }');
+  const { maxMemory, consistency = "linearizable" } = near;
+  return {
+    sizeBytesMax: sizeOf("near.maxMemory", maxMemory, nearBytesMin),
+    consistency: requireChoice(consistency, nearConsistencies, "near.consistency"),
+  };
+}
+
+function sizeOf(name: string, given: number | string, bytesMin: number): number {
+  const bytes = typeof given === "string" ? parseSizeBytes(given) : given;
+  if (Number.isSafeInteger(bytes) && bytes >= bytesMin) return bytes;
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `${name} must be a whole number of bytes or a size such as "512mb" or "10%", at least ${bytesMin / 1024 ** 2} MiB, not ${described(given)}`,
+  );
+}
+
+/** Returns the options with their choices spelled as the node expects them. Throws OPTION_INVALID. */
+export function checkedNodeOptions<T extends NodeOptions>(options: T): T {
+  const { onOwn, onRelease, data, role } = options;
+  if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
+  if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
+  return data === undefined ? options : { ...options, data: checkedData(data, role) };
+}
+
+/** Checks all that needs no I/O, so that invalid options throw at once and not in the background. Throws OPTION_INVALID. */
+export function checkedConfigOf(options: NodeOptions): NodeConfig {
+  const config = configOf(options, storageOf(options));
+  nearOf(options.near);
+  if (options.data !== undefined) dataOf(options.data, silentLog);
+  const store = storeOf(options);
+  if (!(store instanceof Embedded)) checkStoreAddress(store);
+  return config;
+}

@@ -1,0 +1,77 @@
+/** Starts the library's node on this thread. */
+import { resolve } from "node:path";
+import { systemRuntime } from "../../base/runtime.ts";
+import type { CacheNodeOptions } from "../../cache/assembly.ts";
+import { CacheNode } from "../../cache/node.ts";
+import { storedNodeOf } from "../../disk/identity.ts";
+import { NodeDisk } from "../../disk/node-disk.ts";
+import type { Transport } from "../../peers/transport.ts";
+import { openMembership } from "../../ring/join.ts";
+import { loggerOf } from "../../ring/member-options.ts";
+import { startWithFreeId } from "../../ring/node-id.ts";
+import { Namespaces } from "../../telemetry/metrics/namespaces.ts";
+import { findSpans } from "../../telemetry/tracing.ts";
+import type { JoinAttempt } from "./background-join.ts";
+import type { StartedNode, UnstartedNode } from "./direct-node.ts";
+import { checkedConfigOf, dataOf, type NodeOptions, nearOf, storageOf } from "./node-options.ts";
+
+/** For a node on its own thread, whose near cache and tracer are on the application's. */
+type ThreadSetup = Pick<CacheNodeOptions, "near" | "spans">;
+
+interface Setup {
+  readonly namespaces?: Namespaces;
+  readonly attempt?: JoinAttempt;
+  readonly thread?: ThreadSetup;
+  /** Replaces the transport that the options select. */
+  readonly transport?: Transport;
+}
+
+/** Prepares a node that joins in the background. Throws OPTION_INVALID. */
+export function unstartedNode(options: NodeOptions, setup: Setup = {}): UnstartedNode {
+  const { requestDeadlineMs } = checkedConfigOf(options);
+  const namespaces = new Namespaces();
+  const start = (attempt: JoinAttempt): Promise<StartedNode> =>
+    startNode(options, { ...setup, namespaces, attempt });
+  return { runtime: systemRuntime, log: loggerOf(options), requestDeadlineMs, namespaces, start };
+}
+
+/** Resolves when the node has joined. For its errors, see `createCache`. */
+export async function startNode(options: NodeOptions, setup: Setup = {}): Promise<StartedNode> {
+  const node = options.node ?? (options.data && (await nodeOfFolder(options.data.dir)));
+  const named = node === undefined ? options : { ...options, node };
+  return await startWithFreeId(named, (attempt) => startNodeOnce(attempt, setup));
+}
+
+function nodeOfFolder(dir: string): Promise<string | undefined> {
+  // An unusable folder is reported when the node opens it.
+  return storedNodeOf(new NodeDisk(resolve(dir))).catch(() => undefined);
+}
+
+async function startNodeOnce(
+  options: NodeOptions,
+  { namespaces, attempt, thread, transport }: Setup,
+): Promise<StartedNode> {
+  const { onOwn, onRelease } = options;
+  const near = nearOf(options.near);
+  const membership = await openMembership(options, storageOf(options), attempt?.signal);
+  const { coordination, startup } = membership;
+  // From here on the node waits for its disk or for the other members, which may be slow but hold the data.
+  if (attempt !== undefined)
+    attempt.isProgressing = () => coordination.status === "connected" && !startup.isStoreFailing;
+  try {
+    const spans = thread === undefined ? await findSpans(membership.log) : undefined;
+    const node = await CacheNode.start({
+      ...membership,
+      ...(thread === undefined ? { spans, near: near?.consistency } : { ...thread, isThread: true }),
+      data: options.data && dataOf(options.data, membership.log),
+      ...(transport && { transport }),
+      ...(namespaces && { namespaces }),
+      ...(onOwn && { onOwn }),
+      ...(onRelease && { onRelease }),
+    });
+    return { node, spans, nearBytesMax: near?.sizeBytesMax, ...membership };
+  } catch (error) {
+    await membership.release();
+    throw error;
+  }
+}

@@ -1,0 +1,80 @@
+/** The entry point for applications: a cache whose node runs on its own thread and follows the life of the process. */
+import { RingcacheError } from "../base/errors.ts";
+import { canHoldOptions, notOptions } from "../config/options.ts";
+import { type Embedded, memberOptionsOf } from "../ring/member-options.ts";
+import type { Cache } from "./cache.ts";
+import type { NamespaceOptions } from "./namespaces.ts";
+import { type NearOptions, type NodeOptions, nodeOptionNames } from "./node/node-options.ts";
+import { openShared } from "./node-registry.ts";
+import { type ValueOptions, valueOptionNames } from "./value-options.ts";
+
+/** Older spellings, which only `createCache` has to keep. */
+const aliases = ["nats", "maxMemoryBytes", "advertiseRedis"] as const;
+const hooks = ["onOwn", "onRelease"] as const;
+const optionNames = [...nodeOptionNames, ...valueOptionNames].filter(
+  (name) => !(aliases as readonly string[]).includes(name),
+);
+
+export interface SharedCacheOptions<V>
+  extends Omit<NodeOptions, (typeof aliases | typeof hooks)[number]>,
+    ValueOptions<V> {
+  /**
+   * Where the processes find each other: a `postgres://` URL, a `nats://` URL, or a folder such as `"./.ringcache"` for
+   * the processes of one machine. The type accepts an environment variable, but undefined throws.
+   */
+  readonly coordination: string | Embedded | undefined;
+  /**
+   * The near cache, which answers repeated reads without a message. By default it holds 32 MiB and gives each caller an
+   * object of its own. If it is configured here, callers share frozen values instead. `false` disables it.
+   */
+  readonly near?: false | NearOptions;
+  /** Hooks need `createCache`, because the node of `sharedCache` runs on another thread. */
+  readonly onOwn?: never;
+  /** Hooks need `createCache`, because the node of `sharedCache` runs on another thread. */
+  readonly onRelease?: never;
+}
+
+export interface SharedCache<V = unknown> extends Cache<V> {
+  /** @deprecated The node runs on another thread. Use `status()` and `metrics()`, or `createCache`. */
+  readonly node: never;
+  namespace<W = V>(name: string, options?: NamespaceOptions<W>): SharedCache<W>;
+}
+
+/**
+ * Returns a cache that this process shares with all others of the same `coordination`. Its node joins at the first
+ * call, at `bindToProcess`, or when an HTTP server of the process listens, and hands its entries over when the process
+ * ends. Further calls for the same cluster use the same node. Throws OPTION_INVALID.
+ */
+export function sharedCache<V = unknown>(options: SharedCacheOptions<V>): SharedCache<V> {
+  checkEssentials(options ?? {});
+  const { cache, node } = openShared(memberOptionsOf(options, optionNames, "sharedCache"));
+  node.startWithServer();
+  return cache as SharedCache<V>;
+}
+
+function checkEssentials(options: NodeOptions): void {
+  const refuse = (why: string): never => {
+    throw new RingcacheError("OPTION_INVALID", why);
+  };
+  const example = "{ coordination: process.env.DATABASE_URL }";
+  // Not its value, which may be a URL with a password.
+  if (typeof options === "string") refuse(`sharedCache takes an object such as ${example}, not a string`);
+  if (!canHoldOptions(options)) refuse(notOptions(options, "sharedCache", example));
+  const { coordination } = options;
+  if (options.nats !== undefined)
+    refuse("sharedCache has no option nats: pass the nats:// URL as coordination");
+  if (!("coordination" in options))
+    refuse(`sharedCache needs coordination: a postgres:// URL, a nats:// URL or a folder, as in ${example}`);
+  if (coordination === undefined || coordination === null || coordination === "") {
+    const value = coordination === "" ? "empty" : String(coordination);
+    refuse(
+      `the coordination of sharedCache is ${value}: its environment variable, such as DATABASE_URL, is probably not set, or the .env file is loaded after this module`,
+    );
+  }
+  for (const hook of hooks) {
+    if (options[hook])
+      refuse(
+        `sharedCache can't call ${hook}, because its node runs on another thread: use createCache for hooks`,
+      );
+  }
+}

@@ -1,0 +1,126 @@
+/** A node that several caches of one process share. It starts when it is first needed, and follows the process's life. */
+import { isDeepStrictEqual } from "node:util";
+import { machineName } from "../base/machine.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { warnOnce } from "../config/options.ts";
+import { unreferencedTcpTransport } from "../peers/tcp.ts";
+import { Embedded, loggerOf, storeOf } from "../ring/member-options.ts";
+import { findSpans, hasTracer } from "../telemetry/tracing.ts";
+import { Cache } from "./cache.ts";
+import { Host } from "./host.ts";
+import { onFirstServer } from "./lifecycle/first-server.ts";
+import { onProcessExit } from "./lifecycle/process-exit.ts";
+import { DirectNode } from "./node/direct-node.ts";
+import { checkedConfigOf, type NodeOptions, nearOf } from "./node/node-options.ts";
+import { unstartedNode } from "./node/start-node.ts";
+import { ThreadNode } from "./thread/thread-node.ts";
+import { startThread } from "./thread/worker.ts";
+import { scopeOptionsOf, type ValueOptions } from "./value-options.ts";
+
+const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, consistency: "linearizable" } as const;
+
+/** Other copies of this package call it through the registry, so its public members must stay compatible. */
+export class SharedNode {
+  readonly #options: NodeOptions;
+  readonly #host: Host;
+  #caches = 0;
+  #awaitsServer = false;
+
+  /** Throws OPTION_INVALID. */
+  constructor(options: NodeOptions) {
+    this.#options = options;
+    const { onOwn, onRelease } = options;
+    // Neither an in-memory store nor a function can be passed to another thread.
+    const isDirect = storeOf(options) instanceof Embedded || onOwn !== undefined || onRelease !== undefined;
+    this.#host = new Host(isDirect ? this.#directNode() : this.#threadNode(), true);
+  }
+
+  get isClosing(): boolean {
+    return this.#host.isClosing;
+  }
+
+  get closed(): Promise<void> {
+    return this.#host.closed;
+  }
+
+  start(): void {
+    this.#host.handle.joining?.start();
+  }
+
+  /** Starts the node when an HTTP server of the process listens. */
+  startWithServer(): void {
+    if (!this.#awaitsServer) void this.closed.then(onFirstServer(() => this.start()));
+    this.#awaitsServer = true;
+  }
+
+  /** Returns a new cache on this node. The last one to close closes the node. Throws OPTION_INVALID. */
+  open<V>(options: NodeOptions, values: ValueOptions<V>): Cache<V> {
+    const scopeOptions = scopeOptionsOf(values);
+    this.#warnOfChanges(options);
+    let isOpen = true;
+    this.#caches++;
+    return new Cache(this.#host, scopeOptions, async () => {
+      if (isOpen) this.#caches--;
+      isOpen = false;
+      if (this.#caches === 0) await this.#host.close();
+    });
+  }
+
+  #warnOfChanges(options: NodeOptions): void {
+    const first = this.#options;
+    // A hot reload creates a new logger.
+    const names = Object.keys({ ...first, ...options }).filter(
+      (name) => name !== "log",
+    ) as (keyof NodeOptions)[];
+    const changed = names.filter((name) => !isDeepStrictEqual(first[name], options[name])).join(", ");
+    if (changed === "") return;
+    warnOnce(
+      `sharedCache.${changed}`,
+      () =>
+        `this process already has a node in this cluster, which keeps its options: restart the process to change ${changed}`,
+    );
+  }
+
+  #directNode(): DirectNode {
+    // The links are all that an embedded node has open, so a script or test needs no `close` either.
+    const setup = storeOf(this.#options) instanceof Embedded ? { transport: unreferencedTcpTransport } : {};
+    return new DirectNode({
+      ...unstartedNode(named(this.#options), setup),
+      starting: () => this.#host.closeOnSignals(),
+    });
+  }
+
+  #threadNode(): ThreadNode {
+    const { log: _, near: nearOptions, ...options } = this.#options;
+    const config = checkedConfigOf(named(this.#options));
+    const log = loggerOf(this.#options);
+    const near = nearOptions === undefined ? defaultNear : nearOf(nearOptions);
+    const isLogged = this.#options.log !== undefined;
+    const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
+    const handle: ThreadNode = new ThreadNode({
+      ...{ runtime: systemRuntime, log, config },
+      near: near && { sizeBytesMax: near.sizeBytesMax, sharesValues: nearOptions !== undefined },
+      startThread: (listener, isFallback) => {
+        const setup = { options: named(options), near: near?.consistency, isLogged, isTraced: hasTracer() };
+        return startThread(setup, listener, isFallback);
+      },
+      starting: () => {
+        // The tracer may have been registered since the cache was created.
+        if (handle.spans === undefined) trace();
+        this.#host.closeOnSignals();
+        void this.closed.then(onProcessExit((timeoutMs) => handle.exit(timeoutMs)));
+      },
+    });
+    trace();
+    return handle;
+  }
+}
+
+/** All processes may share one configuration, so each node gets an ID of its own. A data folder remembers its ID. */
+function named<T extends NodeOptions>(options: T): T {
+  if (options.node !== undefined || options.data !== undefined) return options;
+  const machine = machineName()
+    .replace(/[^A-Za-z0-9]+/g, "-")
+    .slice(0, 48);
+  return { ...options, node: `${machine}-${process.pid}-${systemRuntime.randomBytes(3).toString("hex")}` };
+}

@@ -1,0 +1,176 @@
+/** The node's side of the thread boundary. It serves the application's messages in the order in which they were sent. */
+import { type Runtime, settledWithin } from "../../base/runtime.ts";
+import type { Change, Filter } from "../../cache/watches/change.ts";
+import type { Watcher } from "../../cache/watches/watcher.ts";
+import type { DirectNode } from "../node/direct-node.ts";
+import { Flag, type FromNode, type NodeCalls, sentErrorOf, type ToNode } from "./messages.ts";
+import { messageBytesMax } from "./outbox.ts";
+import { RequestServer } from "./request-server.ts";
+import type { SpanRecorder } from "./span-records.ts";
+
+const changesPerReplyMax = 256;
+const stalledCheckMs = 100;
+
+export interface NodeServerOptions {
+  readonly handle: DirectNode;
+  /** See `Flag`. */
+  readonly flags: Int32Array;
+  /** Absent: nothing is traced. */
+  readonly spans?: SpanRecorder | undefined;
+  post(message: FromNode): void;
+}
+
+export class NodeServer {
+  readonly #handle: DirectNode;
+  readonly #runtime: Runtime;
+  readonly #flags: Int32Array;
+  readonly #requests: RequestServer;
+  readonly #watchers = new Map<number, Watcher>();
+  /** Messages that wait for the next tick, so that a burst of requests doesn't delay heartbeats. */
+  #backlog: ToNode[] | undefined;
+  #left: Promise<void> | undefined;
+  #stalled: Promise<void> | undefined;
+
+  /** Starts the node, unless it has joined already. */
+  constructor({ handle, flags, spans, post }: NodeServerOptions) {
+    this.#handle = handle;
+    this.#runtime = handle.runtime;
+    this.#flags = flags;
+    this.#requests = new RequestServer(handle, spans, post);
+    post({ type: "started" });
+    handle.onJoinChange = () => this.#reportJoin();
+    if (handle.joining === undefined) this.#reportJoin();
+    else handle.joining.start();
+  }
+
+  receive(message: ToNode): void {
+    if (this.#backlog !== undefined) this.#backlog.push(message);
+    else if (this.#serve(message)) this.#continueSoon([]);
+  }
+
+  /** Returns whether the message has used up this tick. */
+  #serve(message: ToNode): boolean {
+    if ("byteLength" in message) {
+      this.#requests.serve(message);
+      return message.byteLength > messageBytesMax / 2;
+    }
+    if (message.type === "usage") this.#requests.record(message);
+    else if (message.type === "exit") void this.#exit();
+    else void this.#call(message.id, message.method, message.args);
+    return false;
+  }
+
+  #continueSoon(backlog: ToNode[]): void {
+    this.#backlog = backlog;
+    this.#runtime.soon(() => {
+      for (let message = backlog.shift(); message !== undefined; message = backlog.shift())
+        if (this.#serve(message)) return this.#continueSoon(backlog);
+      this.#backlog = undefined;
+    });
+  }
+
+  #reportJoin(): void {
+    const handle = this.#handle;
+    if (handle.joining !== undefined) {
+      const { isStuck, error, refusal } = handle.joining.status;
+      this.#requests.post({
+        type: "joining",
+        isStuck,
+        error: sentErrorOf(error),
+        refusal: refusal && sentErrorOf(refusal),
+      });
+      return;
+    }
+    let { facts } = handle;
+    this.#requests.post({ type: "joined", facts, table: this.#requests.openTable() });
+    const review = (): void => {
+      if (JSON.stringify(facts) === JSON.stringify(handle.facts)) return;
+      facts = handle.facts;
+      this.#requests.post({ type: "facts", facts });
+    };
+    handle.node.ring.on("map", review);
+  }
+
+  async #call(id: number, method: keyof NodeCalls, args: unknown[]): Promise<void> {
+    try {
+      // A call that needs the node arrives before the join only if it is being repeated on a new thread.
+      if (this.#handle.joining !== undefined && method !== "drain" && method !== "leave")
+        await this.#handle.joining.joined(
+          method === "status" || method === "metrics" ? this.#handle.requestDeadlineMs : undefined,
+        );
+      const value = await (this.#calls[method] as (...given: unknown[]) => Promise<unknown>)(...args);
+      this.#requests.post({ type: "reply", id, value });
+    } catch (error) {
+      this.#requests.post({ type: "reply", id, error: sentErrorOf(error) });
+    }
+  }
+
+  readonly #calls: NodeCalls = {
+    status: () => this.#handle.status(),
+    metrics: () => this.#handle.metrics(),
+    whenReady: () => this.#handle.whenReady(),
+    areMembersDown: (timeoutMs) => this.#handle.areMembersDown(timeoutMs),
+    logSlow: async (command, key, durationMs) => this.#handle.logSlow(command, key, durationMs),
+    nextChanges: (watch, filter) => this.#nextChanges(watch, filter),
+    closeWatch: async (watch) => {
+      this.#watchers.get(watch)?.close();
+      this.#watchers.delete(watch);
+    },
+    drain: () => {
+      void this.#whenStalled();
+      return this.#handle.drain();
+    },
+    leave: () => this.#leave(),
+  };
+
+  /** The application asks for each batch, so a blocked one makes the watcher overflow and report a gap. */
+  async #nextChanges(watch: number, filter: Filter): Promise<readonly Change[]> {
+    const watcher = this.#watchers.get(watch) ?? this.#handle.watchKeys(filter);
+    this.#watchers.set(watch, watcher);
+    const changes: Change[] = [];
+    for (let change = await watcher.next(); change !== undefined; change = watcher.take())
+      if (changes.push(change) === changesPerReplyMax) break;
+    return changes;
+  }
+
+  #leave(): Promise<void> {
+    void this.#whenStalled();
+    this.#left ??= this.#finishWrites().then(() => this.#handle.leave());
+    return this.#left;
+  }
+
+  /** A script may end before its node has joined, or without awaiting its writes. */
+  async #finishWrites(): Promise<void> {
+    const { joining, requestDeadlineMs } = this.#handle;
+    const { writes } = this.#requests;
+    if (writes.count === 0) return;
+    const finished = writes.idle();
+    if (joining !== undefined) await Promise.race([finished, joining.joinedOrStuck()]);
+    if (this.#handle.joining === undefined) await settledWithin(this.#runtime, finished, requestDeadlineMs);
+  }
+
+  async #exit(): Promise<void> {
+    await Promise.race([this.#leave(), this.#whenStalled()]).catch(() => {});
+    markLeft(this.#flags);
+  }
+
+  /** Resolves, and tells the application, if the handover can't continue. */
+  #whenStalled(): Promise<void> {
+    this.#stalled ??= new Promise((resolve) => {
+      const check = (): void => {
+        if (this.#handle.isStalled) {
+          this.#requests.post({ type: "stalled" });
+          resolve();
+        } else this.#runtime.after(stalledCheckMs, check);
+      };
+      check();
+    });
+    return this.#stalled;
+  }
+}
+
+/** Wakes an application that is waiting to exit. */
+export function markLeft(flags: Int32Array): void {
+  Atomics.store(flags, Flag.hasLeft, 1);
+  Atomics.notify(flags, Flag.hasLeft);
+}

@@ -1,0 +1,63 @@
+/** Carries the node's log lines, warnings and spans to the application, without growing while that is blocked. */
+import { isError } from "../../base/errors.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { LogLevel } from "../../telemetry/log-events.ts";
+import type { Spans } from "../../telemetry/tracing.ts";
+import { Flag, type Notice } from "./messages.ts";
+import { replay } from "./span-records.ts";
+
+/** Spans stop at half of this, so that they don't crowd out log lines. */
+const unreadMax = 4_096;
+
+/** The fields were checked against the log's events on the node's thread. */
+type UntypedLog = Record<LogLevel, (fields: object, message: string) => void>;
+
+/** The node's side. */
+export class NoticeSender {
+  readonly log: Log;
+  readonly #flags: Int32Array;
+  readonly #post: (notice: Notice) => void;
+  #droppedLines = 0;
+
+  constructor(flags: Int32Array, post: (notice: Notice) => void) {
+    this.#flags = flags;
+    this.#post = post;
+    const at = (level: LogLevel) => (fields: object, message: string) => this.#write(level, fields, message);
+    this.log = { debug: at("debug"), info: at("info"), warn: at("warn"), error: at("error") };
+  }
+
+  /** Returns false if the notice was dropped. */
+  send(notice: Notice): boolean {
+    const limit = notice.type === "serverSpan" ? unreadMax / 2 : unreadMax;
+    if (Atomics.load(this.#flags, Flag.unreadNotices) >= limit) return false;
+    this.#post(notice);
+    Atomics.add(this.#flags, Flag.unreadNotices, 1);
+    return true;
+  }
+
+  #write(level: LogLevel, given: object, message: string): void {
+    const lines = this.#droppedLines;
+    if (lines > 0) {
+      const text = `${lines} log lines were dropped while the event loop was blocked`;
+      if (this.send({ type: "log", level: "warn", fields: { event: "log-dropped", lines }, message: text }))
+        this.#droppedLines = 0;
+    }
+    // Anything can be thrown, but not everything can be cloned.
+    const fields = "err" in given && !isError(given.err) ? { ...given, err: String(given.err) } : given;
+    if (!this.send({ type: "log", level, fields, message })) this.#droppedLines++;
+  }
+}
+
+/** The application's side. */
+export function deliver(notice: Notice, flags: Int32Array, log: Log, spans: Spans | undefined): void {
+  Atomics.sub(flags, Flag.unreadNotices, 1);
+  if (notice.type === "log") (log as UntypedLog)[notice.level](notice.fields, notice.message);
+  else if (notice.type === "warning") {
+    const { message, name, code } = notice;
+    process.emitWarning(message, { type: name, ...(code !== undefined && { code }) });
+  } else {
+    const { name, attributes, startMs, endMs } = notice.span;
+    const span = spans?.server(name, attributes, notice.context, startMs);
+    if (span !== undefined) replay(span, notice.span, endMs);
+  }
+}

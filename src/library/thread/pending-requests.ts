@@ -1,0 +1,180 @@
+/** The application's operations that its node's thread has not answered yet. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import type { OpenSpan } from "../../telemetry/tracing.ts";
+import {
+  readResults,
+  requestsHeadBytes,
+  type SentRequest,
+  sentSizeBytes,
+  writeRequest,
+} from "./operations-wire.ts";
+import { Outbox } from "./outbox.ts";
+import { replay, type SpanRecord } from "./span-records.ts";
+import type { Thread } from "./thread.ts";
+import type { ThreadTracker } from "./thread-tracker.ts";
+
+/** The limit on unanswered requests, each of which counts with its size and {@link overheadBytes}. */
+const pendingBytesMax = 256 * 1024 * 1024;
+const overheadBytes = 256;
+/** The node enforces deadlines. This only ends the requests of a thread that has stopped working. */
+const reviewEveryMs = 1_000;
+
+interface Pending extends SentRequest {
+  readonly done: Done;
+  readonly sizeBytes: number;
+  /** See `ThreadTracker.beginWrite`. */
+  readonly slot: number;
+  span: OpenSpan | undefined;
+  isSent: boolean;
+  /** Counted instead of timed, so that a blocked event loop doesn't use up the deadline. */
+  reviews: number;
+}
+
+export class PendingRequests {
+  readonly #runtime: Runtime;
+  readonly #tracker: ThreadTracker;
+  readonly #defaultDeadlineMs: number;
+  readonly #outbox: Outbox;
+  /** By ID, in the order of the calls. */
+  readonly #pending = new Map<number, Pending>();
+  /** Undefined while there is no thread. */
+  #thread: Thread | undefined;
+  #lastId = 0;
+  #sizeBytes = 0;
+  #review: Timer | undefined;
+
+  constructor(runtime: Runtime, tracker: ThreadTracker, defaultDeadlineMs: number) {
+    this.#runtime = runtime;
+    this.#tracker = tracker;
+    this.#defaultDeadlineMs = defaultDeadlineMs;
+    this.#outbox = new Outbox(runtime, requestsHeadBytes, (message) => {
+      new DataView(message).setFloat64(0, runtime.monotonicMs());
+      this.#thread!.post(message);
+    });
+  }
+
+  /** For `isOptional` and `deadlineMs`, see {@link SentRequest}. */
+  add(
+    request: Request,
+    done: Done,
+    isOptional: boolean,
+    deadlineMs: number,
+    span: OpenSpan | undefined,
+  ): void {
+    const trace = span?.context;
+    const sizeBytes = sentSizeBytes(request, trace);
+    if (this.#sizeBytes + sizeBytes > pendingBytesMax) {
+      span?.end(undefined, "OVERLOADED");
+      done(
+        new RingcacheError("OVERLOADED", "too many operations are waiting for the node's thread"),
+        null,
+        "",
+      );
+      return;
+    }
+    // Small integers are the fastest keys of a Map.
+    const id = (this.#lastId + 1) & 0x3fffffff;
+    this.#lastId = id;
+    const slot = this.#tracker.beginWrite(request);
+    const pending = {
+      id,
+      request,
+      isOptional,
+      deadlineMs,
+      trace,
+      done,
+      sizeBytes,
+      slot,
+      span,
+      isSent: false,
+      reviews: 0,
+    };
+    this.#pending.set(id, pending);
+    this.#sizeBytes += sizeBytes + overheadBytes;
+    this.#review ??= this.#scheduleReview();
+    if (this.#thread === undefined) return;
+    this.#write(pending);
+    // A lone request leaves at once. Others may have company by the end of the tick.
+    if (this.#pending.size === 1) this.#outbox.flush();
+    else this.#outbox.flushSoon();
+  }
+
+  flush(): void {
+    this.#outbox.flush();
+  }
+
+  receive(results: ArrayBuffer): void {
+    readResults(results, this.#end);
+  }
+
+  endSpan(id: number, record: SpanRecord): void {
+    const pending = this.#pending.get(id);
+    if (pending?.span === undefined) return;
+    replay(pending.span, record);
+    pending.span = undefined;
+  }
+
+  /** Sends all unanswered requests to a new thread. */
+  attach(thread: Thread): void {
+    this.#thread = thread;
+    for (const pending of this.#pending.values()) this.#write(pending);
+    this.#outbox.flush();
+  }
+
+  /**
+   * The thread has died. Reads are kept for the next one. If the thread had started, writes fail with `error`, because
+   * repeating them might execute them twice.
+   */
+  detach(error: RingcacheError | undefined): void {
+    this.#thread = undefined;
+    this.#outbox.clear();
+    for (const pending of [...this.#pending.values()]) {
+      if (error !== undefined && pending.isSent && mayChange(pending.request))
+        this.#end(pending.id, error, null);
+      pending.isSent = false;
+    }
+  }
+
+  /** Fails all requests, because the node has left. */
+  close(message: string): void {
+    this.detach(new RingcacheError("CLOSED", message, { outcome: "unknown" }));
+    for (const id of [...this.#pending.keys()]) this.#end(id, new RingcacheError("CLOSED", message), null);
+    this.#review?.cancel();
+  }
+
+  #write(pending: Pending): void {
+    writeRequest(this.#outbox, pending, pending.sizeBytes);
+    pending.isSent = true;
+  }
+
+  readonly #end = (id: number, error: RingcacheError | undefined, result: Result): void => {
+    const pending = this.#pending.get(id);
+    if (pending === undefined) return;
+    this.#pending.delete(id);
+    this.#sizeBytes -= pending.sizeBytes + overheadBytes;
+    this.#tracker.endWrite(pending.slot);
+    pending.span?.end(undefined, error?.code);
+    pending.done(error, result, "");
+  };
+
+  #scheduleReview(): Timer {
+    return this.#runtime.after(reviewEveryMs, () => {
+      for (const pending of this.#pending.values()) {
+        const deadlineMs = pending.deadlineMs || this.#defaultDeadlineMs;
+        // The first review may come at once, and the node needs a moment to report its own timeout.
+        if ((++pending.reviews - 3) * reviewEveryMs < deadlineMs) continue;
+        const outcome = pending.isSent && mayChange(pending.request) ? "unknown" : "none";
+        const error = new RingcacheError("DEADLINE_EXCEEDED", "the node's thread didn't answer in time", {
+          outcome,
+        });
+        this.#end(pending.id, error, null);
+      }
+      this.#review = this.#pending.size === 0 ? undefined : this.#scheduleReview();
+    });
+  }
+}

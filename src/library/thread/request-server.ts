@@ -1,0 +1,132 @@
+/** Executes the application's operations on the node's thread, and stamps the values that it may cache. */
+import type { Runtime } from "../../base/runtime.ts";
+import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
+import type { NearReader } from "../../cache/near/near-reader.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
+import { withStamp } from "../../cache/operations/types/entries.ts";
+import { hasReader, withFound, withReader } from "../../cache/operations/types/loads.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import { InFlight } from "../../cache/routing/in-flight.ts";
+import type { DirectNode } from "../node/direct-node.ts";
+import type { FromNode, Usage } from "./messages.ts";
+import { RequestReader, type SentRequest, writeResult } from "./operations-wire.ts";
+import { Outbox } from "./outbox.ts";
+import type { SpanRecorder } from "./span-records.ts";
+import { ApplicationClock, ValidityPublisher } from "./validity-table.ts";
+
+export class RequestServer {
+  /** The unanswered requests that change a value. */
+  readonly writes: InFlight = new InFlight();
+  readonly #handle: DirectNode;
+  readonly #runtime: Runtime;
+  readonly #spans: SpanRecorder | undefined;
+  readonly #post: (message: FromNode) => void;
+  readonly #outbox: Outbox;
+  readonly #clock = new ApplicationClock();
+  /** Undefined until the node has joined, and without a near cache. */
+  #near: { readonly reader: NearReader; readonly publisher: ValidityPublisher } | undefined;
+  #unanswered = 0;
+  #isReading = false;
+
+  constructor(handle: DirectNode, spans: SpanRecorder | undefined, post: (message: FromNode) => void) {
+    this.#handle = handle;
+    this.#runtime = handle.runtime;
+    this.#spans = spans;
+    this.#post = post;
+    this.#outbox = new Outbox(handle.runtime, 0, post);
+  }
+
+  /** Call it when the node has joined. Returns the memory of the `ValidityTable`, if the node has a near cache. */
+  openTable(): SharedArrayBuffer | undefined {
+    const { node, facts } = this.#handle;
+    const reader = node.near;
+    if (reader === undefined) return undefined;
+    this.#near = {
+      reader,
+      publisher: new ValidityPublisher(reader, facts.partitionCount, this.#runtime, this.#clock),
+    };
+    return this.#near.publisher.memory;
+  }
+
+  /** Sends a message after the results that are ready. */
+  post(message: FromNode): void {
+    this.#outbox.flush();
+    this.#post(message);
+  }
+
+  serve(message: ArrayBuffer): void {
+    const reader = new RequestReader(message);
+    this.#clock.observe(reader.sentAtMs, this.#runtime.monotonicMs());
+    this.#isReading = true;
+    for (let sent = reader.next(); sent !== undefined; sent = reader.next()) this.#begin(sent);
+    this.#isReading = false;
+    this.#outbox.flush();
+  }
+
+  /** Adds the application's counters to the node's metrics, and passes its hits on to the owners. */
+  record({ namespaces, partitions, keys }: Usage): void {
+    for (const reading of namespaces) Object.assign(this.#handle.namespaces.of(reading.namespace), reading);
+    const reader = this.#near?.reader;
+    if (reader === undefined) return;
+    reader.hits = namespaces.reduce((sum, { nearHits }) => sum + nearHits, 0);
+    const nowMs = this.#runtime.monotonicMs();
+    for (const [i, key] of keys.entries()) {
+      const source = reader.sourceOf(partitions[i]!);
+      if (source !== undefined && key !== "") reader.recordHit(source, key, nowMs);
+    }
+  }
+
+  #begin(sent: SentRequest): void {
+    const { id, request } = sent;
+    const isWrite = request.code !== Code.load && mayChange(request);
+    if (isWrite) this.writes.count++;
+    this.#unanswered++;
+    const done: Done = (error, result) => {
+      writeResult(this.#outbox, id, error, result);
+      this.#answered();
+      if (isWrite) this.writes.ended();
+    };
+    const deadlineMs = sent.deadlineMs === 0 ? undefined : sent.deadlineMs;
+    if (this.#handle.joining === undefined) this.#execute(sent, done, deadlineMs);
+    else this.#handle.onceJoined(deadlineMs, done, (leftMs) => this.#execute(sent, done, leftMs));
+  }
+
+  /** A result waits for the end of the tick only if others may join it. */
+  #answered(): void {
+    this.#unanswered--;
+    if (this.#isReading) return;
+    if (this.#unanswered === 0) this.#outbox.flush();
+    else this.#outbox.flushSoon();
+  }
+
+  #execute(sent: SentRequest, done: Done, deadlineMs: number | undefined): void {
+    const { id, request, isOptional, trace } = sent;
+    if (this.#spans !== undefined)
+      this.#spans.current = trace && {
+        context: trace,
+        ended: (span) => this.post({ type: "clientSpan", id, span }),
+      };
+    const isNear = request.code === Code.nearFind || (request.code === Code.load && hasReader(request));
+    const [tracked, stamped] = isNear ? this.#track(request, done) : [request, done];
+    if (isOptional) this.#handle.tryRead(tracked, stamped, deadlineMs!);
+    else this.#handle.execute(tracked, stamped, deadlineMs);
+  }
+
+  /** Names this node's session with the key's owner in the request, or makes it a plain one if there is no session. */
+  #track(request: Operation, done: Done): readonly [Request, Done] {
+    const near = this.#near;
+    const isLoad = request.code === Code.load;
+    const partition = near?.reader.partitionOf(request.keys[0]!.buffer) ?? 0;
+    const source = near?.reader.sourceOf(partition);
+    if (near === undefined || source === undefined)
+      return [isLoad ? withReader(request) : { ...request, code: Code.find, numbers: [] }, done];
+    const requestedAt = near.reader.now;
+    const stamp = (found: Result): Result =>
+      withStamp(found, (bucket) => near.publisher.stampOf({ source, partition, bucket, requestedAt }));
+    return [
+      isLoad ? withReader(request, source.session) : { ...request, numbers: [source.session] },
+      (error, result, node) => done(error, isLoad ? withFound(result, stamp) : stamp(result), node),
+    ];
+  }
+}

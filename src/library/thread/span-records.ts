@@ -1,0 +1,67 @@
+/** Traces on the node's thread. The tracer belongs to the application's thread, so spans are recorded here and replayed there. */
+import type { Runtime } from "../../base/runtime.ts";
+import type { Attributes, OpenSpan, OperationSpans } from "../../telemetry/tracing.ts";
+
+/** An ended span. Times are in Unix milliseconds. */
+export interface SpanRecord {
+  readonly name: string;
+  readonly attributes: Attributes;
+  readonly error: string | undefined;
+  readonly startMs: number;
+  readonly endMs: number;
+  readonly children: readonly SpanRecord[];
+}
+
+/** A span that the application has started for an operation. */
+export interface StartedSpan {
+  readonly context: Buffer;
+  ended(record: SpanRecord): void;
+}
+
+const noContext = Buffer.alloc(0);
+
+export class SpanRecorder implements OperationSpans {
+  /** Set while a traced operation of the application begins. */
+  current: StartedSpan | undefined;
+  readonly #runtime: Runtime;
+  readonly #served: (context: Uint8Array, record: SpanRecord) => void;
+
+  /** `served` receives the spans of other nodes' requests. */
+  constructor(runtime: Runtime, served: (context: Uint8Array, record: SpanRecord) => void) {
+    this.#runtime = runtime;
+    this.#served = served;
+  }
+
+  client(name: string, attributes: Attributes): OpenSpan | undefined {
+    const { current } = this;
+    this.current = undefined;
+    return current && this.#open(name, attributes, current);
+  }
+
+  server(name: string, attributes: Attributes, context: Uint8Array): OpenSpan {
+    const own = Uint8Array.from(context);
+    return this.#open(name, attributes, { context: noContext, ended: (record) => this.#served(own, record) });
+  }
+
+  #open(name: string, first: Attributes, { context, ended }: StartedSpan): OpenSpan {
+    const runtime = this.#runtime;
+    const [startMs, fromMs] = [runtime.wallMs(), runtime.monotonicMs()];
+    const children: SpanRecord[] = [];
+    const child = { context: noContext, ended: (record: SpanRecord): void => void children.push(record) };
+    return {
+      context,
+      child: (childName, attributes) => this.#open(childName, attributes, child),
+      end: (last, error) => {
+        const endMs = startMs + runtime.monotonicMs() - fromMs;
+        ended({ name, attributes: { ...first, ...last }, error, startMs, endMs, children });
+      },
+    };
+  }
+}
+
+/** Ends `span` as the record says, at `endMs` or else now. */
+export function replay(span: OpenSpan, { attributes, error, children }: SpanRecord, endMs?: number): void {
+  for (const child of children)
+    replay(span.child(child.name, child.attributes, child.startMs), child, child.endMs);
+  span.end(attributes, error, endMs);
+}

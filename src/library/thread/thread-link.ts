@@ -1,0 +1,183 @@
+/** Keeps a thread running for the node, and carries the application's calls to it. */
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { errorOf, type FromNode, type NodeCalls, type ToNode } from "./messages.ts";
+import type { PendingRequests } from "./pending-requests.ts";
+import type { StartThread, Thread } from "./thread.ts";
+
+const restartMsMin = 50;
+const restartMsMax = 5_000;
+/** The backoff starts over after a thread has run for this long. */
+const stableMs = 30_000;
+
+/** The messages that describe the node, as opposed to answering a request. */
+export type NodeEvent = Exclude<FromNode, ArrayBuffer | { type: "started" | "reply" | "clientSpan" }>;
+
+export interface ThreadLinkOptions {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly requests: PendingRequests;
+  readonly startThread: StartThread;
+  received(event: NodeEvent, thread: Thread): void;
+  /** Called before the thread's requests fail, and before another thread starts. */
+  died(error: RingcacheError): void;
+}
+
+interface Call {
+  readonly message: ToNode;
+  resolve(value: never): void;
+  reject(error: RingcacheError): void;
+}
+
+export class ThreadLink {
+  readonly #options: ThreadLinkOptions;
+  readonly #calls = new Map<number, Call>();
+  /** Undefined before the start, between two threads, and after closing. */
+  #thread: Thread | undefined;
+  /** Undefined until the current thread has sent its first message. */
+  #startedAtMs: number | undefined;
+  #isFallback = false;
+  #isDelivering = false;
+  #mayRestart = true;
+  #isClosed = false;
+  #restartMs = restartMsMin;
+  #restart: Timer | undefined;
+  #lastId = 0;
+
+  constructor(options: ThreadLinkOptions) {
+    this.#options = options;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  start(): void {
+    const { requests, startThread } = this.#options;
+    const listener = { received: this.#receive, died: (error: unknown) => this.#died(error) };
+    this.#startedAtMs = undefined;
+    try {
+      this.#thread = startThread(listener, this.#isFallback);
+    } catch (error) {
+      if (this.#isFallback) throw error;
+      this.#fallBack(error);
+      return;
+    }
+    requests.attach(this.#thread);
+    for (const { message } of this.#calls.values()) this.#thread.post(message);
+  }
+
+  /** Sends a message after the queued requests. It is lost if there is no thread. */
+  post(message: ToNode): void {
+    this.#options.requests.flush();
+    this.#thread?.post(message);
+  }
+
+  /** If the thread dies, the call is repeated on the next one. Rejects with CLOSED. */
+  call<M extends keyof NodeCalls>(method: M, ...args: Parameters<NodeCalls[M]>): ReturnType<NodeCalls[M]> {
+    return new Promise((resolve, reject) => {
+      if (this.#isClosed) throw closedError();
+      const id = ++this.#lastId;
+      const message = { type: "call", id, method, args } as const;
+      this.#calls.set(id, { message, resolve, reject });
+      this.post(message);
+    }) as ReturnType<NodeCalls[M]>;
+  }
+
+  /** See `NodeHandle.poll`. */
+  poll(): void {
+    this.#options.requests.flush();
+    // A serializer or logger may use the cache while a message is being delivered.
+    if (this.#isDelivering) return;
+    for (let message = this.#thread?.receive(); message !== undefined; message = this.#thread?.receive())
+      this.#receive(message);
+  }
+
+  /** The process is shutting down, so a new node must not take partitions. */
+  stopRestarting(): void {
+    this.#mayRestart = false;
+    if (this.#thread === undefined) this.close();
+  }
+
+  /** Blocks until the node has handed over, for a process that can no longer wait asynchronously. */
+  exit(timeoutMs: number): void {
+    this.post({ type: "exit" });
+    this.#thread?.waitUntilLeft(timeoutMs);
+    // Deliver the log lines of the handover.
+    this.poll();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#restart?.cancel();
+    this.#thread?.close();
+    this.#thread = undefined;
+    this.#options.requests.close(closedError().message);
+    for (const { reject } of this.#calls.values()) reject(closedError());
+    this.#calls.clear();
+  }
+
+  readonly #receive = (message: FromNode): void => {
+    this.#isDelivering = true;
+    try {
+      this.#deliver(message);
+    } finally {
+      this.#isDelivering = false;
+    }
+  };
+
+  #deliver(message: FromNode): void {
+    const { received, requests, runtime } = this.#options;
+    if ("byteLength" in message) requests.receive(message);
+    else if (message.type === "clientSpan") requests.endSpan(message.id, message.span);
+    else if (message.type === "started") this.#startedAtMs = runtime.monotonicMs();
+    else if (message.type !== "reply") received(message, this.#thread!);
+    else {
+      const call = this.#calls.get(message.id);
+      this.#calls.delete(message.id);
+      if (message.error === undefined) call?.resolve(message.value as never);
+      else call?.reject(errorOf(message.error));
+    }
+  }
+
+  #died(cause: unknown): void {
+    const { died, log, requests, runtime } = this.#options;
+    // Its last results are still valid.
+    this.poll();
+    this.#thread?.close();
+    this.#thread = undefined;
+    if (this.#startedAtMs === undefined) {
+      requests.detach(undefined);
+      this.#fallBack(cause);
+      return;
+    }
+    const message = `the node's thread has died: ${messageOf(cause)}`;
+    const error = new RingcacheError("LINK_LOST", message, { cause, outcome: "unknown" });
+    log.error({ event: "thread-failed", error: messageOf(cause) }, message);
+    process.emitWarning(message, { type: "RingcacheWarning", code: "RINGCACHE_THREAD" });
+    died(error);
+    requests.detach(error);
+    if (runtime.monotonicMs() - this.#startedAtMs >= stableMs) this.#restartMs = restartMsMin;
+    if (this.#mayRestart) this.#restart = runtime.after(this.#restartMs, () => this.start());
+    else this.close();
+    this.#restartMs = Math.min(2 * this.#restartMs, restartMsMax);
+  }
+
+  #fallBack(cause: unknown): void {
+    const message = `ringcache could not start a thread, so its node shares this event loop, and needs close() before the process exits: ${messageOf(cause)}`;
+    this.#options.log.warn({ event: "thread-unavailable", error: messageOf(cause) }, message);
+    process.emitWarning(message, { type: "RingcacheWarning", code: "RINGCACHE_THREAD" });
+    this.#isFallback = true;
+    this.start();
+  }
+}
+
+export function closedError(): RingcacheError {
+  return new RingcacheError("CLOSED", "the cache was closed");
+}
+
+export function unlessClosed(error: RingcacheError): undefined {
+  if (error.code !== "CLOSED") throw error;
+  return undefined;
+}

@@ -1,0 +1,258 @@
+/** The handle to a node on its own thread. The near cache and the counters of namespaces stay on the application's. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { atomicBatchCode, type Request } from "../../cache/keyspace/operation.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import type { StatusReport } from "../../cache/reports/report.ts";
+import { OperationTraces } from "../../cache/routing/traces.ts";
+import type { Filter } from "../../cache/watches/change.ts";
+import type { NodeConfig } from "../../config/config.ts";
+import { threadLevel } from "../../config/release.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { Namespaces } from "../../telemetry/metrics/namespaces.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
+import type { OpenSpan, Spans } from "../../telemetry/tracing.ts";
+import { KeyAdmission } from "../near/key-admission.ts";
+import { NearCache } from "../near/near-cache.ts";
+import { Joining, notJoinedMessage } from "../node/joining.ts";
+import type { KeyWatcher, NodeFacts, NodeHandle } from "../node/node-handle.ts";
+import { errorOf } from "./messages.ts";
+import { deliver } from "./notices.ts";
+import { patientRuntime } from "./patient-runtime.ts";
+import { PendingRequests } from "./pending-requests.ts";
+import type { StartThread, Thread } from "./thread.ts";
+import { closedError, type NodeEvent, ThreadLink, unlessClosed } from "./thread-link.ts";
+import { ThreadTracker } from "./thread-tracker.ts";
+import { ThreadWatcher } from "./thread-watcher.ts";
+import { ValidityTable } from "./validity-table.ts";
+
+/** How far the node's metrics may lag behind the application's reads. */
+const usageEveryMs = 500;
+
+export interface ThreadNodeOptions {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly config: Pick<NodeConfig, "node" | "platform" | "partitions" | "requestDeadlineMs">;
+  /** Undefined disables the near cache. See `NearCacheOptions`. */
+  readonly near: { readonly sizeBytesMax: number; readonly sharesValues: boolean } | undefined;
+  readonly startThread: StartThread;
+  /** Called before the first thread starts. */
+  starting?(): void;
+}
+
+export class ThreadNode implements NodeHandle {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly requestDeadlineMs: number;
+  readonly namespaces: Namespaces = new Namespaces();
+  readonly ownReads: undefined;
+  readonly near: NearCache | undefined;
+  /** Stays undefined if the thread is replaced later. The new thread holds operations until it has joined. */
+  joining: Joining | undefined;
+  /** Taken from the options until the node has joined. */
+  facts: NodeFacts;
+  spans: Spans | undefined;
+  isStalled = false;
+  readonly #tracker: ThreadTracker;
+  readonly #requests: PendingRequests;
+  readonly #link: ThreadLink;
+  /** The current thread's table, which the tracker gets once the feature level allows. */
+  #table: ValidityTable | undefined;
+  #traces: OperationTraces | undefined;
+  #usageTimer: Timer | undefined;
+  #hasNewUsage = false;
+  #lastWatch = 0;
+
+  constructor({ runtime: given, log, config, near, startThread, starting }: ThreadNodeOptions) {
+    const runtime = patientRuntime(given);
+    this.runtime = runtime;
+    this.log = log;
+    this.requestDeadlineMs = config.requestDeadlineMs;
+    this.facts = {
+      nodeId: config.node,
+      clusterName: config.platform,
+      clusterId: "",
+      partitionCount: config.partitions,
+      featureLevel: 0,
+      slowLogThresholdMs: Number.POSITIVE_INFINITY,
+    };
+    const tracker = new ThreadTracker(runtime, () => this.#used());
+    const requests = new PendingRequests(runtime, tracker, config.requestDeadlineMs);
+    this.#tracker = tracker;
+    this.#requests = requests;
+    this.near =
+      near &&
+      new NearCache({
+        ...near,
+        tracker,
+        admission: new KeyAdmission(tracker),
+        runtime,
+        namespaces: this.namespaces,
+      });
+    this.#link = new ThreadLink({
+      ...{ runtime, log, requests, startThread },
+      received: (event, thread) => this.#receive(event, thread),
+      died: (error) => this.#died(error),
+    });
+    this.joining = new Joining(runtime, () => {
+      starting?.();
+      this.#link.start();
+    });
+  }
+
+  execute(request: Request, done: Done, deadlineMs = 0): void {
+    this.#send(request, done, false, deadlineMs);
+  }
+
+  tryRead(request: Request, done: Done, waitMs: number): void {
+    this.#send(request, done, true, waitMs);
+  }
+
+  poll(): void {
+    this.#link.poll();
+  }
+
+  watchKeys(filter: Filter): KeyWatcher {
+    return new ThreadWatcher(this.#link, ++this.#lastWatch, filter);
+  }
+
+  areMembersDown(timeoutMs: number): Promise<boolean> {
+    return this.#link.call("areMembersDown", timeoutMs).catch(() => false);
+  }
+
+  logSlow(command: string, key: Uint8Array, durationMs: number): void {
+    // Cloning a slice of Node's buffer pool would copy the whole pool.
+    this.#link.call("logSlow", command, Uint8Array.from(key), durationMs).catch(ignored);
+  }
+
+  async whenReady(): Promise<void> {
+    await this.#link.call("whenReady").catch(ignored);
+  }
+
+  status(): Promise<StatusReport> {
+    return this.#link.call("status");
+  }
+
+  metrics(): Promise<string> {
+    this.#reportUsage();
+    return this.#link.call("metrics");
+  }
+
+  async drain(): Promise<void> {
+    this.#link.stopRestarting();
+    await this.#link.call("drain").catch(unlessClosed);
+  }
+
+  async leave(): Promise<void> {
+    this.#link.stopRestarting();
+    try {
+      await this.#link.call("leave").catch(unlessClosed);
+    } finally {
+      this.joining?.stop(closedError());
+      this.#dropTable();
+      this.#usageTimer?.cancel();
+      this.#link.close();
+    }
+  }
+
+  /** See `ThreadLink.exit`. */
+  exit(timeoutMs: number): void {
+    this.#link.exit(timeoutMs);
+  }
+
+  #send(request: Request, done: Done, isOptional: boolean, deadlineMs: number): void {
+    if (this.#link.isClosed) {
+      done(closedError(), null, "");
+      return;
+    }
+    this.joining?.start();
+    this.#used();
+    this.#requests.add(
+      request,
+      done,
+      isOptional,
+      deadlineMs,
+      this.spans && this.#spanOf(request, this.spans),
+    );
+  }
+
+  /** The span starts here, where the caller's context is. The node's thread says how it ends. */
+  #spanOf(request: Request, spans: Spans): OpenSpan | undefined {
+    const { nodeId, clusterName, partitionCount } = this.facts;
+    this.#traces ??= new OperationTraces(spans, nodeId, clusterName);
+    const named = request.code === atomicBatchCode ? request.partition : undefined;
+    const partition = named ?? partitionOf(slotOf(request.keys[0]!.buffer), partitionCount);
+    return this.#traces.open(request, partition, Via.library);
+  }
+
+  #receive(event: NodeEvent, thread: Thread): void {
+    switch (event.type) {
+      case "joining": {
+        const { isStuck, error, refusal } = event;
+        this.joining?.update({
+          isOverdue: true,
+          isStuck,
+          error: errorOf(error),
+          refusal: refusal && errorOf(refusal),
+        });
+        break;
+      }
+      case "joined": {
+        const { joining } = this;
+        this.joining = undefined;
+        this.#table = event.table && new ValidityTable(event.table);
+        this.#learn(event.facts);
+        joining?.succeed();
+        break;
+      }
+      case "facts":
+        this.#learn(event.facts);
+        break;
+      case "stalled":
+        this.isStalled = true;
+        break;
+      default:
+        deliver(event, thread.flags, this.log, this.spans);
+    }
+  }
+
+  #learn(facts: NodeFacts): void {
+    this.facts = facts;
+    this.#traces = undefined;
+    this.#tracker.table = facts.featureLevel >= threadLevel ? this.#table : undefined;
+  }
+
+  #died(cause: RingcacheError): void {
+    // This must precede the next thread's join, which tells the cluster that its predecessor is gone.
+    this.#dropTable();
+    const error = new RingcacheError("NOT_READY", `${notJoinedMessage}: ${cause.message}`, { cause });
+    this.joining?.update({ isOverdue: true, isStuck: true, error, refusal: undefined });
+  }
+
+  #dropTable(): void {
+    this.#table?.dropAll();
+    this.#table = undefined;
+    this.#tracker.table = undefined;
+  }
+
+  #used(): void {
+    this.#hasNewUsage = true;
+    this.#usageTimer ??= this.#scheduleUsage();
+  }
+
+  /** One more report follows the last use, because a call is counted when it ends. */
+  #scheduleUsage(): Timer {
+    return this.runtime.after(usageEveryMs, () => {
+      this.#reportUsage();
+      this.#usageTimer = this.#hasNewUsage ? this.#scheduleUsage() : undefined;
+      this.#hasNewUsage = false;
+    });
+  }
+
+  #reportUsage(): void {
+    this.#link.post({ type: "usage", namespaces: this.namespaces.read(), ...this.#tracker.takeUsed() });
+  }
+}
+
+function ignored(): void {}

@@ -1,0 +1,142 @@
+/** Tracks near-cache entries for a node on its own thread, through the `ValidityTable`. */
+import { mutants } from "../../base/mutants.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { Code, type Request } from "../../cache/keyspace/operation.ts";
+import { usedKeyCharsMax } from "../../cache/near/near-reader.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
+import { hashOf, libraryCaller } from "../../cache/routing/key-order.ts";
+import { type Span, spanOf } from "../../storage/span.ts";
+import type { ReuseCounts } from "../near/key-admission.ts";
+import { EntryState, type NearTracker, type PendingRead, type Validity } from "../near/near-tracker.ts";
+import type { Usage } from "./messages.ts";
+import { type Stamp, stampMsMax, type ValidityTable } from "./validity-table.ts";
+
+/** Keys that share a slot wait for each other's writes. */
+const writeSlots = 4_096;
+/** The slot of writes without a key, such as `clear`. */
+const allKeys = writeSlots;
+const noSlot = -1;
+/** An entry's hits are reported to its owner at most this often. */
+const reportEveryMs = 2_000;
+const usedKeysMax = 2_048;
+/** The node's thread replaces it with the real session. */
+const anySession = 0;
+
+export class ThreadTracker implements NearTracker, ReuseCounts {
+  /** Undefined while there is no node, or the cluster doesn't support this near cache. */
+  table: ValidityTable | undefined;
+  reused = 0;
+  /** The number of unanswered writes, by slot. */
+  readonly writes: Uint32Array = new Uint32Array(writeSlots + 1);
+  readonly #runtime: Runtime;
+  readonly #onUse: () => void;
+  #used = { partitions: [] as number[], keys: [] as string[] };
+
+  /** `onUse` is called after each hit. */
+  constructor(runtime: Runtime, onUse: () => void) {
+    this.#runtime = runtime;
+    this.#onUse = onUse;
+  }
+
+  get isOn(): boolean {
+    return this.table !== undefined;
+  }
+
+  /** Always current, because the other thread goes on acknowledging writes while this one computes. */
+  get peekMs(): number {
+    return this.#runtime.monotonicMs();
+  }
+
+  get invalidations(): number {
+    return this.table?.invalidations ?? 0;
+  }
+
+  beginRead(key: Buffer): PendingRead | undefined {
+    const { table } = this;
+    if (table === undefined) return undefined;
+    const askedAtMs = this.#runtime.monotonicMs();
+    return {
+      askedAtMs,
+      session: anySession,
+      // If the thread has been replaced, the stamp may belong to either table.
+      validityOf: ({ stamp }) =>
+        stamp === undefined || table !== this.table
+          ? undefined
+          : new StampedValidity(this, table, stamp as Stamp, slotOf(spanOf(key)), askedAtMs),
+    };
+  }
+
+  /**
+   * Suspends the entries that the request may change, so that no hit overtakes it. Pass the result to {@link endWrite}
+   * when the request has been answered.
+   */
+  beginWrite(request: Request): number {
+    // A load changes no value until its result is stored.
+    if (request.code === Code.load || !mayChange(request)) return noSlot;
+    const slot = request.keys.length === 0 ? allKeys : slotOf(request.keys[0]!);
+    this.writes[slot]!++;
+    return slot;
+  }
+
+  endWrite(slot: number): void {
+    if (slot !== noSlot) this.writes[slot]!--;
+  }
+
+  /** Records a hit. `key` is undefined if the owner has been told of this entry recently. */
+  use(partition: number, key: string | undefined): void {
+    this.#onUse();
+    if (key === undefined || this.#used.keys.length === usedKeysMax) return;
+    this.#used.partitions.push(partition);
+    this.#used.keys.push(key.length > usedKeyCharsMax ? "" : key);
+  }
+
+  takeUsed(): Pick<Usage, "partitions" | "keys"> {
+    const used = this.#used;
+    this.#used = { partitions: [], keys: [] };
+    return used;
+  }
+}
+
+function slotOf(key: Span): number {
+  return hashOf(key, libraryCaller) % writeSlots;
+}
+
+class StampedValidity implements Validity {
+  readonly #tracker: ThreadTracker;
+  readonly #table: ValidityTable;
+  readonly #bucket: number;
+  readonly #bucketGeneration: number;
+  readonly #partition: number;
+  readonly #partitionGeneration: number;
+  readonly #slot: number;
+  readonly #endsAtMs: number;
+  #reportedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(tracker: ThreadTracker, table: ValidityTable, stamp: Stamp, slot: number, askedAtMs: number) {
+    this.#tracker = tracker;
+    this.#table = table;
+    [this.#bucket, this.#bucketGeneration, this.#partition, this.#partitionGeneration] = stamp;
+    this.#slot = slot;
+    this.#endsAtMs = askedAtMs + stampMsMax;
+  }
+
+  stateAt(nowMs: number): EntryState {
+    if (nowMs >= this.#endsAtMs) return EntryState.dropped;
+    const { writes } = this.#tracker;
+    if (writes[this.#slot]! + writes[allKeys]! > 0 && !mutants.nearReadOvertakes) return EntryState.suspended;
+    return this.#table.stateOf(
+      this.#bucket,
+      this.#bucketGeneration,
+      this.#partition,
+      this.#partitionGeneration,
+      nowMs,
+    );
+  }
+
+  recordHit(prefix: string, name: string, nowMs: number): void {
+    if (this.#reportedAtMs === Number.NEGATIVE_INFINITY) this.#tracker.reused++;
+    const isDue = nowMs - this.#reportedAtMs >= reportEveryMs;
+    if (isDue) this.#reportedAtMs = nowMs;
+    this.#tracker.use(this.#partition, isDue ? prefix + name : undefined);
+  }
+}

@@ -1,0 +1,23 @@
+/** The application's view of a running node's thread. The simulator has its own implementation. */
+import type { FromNode, ToNode } from "./messages.ts";
+
+export interface Thread {
+  /** See `Flag`. */
+  readonly flags: Int32Array;
+  post(message: ToNode): void;
+  /** Takes the next message without waiting for the event loop. Undefined if none has arrived. */
+  receive(): FromNode | undefined;
+  /** Blocks the application's thread until the node has left, or for at most `timeoutMs`. */
+  waitUntilLeft(timeoutMs: number): void;
+  /** Lets the thread end. No more messages are delivered. */
+  close(): void;
+}
+
+export interface ThreadListener {
+  received(message: FromNode): void;
+  /** The thread has ended, or could not start. Never called synchronously, nor after `close`. */
+  died(error: unknown): void;
+}
+
+/** With `isFallback`, the node runs on the application's thread, because another could not be started. May throw. */
+export type StartThread = (listener: ThreadListener, isFallback: boolean) => Thread;

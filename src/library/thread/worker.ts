@@ -1,0 +1,64 @@
+/** Runs a node in a worker thread. */
+import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
+import { nodeProgram } from "#node-program";
+import { Flag, type FromNode, newFlags } from "./messages.ts";
+import { type NodeSetup, type PortSetup, postTo, servePort } from "./serve-port.ts";
+import type { Thread, ThreadListener } from "./thread.ts";
+
+/** V8's default lets the young generation grow to 48 MB, although the node keeps its entries outside the heap. */
+const youngGenerationMb = 6;
+
+/** See `StartThread`. Neither the thread nor its port keeps the process alive. */
+export function startThread(setup: NodeSetup, listener: ThreadListener, isFallback: boolean): Thread {
+  const { port1: port, port2 } = new MessageChannel();
+  const flags = newFlags();
+  let isClosed = false;
+  if (isFallback) {
+    servePort({ ...setup, port: port2, flags });
+    port2.unref();
+  } else {
+    startWorker({ ...setup, port: port2, flags }, (error) => {
+      if (!isClosed) listener.died(error);
+    });
+  }
+  port.on("message", listener.received);
+  port.unref();
+  return {
+    flags,
+    post: (message) => postTo(port, message),
+    receive: () => (isClosed ? undefined : nextOf(port)),
+    waitUntilLeft: (timeoutMs) => {
+      if (!isFallback) Atomics.wait(flags, Flag.hasLeft, 0, timeoutMs);
+    },
+    close: () => {
+      isClosed = true;
+      // The worker ends by itself once its port has closed. Terminating a busy one can abort Node 20.
+      port.off("message", listener.received);
+      port.close();
+    },
+  };
+}
+
+function nextOf(port: MessagePort): FromNode | undefined {
+  return receiveMessageOnPort(port)?.message;
+}
+
+function startWorker(setup: PortSetup, died: (error: unknown) => void): void {
+  // The application's flags and preloaded modules are not for this thread, and its warnings are forwarded.
+  const { NODE_OPTIONS: _, ...env } = process.env;
+  const worker = new Worker(nodeProgram(), {
+    eval: true,
+    name: "ringcache",
+    workerData: setup,
+    transferList: [setup.port],
+    execArgv: [],
+    env: { ...env, NODE_NO_WARNINGS: "1" },
+    resourceLimits: { maxYoungGenerationSizeMb: youngGenerationMb },
+  });
+  let failure: unknown;
+  worker.on("error", (error) => {
+    failure = error;
+  });
+  worker.on("exit", (code) => died(failure ?? new Error(`the thread exited with code ${code}`)));
+  worker.unref();
+}

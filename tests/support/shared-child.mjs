@@ -1,0 +1,31 @@
+/**
+ * An application with a `sharedCache`, whose options are its argument. It executes the bodies of asynchronous functions
+ * that it reads as JSON lines, `[id, code]`, and replies with `[id, result]` or `[id, null, error]`.
+ */
+import { writeSync } from "node:fs";
+import { createInterface } from "node:readline";
+import { sharedCache } from "ringcache";
+
+const AsyncFunction = (async () => {}).constructor;
+const say = (message) => writeSync(1, `${JSON.stringify(message)}\n`);
+
+/** The events of the log, the process warnings, and the threads that have been started. */
+const seen = { events: [], warnings: [], threads: [] };
+const note = ({ event }) => seen.events.push(event);
+process.on("warning", ({ message }) => seen.warnings.push(message));
+process.on("worker", (thread) => seen.threads.push(thread));
+
+const log = { debug() {}, info: note, warn: note, error: note };
+const cache = sharedCache({ ...JSON.parse(process.argv[2]), log });
+/** Blocks the event loop without using the CPU. */
+const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+const scope = { cache, seen, block, say };
+
+createInterface({ input: process.stdin }).on("line", async (line) => {
+  const [id, code] = JSON.parse(line);
+  try {
+    say([id, (await new AsyncFunction(...Object.keys(scope), code)(...Object.values(scope))) ?? null]);
+  } catch (error) {
+    say([id, null, { code: error.code, message: error.message, outcome: error.outcome }]);
+  }
+});

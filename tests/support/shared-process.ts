@@ -1,0 +1,60 @@
+/** Starts `shared-child.mjs` and has it execute code. */
+import { fileURLToPath } from "node:url";
+import { ChildError } from "./library-process.ts";
+import { Program } from "./node-process.ts";
+
+const script = fileURLToPath(new URL("shared-child.mjs", import.meta.url));
+const answerMsMax = 90_000;
+
+export class SharedProcess extends Program {
+  #calls = 0;
+
+  constructor(options: Readonly<Record<string, unknown>>) {
+    super([JSON.stringify(options)], script);
+  }
+
+  /** Executes the body of an asynchronous function that sees `cache`, `seen`, `block(ms)` and `say(message)`. */
+  async run<R = unknown>(code: string): Promise<R> {
+    const id = ++this.#calls;
+    this.send(JSON.stringify([id, code]));
+    const line = await this.until(
+      () => this.stdout.match(new RegExp(`^\\[${id},.*\\n`, "m"))?.[0],
+      code,
+      answerMsMax,
+    );
+    const [, result, error] = JSON.parse(line);
+    if (error !== undefined) throw new ChildError(error);
+    return result as R;
+  }
+
+  async ready(): Promise<this> {
+    await this.run("await cache.bindToProcess()");
+    return this;
+  }
+
+  /** Resolves when the code has called `say` with this text. */
+  async said(text: string): Promise<void> {
+    await this.until(() => this.stdout.includes(JSON.stringify(text)) || undefined, text, answerMsMax);
+  }
+
+  /** Stores the numbers from 0 under the keys `key:0` and so on. */
+  fill(count: number): Promise<void> {
+    return this.run(`
+      const { errors } = await cache.setMany(Array.from({ length: ${count} }, (_, i) => ["key:" + i, i]));
+      for (const error of errors.values()) throw error;`);
+  }
+
+  /** How many of the entries of {@link fill} exist. */
+  count(count: number): Promise<number> {
+    return this.run(
+      `return (await cache.getMany(Array.from({ length: ${count} }, (_, i) => "key:" + i))).size`,
+    );
+  }
+
+  /** Reads the keys until the near cache has them all. */
+  cacheNear(keys: readonly string[]): Promise<void> {
+    return this.run(`
+      const keys = ${JSON.stringify(keys)};
+      while (keys.some((key) => cache.peek(key) === undefined)) await cache.getMany(keys);`);
+  }
+}
