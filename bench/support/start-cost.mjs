@@ -1,11 +1,12 @@
 /** CPU time of all threads from process start until a single node on a new coordination folder is ready. Needs Linux. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { pathToFileURL } from "node:url";
+import { scheduledMicrosOf } from "./cpu.mjs";
 
 /** By case, Node's arguments for the build in `dist`. Each program prints a line with `"ready"`. */
 const command = (dist, store) => [
@@ -41,7 +42,7 @@ export async function startCpuMs(argsOf, folder) {
   const exited = once(child, "exit");
   try {
     for await (const line of createInterface({ input: child.stdout })) {
-      if (line.includes('"ready"')) return cpuMsOf(child.pid);
+      if (line.includes('"ready"')) return scheduledMicrosOf(child.pid) / 1_000;
     }
     throw new Error("a node exited before it was ready");
   } finally {
@@ -50,10 +51,4 @@ export async function startCpuMs(argsOf, folder) {
     await exited;
     rmSync(store, { recursive: true, force: true });
   }
-}
-
-function cpuMsOf(pid) {
-  const nanosOf = (thread) =>
-    Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, "utf8"), 10);
-  return readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + nanosOf(thread), 0) / 1e6;
 }
