@@ -1,6 +1,6 @@
 /** One of three applications that read and write objects under 20,000 Zipf keys, with the library or with ioredis. */
-import { Redis } from "ioredis";
 import { createCache } from "../../dist/index.js";
+import { cacheStore, keys, redisStore, valueFor } from "../support/application-stores.mjs";
 import { zipfKeys } from "../support/eviction-workloads.mjs";
 import { serve } from "../support/serve.mjs";
 
@@ -13,11 +13,9 @@ import { serve } from "../support/serve.mjs";
  * @property {number} exponent Of the Zipf distribution.
  * @property {number} ttl In seconds.
  *
- * @typedef {(key: string, value: object, ttl: number) => Promise<unknown>} Call
- * @typedef {{ get: Call, getOrSet: Call, set: Call, delete: Call }} Store
+ * @typedef {import("../support/application-stores.mjs").Store} Store
  */
 
-const keys = Array.from({ length: 20_000 }, (_, i) => `user:${i}`);
 const fillsAtOnce = 32;
 
 /** @type {Store} */
@@ -26,47 +24,13 @@ let store;
 let cache;
 let seed = 0;
 
-/** @param {Workload} workload */
-function valueFor({ valueBytes }) {
-  const value = { id: 17, name: "Alice", mail: "alice@example.org", roles: ["editor"], about: "" };
-  return { ...value, about: "x".repeat(valueBytes - JSON.stringify(value).length) };
-}
-
-/** @type {(port: number, waits: boolean) => Store} */
-function redisStore(port, waits) {
-  const redis = new Redis({ port, enableAutoPipelining: true });
-  /** @type {Call} */
-  const get = async (key) => JSON.parse((await redis.get(key)) ?? "null");
-  /** @type {Call} */
-  const set = (key, value, ttl) => {
-    const stored = redis.set(key, JSON.stringify(value), "EX", ttl);
-    return waits ? Promise.all([stored, redis.wait(1, 0)]) : stored;
-  };
-  return {
-    get,
-    set,
-    delete: (key) => redis.del(key),
-    async getOrSet(key, value, ttl) {
-      const text = await redis.get(key);
-      if (text !== null) return JSON.parse(text);
-      await set(key, value, ttl);
-      return value;
-    },
-  };
-}
-
 /** @type {(options: object) => Promise<Store>} */
 async function libraryStore(options) {
   const opened = await createCache({ node: `app-${seed}`, ...options });
   cache = opened;
   await opened.node.ring.waitForNodes(3);
   await opened.node.whenReady();
-  return {
-    get: (key) => opened.get(key),
-    getOrSet: (key, value, ttl) => opened.getOrSet(key, () => value, { ttl }),
-    set: (key, value, ttl) => opened.set(key, value, { ttl }),
-    delete: (key) => opened.delete(key),
-  };
+  return cacheStore(opened);
 }
 
 serve({
