@@ -8,7 +8,8 @@ import { step } from "./progress.mjs";
  * `subjects`: by name, `{ run(seconds), servers, processes }`. `run` resolves with `{ operations, perSecond }`;
  * `servers` are the processes whose CPU time counts as the server's, `processes` all that take part. Resolves with
  * one list per subject, one measurement a round: `{ perSecond, serverCpuMicros, cpuMicros }`, CPU time per operation.
- * If a subject has `countMessages()`, its measurements also have `messages` per operation.
+ * If a subject has `countMessages()`, its measurements also have `messages` per operation. Other fields of
+ * the result of `run` are copied to the measurement.
  */
 export async function measure(subjects, { rounds, seconds, warmUpSeconds, countsAllocations = false }) {
   const names = Object.keys(subjects);
@@ -34,14 +35,14 @@ async function measureOnce({ run, servers, processes, countMessages }, seconds, 
   await Promise.all(workers.map((worker) => worker.call("watchAllocations")));
   const messagesBefore = await countMessages?.();
   const before = await cpuOf(processes);
-  const { operations, perSecond } = await run(seconds);
+  const { operations, ...figures } = await run(seconds);
   const after = await cpuOf(processes);
   const used = (process) => (after.get(process) - before.get(process)) / operations;
   const allocatedBytes =
     sum(await Promise.all(workers.map((worker) => worker.call("takeAllocatedBytes")))) / operations;
   const serverCpuMicros = sum(servers.map(used));
   return {
-    perSecond,
+    ...figures,
     serverCpuMicros,
     perCpuSecond: 1e6 / serverCpuMicros,
     cpuMicros: sum(processes.map(used)),
@@ -54,7 +55,7 @@ async function cpuOf(processes) {
   return new Map(await Promise.all(processes.map(async (process) => [process, await process.cpuMicros()])));
 }
 
-function sum(numbers) {
+export function sum(numbers) {
   return numbers.reduce((total, number) => total + number, 0);
 }
 
@@ -64,13 +65,30 @@ export function median(numbers) {
   return sorted.length % 2 === 1 ? sorted[middle] : (sorted[middle - 1] + sorted[middle]) / 2;
 }
 
+/** The value below which the given share of the numbers lies. */
+export function percentile(numbers, share) {
+  const sorted = Float64Array.from(numbers).sort();
+  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))];
+}
+
 /**
  * Compares a subject with a baseline. `ratio` is the median of the per-round ratios, and `ratioMin` and
  * `ratioMax` are their range. `target` is a lower bound, or an upper bound with `atMost`. Without a target,
- * `reached` is null.
+ * `reached` is null. With `inverse`, ratios are the baseline's over the subject's, so that a lower cost gives a
+ * higher ratio.
  */
-export function compare({ name, unit, field, subject, baseline, target = null, atMost = false }) {
-  const ratios = subject.map((measured, round) => measured[field] / baseline[round][field]);
+export function compare({
+  name,
+  unit,
+  field,
+  subject,
+  baseline,
+  target = null,
+  atMost = false,
+  inverse = false,
+}) {
+  const [dividends, divisors] = inverse ? [baseline, subject] : [subject, baseline];
+  const ratios = dividends.map((measured, round) => measured[field] / divisors[round][field]);
   const ratio = median(ratios);
   return {
     case: name,

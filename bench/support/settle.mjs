@@ -1,4 +1,4 @@
-/** Polls node status over HTTP. */
+/** Polls node status. */
 
 export async function getJson(port, path) {
   const response = await fetch(`http://127.0.0.1:${port}${path}`);
@@ -10,10 +10,15 @@ export async function getJson(port, path) {
  * Resolves when the node on this port sees `nodes` members, and every partition is owned, in place and fully
  * replicated.
  */
-export async function settled(port, nodes, { everyMs = 10, waitMsMax = 60_000 } = {}) {
+export function settled(port, nodes, polling) {
+  return statusSettled(() => getJson(port, "/status"), nodes, polling);
+}
+
+/** Like {@link settled}, for a node whose status report comes from `getStatus()`. */
+export async function statusSettled(getStatus, nodes, { everyMs = 10, waitMsMax = 60_000 } = {}) {
   const giveUpAt = performance.now() + waitMsMax;
   for (;;) {
-    const status = await getJson(port, "/status");
+    const status = await getStatus();
     const { unowned_partitions, moving_partitions, copying_partitions, under_replicated_partitions } = status;
     const open = unowned_partitions + moving_partitions + copying_partitions + under_replicated_partitions;
     if (open === 0 && status.members.length === nodes) return;
