@@ -61,3 +61,37 @@ export function cacheStore(cache) {
     delete: (key) => cache.delete(key),
   };
 }
+
+/**
+ * bentocache with a memory L1 that has room for every key, a Redis L2 and the Redis bus.
+ *
+ * @type {(port: number) => Promise<Store>}
+ */
+export async function bentoStore(port) {
+  const { BentoCache, bentostore } = await import("bentocache");
+  const { memoryDriver } = await import("bentocache/drivers/memory");
+  const { redisBusDriver, redisDriver } = await import("bentocache/drivers/redis");
+  const connection = { host: "127.0.0.1", port };
+  const layers = bentostore()
+    .useL1Layer(memoryDriver({ maxItems: 2 * keys.length }))
+    .useL2Layer(redisDriver({ connection }))
+    .useBus(redisBusDriver({ connection }));
+  const bento = new BentoCache({ default: "layers", stores: { layers } }).use();
+  return {
+    get: (key) => bento.get({ key }),
+    getOrSet: (key, value, ttl) => bento.getOrSet({ key, factory: () => load(value), ttl: ttl * 1_000 }),
+    set: (key, value, ttl) => bento.set({ key, value, ttl: ttl * 1_000 }),
+    delete: (key) => bento.delete({ key }),
+  };
+}
+
+/**
+ * Answers every call at once, which leaves the cost of generating the load.
+ *
+ * @type {() => Store}
+ */
+export function nullStore() {
+  /** @type {Call} */
+  const answer = async (_key, value) => value;
+  return { get: answer, getOrSet: answer, set: answer, delete: answer };
+}

@@ -17,7 +17,7 @@ import { getJson } from "./settle.mjs";
 const callTimeoutMs = 60_000;
 const natsReadyMsMax = 20_000;
 /** A folder in which each worker leaves a CPU profile when the benchmark is done. */
-const profileFolder = process.env.BENCH_PROFILE;
+export const profileFolder = process.env.BENCH_PROFILE;
 /** For each process, a function that kills it immediately. */
 const running = new Set();
 const workers = new Set();

@@ -1,0 +1,38 @@
+/** Issues operations at random times, whether or not earlier ones have completed. */
+
+/**
+ * Calls `issue(done)` for `seconds` at exponentially distributed intervals, then waits for the remaining
+ * operations. Those that fall due while the event loop is blocked are issued together afterwards. Each operation
+ * must call `done(error)` once, and not synchronously within `issue`. Rejects with the first error.
+ *
+ * @param {(done: (error?: Error) => void) => void} issue
+ * @param {number} perSecond
+ * @param {number} seconds
+ * @returns {Promise<{ operations: number }>}
+ */
+export function openLoop(issue, perSecond, seconds) {
+  return new Promise((resolve, reject) => {
+    const intervalMs = () => (-Math.log(1 - Math.random()) * 1_000) / perSecond;
+    const endAtMs = performance.now() + seconds * 1_000;
+    let dueAtMs = performance.now() + intervalMs();
+    let operations = 0;
+    // The timer counts as pending until it has issued the last operation.
+    let pending = 1;
+    /** @param {Error} [error] */
+    const done = (error) => {
+      if (error) reject(error);
+      else if (--pending === 0) resolve({ operations });
+    };
+    const issueDue = () => {
+      const untilMs = Math.min(performance.now(), endAtMs);
+      for (; dueAtMs < untilMs; dueAtMs += intervalMs()) {
+        operations++;
+        pending++;
+        issue(done);
+      }
+      if (dueAtMs < endAtMs) setTimeout(issueDue, Math.max(1, Math.ceil(dueAtMs - performance.now())));
+      else done();
+    };
+    issueDue();
+  });
+}
