@@ -76,6 +76,15 @@ test("admission rises before a restriction ends if hits outweigh the waste", () 
   expect(admitted("stable", 2_048)).toBe(4);
 });
 
+test("renewed waste resumes a restriction at half its last interval", () => {
+  const { admission, admitted, due } = setUp();
+  for (let i = 0; i < 3_000; i++) admission.ended(0);
+  while (due.length > 0) due.pop()!();
+  expect(admitted("next", 10)).toBe(10);
+  for (let i = 0; i < 200; i++) admission.ended(0);
+  expect(admitted("next", 2_048)).toBe(4);
+});
+
 test("values that are evicted before they are read again reduce admission", () => {
   const { admission, admitted } = setUp();
   for (let i = 0; i < 3_000; i++) admission.ended(0);

@@ -22,7 +22,7 @@ export const usefulHits = 16;
 const shortfallMax = 8 * usefulHits;
 /** Up to this many wasted entries per second don't justify the extra misses of restricting admission. */
 const toleratedPerSecond = 100;
-/** A restriction lasts at most this long. Starting the next one wastes about 1,000 entries. */
+/** A restriction lasts at most this long. Each new start costs a wasteful load some entries. */
 const restrictionSecondsMax = 5;
 /** A bypassed key is admitted again after this many reads, or when the restriction ends. */
 const bypassedReads = 1_000;
@@ -61,6 +61,8 @@ export class NearAdmission {
   #misses = 0;
   /** One in this many misses is admitted. */
   #interval = 1;
+  /** Half the last restriction's interval. The next one skips the steps up to it, which each waste entries. */
+  #resumedInterval = 1;
   #isCounting = false;
   #restrictedSeconds = 0;
   /** Estimates. Evictions and expiries name no key, so the oldest entries are assumed to go first. */
@@ -143,7 +145,8 @@ export class NearAdmission {
   }
 
   #admitLess(): void {
-    this.#interval = Math.min(2 * this.#interval, intervalMax);
+    this.#interval = Math.min(Math.max(2 * this.#interval, this.#resumedInterval), intervalMax);
+    this.#resumedInterval = 1;
   }
 
   #countSecond(): void {
@@ -171,6 +174,7 @@ export class NearAdmission {
   /** Keeps the shortfalls, so that the next restriction finds frequently written keys at once. */
   #endRestriction(): void {
     this.#bypasses = undefined;
+    this.#resumedInterval = Math.ceil(this.#interval / 2);
     this.#interval = 1;
     this.#restrictedSeconds = 0;
     this.#isLeftover ??= new Uint8Array(counters);
