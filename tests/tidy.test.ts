@@ -217,6 +217,12 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push("src/adapters/next/build-identity.ts");
   // A thread that can't be started fails one script.
   prepared.push("src/redis/scripting/runners/thread.ts", "src/redis/scripting/runners/thread-program.ts");
+  // A thread that can't be started is replaced by the application's. The others only read their own thread's state.
+  prepared.push(
+    "src/library/thread/worker.ts",
+    "src/library/thread/program.ts",
+    "src/library/lifecycle/process-exit.ts",
+  );
   // It uses only a constant of `os`.
   prepared.push("src/library/lifecycle/shutdown-signals.ts");
   // It uses only the serializer of `v8`.

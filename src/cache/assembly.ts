@@ -122,14 +122,11 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         const wake = (partition: number): void => router.room.wake(partition);
         const completed = (sequence: number, answer: WriteAnswer): void =>
           router.unanswered.completed(sequence, answer);
-        const readers = new Readers({
-          ring: joining,
-          runtime,
-          used: (keys) => markUsed(partitions, joining, keys),
-        });
+        const used = (keys: readonly Buffer[]): void => markUsed(partitions, joining, keys);
+        const readers = new Readers({ ring: joining, runtime, used });
         const { namespaces = new Namespaces() } = options;
         const isEventual = options.near === "eventual";
-        const near = options.near && new NearReader({ ring: joining, runtime, isEventual, isThread });
+        const near = options.near && new NearReader({ ring: joining, runtime, isEventual, isThread, used });
         readers.local = near;
         const watches = new Watches(joining, runtime, partitions);
         const host = new CacheHost({

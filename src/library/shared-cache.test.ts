@@ -204,10 +204,10 @@ test("near-cache hits keep an entry from being evicted", async () => {
     ["unpopular", filler],
   ]);
   for (const key of ["popular", "unpopular"]) await cache.get(key);
-  for (let round = 0; (await metric(cache, "ringcache_evict")) < 1_000; round++) {
-    await near(cache, "popular");
-    await cache.setMany(Array.from({ length: 10 }, (_, i) => [`${round} ${i}`, filler]));
-  }
+  await near(cache, "popular");
+  // Asking for the metrics also reports the hit.
+  for (let round = 0; (await metric(cache, "ringcache_evict")) < 1_000; round++)
+    await cache.setMany(Array.from({ length: 50 }, (_, i) => [`${round} ${i}`, filler]));
   expect([await cache.has("popular"), await cache.has("unpopular")]).toEqual([true, false]);
 });
 

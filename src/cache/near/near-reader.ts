@@ -86,6 +86,8 @@ export interface NearReaderOptions {
   readonly isEventual: boolean;
   /** The entries are on another thread, which learns of their validity through {@link NearReader.observer}. */
   readonly isThread: boolean;
+  /** Marks keys of this node's own partitions as used. */
+  used(keys: readonly Buffer[]): void;
 }
 
 /** Is told of every change to the validity of entries, before an owner is. */
@@ -220,10 +222,12 @@ export class NearReader implements LocalReader {
     return requestedAt < this.#droppedAt[bucket % trackedBucketsMax]!;
   }
 
-  /** Records a near-cache hit, which is reported to the owner with the next renewal. */
+  /** Records a near-cache hit, which is reported to a remote owner with the next renewal. */
   recordHit(source: Source, key: string, nowMs: number): void {
     source.usedAtMs = nowMs;
-    if (source.used.length < usedKeysMax && key.length <= usedKeyCharsMax) source.used.push(key);
+    if (source.used.length === usedKeysMax || key.length > usedKeyCharsMax) return;
+    source.used.push(key);
+    if (source === this.#own) this.#options.used([Buffer.from(key)]);
   }
 
   drop(bucket: number): void {
@@ -297,6 +301,8 @@ export class NearReader implements LocalReader {
         } else void this.#renew(incarnation, source);
       }
       this.#renewOwn(nowMs);
+      this.#own.used = [];
+      this.#own.renewals++;
       if (this.#sources.size > 0 || nowMs - this.#own.usedAtMs <= idleMs) this.#timer ??= this.#schedule();
     });
   }

@@ -36,7 +36,7 @@ export class KeyAdmission implements Admission {
   #misses = 0;
   #before: ReuseCounts = { invalidations: 0, reused: 0 };
   /**
-   * Only keys that were read recently are admitted, as by TinyLFU's doorkeeper (Einziger et al., 2017). Keys such as
+   * Only keys that were read recently are admitted, as in TinyLFU (Einziger et al., 2017). Keys such as
    * sessions are read too rarely to collect strikes, yet each of their entries would slow the next write.
    */
   #needsSecondRead = false;

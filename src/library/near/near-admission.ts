@@ -1,5 +1,5 @@
 /**
- * The near cache's admission policy. It excludes values that would cost more than they save: those of
+ * The admission policy for a node on the application's thread. It excludes values that would cost more than they save: those of
  * frequently written keys, and most values while the near cache as a whole costs more than its hits save.
  *
  * A restricted near cache can't tell what full admission would gain, because it lacks the entries that would
@@ -9,6 +9,8 @@
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { NearReader } from "../../cache/near/near-reader.ts";
+import { nameCounters, nameHashOf } from "./name-hash.ts";
+import type { Admission } from "./near-tracker.ts";
 
 /**
  * Fetching, keeping and invalidating a value costs about as much as this many hits save. An entry with fewer
@@ -26,8 +28,6 @@ const toleratedPerSecond = 100;
 const restrictionSecondsMax = 5;
 /** A bypassed key is admitted again after this many reads, or when the restriction ends. */
 const bypassedReads = 1_000;
-/** Keys that share a counter bypass the near cache together. */
-const counters = 65_536;
 /** While the near cache costs more than it saves, admission drops as low as one in this many misses. */
 const intervalMax = 1_024;
 /**
@@ -45,11 +45,11 @@ const entriesMax = 65_536;
  */
 const replacementPauseMs = 60_000;
 
-export class NearAdmission {
+export class NearAdmission implements Admission {
   /** By key hash: how many more reads bypass the near cache. Undefined unless admission is restricted. */
   #bypasses: Uint16Array | undefined;
   /** By key hash: how far recent entries fell short of `usefulHits`. */
-  readonly #shortfalls = new Uint8Array(counters);
+  readonly #shortfalls = new Uint8Array(nameCounters);
   /** By key hash: 1 if no value has been admitted since the last restriction. Undefined until one has ended. */
   #isLeftover: Uint8Array | undefined;
   readonly #runtime: Pick<Runtime, "after">;
@@ -77,18 +77,16 @@ export class NearAdmission {
     this.#reader = reader;
   }
 
-  /** Whether to cache the value. Call it once per miss. */
   admits(prefix: string, name: string): boolean {
     if (this.#bypasses !== undefined && !this.#passes(this.#bypasses, prefix, name)) return false;
-    if (this.#isLeftover !== undefined) this.#isLeftover[counterOf(prefix, name)] = 0;
+    if (this.#isLeftover !== undefined) this.#isLeftover[nameHashOf(prefix, name)] = 0;
     if (this.#entries < entriesMax) this.#entries++;
     return true;
   }
 
-  /** Records that a write invalidated the key's entry after `hits` hits. */
   invalidated(prefix: string, name: string, hits: number): void {
     if (this.#entries > 0) this.#entries--;
-    const counter = counterOf(prefix, name);
+    const counter = nameHashOf(prefix, name);
     if (this.#isLeftover?.[counter] === 1) return;
     const shortfall = Math.min(Math.max(this.#shortfalls[counter]! + usefulHits - hits, 0), shortfallMax);
     this.#shortfalls[counter] = shortfall;
@@ -96,7 +94,6 @@ export class NearAdmission {
     if (shortfall === shortfallMax && this.#bypasses !== undefined) this.#bypasses[counter] = bypassedReads;
   }
 
-  /** Records that an entry was dropped after `hits` hits, for example by expiry or eviction. */
   ended(hits: number): void {
     if (this.#entries > 0) this.#entries--;
     if (this.#mayReplaceLeftover()) this.#replaceLeftover();
@@ -105,7 +102,7 @@ export class NearAdmission {
 
   #passes(bypasses: Uint16Array, prefix: string, name: string): boolean {
     if (++this.#misses % this.#interval !== 0) return false;
-    const counter = counterOf(prefix, name);
+    const counter = nameHashOf(prefix, name);
     const left = bypasses[counter]!;
     bypasses[counter] = Math.max(left - this.#interval, 0);
     return left === 0;
@@ -130,7 +127,7 @@ export class NearAdmission {
     if (isWasted && !this.#isCounting) this.#countSecond();
     this.#ended++;
     if (!isWasted || ++this.#wasted <= toleratedPerSecond) return;
-    this.#bypasses ??= new Uint16Array(counters);
+    this.#bypasses ??= new Uint16Array(nameCounters);
     if (this.#wasted % toleratedPerSecond === 0 && !this.#saves(1)) this.#admitLess();
   }
 
@@ -177,18 +174,8 @@ export class NearAdmission {
     this.#resumedInterval = Math.ceil(this.#interval / 2);
     this.#interval = 1;
     this.#restrictedSeconds = 0;
-    this.#isLeftover ??= new Uint8Array(counters);
+    this.#isLeftover ??= new Uint8Array(nameCounters);
     this.#isLeftover.fill(1);
     this.#leftovers = this.#isReplacementPaused ? 0 : this.#entries;
   }
-}
-
-function counterOf(prefix: string, name: string): number {
-  return (fnv1a(name, fnv1a(prefix, 0x811c9dc5)) >>> 0) % counters;
-}
-
-function fnv1a(text: string, seed: number): number {
-  let hash = seed;
-  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
-  return hash;
 }

@@ -33,7 +33,7 @@ export class ThreadWatcher implements KeyWatcher {
 
   async #fetch(): Promise<void> {
     const changes = (await this.#link.call("nextChanges", this.#id, this.#filter).catch(unlessClosed)) ?? [];
-    this.#changes.push(...changes);
+    for (const change of changes) this.#changes.push(change);
     this.#isClosed ||= changes.length === 0;
     this.#fetching = undefined;
   }
