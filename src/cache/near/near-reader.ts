@@ -14,7 +14,7 @@ import type { Peers } from "../../peers/peers.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
-import { readLeaseMs, renewEveryMs, threadRenewEveryMs } from "../protocol/leases.ts";
+import { readLeaseMs, renewEveryMs, threadRenewalMs } from "../protocol/leases.ts";
 import {
   allBuckets,
   decodeRenewal,
@@ -28,9 +28,13 @@ import type { LocalReader } from "./readers.ts";
 const nearLevel = 2;
 /** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
+/** A node on its own thread, whose near cache is on by default, ends all leases once it has read nothing for this long. */
+const threadIdleMs = 10_000;
 /** Buckets whose IDs are equal modulo this number are invalidated together. */
 export const trackedBucketsMax = 65_536;
 const never = Number.NEGATIVE_INFINITY;
+/** A renewal may be this early, so that several share a timer. */
+const earlyMs = 50;
 const usedKeysMax = 256;
 /** Longer keys are not reported to the owner as used. */
 export const usedKeyCharsMax = 128;
@@ -50,6 +54,8 @@ export class Source {
   /** The keys served from the near cache since the last renewal. */
   used: string[] = [];
   renewals = 0;
+  /** When the last renewal was requested. */
+  askedAtMs = never;
 
   constructor(session: number, owner: PeerAddress | undefined, nowMs: number) {
     this.session = session;
@@ -191,7 +197,7 @@ export class NearReader implements LocalReader {
     if (source === undefined) {
       source = new Source(newSession(runtime), member, nowMs);
       this.#sources.set(member.incarnation, source);
-      void this.#renew(member.incarnation, source);
+      void this.#renew(source);
     }
     source.usedAtMs = nowMs;
     return source.isNew ? undefined : source;
@@ -220,6 +226,12 @@ export class NearReader implements LocalReader {
   /** Whether the entry's key, or another key in its bucket, was written since the entry was requested. */
   isOverwritten({ bucket, requestedAt }: EntryValidity): boolean {
     return requestedAt < this.#droppedAt[bucket % trackedBucketsMax]!;
+  }
+
+  /** Renews the lease early if that is worthwhile, because a request is about to be sent to its owner. */
+  renewWithRequest(source: Source): void {
+    const ageMs = this.#options.runtime.monotonicMs() - source.askedAtMs;
+    if (source.owner !== undefined && ageMs >= threadRenewalMs.withRequest) void this.#renew(source);
   }
 
   /** Records a near-cache hit, which is reported to a remote owner with the next renewal. */
@@ -288,17 +300,32 @@ export class NearReader implements LocalReader {
     this.observer?.sourceChanged(this.#own);
   }
 
+  #untilRenewalMs(): number {
+    const { isThread, runtime } = this.#options;
+    if (!isThread) return renewEveryMs;
+    const nowMs = runtime.monotonicMs();
+    let oldestMs = nowMs;
+    for (const { askedAtMs } of this.#sources.values()) oldestMs = Math.min(oldestMs, askedAtMs);
+    return Math.max(oldestMs + threadRenewalMs.alone - nowMs, 0);
+  }
+
   #schedule(): Timer {
-    return this.#options.runtime.after(this.#options.isThread ? threadRenewEveryMs : renewEveryMs, () => {
+    return this.#options.runtime.after(this.#untilRenewalMs(), () => {
       this.#timer = undefined;
-      const { ring, runtime } = this.#options;
+      const { isThread, ring, runtime } = this.#options;
       const nowMs = runtime.monotonicMs();
+      const isUnused = ({ usedAtMs }: Source): boolean => nowMs - usedAtMs > threadIdleMs;
+      if (isThread && [this.#own, ...this.#sources.values()].every(isUnused)) {
+        this.reset();
+        return;
+      }
       const members = new Set(ring.map.members.map(({ incarnation }) => incarnation));
       for (const [incarnation, source] of [...this.#sources]) {
         if (!members.has(incarnation) || nowMs - source.usedAtMs > idleMs) {
           this.#end(source);
           this.#sources.delete(incarnation);
-        } else void this.#renew(incarnation, source);
+        } else if (!isThread || nowMs - source.askedAtMs >= threadRenewalMs.alone - earlyMs)
+          void this.#renew(source);
       }
       this.#renewOwn(nowMs);
       this.#own.used = [];
@@ -307,14 +334,16 @@ export class NearReader implements LocalReader {
     });
   }
 
-  async #renew(incarnation: string, source: Source): Promise<void> {
+  async #renew(source: Source): Promise<void> {
     const { isEventual, ring, runtime } = this.#options;
     const { isNew, owner, session, used } = source;
+    const { incarnation } = owner!;
     source.used = [];
     source.renewals++;
     const keys = used.map((key) => Buffer.from(key));
     const request = encodeRenewRequest({ session, isNew, isEventual, used: keys });
     const askedAtMs = runtime.monotonicMs();
+    source.askedAtMs = askedAtMs;
     let leaseMs: number;
     try {
       leaseMs = decodeRenewal(await ring.peers.requestPromise(owner!, PeerKind.near, request, readLeaseMs));

@@ -3,8 +3,11 @@
 /** How long a reader may serve reads locally without renewing its lease. */
 export const readLeaseMs = 500;
 export const renewEveryMs = 150;
-/** A node on its own thread renews later, because no application delays its timers. */
-export const threadRenewEveryMs = 400;
+/**
+ * A node on its own thread renews later, because no application delays its timers. After the shorter time, a renewal
+ * accompanies the next request to that owner, which saves waking both nodes.
+ */
+export const threadRenewalMs = { withRequest: 200, alone: 400 } as const;
 /**
  * The grantor assumes that a lease lasts longer by this factor, because clocks drift apart by less than 2%.
  */
