@@ -150,7 +150,7 @@ describe("the near cache", () => {
     await one.set("counter", 0);
     await near(two, "counter");
     await until(async () => {
-      for (let i = 0; i < 6; i++) await one.set("counter", i).then(() => two.get("counter"));
+      for (let i = 0; i < 10; i++) await one.set("counter", i).then(() => two.get("counter"));
       return !(await isCached("counter"));
     }, "the counter bypasses the near cache");
     expect(await isCached("stable")).toBe(true);

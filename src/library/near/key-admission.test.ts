@@ -18,11 +18,11 @@ function setUp() {
 
 test("a key whose entries are invalidated unread is bypassed for up to 64 reads, until one has a hit", () => {
   const { admission, refusals } = setUp();
-  const bypasses = Array.from({ length: 9 }, () => {
+  const bypasses = Array.from({ length: 13 }, () => {
     admission.invalidated("", "counter", 0);
     return refusals("counter");
   });
-  expect([bypasses, refusals("other")]).toEqual([[0, 0, 0, 8, 16, 32, 64, 64, 64], 0]);
+  expect([bypasses, refusals("other")]).toEqual([[0, 0, 0, 0, 0, 0, 0, 8, 16, 32, 64, 64, 64], 0]);
   admission.invalidated("", "counter", 1);
   admission.invalidated("", "counter", 0);
   expect(refusals("counter")).toBe(0);

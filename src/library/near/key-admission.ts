@@ -7,14 +7,17 @@
 import { nameCounters, nameHashOf } from "./name-hash.ts";
 import type { Admission } from "./near-tracker.ts";
 
-/** After this many of its entries in a row were invalidated unread, a key bypasses the near cache for some reads. */
-const strikesMin = 4;
+/**
+ * After this many of its entries in a row were invalidated unread, a key bypasses the near cache for some reads. Fewer
+ * would often strike keys that are worth caching: with 10% writes in eight processes, half of all entries end unread.
+ */
+const strikesMin = 8;
 /** The bypass lasts 8 reads, and doubles with each further strike up to 64. */
-const strikesMax = 7;
+const strikesMax = 11;
 /** The policy is reviewed once per this many misses. */
 const windowMisses = 512;
 /** Invalidations per window that are too few to matter. */
-const toleratedInvalidations = 16;
+const toleratedInvalidations = 48;
 /** With more invalidations than this per entry that had a hit, most entries cost more than they save. */
 const invalidationsPerReuseMax = 3;
 
@@ -60,7 +63,7 @@ export class KeyAdmission implements Admission {
     const strikes = hits > 0 ? 0 : Math.min(this.#strikes[hash]! + 1, strikesMax);
     this.#strikes[hash] = strikes;
     if (hits > 0) this.#readIn[hash] = this.#window;
-    else if (strikes >= strikesMin) this.#bypasses[hash] = 1 << (strikes - 1);
+    else if (strikes >= strikesMin) this.#bypasses[hash] = 8 << (strikes - strikesMin);
   }
 
   /** An entry that expires or is evicted unread has cost no message. */
