@@ -1,4 +1,4 @@
-/** The memory and CPU time of a process that has joined and makes no calls. */
+/** The memory and CPU time of a process that has joined, and whose load has ended. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { compareToBound, median, sum } from "../support/compare.mjs";
 import { say } from "../support/progress.mjs";
@@ -13,11 +13,15 @@ const count = 8;
 const title = `idle, ${count} processes`;
 const memory = { name: `${title}: RSS added by the thread`, unit: "MB", bound: 25 };
 const cpu = { name: `${title}: CPU per process`, unit: "% of a core", bound: 1 };
-/** Time for the work that follows a join or a load to end. */
+/** Time for the work that follows a join to end. */
 const pauseMs = 2_000;
+/** The leases of a near cache are renewed for ten seconds after its last use. */
+const renewingMs = 12_000;
+/** Shorter measurements depend on whether they include a major garbage collection. */
+const cpuSeconds = 40;
 
 /** @param {Plan} plan */
-export async function measureIdle({ only, rounds, seconds }) {
+export async function measureIdle({ only }) {
   if (!only.test(memory.name) && !only.test(cpu.name)) return [];
   say(title);
   const results = [];
@@ -29,10 +33,9 @@ export async function measureIdle({ only, rounds, seconds }) {
     results.push(compareToBound({ ...memory, value: ((await rssBytesOf(fleet)) - plainBytes) / 1e6 }));
   }
   if (only.test(cpu.name)) {
-    // A process that has been used holds copies, and may still renew their leases.
     await fleet.prepare(readMostly);
     await fleet.callAll("run", readMostly, 1, false);
-    results.push(compareToBound({ ...cpu, value: await cpuPercentOf(fleet, rounds * seconds) }));
+    results.push(compareToBound({ ...cpu, value: await cpuPercentOf(fleet, cpuSeconds) }));
   }
   await fleet.stop();
   return results;
@@ -46,7 +49,7 @@ async function rssBytesOf({ callAll }) {
 
 /** @type {(fleet: Fleet, seconds: number) => Promise<number>} */
 async function cpuPercentOf({ callAll }, seconds) {
-  await sleep(pauseMs);
+  await sleep(renewingMs);
   const before = sum(await callAll("cpuMicros"));
   await sleep(seconds * 1_000);
   return (100 * (sum(await callAll("cpuMicros")) - before)) / (count * seconds * 1e6);

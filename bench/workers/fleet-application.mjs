@@ -133,7 +133,7 @@ serve({
   },
   /** @param {Workload} workload */
   async warmUp(workload) {
-    // With Zipf keys alone, local copies of the rare keys would take minutes to appear.
+    // With Zipf keys alone, the rare keys would take minutes to reach a near cache.
     const first = Math.floor(Math.random() * keys.length);
     await repeat(keys.length, (i) => readOrWrite(workload, keys[(first + i) % keys.length]));
     await repeat(warmUpCalls, () => readOrWrite(workload, keys[nextKey()]));

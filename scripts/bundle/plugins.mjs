@@ -57,12 +57,15 @@ const withoutMutants = {
 const keepNames = { function: true, class: true };
 const minifyOptions = { compress: { target: "node20", keepNames }, mangle: { keepNames } };
 
-/** Minifies the chunks that are nearly all third-party code. Functions and classes keep their names for stack traces. */
+/**
+ * Minifies the chunks that are nearly all third-party code, and the program of a node's thread, whose text stays in
+ * memory. Functions and classes keep their names for stack traces.
+ */
 const compactLibraries = {
   name: "compact-libraries",
   generateBundle(_, bundle) {
     for (const file of Object.values(bundle)) {
-      if (!/^(nats|postgres|migrate|prom-client|pino-pretty)$/.test(file.name)) continue;
+      if (!/^(nats|postgres|migrate|prom-client|pino-pretty|program)$/.test(file.name)) continue;
       const { code, errors } = minifySync(file.fileName, file.code, minifyOptions);
       if (errors.length > 0) this.error(errors[0].message);
       file.code = code;
