@@ -386,7 +386,9 @@ export class CacheNode implements CacheService {
   }
 
   async #withdraw(persistence: Persistence): Promise<void> {
-    const { host, partitions, router } = this.#parts;
+    const { host, near, partitions, router } = this.#parts;
+    // The others take over as soon as this node has resigned, and send it no more invalidations.
+    near?.release();
     router.replicas?.close();
     const drainLocks = (): Promise<void> =>
       this.#waitAtMost(Promise.all([...partitions.all()].map((owned) => owned.drainLocks())));
