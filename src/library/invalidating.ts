@@ -2,11 +2,12 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import { type AtomicBatch, Code, type Operation, operation } from "../cache/keyspace/operation.ts";
-import { clearOf } from "../cache/operations/databases.ts";
 import { runOnAllPartitions } from "../cache/routing/all-partitions.ts";
+import { defaultNodeConfig } from "../config/config.ts";
 import { requireOptions } from "../config/options.ts";
 import { Invalidation } from "../storage/invalidations.ts";
-import type { CallOptions } from "./options/calls.ts";
+import { clearEverything, forLevel, inEveryPartition } from "./node/invalidation.ts";
+import { type CallOptions, run } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
 import type { Scope } from "./scope.ts";
 
@@ -32,8 +33,10 @@ export async function invalidateTag(
   const names = [...new Set(Array.isArray(tags) ? tags : [tags])].map(tagBytes);
   // An invalidation must be the only write of its request.
   const parts = names.map((name) => operation(Code.invalidate, [], { flags, values: [name] }));
-  if (scope.host.handle.joining !== undefined) await scope.joined(call);
-  const tagsAtOnce = Math.ceil(requestsAtOnce / scope.host.handle.facts.partitionCount);
+  const { handle } = scope.host;
+  const partitions =
+    handle.joining === undefined ? handle.facts.partitionCount : defaultNodeConfig.partitions;
+  const tagsAtOnce = Math.ceil(requestsAtOnce / partitions);
   for (let from = 0; from < parts.length; from += tagsAtOnce) {
     await Promise.all(parts.slice(from, from + tagsAtOnce).map((part) => inAll(scope, part, call)));
   }
@@ -41,15 +44,22 @@ export async function invalidateTag(
 
 /** See `Cache.clear`. */
 export async function clear(scope: Scope<unknown>, call: CallOptions = {}): Promise<void> {
-  if (scope.host.handle.joining !== undefined) await scope.joined(call);
   const part =
     scope.prefix === ""
-      ? clearOf(0, scope.host.handle.facts.featureLevel)
+      ? clearEverything
       : operation(Code.invalidate, [], { flags: Invalidation.clear, values: [Buffer.from(scope.prefix)] });
   await inAll(scope, part, call);
 }
 
 function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
-  const run = (request: AtomicBatch): Promise<void> => scope.run(request, () => undefined, call);
-  return runOnAllPartitions(scope.host.handle.facts.partitionCount, part, run);
+  const { breaker, handle } = scope.host;
+  if (handle.joining !== undefined) {
+    const send = (): Promise<void> => run(handle, inEveryPartition(part), nothing, call);
+    return scope.policy.failFast === true ? breaker.call(0, "unknown", send) : send();
+  }
+  const { partitionCount, featureLevel } = handle.facts;
+  const runOne = (request: AtomicBatch): Promise<void> => scope.run(request, nothing, call);
+  return runOnAllPartitions(partitionCount, forLevel(part, featureLevel), runOne);
 }
+
+function nothing(): void {}

@@ -1,10 +1,13 @@
 /** What only `sharedCache` does. For the behaviour that it shares with `createCache`, see the users of `entry-points.ts`. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { SpanKind, trace } from "@opentelemetry/api";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { aliasedFolder } from "../../tests/support/entry-points.ts";
 import { RecordedSpans } from "../../tests/support/recorded-spans.ts";
 import { until } from "../../tests/support/recorder.ts";
-import { type Cache, Embedded, type SharedCacheOptions, sharedCache } from "../index.ts";
+import { type Cache, createCache, Embedded, type SharedCacheOptions, sharedCache } from "../index.ts";
 
 const folder = aliasedFolder();
 afterAll(() => folder.remove());
@@ -231,6 +234,48 @@ test("requests beyond the limit of the queue fail with OVERLOADED, and are not e
   await expect(writes.pop()).rejects.toMatchObject({ code: "OVERLOADED", outcome: "none" });
   await Promise.all(writes);
   expect(await cache.has("refused")).toBe(false);
+});
+
+test.each<[string, (cache: Cache) => Promise<void>]>([
+  ["clear", (cache) => cache.clear()],
+  ["invalidateTag", (cache) => cache.invalidateTag("tag")],
+])("%s keeps its place among the calls that wait for the join", async (name, invalidate) => {
+  const keys = Array.from({ length: 8 }, (_, i) => `key ${i}`);
+  const member = open(name);
+  const background = await createCache({
+    coordination: folder.next(),
+    platform: name,
+    role: "client",
+    join: "background",
+  });
+  onTestFinished(() => background.close());
+  for (const cache of [background, open(name, { role: "client" })]) {
+    const write = (prefix: string) => keys.map((key) => cache.set(prefix + key, 1, { tags: ["tag"] }));
+    await Promise.all([...write("before "), invalidate(cache), ...write("after "), member.whenJoined()]);
+    const found = await member.getMany(
+      ["before ", "after "].flatMap((prefix) => keys.map((key) => prefix + key)),
+    );
+    expect([...found.keys()]).toEqual(keys.map((key) => `after ${key}`));
+  }
+});
+
+test("a node with a data folder stops using its near cache when it withdraws", async () => {
+  const options = { platform: "withdrawing", partitions: 4, near: { maxMemory: "1mb" } };
+  const dir = mkdtempSync(join(tmpdir(), "ringcache-data-"));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const other = open(options.platform, { data: { dir: join(dir, "other") } });
+  await other.set("key", "old");
+  const cache = await createCache({
+    ...options,
+    coordination: folder.next(),
+    data: { dir: join(dir, "own") },
+  });
+  onTestFinished(() => cache.close());
+  await cache.node.whenReady();
+  await near(cache, "key");
+  const drained = cache.node.drain();
+  expect(cache.peek("key")).toBeUndefined();
+  await drained;
 });
 
 test("a refused join reaches the caller with its code", async () => {

@@ -1,11 +1,12 @@
 /** The handle to a node on this thread. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Code, type Request } from "../../cache/keyspace/operation.ts";
+import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
 import type { CacheNode } from "../../cache/node.ts";
 import { withHolder } from "../../cache/operations/types/loads.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
+import { runOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import type { LocalReads } from "../../cache/routing/local-reads.ts";
 import type { Filter } from "../../cache/watches/change.ts";
 import type { Watcher } from "../../cache/watches/watcher.ts";
@@ -17,6 +18,7 @@ import { DirectTracker } from "../near/direct-tracker.ts";
 import { NearAdmission } from "../near/near-admission.ts";
 import { NearCache } from "../near/near-cache.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
+import { forLevel, isInEveryPartition } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
 import type { NodeFacts, NodeHandle } from "./node-handle.ts";
 
@@ -95,6 +97,7 @@ export class DirectNode implements NodeHandle {
     const node = this.#started?.node;
     if (node === undefined)
       this.onceJoined(deadlineMs, done, (leftMs) => this.execute(request, done, leftMs));
+    else if (isInEveryPartition(request)) this.#executeEverywhere(request.parts[0]!, done, deadlineMs);
     else if (request.code !== Code.load) node.execute(request, done, deadlineMs);
     else node.execute(withHolder(request, node.ring.incarnation), done, deadlineMs);
   }
@@ -155,6 +158,18 @@ export class DirectNode implements NodeHandle {
       await this.#stopJoining(new RingcacheError("CLOSED", "the cache was closed"));
     await this.#started?.node.leave();
     await this.#started?.release();
+  }
+
+  #executeEverywhere(part: Operation, done: Done, deadlineMs: number | undefined): void {
+    const { partitionCount, featureLevel } = this.facts;
+    const one = (request: Request): Promise<void> =>
+      new Promise((resolve, reject) => {
+        this.node.execute(request, (error) => (error === undefined ? resolve() : reject(error)), deadlineMs);
+      });
+    runOnAllPartitions(partitionCount, forLevel(part, featureLevel), one).then(
+      () => done(undefined, null, ""),
+      (error: RingcacheError) => done(error, null, ""),
+    );
   }
 
   #start({ runtime, log, start, starting }: UnstartedNode): void {

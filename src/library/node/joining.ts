@@ -2,7 +2,8 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 
-const waitersMax = 16_384;
+/** A script may issue all its calls before the node has joined. */
+const waitersMax = 262_144;
 
 export interface JoinStatus {
   /** The cache counts as unavailable: loads fall back instead of waiting. */
