@@ -33,6 +33,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "internals/folder",
     "internals/postgres",
     "internals/requests",
+    "internals/thread",
     "internals/transactions",
     "internals/scripts",
     "internals/replication",
