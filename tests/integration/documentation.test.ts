@@ -6,8 +6,8 @@ import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
-import { Cluster, settled } from "../support/node-process.ts";
+import { freePort, type NatsServer, startNatsServer } from "../support/nats-server.ts";
+import { Cluster, Program, settled } from "../support/node-process.ts";
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 // Inside the package, so that importing `ringcache` resolves to the build.
@@ -57,13 +57,33 @@ test.each(["NATS", "a folder"])(
       const own = `coordination: ${JSON.stringify(coordination)}, platform: ${JSON.stringify(name)}, `;
       const here = text
         .replace(/(coordination|platform): "[^"]*"(, )?/g, "")
-        .replace(/(createCache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
-      // A block with an embedded cluster needs no changes.
-      writeFileSync(join(folder, `${name}.ts`), text.includes("new Embedded()") ? text : here);
+        .replace(/((?:shared|create)Cache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
+      writeFileSync(join(folder, `${name}.ts`), here);
     }
     runBlocks(blocks);
   },
 );
+
+test("the README's first example runs as two processes that share a value", async () => {
+  const readme = readFileSync(join(root, "README.md"), "utf8");
+  const example = /^```[jt]s\n(.*?)^```$/ms.exec(readme)![1]!;
+  const script = join(folder, "app.mjs");
+  writeFileSync(script, example.replace("./.ringcache", join(folder, "first")));
+  const serve = async () => {
+    const port = await freePort();
+    const program = new Program([], script, ["env", `PORT=${port}`]);
+    onTestFinished(async () => void (await program.kill()));
+    await program.until(() => /ready/.exec(program.stdout)?.[0], "it listens", 60_000);
+    return { program, user: async () => (await fetch(`http://localhost:${port}/`)).json() };
+  };
+  const [first, second] = await Promise.all([serve(), serve()]);
+  const user = { name: "Alice", loadedBy: first.program.pid };
+  expect([await first.user(), await second.user()]).toEqual([user, user]);
+  first.program.signal("SIGINT");
+  expect(await first.program.exited).toEqual({ code: null, signal: "SIGINT" });
+  expect(await second.user()).toEqual(user);
+  expect(first.program.stderr + second.program.stderr).toBe("");
+});
 
 test("the README's examples run in order, on the cluster that it starts", { timeout: 300_000 }, async () => {
   const server = await startNatsServer();
@@ -88,7 +108,7 @@ test("the README's examples run in order, on the cluster that it starts", { time
   expect(cli("get", "user:1").output).toContain('{"name":"Bob"}');
 });
 
-/** Compiles the files of these blocks, runs them in order, and returns their output. */
+/** Compiles the files of these blocks, runs them in order as processes, and returns their output. */
 function runBlocks(selected: readonly Block[]): string {
   const include = selected.map(({ name }) => `${name}.ts`);
   const compilerOptions = {
@@ -98,12 +118,13 @@ function runBlocks(selected: readonly Block[]): string {
   writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include }));
   const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
   expect(run(compiler, "-p", folder)).toEqual({ status: 0, output: "" });
-  const all = selected.map(({ name }) => `await import("./${name}.js");`).join("\n");
-  writeFileSync(join(folder, "out", "all.js"), all);
-  // Whatever a block leaves open keeps the process alive.
-  const { status, output } = run(join(folder, "out", "all.js"));
-  expect(status, output).toBe(0);
-  return output;
+  const outputs = selected.map(({ name }) => {
+    // Whatever a block leaves open keeps its process alive.
+    const { status, output } = run(join(folder, "out", `${name}.js`));
+    expect(status, `${name}: ${output}`).toBe(0);
+    return output;
+  });
+  return outputs.join("");
 }
 
 async function start(example: string): Promise<string> {
