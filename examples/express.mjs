@@ -7,11 +7,11 @@
  * Start as many as you like, each with its own PORT. On several machines, set COORDINATION to a PostgreSQL or NATS URL.
  */
 import express from "express";
-import { createCache } from "ringcache";
+import { sharedCache } from "ringcache";
 
 const { COORDINATION = "./.ringcache", PORT = "3000" } = process.env;
-const cache = await createCache({ coordination: COORDINATION });
-// Hands this process's entries over before it exits.
+const cache = sharedCache({ coordination: COORDINATION });
+// Waits for this process's share of the entries, so that an old process can then be stopped.
 await cache.bindToProcess();
 const users = cache.namespace("users", { defaults: { ttl: "10m", jitter: "1m" } });
 
@@ -45,5 +45,5 @@ const server = app.listen(Number(PORT), () => {
 
 // Under PM2, the channel to the parent would keep the process alive without `process.exit`.
 for (const signal of ["SIGINT", "SIGTERM"]) {
-  process.once(signal, () => server.close(() => cache.close().then(() => process.exit(0))));
+  process.once(signal, () => server.close(() => process.exit(0)));
 }

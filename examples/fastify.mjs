@@ -8,18 +8,14 @@
  */
 import { randomUUID } from "node:crypto";
 import fastify from "fastify";
-import { createCache } from "ringcache";
+import { sharedCache } from "ringcache";
 
 const { COORDINATION = "./.ringcache", PORT = "3000" } = process.env;
-const cache = await createCache({ coordination: COORDINATION });
-// Hands this process's entries over before it exits.
+const cache = sharedCache({ coordination: COORDINATION });
+// Waits for this process's share of the entries, so that an old process can then be stopped.
 await cache.bindToProcess();
 // A session expires after half an hour without a request.
-const sessions = cache.namespace("sessions", {
-  evict: false,
-  near: false,
-  defaults: { idle: "30m", ttl: "7d" },
-});
+const sessions = cache.namespace("sessions", { evict: false, defaults: { idle: "30m", ttl: "7d" } });
 const flags = cache.namespace("flags");
 
 const app = fastify();
@@ -41,7 +37,6 @@ app.put("/flags/:name", async (request) => {
 
 app.get("/flags", async () => (await flags.get("all")) ?? {});
 
-app.addHook("onClose", () => cache.close());
 // Under PM2, the channel to the parent would keep the process alive without `process.exit`.
 const stop = () => app.close().then(() => process.exit(0));
 process.once("SIGINT", stop).once("SIGTERM", stop);

@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import pg from "pg";
-import { createCache } from "ringcache";
+import { sharedCache } from "ringcache";
 
 const { DATABASE_URL, PORT = "3000" } = process.env;
 if (!DATABASE_URL) throw new Error("Set DATABASE_URL.");
@@ -19,8 +19,8 @@ await database.query(`
   SELECT pg_advisory_xact_lock(1);
   CREATE TABLE IF NOT EXISTS users (id text PRIMARY KEY, name text NOT NULL)`);
 
-const cache = await createCache({ coordination: DATABASE_URL });
-// Hands this instance's entries over before it stops.
+const cache = sharedCache({ coordination: DATABASE_URL });
+// Waits for this instance's share of the entries, so that an old instance can then be stopped.
 await cache.bindToProcess();
 const users = cache.namespace("users", { defaults: { ttl: "10m" } });
 
@@ -58,5 +58,5 @@ await once(server.listen(Number(PORT)), "listening");
 console.log(`Listening on port ${server.address().port}`);
 
 for (const signal of ["SIGINT", "SIGTERM"]) {
-  process.once(signal, () => server.close(() => Promise.all([cache.close(), database.end()])));
+  process.once(signal, () => server.close(() => database.end()));
 }
