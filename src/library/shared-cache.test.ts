@@ -40,6 +40,7 @@ describe("options", () => {
     ["postgres://user:secret@db/app", /takes an object such as .*, not a string$/],
     [{ nats: "nats://127.0.0.1:1" }, "pass the nats:// URL as coordination"],
     [{ coordination: "./unused", onOwn() {} }, "use createCache for hooks"],
+    [{ coordination: "./unused", join: "background" }, "remove join"],
     [{ coordination: "./unused", maxMemory: "lots" }, "maxMemory must be"],
     [{ coordination: "./unused", near: true }, "near"],
     [{ coordination: "./unused", defaults: { ttl: "soon" } }, "ttl"],

@@ -11,9 +11,8 @@ import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 /** Older spellings, which only `createCache` has to keep. */
 const aliases = ["nats", "maxMemoryBytes", "advertiseRedis"] as const;
 const hooks = ["onOwn", "onRelease"] as const;
-const optionNames = [...nodeOptionNames, ...valueOptionNames].filter(
-  (name) => !(aliases as readonly string[]).includes(name),
-);
+const excluded: readonly string[] = [...aliases, ...hooks];
+const optionNames = [...nodeOptionNames, ...valueOptionNames].filter((name) => !excluded.includes(name));
 
 export interface SharedCacheOptions<V>
   extends Omit<NodeOptions, (typeof aliases | typeof hooks)[number]>,
@@ -71,6 +70,8 @@ function checkEssentials(options: NodeOptions): void {
       `the coordination of sharedCache is ${value}: its environment variable, such as DATABASE_URL, is probably not set, or the .env file is loaded after this module`,
     );
   }
+  if ("join" in options && options.join !== undefined)
+    refuse("sharedCache always joins in the background: remove join, and await cache.whenJoined() to wait");
   for (const hook of hooks) {
     if (options[hook])
       refuse(

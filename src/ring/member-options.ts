@@ -38,7 +38,7 @@ export class Embedded {
 brand(Embedded, "Embedded");
 
 /**
- * All options are optional; `docs/library.md` lists defaults and bounds. `advertiseHost` defaults to the
+ * `docs/library.md` lists defaults and bounds. `advertiseHost` defaults to the
  * address from which this machine reaches the coordination store. An address that doesn't belong to this node
  * is rejected.
  */

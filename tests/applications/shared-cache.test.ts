@@ -107,6 +107,25 @@ test("when only the node's thread dies, the near cache is never stale, writes in
   expect(await victim.run("return seen.warnings")).toEqual([expect.stringContaining("thread has died")]);
 });
 
+test("a process that takes over the data folder of a dead thread makes no near cache stale", async () => {
+  const store = await storeOf(folder);
+  const dir = mkdtempSync(join(tmpdir(), "ringcache-data-"));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const [victim, successor] = [spawn(store, { data: { dir } }), spawn(store, { data: { dir } })];
+  await victim.fill(1);
+  await successor.run("");
+  await victim.cacheNear(["key:0"]);
+  const { wait, open } = gate();
+  const blocked = victim.run(
+    `void seen.threads[0].terminate(); ${wait} return cache.peek("key:0") ?? "gone"`,
+  );
+  await victim.said("blocked");
+  await successor.run("await cache.whenJoined(); await cache.set('key:0', 'new')");
+  open();
+  expect(await blocked).toBe("gone");
+  await Promise.all([victim.kill(), successor.kill()]);
+});
+
 describe("two of three processes end at once, and no entry is lost", () => {
   let store: TestStore;
   let survivor: SharedProcess;
@@ -128,6 +147,11 @@ describe("two of three processes end at once, and no entry is lost", () => {
       (signal) => [signal, `process.kill(process.pid, "${signal}")`, { code: null, signal }] as const,
     ),
     [
+      "nodemon's SIGUSR2 listener",
+      "process.once('SIGUSR2', () => process.kill(process.pid, 'SIGUSR2')); process.kill(process.pid, 'SIGUSR2')",
+      { code: null, signal: "SIGUSR2" },
+    ],
+    [
       "a SIGTERM listener that exits",
       "process.on('SIGTERM', () => process.exit(4)); process.kill(process.pid)",
       { code: 4, signal: null },
@@ -148,16 +172,18 @@ describe("two of three processes end at once, and no entry is lost", () => {
     expect(await survivor.run("return seen.events")).not.toContain("peer-process-gone");
   });
 
-  test.each(["process.exit()", endOfScript, "await cache.close(); process.exit()"])(
-    "a script whose first call is an unawaited write: %s",
-    async (ending) => {
-      const script = spawn(store);
-      script.send(JSON.stringify([0, `void cache.set(${JSON.stringify(ending)}, "arrived"); ${ending}`]));
-      expect(await script.exited).toEqual({ code: 0, signal: null });
-      expect(await survivor.run(`return cache.get(${JSON.stringify(ending)})`)).toBe("arrived");
-      expect(await survivor.count(entries)).toBe(entries);
-    },
-  );
+  test.each([
+    "process.exit()",
+    endOfScript,
+    "await cache.close(); process.exit()",
+    "process.on('SIGTERM', () => process.exit()); process.kill(process.pid)",
+  ])("a script whose first call is an unawaited write: %s", async (ending) => {
+    const script = spawn(store);
+    script.send(JSON.stringify([0, `void cache.set(${JSON.stringify(ending)}, "arrived"); ${ending}`]));
+    expect(await script.exited).toEqual({ code: 0, signal: null });
+    expect(await survivor.run(`return cache.get(${JSON.stringify(ending)})`)).toBe("arrived");
+    expect(await survivor.count(entries)).toBe(entries);
+  });
 
   test("an application that handles SIGHUP keeps its node", async () => {
     const child = await spawn(store).ready();
@@ -241,6 +267,15 @@ describe("a script", () => {
       process.on("worker", () => console.log("thread"));
       sharedCache({ coordination }).namespace("users").peek("key");`);
     expect([script.stdout, script.stderr, existsSync(script.coordination)]).toEqual(["", "", false]);
+  });
+
+  test("that closes its cache and uses it in one tick starts no thread", async () => {
+    const { stdout } = await run(`
+      process.on("worker", () => console.log("thread"));
+      const cache = sharedCache({ coordination });
+      const [, loaded] = await Promise.allSettled([cache.close(), cache.getOrSet("key", () => 1)]);
+      console.log(loaded.reason.code);`);
+    expect(stdout).toBe("CLOSED\n");
   });
 
   test("with an embedded cluster ends without close", async () => {

@@ -281,8 +281,8 @@ function howToJoin(folder: string | undefined, clusterName: string): string {
   return `
 From an application on this machine:
 
-  import { createCache } from "ringcache";
-  const cache = await createCache({ coordination: ${JSON.stringify(folder)}${named}, role: "client" });
+  import { sharedCache } from "ringcache";
+  const cache = sharedCache({ coordination: ${JSON.stringify(folder)}${named}, role: "client" });
 `;
 }
 

@@ -43,6 +43,8 @@ function exiting(): void {
 }
 
 function signalled(signal: NodeJS.Signals): void {
+  // Nodemon's recipe is a `once` listener that raises the signal again, which then comes back here.
+  if (process.rawListeners(signal).some((listener) => "listener" in listener)) return;
   // Libraries such as signal-exit end the process only if theirs is the last listener, so step aside for this signal.
   process.off(signal, signalled);
   if (process.listenerCount(signal) > 0) {

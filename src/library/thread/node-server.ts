@@ -116,9 +116,11 @@ export class NodeServer {
       this.#watchers.get(watch)?.close();
       this.#watchers.delete(watch);
     },
-    drain: () => {
+    drain: async () => {
       void this.#whenStalled();
-      return this.#handle.drain();
+      // Draining stops a join, which would fail the writes that wait for it.
+      if (this.#handle.joining !== undefined) await this.#finishWrites();
+      await this.#handle.drain();
     },
     leave: () => this.#leave(),
   };

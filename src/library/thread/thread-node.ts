@@ -140,12 +140,12 @@ export class ThreadNode implements NodeHandle {
   }
 
   async drain(): Promise<void> {
-    this.#link.stopRestarting();
+    this.#stopRestarting();
     await this.#link.call("drain").catch(unlessClosed);
   }
 
   async leave(): Promise<void> {
-    this.#link.stopRestarting();
+    this.#stopRestarting();
     try {
       await this.#link.call("leave").catch(unlessClosed);
     } finally {
@@ -159,6 +159,12 @@ export class ThreadNode implements NodeHandle {
   /** See `ThreadLink.exit`. */
   exit(timeoutMs: number): void {
     this.#link.exit(timeoutMs);
+  }
+
+  #stopRestarting(): void {
+    this.#link.stopRestarting();
+    // Otherwise the next call would start a node that nothing stops.
+    if (this.#link.isClosed) this.joining?.stop(closedError());
   }
 
   #send(request: Request, done: Done, isOptional: boolean, deadlineMs: number): void {

@@ -308,8 +308,7 @@ export class Membership {
   async #register(): Promise<void> {
     const isMine = await claimId(this.#self, {
       ...this.#options,
-      isPast: (record) =>
-        record.incarnation === this.#fenced || this.#options.isPredecessor?.(record) === true,
+      isPast: (record) => record.incarnation === this.#fenced,
       write: (revision) => this.#write(revision),
       waitMs: (record) => this.#waitMs(record),
       isStopped: () => this.#stopped,

@@ -6,6 +6,7 @@ import type { Bucket, Entry } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { aboutOf } from "../partition-map/partition-map.ts";
 import { decodeRecord, type MemberRecord } from "./member-record.ts";
 
 const incarnationSizeBytes = 8;
@@ -26,11 +27,10 @@ export interface Registration {
   hasExited?(record: MemberRecord): Promise<boolean>;
   /** Writes this node's record over `revision`, or creates it for 0. Returns false on a conflict. */
   write(revision: number): Promise<boolean>;
-  /**
-   * Whether the record's incarnation has certainly ended: it was this process before fencing, or this
-   * process's predecessor.
-   */
+  /** Whether the record's incarnation was this process before fencing. */
   isPast(record: MemberRecord): boolean;
+  /** Whether the record's node has certainly ended, because this one has its disk. */
+  isPredecessor?(record: MemberRecord): boolean;
   /**
    * How long a member must be silent before its lease has certainly run out. `record` is undefined if it is
    * unreadable.
@@ -58,7 +58,9 @@ export async function claimId(
       const record = entry === undefined ? undefined : recordOf(entry);
       if (record?.dead === true && record.incarnation === incarnation) return false;
       const isOurs = record !== undefined && (record.incarnation === incarnation || isPast(record));
-      const inTheWay = entry !== undefined && record?.dead !== true && !isOurs;
+      const isEnded =
+        record !== undefined && (record.dead === true || (!isOurs && (await outlasts(record, registration))));
+      const inTheWay = entry !== undefined && !isEnded && !isOurs;
       let free = !inTheWay;
       if (inTheWay) {
         const isFirst = holder === undefined;
@@ -81,6 +83,14 @@ export async function claimId(
     await sleep(runtime, Math.min(100, leaseMs / 10));
   }
   throw new RingcacheError("CLOSED", "the ring was closed");
+}
+
+/** Whether the record is a predecessor's. If only its thread has died, this waits until its near cache has lapsed. */
+async function outlasts(record: MemberRecord, { isPredecessor, runtime }: Registration): Promise<boolean> {
+  if (isPredecessor?.(record) !== true) return false;
+  const { lingersMs = 0 } = aboutOf(record);
+  if (lingersMs > 0) await sleep(runtime, lingersMs);
+  return true;
 }
 
 function logWait(log: Log, id: string, record: MemberRecord | undefined): void {
