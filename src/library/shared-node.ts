@@ -68,9 +68,9 @@ export class SharedNode {
 
   #warnOfChanges(options: NodeOptions): void {
     const first = this.#options;
-    // A hot reload creates a new logger.
+    // A hot reload creates a new logger. The store is the same, although an adapter may name it as `nats`.
     const names = Object.keys({ ...first, ...options }).filter(
-      (name) => name !== "log",
+      (name) => !["log", "coordination", "nats"].includes(name),
     ) as (keyof NodeOptions)[];
     const changed = names.filter((name) => !isDeepStrictEqual(first[name], options[name])).join(", ");
     if (changed === "") return;
