@@ -11,6 +11,8 @@ const exitMsMax = 8_000;
  */
 const fatalSignals = process.platform === "win32" ? (["SIGHUP"] as const) : (["SIGHUP", "SIGUSR2"] as const);
 
+const isDeno = process.versions.deno !== undefined;
+
 /** One per cluster. Module-level because a signal ends all nodes of the process. */
 const handOvers = new Set<(timeoutMs: number) => void>();
 
@@ -28,18 +30,30 @@ export function onProcessExit(handOver: (timeoutMs: number) => void): () => void
   }
   if (handOvers.size === 0) {
     process.on("exit", exiting);
+    if (isDeno) process.on("uncaughtExceptionMonitor", failing);
     for (const signal of fatalSignals) process.prependListener(signal, signalled);
   }
   handOvers.add(handOver);
   return () => {
     if (!handOvers.delete(handOver) || handOvers.size > 0) return;
     process.off("exit", exiting);
+    process.off("uncaughtExceptionMonitor", failing);
     for (const signal of fatalSignals) process.off(signal, signalled);
   };
 }
 
 function exiting(): void {
   for (const handOver of handOvers) handOver(exitMsMax);
+}
+
+/**
+ * Deno ends without an `exit` event after an uncaught error. Only a rejection is certain to be fatal at this point: a
+ * listener of the global `error` event may still handle an exception, and the application would have lost its node.
+ */
+function failing(_: Error, origin: NodeJS.UncaughtExceptionOrigin): void {
+  const isHandled =
+    process.listenerCount("uncaughtException") > 0 || process.hasUncaughtExceptionCaptureCallback?.();
+  if (origin === "unhandledRejection" && !isHandled) exiting();
 }
 
 function signalled(signal: NodeJS.Signals): void {
