@@ -2,7 +2,7 @@
  * Bundles the library into an application, and runs the bundle without node_modules, as in a minimal image.
  */
 import { execFile } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
@@ -11,9 +11,11 @@ import { promisify } from "node:util";
 import { build as esbuild } from "esbuild";
 import { rollup } from "rollup";
 import { build as vite } from "vite";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { PostgresServer } from "../support/postgres-server.ts";
 import { needsPrograms } from "../support/requirements.ts";
+import { expectScriptToShare, sharedScripts } from "../support/shared-script.ts";
+import { backends, postgres } from "../support/test-store.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const folder = mkdtempSync(join(realpathSync(tmpdir()), "ringcache-bundlers-"));
@@ -106,3 +108,28 @@ test.for(Object.keys(bundlers))("the %s bundle coordinates through PostgreSQL", 
   const server = await PostgresServer.start();
   await expectToWork(name, [server.url]).finally(() => server.stop());
 });
+
+test.each(backends)(
+  "sharedCache runs on its thread in a minified esbuild bundle, as ESM and as CJS, with $name",
+  async (backend) => {
+    const store = await backend.start();
+    onTestFinished(() => store.stop());
+    for (const format of formats) {
+      const outfile = filesIn(join(folder, "minified"))[format];
+      if (!existsSync(outfile)) {
+        const { warnings } = await esbuild({
+          ...{ stdin: { contents: sharedScripts[format], resolveDir: application }, outfile, format },
+          // `keepNames` adds helper calls to functions, which would break any that are sent to the thread as text.
+          ...{ bundle: true, minify: true, keepNames: true, platform: "node", logLevel: "silent" },
+        });
+        expect(warnings).toEqual([]);
+      }
+      await expectScriptToShare({
+        command: [process.execPath, outfile],
+        coordination: store.url,
+        ending: format === "esm" ? "an empty event loop" : "process.exit()",
+        hasPasswordInEnv: backend === postgres,
+      });
+    }
+  },
+);

@@ -1,6 +1,6 @@
 /** Versions of the adapters' upstream packages that are not development dependencies. */
 import { execFileSync } from "node:child_process";
-import { cpSync, existsSync, readFileSync } from "node:fs";
+import { cpSync, existsSync, readFileSync, rmSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -25,6 +25,13 @@ export function installProject(source: string, name: string, flags: readonly str
       stdio: "inherit",
     });
   return folder;
+}
+
+/** Installs this tree's build in a project, replacing an earlier one. */
+export function installBuild(project: string): void {
+  const own = join(project, "node_modules", "ringcache");
+  rmSync(own, { recursive: true, force: true });
+  for (const name of ["dist", "package.json"]) cpSync(join(root, name), join(own, name), { recursive: true });
 }
 
 /** Loads a package from the project in `UPSTREAM_FOLDER`, or else from the development dependencies. */
