@@ -25,6 +25,7 @@ const slowUnits = [
 const otherEcosystems = [
   "tests/redis/{frameworks,go,java,python,rust}.test.ts",
   "tests/next/next-15.test.ts",
+  "tests/applications/bun-deno.test.ts",
 ];
 /** Split between the full and the extended tier by `releasesOfTier`. */
 const upgrades = ["tests/upgrade/{node-kind,operations,rolling}.upgrade.ts"];
