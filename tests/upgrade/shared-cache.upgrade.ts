@@ -1,0 +1,53 @@
+/** Nodes before level 5 don't wait for the read lease of a thread that has died, so its near cache must stay off. */
+import { expect, onTestFinished, test } from "vitest";
+import { ringcache, urlOf } from "../support/deployment.ts";
+import { startNatsServer } from "../support/nats-server.ts";
+import { Cluster, settled } from "../support/node-process.ts";
+import { SharedProcess } from "../support/shared-process.ts";
+import { programOf } from "./releases.ts";
+
+const entries = 200;
+const keys = Array.from({ length: 16 }, (_, i) => `key:${i}`);
+
+test("sharedCache works beside 0.4.0 as a member and as a client, and uses its near cache from level 5", async () => {
+  const nats = await startNatsServer();
+  const cluster = new Cluster(nats.url, ["--partitions", "8"]);
+  onTestFinished(async () => {
+    await cluster.end();
+    await nats.stop();
+  });
+  const script = programOf("d10a94fb");
+  const old = await Promise.all([1, 2].map((i) => cluster.spawn(`old-${i}`, { script }).serving()));
+  await settled(old);
+  const start = (role: string) =>
+    cluster.add(new SharedProcess({ coordination: nats.url, partitions: 8, role })).ready();
+  const [member, client, leaver] = [await start("member"), await start("client"), await start("member")];
+  await client.fill(entries);
+  leaver.send(JSON.stringify([0, "void cache.set('farewell', 1); process.exit()"]));
+  expect(await leaver.exited).toEqual({ code: 0, signal: null });
+  expect((await old[0]!.http.get("farewell")).status).toBe(200);
+
+  for (const child of [member, client]) {
+    expect(await child.count(entries)).toBe(entries);
+    const near = await child.run(`
+      const keys = ${JSON.stringify(keys)};
+      for (let round = 0; round < 50; round++) await cache.getMany(keys);
+      return keys.filter((key) => cache.peek(key) !== undefined);`);
+    expect(near).toEqual([]);
+  }
+  await old[1]!.http.delete("farewell");
+  for (const child of [member, client]) expect(await child.run("return cache.has('farewell')")).toBe(false);
+
+  const upgraded = await cluster.spawn("new").serving();
+  for (const node of old) await node.terminate();
+  await expect
+    .poll(() => ringcache("upgrade", "--finish", "--url", urlOf(upgraded)))
+    .toMatchObject({ code: 0 });
+  for (const child of [member, client]) await child.cacheNear(keys);
+  await upgraded.http.delete("key:0");
+  for (const child of [member, client]) {
+    expect(await child.run("return cache.peek('key:0') ?? 'gone'")).toBe("gone");
+    expect(await child.count(entries)).toBe(entries - 1);
+    expect(await child.run("return seen.warnings")).toEqual([]);
+  }
+});
