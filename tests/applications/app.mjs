@@ -1,12 +1,21 @@
 /**
  * An HTTP application that calls `bindToProcess`. Its argument is JSON with the options of `createCache`,
- * `port`, and `shutdown`, which selects the application's own signal handler.
+ * `port`, `entryPoint`, and `shutdown`, which selects the application's own signal handler.
  */
 import { createServer } from "node:http";
-import { createCache } from "ringcache";
+import { createCache, sharedCache } from "ringcache";
 
-const { port = 0, shutdown, caches = 1, ...options } = JSON.parse(process.argv[2]);
-const all = await Promise.all(Array.from({ length: caches }, () => createCache(options)));
+const warnings = [];
+process.on("warning", ({ message }) => warnings.push(message));
+const {
+  port = 0,
+  shutdown,
+  caches = 1,
+  entryPoint = "createCache",
+  ...options
+} = JSON.parse(process.argv[2]);
+const open = { createCache, sharedCache }[entryPoint];
+const all = await Promise.all(Array.from({ length: caches }, () => open(options)));
 const [cache] = all;
 const keys = Array.from({ length: 1_000 }, (_, i) => `key ${i}`);
 
@@ -15,6 +24,10 @@ const routes = {
   count: async () => (await cache.getMany(keys)).size,
   load: (key) => cache.getOrSet(key, () => Math.random()),
   get: (key) => cache.get(key),
+  async near() {
+    while (cache.peek(keys[0]) === undefined) await cache.get(keys[0]);
+    return { value: cache.peek(keys[0]), warnings };
+  },
   joined: () => cache.whenJoined().then(() => cache.node.nodeId),
 };
 const server = createServer(async (request, response) => {

@@ -1,6 +1,6 @@
 /** Deployments by PM2, and of a Nitro server that follows the recipe. */
 import { execFile } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -12,7 +12,7 @@ import { nodeBinary } from "../support/node-versions.ts";
 import { expectEntries, writeEntries } from "../support/numbered-entries.ts";
 import { inlineCommand, Shell } from "../support/runbook.ts";
 import { backends } from "../support/test-store.ts";
-import { installProject, root } from "../support/upstream.ts";
+import { installBuild, installProject, root } from "../support/upstream.ts";
 import { fileOf, onceCached, ownNats, startApplication } from "./application.ts";
 
 let folder: string;
@@ -23,11 +23,12 @@ beforeAll(() => {
 const run = promisify(execFile);
 
 test.each([
-  ...backends.map((backend) => ({ ...backend, flags: [] })),
-  { ...backends[0]!, flags: ["--wait-ready"] },
+  ...backends.map((backend) => ({ ...backend, flags: [], entryPoint: "createCache" })),
+  { ...backends[0]!, flags: ["--wait-ready"], entryPoint: "createCache" },
+  { ...backends[0]!, flags: [], entryPoint: "sharedCache" },
 ])(
-  "`pm2 reload` of three workers keeps all entries, with $name and flags $flags",
-  async ({ start, flags }) => {
+  "`pm2 reload` of three workers keeps all entries, with $entryPoint, $name and flags $flags",
+  async ({ start, flags, entryPoint }) => {
     const [store, port] = [await start(), await freePort()];
     onTestFinished(() => store.stop());
     const home = mkdtempSync(join(tmpdir(), "pm2-"));
@@ -50,7 +51,7 @@ test.each([
       "3",
       ...flags,
       "--",
-      JSON.stringify({ coordination: store.url, port }),
+      JSON.stringify({ coordination: store.url, port, entryPoint }),
     );
     const ask = async (route: string) =>
       await (await fetch(`http://127.0.0.1:${port}/${route}`, { headers: { connection: "close" } })).json();
@@ -62,6 +63,7 @@ test.each([
       // PM2 stops waiting for a slow worker to listen.
       expect(await vi.waitFor(() => ask("count"), 30_000)).toBe(1_000);
     }
+    if (entryPoint === "sharedCache") expect(await ask("near")).toEqual({ value: "key 0", warnings: [] });
   },
 );
 
@@ -108,9 +110,7 @@ test("a Nitro server that has had no request takes over the entries of the one i
   timeout: 600_000,
 }, async () => {
   const nats = await ownNats();
-  const own = join(folder, "node_modules", "ringcache");
-  rmSync(own, { recursive: true, force: true });
-  for (const name of ["dist", "package.json"]) cpSync(join(root, name), join(own, name), { recursive: true });
+  installBuild(folder);
   const storage = { cache: { driver: "ringcache/unstorage", nats: nats.url } };
   writeFileSync(
     join(folder, "nitro.config.js"),
@@ -120,6 +120,13 @@ test("a Nitro server that has had no request takes over the entries of the one i
   const route = `const load = defineCachedFunction(() => Math.random(), { maxAge: 3600, name: "load" });
     export default defineEventHandler(() => Promise.all(Array.from({ length: 50 }, (_, i) => load(i))));`;
   writeFileSync(join(folder, "routes", "index.js"), route);
+  const sharedRoute = `import { sharedCache } from "ringcache";
+    const cache = sharedCache({ coordination: "${nats.url}" });
+    export default defineEventHandler(async () => {
+      while (cache.peek("made") === undefined) await cache.getOrSet("made", () => Math.random());
+      return { made: cache.peek("made"), members: (await cache.status()).members.length };
+    });`;
+  writeFileSync(join(folder, "routes", "shared.js"), sharedRoute);
   // The build ends by itself, because it doesn't join.
   await run(await nodeBinary(22), ["node_modules/nitropack/dist/cli/index.mjs", "build"], { cwd: folder });
 
@@ -133,12 +140,17 @@ test("a Nitro server that has had no request takes over the entries of the one i
   const observer = await createCache({ nats: nats.url, role: "client" });
   onTestFinished(() => observer.close());
   const values = await onceCached(() => old.ask(""));
+  // The storage driver and the route's `sharedCache` use one node.
+  const shared = await old.ask("shared");
+  expect(shared).toEqual({ made: expect.any(Number), members: 1 });
   const next = await start();
   await observer.node.ring.waitForNodes(2);
   await observer.close();
   old.program.signal("SIGTERM");
   await old.program.exited;
   expect(await next.ask("")).toEqual(values);
+  await expect.poll(() => next.ask("shared")).toEqual(shared);
+  expect(old.program.stderr + next.program.stderr).not.toContain("RingcacheWarning");
 
   // An instance that starts during an outage serves without the cache.
   await next.program.kill();

@@ -1,7 +1,15 @@
 /** A Next.js 16 app that is built once, and served with `ringcache/next`, with Next.js's own caches and through Redis. */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { appendFileSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  cpSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
@@ -18,6 +26,8 @@ import { handlerTests } from "./scenarios.ts";
 
 const folder = join(root, ".artefacts", "next");
 const next = join(folder, "node_modules", "next", "dist", "bin", "next");
+/** A node would create this folder when it joins. */
+const storeOfBuild = join(folder, "store-of-build");
 const startMsMax = 60_000;
 
 let nats: NatsServer;
@@ -29,6 +39,7 @@ interface Server {
   get(path: string): Promise<string>;
   revalidate(what: object): Promise<void>;
   stop(): Promise<void>;
+  stderr(): string;
 }
 
 /** Requests to the origin, by tag. */
@@ -48,7 +59,11 @@ async function build(): Promise<void> {
   cpSync(join(root, "dist"), join(own, "dist"), { recursive: true });
   cpSync(join(root, "package.json"), join(own, "package.json"));
   rmSync(join(folder, "deployments"), { recursive: true, force: true });
-  await promisify(execFile)(process.execPath, [next, "build"], { cwd: folder, env });
+  rmSync(storeOfBuild, { recursive: true, force: true });
+  await promisify(execFile)(process.execPath, [next, "build"], {
+    cwd: folder,
+    env: { ...env, COORDINATION: storeOfBuild },
+  });
 }
 
 /** Copies the build under a new build id, and returns its folder. */
@@ -67,8 +82,10 @@ async function serve(deployment: string, more: NodeJS.ProcessEnv = {}): Promise<
   const child = spawn(process.execPath, args, {
     cwd: deployment,
     env: { ...env, ...more },
-    stdio: ["ignore", "pipe", "inherit"],
+    stdio: ["ignore", "pipe", "pipe"],
   });
+  let stderr = "";
+  child.stderr!.on("data", (chunk) => (stderr += chunk)).pipe(process.stderr, { end: false });
   running.add(child);
   const signal = AbortSignal.timeout(startMsMax);
   let origin = "";
@@ -78,6 +95,7 @@ async function serve(deployment: string, more: NodeJS.ProcessEnv = {}): Promise<
   }
   child.stdout!.resume();
   return {
+    stderr: () => stderr,
     get: async (path) => {
       const text = await (await fetch(origin + path)).text();
       return /made=[\w-]+/.exec(text)?.[0] ?? text;
@@ -106,6 +124,10 @@ afterAll(async () => {
   for (const child of running) child.kill("SIGKILL");
   originServer.close();
   await nats?.stop();
+});
+
+test("the build joins nothing, although it evaluates the handlers and a module that calls sharedCache", () => {
+  expect(existsSync(storeOfBuild)).toBe(false);
 });
 
 describe("handlers", () => handlerTests(16, () => folder));
@@ -220,11 +242,16 @@ test.each(backends)(
     const loadAll = (server: Server) =>
       Promise.all(Array.from({ length: 20 }, (_, i) => server.get(`/load/0?tag=fetch-deployed-${i}`)));
     const before = await onceCached(() => loadAll(old));
+    // The handlers and the bundled `sharedCache` of the application use one node.
+    const shared = JSON.parse(await old.get("/shared"));
+    expect(shared).toEqual({ made: expect.any(String), members: 1 });
     const replacement = await serve(deploy(`new-${suffix}`), more);
     await observer.node.ring.waitForNodes(2);
     await old.stop();
     expect(await loadAll(replacement)).toEqual(before);
+    await expect.poll(async () => JSON.parse(await replacement.get("/shared"))).toEqual(shared);
     await replacement.stop();
+    expect(old.stderr() + replacement.stderr()).not.toContain("RingcacheWarning");
   },
 );
 

@@ -1,0 +1,3 @@
+import { sharedCache } from "ringcache";
+
+export const cache = sharedCache({ coordination: process.env.COORDINATION });
