@@ -1,7 +1,9 @@
 /** The package as a user installs it. These tests are in one file so that they share the installations. */
-import { cpSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { transform } from "esbuild";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
@@ -67,8 +69,25 @@ describe.each([
 const entryPoints = Object.keys(manifest.exports).filter((entry) => entry !== "./package.json");
 const typedProgram = `
   ${entryPoints.map((entry, i) => `export * as entry${i} from "ringcache${entry.slice(1)}";`).join("\n")}
-  import { createCache, Embedded } from "ringcache";
+  import { type Cache, createCache, Embedded, sharedCache } from "ringcache";
+  import { KeyvRingcache } from "ringcache/keyv";
+  import { nextCaches } from "ringcache/next";
+  import { RingcacheSessionStore } from "ringcache/session";
+  import { UndiciRingcache } from "ringcache/undici";
   import driver from "ringcache/unstorage";
+  export function share(): Cache<{ name: string }> {
+    const untyped = sharedCache({ coordination: process.env.DATABASE_URL });
+    const cache = sharedCache<{ name: string }>({ coordination: process.env.DATABASE_URL });
+    ${["untyped", "cache", 'cache.namespace("a")']
+      .map(
+        (
+          cache,
+        ) => `new KeyvRingcache(${cache}); new RingcacheSessionStore(${cache}); new UndiciRingcache(${cache});
+          nextCaches({ cache: ${cache} }); driver({ cache: ${cache} });`,
+      )
+      .join("\n")}
+    return cache;
+  }
   export async function main(): Promise<string | undefined> {
     driver({ cache: await createCache() });
     const cache = await createCache<{ name: string }>({ nats: new Embedded() });
@@ -95,6 +114,29 @@ test.each([
   ).toBe("");
 });
 
+test("TypeScript refuses the node and the hooks of sharedCache, and a missing coordination", async () => {
+  const lines = [
+    'import { sharedCache } from "ringcache";',
+    'sharedCache({ coordination: "folder" }).node.ring;',
+    'sharedCache({ coordination: "folder" }).namespace("a").node.ring;',
+    'sharedCache({ coordination: "folder", onOwn() {} });',
+    'sharedCache({ coordination: "folder", onRelease() {} });',
+    "sharedCache({});",
+  ];
+  writeFileSync(join(fromTarball, "refused.mts"), lines.join("\n"));
+  const args = ["--strict", "--noEmit", "--skipLibCheck", "--module", "nodenext", "refused.mts"];
+  const output = await run(fromTarball, bin("tsc"), args).catch(({ message }: Error) => message);
+  expect(
+    [...output.matchAll(/^refused\.mts\((\d+),\d+\): error (TS\d+)/gm)].map(([, ...error]) => error),
+  ).toEqual([
+    ["2", "TS2339"],
+    ["3", "TS2339"],
+    ["4", "TS2322"],
+    ["5", "TS2322"],
+    ["6", "TS2345"],
+  ]);
+});
+
 test("are-the-types-wrong accepts all entry points", async () => {
   expect(await run(folder, bin("attw"), [tarball])).toContain("No problems found");
 });
@@ -110,6 +152,22 @@ test("the package works in a default Jest 29 project", async () => {
     DATABASE_URL: postgres.url,
   });
   expect(JSON.parse(report)).toMatchObject({ success: true, numPassedTestSuites: 1, numPendingTests: 0 });
+});
+
+test("sharedCache works in Jest, with fake timers too, and leaves no open handle", async () => {
+  const project = join(fromTarball, "shared");
+  mkdirSync(project);
+  writeFileSync(join(project, "package.json"), "{}");
+  // Jest evaluates the package again for each file, with other globals.
+  for (const name of ["a", "b"]) cpSync(join(fromTarball, "shared.cjs"), join(project, `${name}.test.js`));
+  const args = ["--json", "--detectOpenHandles", "--cacheDirectory", join(folder, "jest")];
+  const { stdout, stderr } = await promisify(execFile)(bin("jest"), args, {
+    cwd: project,
+    env: { ...process.env, NATS_URL: nats.url },
+    timeout: 120_000,
+  }).finally(() => rmSync(project, { recursive: true }));
+  expect(JSON.parse(stdout)).toMatchObject({ success: true, numPassedTestSuites: 2, openHandles: [] });
+  expect(stderr).not.toMatch(/Warning|did not exit|torn down|Cannot log/);
 });
 
 test("instanceof and Embedded work across import and require, with and without require(esm)", async () => {
