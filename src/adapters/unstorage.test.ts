@@ -1,9 +1,12 @@
 /** Tests the driver through the real unstorage package, which Nuxt and Nitro use. */
 
+import { mkdtempSync, rmSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { createStorage } from "unstorage";
-import { afterAll, beforeAll, expect, test } from "vitest";
-import { Embedded } from "../index.ts";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { Embedded, sharedCache } from "../index.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
 import ringcache from "./unstorage.ts";
 
@@ -116,4 +119,20 @@ test.each([
   const driver = ringcache({ cache });
   await driver.setItemRaw("raw", value);
   expect(await driver.getItemRaw("raw")).toEqual(Buffer.from(text));
+});
+
+test("mounts share a node unless they differ in its ID, role or data folder", async () => {
+  const coordination = new Embedded();
+  const dir = mkdtempSync(join(tmpdir(), "ringcache-mounts-"));
+  const mounts = [{}, {}, { node: "named" }, { data: { dir } }, { role: "client" as const }].map((options) =>
+    ringcache({ coordination, partitions: 4, ...options }),
+  );
+  const observer = sharedCache({ coordination, partitions: 4 });
+  onTestFinished(async () => {
+    await Promise.all([observer.close(), ...mounts.map((mount) => mount.dispose())]);
+    rmSync(dir, { recursive: true });
+  });
+  for (const mount of mounts) await mount.getItem("key");
+  await expect.poll(async () => (await observer.status()).members).toHaveLength(3);
+  await expect.poll(async () => (await observer.status()).clients).toHaveLength(1);
 });

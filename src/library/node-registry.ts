@@ -24,8 +24,14 @@ interface Registered {
 
 const registryName = Symbol.for("ringcache.shared-nodes");
 
-/** Opens a cache on the process's node for this cluster, which joins at its first use or at `start`. Throws OPTION_INVALID. */
-export function openShared<V>(given: NodeOptions & ValueOptions<V>): { cache: Cache<V>; node: SharedNode } {
+/**
+ * Opens a cache on the process's node for this cluster, which joins at its first use or at `start`. With
+ * `keepsIdentity`, a node with another ID, role or data folder doesn't count. Throws OPTION_INVALID.
+ */
+export function openShared<V>(
+  given: NodeOptions & ValueOptions<V>,
+  keepsIdentity = false,
+): { cache: Cache<V>; node: SharedNode } {
   const set = Object.entries(checkedNodeOptions(given)).filter(
     ([name, value]) => nodeOptionNames.includes(name) && value !== undefined,
   );
@@ -38,7 +44,10 @@ export function openShared<V>(given: NodeOptions & ValueOptions<V>): { cache: Ca
   const registry = holder[registryName];
   const key = keyOf(options);
   const found = [...registry].find(
-    (other) => !other.node.isClosing && other.key.every((part, i) => part === key[i]),
+    (other) =>
+      !other.node.isClosing &&
+      other.key.every((part, i) => part === key[i]) &&
+      (!keepsIdentity || other.node.hasIdentityOf(options)),
   );
   const node = found?.node ?? new SharedNode(options);
   // The node may belong to another copy of this package, which recognizes only its own serializers.

@@ -43,6 +43,14 @@ export class SharedNode {
     return this.#host.closed;
   }
 
+  /** Whether it has the role of `options`, and the ID and data folder if they name one. */
+  hasIdentityOf({ role = "member", node, data }: NodeOptions): boolean {
+    const own = this.#options;
+    const isNamed =
+      (node === undefined || node === own.node) && (data === undefined || data.dir === own.data?.dir);
+    return isNamed && role === (own.role ?? "member");
+  }
+
   start(): void {
     this.#host.handle.joining?.start();
   }

@@ -67,7 +67,9 @@ export class LazyCache {
   #join(): Cache {
     if (this.#opened !== undefined) return this.#opened;
     this.#stopWaiting?.();
-    const { cache, node } = openShared(memberOptionsOf(this.#options, createCacheOptionNames, "createCache"));
+    const options = memberOptionsOf(this.#options, createCacheOptionNames, "an adapter");
+    // Mounts with different data folders, for example, each need a node to find their entries.
+    const { cache, node } = openShared(options, true);
     node.start();
     this.#opened = cache;
     return cache;
