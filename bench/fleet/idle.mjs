@@ -15,8 +15,8 @@ const memory = { name: `${title}: RSS added by the thread`, unit: "MB", bound: 2
 const cpu = { name: `${title}: CPU per process`, unit: "% of a core", bound: 1 };
 /** Time for the work that follows a join to end. */
 const pauseMs = 2_000;
-/** The leases of a near cache are renewed for ten seconds after its last use. */
-const renewingMs = 12_000;
+/** The leases of a near cache are renewed for a minute after its last use. */
+const renewingMs = 62_000;
 /** Shorter measurements depend on whether they include a major garbage collection. */
 const cpuSeconds = 40;
 

@@ -28,8 +28,6 @@ import type { LocalReader } from "./readers.ts";
 const nearLevel = 2;
 /** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
-/** A node on its own thread, whose near cache is on by default, ends all leases once it has read nothing for this long. */
-const threadIdleMs = 10_000;
 /** Buckets whose IDs are equal modulo this number are invalidated together. */
 export const trackedBucketsMax = 65_536;
 const never = Number.NEGATIVE_INFINITY;
@@ -314,11 +312,6 @@ export class NearReader implements LocalReader {
       this.#timer = undefined;
       const { isThread, ring, runtime } = this.#options;
       const nowMs = runtime.monotonicMs();
-      const isUnused = ({ usedAtMs }: Source): boolean => nowMs - usedAtMs > threadIdleMs;
-      if (isThread && [this.#own, ...this.#sources.values()].every(isUnused)) {
-        this.reset();
-        return;
-      }
       const members = new Set(ring.map.members.map(({ incarnation }) => incarnation));
       for (const [incarnation, source] of [...this.#sources]) {
         if (!members.has(incarnation) || nowMs - source.usedAtMs > idleMs) {
