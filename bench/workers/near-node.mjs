@@ -1,6 +1,6 @@
 /** An application process with a near cache. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { usefulHits } from "../../build/library/near-admission.js";
+import { usefulHits } from "../../build/library/near/near-admission.js";
 import { createCache } from "../../dist/index.js";
 import { serve } from "../support/serve.mjs";
 
