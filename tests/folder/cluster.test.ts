@@ -166,7 +166,7 @@ test("an application joins `ringcache dev` with the printed options, and keeps w
     return dev;
   };
   let dev = await startDev();
-  const printed = /createCache\((\{.*\})\);/.exec(dev.stdout)![1]!;
+  const printed = /sharedCache\((\{.*\})\);/.exec(dev.stdout)![1]!;
   const options = JSON.parse(printed.replace(/(\w+): /g, '"$1": '));
   const app = await application(options);
   const stored = async (key: string) => (await fetch(`http://127.0.0.1:${port}/get?key=${key}`)).status;
