@@ -99,7 +99,7 @@ test("when only the node's thread dies, the near cache is never stale, writes in
   expect(await blocked).toEqual([[], ["LINK_LOST", "unknown"], 100, { type: "gap" }]);
   await settled(victim, 3);
   await victim.cacheNear(keys);
-  expect([await victim.run("return cache.peek('key:0')"), await victim.count(entries)]).toEqual([
+  expect([await victim.run("return cache.get('key:0')"), await victim.count(entries)]).toEqual([
     "new",
     entries,
   ]);

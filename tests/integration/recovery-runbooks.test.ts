@@ -54,6 +54,8 @@ describe.concurrent("the attic", () => {
       if (id !== order[0]) continue;
       await stopAll(nodes);
       nodes = await deployment.start();
+      // Until it is ready, a node may still be adding to its attic.
+      await Promise.all(nodes.map(ready));
     }
     expect(await valuesAt(nodes[1]!)).toEqual(values);
     const stats = await Promise.all(nodes.map((node) => node.stats()));
