@@ -69,6 +69,26 @@ describe("over one nats-server", () => {
     await coordination.close();
   });
 
+  it("doesn't crash the server by reading a bucket while another node recreates it", async () => {
+    const reader = await connectNats({ url: server.url, runtime, log });
+    const creator = await connectNats({ url: server.url, runtime, log });
+    const bucket = await reader.openBucket("recreated");
+    for (let round = 0; round < 100; round++) {
+      await deleteStream(server.url, "KV_recreated");
+      const created = creator.openBucket("recreated");
+      const isMissing = () =>
+        bucket.get("a").then(
+          () => false,
+          (error) => /stream not found/.test(error.message),
+        );
+      while (await isMissing());
+      await created;
+    }
+    expect(await bucket.get("a")).toBeUndefined();
+    await reader.close();
+    await creator.close();
+  });
+
   it("rejects a value above the server's max_payload and names that setting", async () => {
     const coordination = await connectNats({ url: server.url, runtime, log });
     const bucket = await coordination.openBucket("large");

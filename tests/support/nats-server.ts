@@ -39,7 +39,7 @@ export interface NatsServer {
   readonly pid: number;
   /** The tail of the server's log, across restarts. */
   readonly output: string;
-  /** Sends SIGTERM, or SIGKILL after 10 s, and removes the temporary directory. Idempotent. */
+  /** Sends SIGTERM, or SIGKILL after 10 s, and removes the temporary directory. Idempotent. Rejects after a panic. */
   stop(): Promise<void>;
   /** SIGKILL; the data stay. */
   kill(): Promise<void>;
@@ -81,6 +81,8 @@ export async function startNatsServer(options: NatsServerOptions = {}): Promise<
     async stop() {
       await end(running, "SIGTERM");
       if (isTemporary) rmSync(storeDir, { recursive: true, force: true });
+      const panic = /^panic: .{0,600}/ms.exec(before + running.output());
+      if (panic !== null) throw new Error(`nats-server has crashed: ${panic[0]}`);
     },
     kill: () => end(running, "SIGKILL"),
     terminate: () => end(running, "SIGTERM"),

@@ -105,7 +105,7 @@ export class NatsBucket implements Bucket {
    */
   #last(streamGeneration: StreamGeneration, key: string): Promise<StoredMsg | null> {
     const query = { last_by_subj: subjectOf(streamGeneration, key) };
-    return this.#session.request(() => this.#session.manager.streams.getMessage(streamOf(this.name), query));
+    return this.#stream.read((streams, stream) => streams.getMessage(stream, query));
   }
 
   async #write(

@@ -3,7 +3,7 @@
  * recreates it. When the stream has been replaced, all its watches are notified in one tick, and writes are
  * rejected until then.
  */
-import { JetStreamApiCodes, JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
+import { JetStreamApiCodes, JetStreamApiError, type StreamAPI, type StreamInfo } from "@nats-io/jetstream";
 import { isError, RingcacheError } from "../../base/errors.ts";
 import type { BucketOptions } from "../coordination.ts";
 import {
@@ -16,6 +16,7 @@ import {
 } from "./layout.ts";
 import { BucketReplicas, clusterReplicas } from "./replicas.ts";
 import type { NatsSession } from "./session.ts";
+import { completeStreamInfo } from "./stream-info.ts";
 
 const tokenSizeBytes = 6;
 /** The number of past generations to remember. */
@@ -72,6 +73,16 @@ export class NatsStream {
     // A lagging server may still report a deleted stream.
     if (!this.#pastGenerations.includes(streamGeneration.generation)) this.#begin(streamGeneration);
     return false;
+  }
+
+  /** Sends a request for the stream's messages or subjects, which is safe only after {@link completeStreamInfo}. */
+  read<T>(send: (streams: StreamAPI, stream: string) => Promise<T>): Promise<T> {
+    const { session } = this;
+    const stream = streamOf(this.bucket);
+    return session.request(async () => {
+      await completeStreamInfo(session, stream);
+      return send(session.manager.streams, stream);
+    });
   }
 
   /** Recreates the missing stream, unless another node already has. */
@@ -172,7 +183,7 @@ async function openStream(
   };
   const find = async (): Promise<StreamInfo | undefined> => {
     try {
-      return await manager.streams.info(stream);
+      return await completeStreamInfo({ manager, runtime }, stream);
     } catch (error) {
       if (error instanceof JetStreamApiError && error.code === JetStreamApiCodes.StreamNotFound)
         return undefined;

@@ -130,10 +130,7 @@ export class NatsWatch implements StreamUser {
   }
 
   #info(): Promise<StreamInfo> {
-    const { manager } = this.#session;
-    return this.#session.request(() =>
-      manager.streams.info(streamOf(this.#bucket), { subjects_filter: ">" }),
-    );
+    return this.#stream.read((streams, stream) => streams.info(stream, { subjects_filter: ">" }));
   }
 
   /** Drops cached keys that the stream no longer has, and replays the rest to new watchers. */
