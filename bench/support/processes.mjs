@@ -14,7 +14,8 @@ import { root } from "../../scripts/setup.mjs";
 import { cpuMicrosOf } from "./cpu.mjs";
 import { getJson } from "./settle.mjs";
 
-const callTimeoutMs = 60_000;
+/** Detects a hang. A fleet's warm-up alone can take over a minute on two slow cores. */
+const callTimeoutMs = 300_000;
 const natsReadyMsMax = 20_000;
 /** A folder in which each worker leaves a CPU profile when the benchmark is done. */
 export const profileFolder = process.env.BENCH_PROFILE;
