@@ -25,6 +25,16 @@ test.each([
   expect(failures).toBeLessThan(0);
 });
 
+test("close() finishes a setMany of several chunks", async () => {
+  const nats = new Embedded();
+  const member = await createCache({ nats, node: "member" });
+  onTestFinished(() => member.close());
+  const client = await createCache({ nats, node: "client", role: "client" });
+  const keys = Array.from({ length: 600 }, (_, i) => `key ${i}`);
+  const [{ errors }] = await Promise.all([client.setMany(keys.map((key) => [key, 1])), client.close()]);
+  expect([errors.size, (await member.getMany(keys)).size]).toEqual([0, 600]);
+});
+
 test("a node that was drained while alone hands over to a node that joins before it closes", async () => {
   const options = { nats: new Embedded(), backups: 0 };
   const keys = Array.from({ length: 200 }, (_, i) => `key ${i}`);

@@ -4,6 +4,7 @@ import { keptAlive, type Runtime } from "../base/runtime.ts";
 import type { Span } from "../storage/span.ts";
 import { CircuitBreaker } from "./circuit-breaker.ts";
 import { ShutdownSignals } from "./lifecycle/shutdown-signals.ts";
+import { UnsentRequests } from "./lifecycle/unsent-requests.ts";
 import type { NodeHandle } from "./node/node-handle.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "./options/calls.ts";
 import { SharedLoads } from "./shared-loads.ts";
@@ -16,6 +17,7 @@ export class Host {
   readonly runtime: Runtime;
   readonly breaker: CircuitBreaker;
   readonly loads: SharedLoads;
+  readonly unsent: UnsentRequests;
   readonly unstored: Unstored;
   readonly closed: Promise<void>;
   /** Writes whose values are still being compressed, by key as Latin-1. See `Scope.store`. */
@@ -33,6 +35,7 @@ export class Host {
     });
     this.breaker = new CircuitBreaker(handle);
     this.loads = new SharedLoads(this);
+    this.unsent = new UnsentRequests(handle.runtime);
     this.unstored = new Unstored(handle.runtime, handle.log);
   }
 
@@ -93,6 +96,8 @@ export class Host {
   }
 
   async #leave(): Promise<void> {
+    // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.
+    if (!this.unsent.isEmpty) await this.unsent.sent(this.handle.requestDeadlineMs);
     if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());
     await this.handle.leave();
     this.#signals?.close();

@@ -6,6 +6,7 @@ import { runOnAllPartitions } from "../cache/routing/all-partitions.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { requireOptions } from "../config/options.ts";
 import { Invalidation } from "../storage/invalidations.ts";
+import { inChunks } from "./chunks.ts";
 import { clearEverything, forLevel, inEveryPartition } from "./node/invalidation.ts";
 import { type CallOptions, run } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
@@ -33,13 +34,13 @@ export async function invalidateTag(
   const names = [...new Set(Array.isArray(tags) ? tags : [tags])].map(tagBytes);
   // An invalidation must be the only write of its request.
   const parts = names.map((name) => operation(Code.invalidate, [], { flags, values: [name] }));
-  const { handle } = scope.host;
+  const { handle, unsent } = scope.host;
   const partitions =
     handle.joining === undefined ? handle.facts.partitionCount : defaultNodeConfig.partitions;
-  const tagsAtOnce = Math.ceil(requestsAtOnce / partitions);
-  for (let from = 0; from < parts.length; from += tagsAtOnce) {
-    await Promise.all(parts.slice(from, from + tagsAtOnce).map((part) => inAll(scope, part, call)));
-  }
+  const size = Math.ceil(requestsAtOnce / partitions);
+  await inChunks(parts, { size, unsent }, (chunk) =>
+    Promise.all(chunk.map((part) => inAll(scope, part, call))),
+  );
 }
 
 /** See `Cache.clear`. */

@@ -2,6 +2,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, raceTimeout, type Timer } from "../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../config/options.ts";
+import { inChunks } from "./chunks.ts";
 import {
   enclosingFactories,
   type FactoryContext,
@@ -9,7 +10,7 @@ import {
   runWithinFactories,
 } from "./factory-call.ts";
 import { Loading, loadTargetOf } from "./loading.ts";
-import { inChunks, Results, readMany } from "./many.ts";
+import { Results, readMany } from "./many.ts";
 import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
 import type { Scope } from "./scope.ts";
 
@@ -139,7 +140,7 @@ export async function getOrSetMany<V>(
   const { runtime } = scope.host;
   scope.put(entry, "getOrSetMany");
   const results = new Results<V>();
-  await inChunks(new Set(keys), call, async (part) => {
+  await inChunks(new Set(keys), { signal: call.signal }, async (part) => {
     const askedAtMs = runtime.monotonicMs();
     const found = await readHits(scope, part, rules);
     scope.counts.hits += found.size;

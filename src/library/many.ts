@@ -1,9 +1,10 @@
 /** `getMany`, `setMany` and `deleteMany`. Each key succeeds or fails independently. */
 
-import { batchOperationsMax } from "../cache/keyspace/limits.ts";
 import { Code, ofKey } from "../cache/keyspace/operation.ts";
 import { requireIterable } from "../config/options.ts";
-import { type CallOptions, checkCall, isOne, throwIfAborted, unlessAborted } from "./options/calls.ts";
+import { inChunks } from "./chunks.ts";
+import type { Host } from "./host.ts";
+import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { SetOptions } from "./options/entry-options.ts";
 import { read } from "./reading.ts";
 import type { Scope } from "./scope.ts";
@@ -43,7 +44,7 @@ export async function readMany<V>(
   const found = new Results<V>();
   // `inChunks` watches the signal. A listener for each key would exceed Node's warning threshold.
   const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
-  await inChunks(keys, call, (part) => readChunk(scope, part, found, limit));
+  await inChunks(keys, { signal: call?.signal }, (part) => readChunk(scope, part, found, limit));
   return found;
 }
 
@@ -57,7 +58,7 @@ export async function setMany<V>(
   scope.put(options, "setMany");
   const all = [...entries];
   for (const entry of all) requireIterable(entry, "setMany", '[["user:1", value]]');
-  return await each(all, options, async ([key, value]) => {
+  return await each(scope.host, all, options, async ([key, value]) => {
     const encoded = scope.codec.encode(value);
     const bytes = scope.key(key);
     // The options are computed per entry, so that each gets its own jitter.
@@ -76,16 +77,19 @@ export async function deleteMany(
   const all = function* (): Generator<readonly [string]> {
     for (const key of keys) yield [key];
   };
-  return await each(all(), call, ([key]) => scope.run(ofKey(Code.delete, scope.key(key)), isOne, call));
+  return await each(scope.host, all(), call, ([key]) =>
+    scope.run(ofKey(Code.delete, scope.key(key)), isOne, call),
+  );
 }
 
 async function each<Item extends readonly [string, ...unknown[]], T>(
+  host: Host,
   items: Iterable<Item>,
   call: CallOptions | undefined,
   one: (item: Item) => Promise<T>,
 ): Promise<Results<T>> {
   const results = new Results<T>();
-  await inChunks(items, call, async (part) => {
+  await inChunks(items, { signal: call?.signal, unsent: host.unsent }, async (part) => {
     // Operations issued in the same tick reach each owner in one message.
     const outcomes = await Promise.allSettled(part.map(async (item) => one(item)));
     for (const [i, outcome] of outcomes.entries()) {
@@ -95,28 +99,6 @@ async function each<Item extends readonly [string, ...unknown[]], T>(
     }
   });
   return results;
-}
-
-/** Processes the items in chunks, one chunk at a time. */
-export async function inChunks<Item>(
-  items: Iterable<Item>,
-  call: CallOptions | undefined,
-  handle: (part: Item[]) => Promise<void>,
-): Promise<void> {
-  let part: Item[] = [];
-  const flush = async (): Promise<void> => {
-    const work = handle(part);
-    part = [];
-    const signal = call?.signal;
-    throwIfAborted(signal);
-    await (signal === undefined ? work : unlessAborted(work, signal, "unknown"));
-  };
-  throwIfAborted(call?.signal);
-  for (const item of items) {
-    part.push(item);
-    if (part.length === batchOperationsMax) await flush();
-  }
-  if (part.length > 0) await flush();
 }
 
 /** Resolves when all reads have finished. Only remote reads allocate a promise, and they share frames. */

@@ -140,7 +140,7 @@ export class Scope<V> {
     const before = this.host.pendingWrite(request.keys[0]);
     return before === undefined
       ? this.#run(request, of, call, waitMs)
-      : before.then(() => this.#run(request, of, call, waitMs));
+      : this.host.unsent.after(before, () => this.#run(request, of, call, waitMs));
   }
 
   /**
@@ -157,7 +157,12 @@ export class Scope<V> {
     const compressing = this.codec.compress(encoded);
     if (compressing === undefined) return this.run(storing(key, encoded, put), of, call);
     const span = spanOf(key);
-    const sent = Promise.all([compressing, this.host.pendingWrite(span)]).then(([stored]) => {
+    // An exiting process can't wait, and sends the value uncompressed.
+    let stored = encoded;
+    const compressed = compressing.then((smaller) => {
+      stored = smaller;
+    });
+    const sent = this.host.unsent.after(Promise.all([compressed, this.host.pendingWrite(span)]), () => {
       return { answer: this.#run(storing(key, stored, put), of, call) };
     });
     this.host.trackPendingWrite(span, sent);

@@ -116,11 +116,18 @@ export class SharedNode {
         // The tracer may have been registered since the cache was created.
         if (handle.spans === undefined) trace();
         this.#host.closeOnSignals();
-        void this.closed.then(onProcessExit((timeoutMs) => handle.exit(timeoutMs)));
+        void this.closed.then(onProcessExit((timeoutMs) => this.#exit(handle, timeoutMs)));
       },
     });
     trace();
     return handle;
+  }
+
+  #exit(handle: ThreadNode, timeoutMs: number): void {
+    const untilMs = systemRuntime.monotonicMs() + timeoutMs;
+    // Most of the time is for the handover, which protects acknowledged writes.
+    this.#host.unsent.sendAll(timeoutMs / 4);
+    handle.exit(untilMs - systemRuntime.monotonicMs());
   }
 }
 

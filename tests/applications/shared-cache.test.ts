@@ -185,6 +185,36 @@ describe("two of three processes end at once, and no entry is lost", () => {
     expect(await survivor.count(entries)).toBe(entries);
   });
 
+  test.each([
+    "process.exit()",
+    "setImmediate(() => { throw new Error('bug') })",
+    "await cache.close(); process.exit()",
+    "process.kill(process.pid)",
+  ])("a script's unawaited bulk and compressed writes arrive, in order: %s", async (ending) => {
+    const prelude = `
+      const bulk = cache.namespace("bulk", { compress: { aboveBytes: 100 } });
+      const names = (kind, length = 600) => Array.from({ length }, (_, i) => kind + i);
+      const [long, tags] = ["x".repeat(200), names("tagged", 140)];`;
+    await survivor.run(`${prelude}
+      await bulk.clear();
+      await bulk.setMany(names("old").map((key) => [key, 1]));
+      await Promise.all(tags.map((tag) => bulk.set(tag, 1, { tags: [tag] })));`);
+    const script = await spawn(store).ready();
+    const writes = `
+      void bulk.setMany(names("new").map((key) => [key, long]));
+      void bulk.deleteMany(names("old"));
+      void bulk.invalidateTag(tags);
+      void bulk.set("replaced", long), void bulk.set("replaced", "short");
+      void bulk.set("deleted", long), void bulk.delete("deleted");`;
+    script.send(JSON.stringify([0, prelude + writes + ending]));
+    await script.exited;
+    const found = await survivor.run(`${prelude}
+      const valuesOf = async (keys) => [...(await bulk.getMany(keys)).values()];
+      const stored = (await valuesOf(names("new"))).filter((value) => value === long).length;
+      return [stored, await valuesOf([...names("old"), ...tags, "deleted", "replaced"])];`);
+    expect(found).toEqual([600, ["short"]]);
+  });
+
   test("an application that handles SIGHUP keeps its node", async () => {
     const child = await spawn(store).ready();
     await child.run("globalThis.reloads = 0; process.on('SIGHUP', () => say('reload ' + ++reloads))");

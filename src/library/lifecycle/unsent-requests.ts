@@ -1,0 +1,57 @@
+/**
+ * Requests that the library holds back, because a value is being compressed or an earlier chunk of their call is
+ * unanswered. The node knows nothing of them, so they must be sent before it leaves.
+ */
+import { type Runtime, settledWithin } from "../../base/runtime.ts";
+
+export class UnsentRequests {
+  readonly #runtime: Runtime;
+  /** In the order of the calls. */
+  readonly #senders = new Set<() => void>();
+  #onEmpty: (() => void) | undefined;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  get isEmpty(): boolean {
+    return this.#senders.size === 0;
+  }
+
+  /** Like `ready.then(send)`, except that {@link sendAll} may call `send` earlier. */
+  after<T>(ready: Promise<unknown>, send: () => T | Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const end = (outcome: typeof send): void => {
+        if (!this.#senders.delete(sender)) return;
+        try {
+          resolve(outcome());
+        } catch (error) {
+          reject(error);
+        }
+        // Not earlier, because `send` may have held back the next chunk.
+        if (this.isEmpty) this.#onEmpty?.();
+      };
+      const sender = (): void => end(send);
+      this.#senders.add(sender);
+      ready.then(sender, (error: unknown) => end(() => Promise.reject(error)));
+    });
+  }
+
+  /** Resolves when the last request has been sent, or after `timeoutMs`. Supports one caller, and requires a request. */
+  sent(timeoutMs: number): Promise<void> {
+    const empty = new Promise<void>((resolve) => {
+      this.#onEmpty = resolve;
+    });
+    return settledWithin(this.#runtime, empty, timeoutMs);
+  }
+
+  /** For an exiting process, which can't wait asynchronously. Stops after `timeoutMs`, because an iterable may be endless. */
+  sendAll(timeoutMs: number): void {
+    const untilMs = this.#runtime.monotonicMs() + timeoutMs;
+    // The loop also visits the senders that are added meanwhile.
+    for (const sender of this.#senders) {
+      if (this.#runtime.monotonicMs() >= untilMs) return;
+      sender();
+    }
+  }
+}
