@@ -160,8 +160,9 @@ export class Judge {
     if (isStale) return;
     const { seen } = row;
     const id = idOf(value);
-    const isSame = seen?.id === id && seen.changes === row.changes;
-    if (isSame && seen.version !== version) {
+    // A read that overlaps a change, such as a touch, may return the version from before it or after it.
+    if (changes !== row.changes || this.#isChanging(row)) return;
+    if (seen?.id === id && seen.changes === changes && seen.version !== version) {
       this.violation("version", `${value} had version ${seen.version}, now ${version}`);
     }
     row.seen = { id, version, changes };
