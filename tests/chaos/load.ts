@@ -63,6 +63,14 @@ export class Endpoint {
     this.state = "open";
   }
 
+  /** Takes the endpoint out of rotation if its node may have closed the connections. Returns whether it can be used. */
+  async checkHealth(): Promise<boolean> {
+    const http = this.#http;
+    if (this.#state !== "open" || !this.#node.isTerminating || (await http.isUsable())) return true;
+    if (this.#state === "open" && this.#http === http) this.#state = "leaving";
+    return false;
+  }
+
   /** Whether to tolerate a failure, now, of an operation that began at `invokedAt`. */
   excuses(invokedAt: number): boolean {
     if (this.#state === "failing" || this.#state === "dead") return true;
@@ -162,6 +170,7 @@ export class Load {
         await pause(errorPauseMs);
         continue;
       }
+      if (!(await endpoint.checkHealth())) continue;
       const dice = Math.random();
       const kind = dice < 0.45 ? "set" : dice < 0.9 ? "get" : "delete";
       const isDone = await this.#operate(name, kind, key, endpoint);

@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { eventually } from "../support/node-process.ts";
 import { backends } from "../support/test-store.ts";
-import { pause, type Stage, shareStage } from "./stage.ts";
+import { lightLoad, onStage as onOwnStage, pause, type Stage, shareStage } from "./stage.ts";
 
 /**
  * Longer than the default lease (3 s) and deadline (5 s), so an operation that waits for the paused node
@@ -76,10 +76,20 @@ describe.each(backends)("with $name", ({ name, start }) => {
       for (const endpoint of stage.endpoints) {
         // The test doesn't notify the clients. They must detect the shutdown from the node's responses.
         await endpoint.node.terminate();
-        expect(endpoint.state).toBe("leaving");
+        await expect.poll(() => endpoint.state).toBe("leaving");
         endpoint.reopen(await stage.spawn(endpoint.id).serving());
       }
       return stage.nodes;
     });
+  });
+});
+
+test("a graceful stop while the clients' event loop is blocked", async () => {
+  const options = { title: "a graceful stop with blocked clients", gapMsMax: failoverGapMsMax, ...lightLoad };
+  await onOwnStage(options, async (stage) => {
+    const block = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 500);
+    const blocking = setInterval(() => setImmediate(block), 1);
+    await stage.nodes[0]!.terminate().finally(() => clearInterval(blocking));
+    return stage.nodes.slice(1);
   });
 });

@@ -1,6 +1,7 @@
 /** A JSON-over-HTTP client with its own keep-alive connections, like an application's. */
 import { Agent, request } from "node:http";
 import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
+import { defaultHttpLimits } from "../../src/http/connection/limits.ts";
 
 export interface JsonAnswer {
   readonly status: number;
@@ -16,6 +17,9 @@ export class HttpClient {
   readonly #agent: Agent;
 
   readonly #request: typeof request;
+  /** When the latest request began whose response kept its connection alive. The server was not closing yet. */
+  #keptAliveAtMs = Number.NEGATIVE_INFINITY;
+  #healthCheck: Promise<JsonAnswer | undefined> | undefined;
 
   /** With a `ca` bundle, the client uses HTTPS. */
   constructor(port: number, socketsMax = 16, host = "127.0.0.1", ca?: Buffer) {
@@ -34,6 +38,7 @@ export class HttpClient {
     headers: Readonly<Record<string, string>> = {},
   ): Promise<JsonAnswer> {
     const bytes = body === undefined ? undefined : Buffer.from(JSON.stringify(body));
+    const startMs = performance.now();
     return new Promise((resolve, reject) => {
       const req = this.#request(
         {
@@ -45,6 +50,8 @@ export class HttpClient {
           headers: { ...headers, ...(bytes && { "content-length": bytes.length }) },
         },
         (res) => {
+          const closes = res.headers.connection === "close";
+          if (!closes) this.#keptAliveAtMs = Math.max(this.#keptAliveAtMs, startMs);
           const chunks: Buffer[] = [];
           res.on("data", (chunk: Buffer) => chunks.push(chunk));
           res.on("error", reject);
@@ -54,7 +61,7 @@ export class HttpClient {
               resolve({
                 status: res.statusCode ?? 0,
                 body: text === "" ? undefined : (JSON.parse(text) as unknown),
-                closes: res.headers.connection === "close",
+                closes,
               });
             } catch (error) {
               reject(error);
@@ -65,6 +72,24 @@ export class HttpClient {
       req.on("error", reject);
       req.end(bytes);
     });
+  }
+
+  /**
+   * Whether a node that is shutting down still has to answer a request that is sent now. It closes idle connections after
+   * a grace period, all of which a client on a busy machine can miss. Without a recent response, this sends a health
+   * check, as a load balancer does.
+   */
+  async isUsable(): Promise<boolean> {
+    while (performance.now() - this.#keptAliveAtMs > defaultHttpLimits.closeGraceMs / 2) {
+      this.#healthCheck ??= this.request("GET", "/health")
+        .catch(() => undefined)
+        .finally(() => {
+          this.#healthCheck = undefined;
+        });
+      const answer = await this.#healthCheck;
+      if (answer === undefined || answer.closes) return false;
+    }
+    return true;
   }
 
   get(key: string): Promise<JsonAnswer> {

@@ -88,6 +88,7 @@ export class LoadClient {
       const key = `${this.name}:${(i * 7) % (keysMax * lanes)}`;
       const startMs = performance.now();
       try {
+        await this.#checkHealth();
         await this.#operate(key, i);
       } catch (error) {
         this.#error(key, String(error));
@@ -118,11 +119,19 @@ export class LoadClient {
    */
   async #sent(http: HttpClient, sent: Promise<JsonAnswer>): Promise<JsonAnswer> {
     const answer = await sent;
-    if (answer.closes && http === this.#http) {
-      this.movedAway++;
-      void this.moveTo(this.#pickNode());
-    }
+    if (answer.closes) this.#moveAwayFrom(http);
     return answer;
+  }
+
+  async #checkHealth(): Promise<void> {
+    const http = this.#http;
+    if (this.#node.isTerminating && !(await http.isUsable())) this.#moveAwayFrom(http);
+  }
+
+  #moveAwayFrom(http: HttpClient): void {
+    if (http !== this.#http) return;
+    this.movedAway++;
+    void this.moveTo(this.#pickNode());
   }
 
   async #set(http: HttpClient, key: string, i: number): Promise<void> {

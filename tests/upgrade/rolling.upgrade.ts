@@ -58,7 +58,7 @@ test.each(releasesOfTier(releases))(
 async function replace(stage: Stage, endpoint: Endpoint, script?: string): Promise<void> {
   if (endpoint.node.script.includes(releases[0].commit)) await takeOutOfRotation(endpoint);
   await endpoint.node.terminate();
-  expect(endpoint.state).toBe("leaving");
+  await expect.poll(() => endpoint.state).toBe("leaving");
   await begin(stage, endpoint, script);
 }
 
