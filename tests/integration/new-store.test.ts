@@ -95,7 +95,10 @@ describe.concurrent("a new NATS server", () => {
     expect((await moved.logged("restore-waits", 30_000)).msg).toContain("node-1 still answers at");
     await settled(nodes, 60_000);
     const values = await changeAll(nodes[0]!);
-    expect((await moved.status()).warnings.join()).toContain("node-1 still answers at");
+    // The warning reflects the latest probe, which a busy node may answer too late.
+    await expect
+      .poll(async () => (await moved.status()).warnings.join())
+      .toContain("node-1 still answers at");
     expect((await moved.http.get("key:1")).body).not.toMatchObject({ value: "key:1" });
     await nodes[0]!.terminate();
     const back = await spawn("node-1", undefined, url).serving(60_000);
