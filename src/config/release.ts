@@ -73,6 +73,9 @@ export interface About {
 /** From this feature level, a crash is proven only after `About.lingersMs`, and a reader can release its lease. */
 export const threadLevel = 5;
 
+/** A node of this feature level serves only the peers that it knows from its own coordination store. */
+export const knownPeersLevel = 5;
+
 export const thisRelease: About = { release: "0.5.0", protocols: [2, 4], level: 5 };
 
 /** Assumed for releases before 0.2.0, which advertise no metadata. */

@@ -9,6 +9,7 @@ import type {
   LinkEvent,
   NoticeHandler,
   NoticeSource,
+  PeerAccess,
   PeerAddress,
   PeerIdentity,
   RequestHandler,
@@ -22,6 +23,7 @@ export interface LinkContext extends LinkSecrets {
   readonly transport: Transport;
   readonly log: Log;
   readonly protections: Protections;
+  readonly access: PeerAccess;
   readonly self: PeerIdentity;
   /** The protocol versions that this node supports. */
   readonly protocols: Protocols;

@@ -2,6 +2,7 @@
  * An inbound connection. It authenticates the peer, then receives requests and sends replies. It can also be
  * the {@link Carrier} of this node's own calls.
  */
+
 import type { KeyObject } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
@@ -28,6 +29,7 @@ import {
 import { Intake } from "./intake.ts";
 import type { PeerIdentity } from "./messages.ts";
 import { PendingCalls } from "./pending.ts";
+import { RequestGate } from "./request-gate.ts";
 import { Requests, type RequestsOwner } from "./requests.ts";
 import type { ByteStream, CloseReason, StreamHandlers } from "./transport.ts";
 
@@ -65,6 +67,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
   #challenge: Challenge | undefined;
   /** Set once the peer has authenticated. */
   #requests: Requests | undefined;
+  #gate: RequestGate | undefined;
   #user: CarrierUser | undefined;
   #over = false;
   #bytesIn = 0;
@@ -104,9 +107,9 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     return this.#requests?.inFlight ?? 0;
   }
 
-  /** See {@link FrameDecoder.heldBytes}. */
+  /** Memory held for partially received messages, and for requests that wait at the gate. */
   get receivingBytes(): number {
-    return this.#decoder.heldBytes;
+    return this.#decoder.heldBytes + (this.#gate?.heldBytes ?? 0);
   }
 
   get bytesIn(): number {
@@ -120,9 +123,9 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
   }
 
   frame(type: FrameType, kind: number, callId: number, payload: Buffer): void {
-    if (this.#requests !== undefined) {
-      if (type === FrameType.request) this.#requests.request(kind, callId, payload);
-      else if (type === FrameType.notice) this.#requests.notice(kind, payload);
+    if (this.#gate !== undefined) {
+      if (type === FrameType.request) this.#gate.request(kind, callId, payload);
+      else if (type === FrameType.notice) this.#gate.notice(kind, payload);
       else if (isAnswer(type)) deliverAnswer(this.#context, this.calls, type, callId, payload);
       else throw unexpectedFrame(type);
     } else if (this.#challenge === undefined && type === FrameType.hello) this.#hello(payload);
@@ -205,6 +208,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     }
     this.#requests = new Requests(this.#context, from, this);
     this.#requests.start();
+    this.#gate = new RequestGate(this.#context, this.#requests, () => this.destroy());
     this.#timeout.cancel();
     this.writer.sizeBytesMax = frameSizeBytesMaxOf(version);
     this.#decoder.sizeBytesMax = this.writer.sizeBytesMax;
@@ -217,6 +221,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     this.#timeout.cancel();
     this.#decoder.stop();
     this.#requests?.stop();
+    this.#gate?.stop();
     this.writer.close();
     const user = this.#user;
     this.#user = undefined;

@@ -14,6 +14,15 @@ export interface PeerAddress extends PeerIdentity {
   readonly about?: About;
 }
 
+/** Decides which of the peers that connect to this node may send it requests. */
+export interface PeerAccess {
+  /** The request kinds that any authenticated peer may send. */
+  readonly publicKinds: readonly number[];
+  knows(peer: PeerIdentity): boolean;
+  /** Looks for a peer that isn't known yet. Takes a bounded time, and never rejects. */
+  lookUp(peer: PeerIdentity): Promise<boolean>;
+}
+
 /** A request that came in over an authenticated link. */
 export interface IncomingRequest {
   readonly from: PeerIdentity;

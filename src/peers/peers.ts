@@ -22,6 +22,7 @@ import type {
   LinkEvent,
   NoticeHandler,
   NoticeSource,
+  PeerAccess,
   PeerAddress,
   PeerIdentity,
   RequestHandler,
@@ -94,7 +95,7 @@ export interface PeersStats {
 
 export class Peers implements IncomingOwner {
   readonly silence: SilenceWatch;
-  readonly #context: LinkContext & { self: PeerIdentity };
+  readonly #context: LinkContext & { self: PeerIdentity; access: PeerAccess };
   /** The cluster secret. */
   #secret: KeyObject;
   readonly #handlers = new Array<RequestHandler<DirectRequest> | undefined>(256).fill(undefined);
@@ -128,6 +129,7 @@ export class Peers implements IncomingOwner {
         return secrets();
       },
       protections: new Protections(options.transport.protection),
+      access: { publicKinds: [], knows: () => true, lookUp: async () => true },
       runtime: options.runtime,
       transport: options.transport,
       log: options.log,
@@ -339,6 +341,11 @@ export class Peers implements IncomingOwner {
   /** Sets the source of the peer metadata that determines how links are protected. */
   setDirectory(directory: Directory): void {
     this.#context.protections.directory = directory;
+  }
+
+  /** Restricts the peers whose requests are served. By default, the cluster secret suffices. */
+  setAccess(access: PeerAccess): void {
+    this.#context.access = access;
   }
 
   /** Returns one HMAC of the text for each valid cluster secret, the current secret first. */

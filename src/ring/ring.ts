@@ -15,8 +15,8 @@ import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordi
 import { Departure } from "./departure.ts";
 import { FailedDisk } from "./failed-disk.ts";
 import type { Relay } from "./health/relay.ts";
+import { nextIncarnation } from "./membership/incarnation.ts";
 import { kindMismatchOf, requireSameKind } from "./membership/node-kind.ts";
-import { newIncarnation } from "./membership/registration.ts";
 import { Mesh } from "./mesh/mesh.ts";
 import { Ownership, type PartitionsHook } from "./ownership/ownership.ts";
 import { MapStore } from "./partition-map/map-store.ts";
@@ -214,7 +214,7 @@ export class Ring extends RingEmitter {
     const { self } = this.#services.membership;
     requireCompatible(this.map, self, this.config.role);
     await startup.within("the members", requireSameKind(this, self));
-    await startup.within(`the id ${this.nodeId} to be free`, this.#services.membership.start());
+    await this.#services.register(startup);
     await startup.within("the coordinator record", this.#coordinator.start());
     const admission = (isDecided: () => boolean): Promise<void> =>
       startup.within(
@@ -548,7 +548,7 @@ export class Ring extends RingEmitter {
       { event: "fenced" },
       "this node was declared dead: it has stopped serving its partitions and is rejoining",
     );
-    const identity = { id: this.nodeId, incarnation: newIncarnation(this.#runtime) };
+    const identity = { id: this.nodeId, incarnation: nextIncarnation(this.incarnation) };
     this.#ownership.loseAll({ ...this.#services.membership.self, ...identity });
     this.notify("fenced");
     this.peers.setSelf(identity);

@@ -1,3 +1,4 @@
+import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
 import type { Bucket, Coordination } from "../coordination/coordination.ts";
@@ -15,6 +16,7 @@ import { Relay } from "./health/relay.ts";
 import { StoreHealth } from "./health/store-health.ts";
 import { TakeoverDelay } from "./health/takeover-delay.ts";
 import type { Clocks } from "./membership/clocks.ts";
+import { KnownPeers } from "./membership/known-peers.ts";
 import { memberOfRecord } from "./membership/member-record.ts";
 import { Membership } from "./membership/membership.ts";
 import { ReplicaCapacityCheck } from "./membership/replica-capacity.ts";
@@ -36,6 +38,8 @@ import { isCertified } from "./partition-map/upgrade.ts";
 import { ClientRecovery } from "./recovery/client-recovery.ts";
 import { MapExchange } from "./recovery/map-exchange.ts";
 import { MapRestorer } from "./recovery/map-restorer.ts";
+import { StoreCopyCheck } from "./recovery/store-copy.ts";
+import type { Startup } from "./startup.ts";
 
 /** How long another node with this node's id has to answer a probe. */
 const probeTimeoutMs = 1_000;
@@ -47,7 +51,15 @@ export interface RingServicesOptions {
   readonly settings: Settings;
   readonly coordination: Pick<
     Coordination,
-    "name" | "status" | "watchFailure" | "warnings" | "answerAs" | "seek" | "endpoint" | "mayLackPresence"
+    | "name"
+    | "location"
+    | "status"
+    | "watchFailure"
+    | "warnings"
+    | "answerAs"
+    | "seek"
+    | "endpoint"
+    | "mayLackPresence"
   >;
   readonly runtime: Runtime;
   readonly log: Log;
@@ -100,6 +112,7 @@ export class RingServices {
   readonly isolation: Isolation;
   readonly #restorer: MapRestorer | ClientRecovery;
   readonly #exchange: MapExchange;
+  readonly #storeCopy: StoreCopyCheck;
   readonly crashDetector: CrashDetector;
   readonly takeoverDelay: TakeoverDelay;
   /**
@@ -164,6 +177,9 @@ export class RingServices {
       fenced: () => this.fencing.fence(),
       beat: options.beat,
     });
+    const knownPeers = new KnownPeers({ ...options, membership: this.membership });
+    peers.setAccess(knownPeers);
+    this.#storeCopy = new StoreCopyCheck({ ...options, membership: this.membership });
     peers.setDirectory({
       find: (id) => this.membership.view.get(id)?.record ?? memberOf(mapStore.map, id),
       isCertified: () => isCertified(mapStore.map, self.id),
@@ -223,6 +239,8 @@ export class RingServices {
           membership: this.membership,
           isCutOff: () => options.coordination.status === "disconnected",
           isDead: (peer) => this.crashDetector.isDead(peer),
+          isKnown: (peer) => knownPeers.knows(peer),
+          mayRestore: () => this.#storeCopy.hasPassed,
         });
     this.#exchange = new MapExchange({
       log,
@@ -272,6 +290,19 @@ export class RingServices {
     return newerMap === undefined || this.#joinedAs !== "" ? "" : describeNewerMap(newerMap, config.platform);
   }
 
+  /** Writes this node's record. Throws NODE_ID_IN_USE, COORDINATION_REFUSED and the errors of `startup`. */
+  async register(startup: Startup): Promise<void> {
+    try {
+      await startup.within(`the id ${this.membership.self.id} to be free`, this.membership.start());
+    } catch (error) {
+      // On a copy of the store, the node that has this id belongs to the original.
+      if (error instanceof RingcacheError && error.code === "NODE_ID_IN_USE")
+        await startup.within("the members", this.#storeCopy.run(false));
+      throw error;
+    }
+    await startup.within("the members", this.#storeCopy.run(true));
+  }
+
   /** Must be called with every new map. */
   mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const { id, incarnation } = this.membership.self;
@@ -311,6 +342,7 @@ export class RingServices {
   }
 
   stop(): void {
+    this.#storeCopy.stop();
     this.#restorer.stop();
     this.crashDetector.stop();
     this.fencing.stop();
@@ -326,7 +358,7 @@ export class RingServices {
   #checkHealth(ranMs: number): boolean {
     const { peersChanged, regained, beat, coordination } = this.#options;
     const isWhole = this.isolation.check(ranMs) && coordination.status === "connected";
-    this.#exchange.poll();
+    if (this.#storeCopy.hasPassed) this.#exchange.poll();
     if (!this.membership.leaseHolds) regained();
     if (this.#heartbeats.unreachable().length === 0) return isWhole;
     peersChanged();

@@ -4,6 +4,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { mutants } from "../base/mutants.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
+import { clusterFlags } from "../coordination/cluster-flags.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { SavedState } from "./partition-map/disks.ts";
@@ -82,14 +83,9 @@ function correctionOf(saved: SavedState | undefined, clusterName: string): strin
   return ` (if that request was a mistake, run \`ringcache recover --cancel --platform ${clusterName}\`${instead})`;
 }
 
-function shellWord(text: string): string {
-  return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-}
-
 function refusalOf(reason: Conflict, { config, coordination, saved }: StartGateOptions): RingcacheError {
-  const { location, name } = coordination;
-  const storeFlag = name === "NATS" ? `--nats ${location}` : `--coordination ${shellWord(location)}`;
-  const command = `ringcache recover --cluster ${saved?.map?.history?.id} --platform ${config.platform} ${storeFlag}`;
+  const { name } = coordination;
+  const command = `ringcache recover --cluster ${saved?.map?.history?.id} ${clusterFlags(config.platform, coordination)}`;
   const recover =
     coordination.isTemporary === true
       ? "restart the process and start the nodes that have data first, together"

@@ -843,6 +843,12 @@ export const logEvents = {
     fields: { peer, remote: "`host:port`", code: "error code" },
     meaning: "A peer link was closed after invalid data or a timeout. It will be reopened.",
   },
+  "peer-unknown": {
+    level: "warn",
+    fields: { peer: "its id" },
+    meaning:
+      "A node with the cluster secret was refused, because it was not found in this node's coordination store. It probably uses a copy of the store. Logged at most once a minute.",
+  },
   stranger: {
     level: "debug",
     fields: { remote: "`host:port`", code: "error code" },

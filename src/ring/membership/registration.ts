@@ -9,13 +9,6 @@ import type { Log } from "../../telemetry/log.ts";
 import { aboutOf } from "../partition-map/partition-map.ts";
 import { decodeRecord, type MemberRecord } from "./member-record.ts";
 
-const incarnationSizeBytes = 8;
-
-/** Incarnations are random, because a restarted node doesn't remember its previous one. */
-export function newIncarnation(runtime: Runtime): string {
-  return runtime.randomBytes(incarnationSizeBytes).toString("hex");
-}
-
 export interface Registration {
   readonly bucket: Bucket;
   readonly runtime: Runtime;

@@ -37,6 +37,8 @@ const fetchesMax = 12;
 const fetchDelayMs = 50;
 const fetchDelayMsMax = 500;
 
+export const baseKeys: readonly string[] = Array.from({ length: keysMax }, (_, epoch) => keyFor({ epoch }));
+
 export class MapBases {
   readonly #bucket: Bucket;
   readonly #partitions: number;
@@ -190,7 +192,7 @@ export class MapBases {
 }
 
 /** The key under which the map is stored as a base. */
-export function keyFor({ epoch }: MapName): string {
+export function keyFor({ epoch }: Pick<MapName, "epoch">): string {
   return `${quietPrefix}table-${epoch % keysMax}`;
 }
 

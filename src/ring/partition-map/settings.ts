@@ -5,10 +5,10 @@
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import type { Bucket, Change, Watch } from "../../coordination/coordination.ts";
+import type { Bucket, Change, Watch, WriteResult } from "../../coordination/coordination.ts";
 import type { Log } from "../../telemetry/log.ts";
 
-const settingsKey = "settings";
+export const settingsKey = "settings";
 const secretSizeBytes = 32;
 const secretPattern = /^[0-9a-f]{64}$/;
 const formatVersion = 1;
@@ -47,6 +47,18 @@ export async function agreeOnSettings(
   if (found !== undefined) return found;
   const settings = { partitions, secret: runtime.randomBytes(secretSizeBytes) };
   return (await bucket.create(settingsKey, encode(settings))).written ? settings : undefined;
+}
+
+/** Stores a new secret, and keeps the partition count. Throws as {@link agreeOnSettings}. */
+export async function replaceSecret(
+  bucket: Bucket,
+  runtime: Runtime,
+  clusterName: string,
+): Promise<WriteResult> {
+  const entry = await bucket.get(settingsKey);
+  if (entry === undefined) return { written: false };
+  const settings = { ...check(entry.value, clusterName), secret: runtime.randomBytes(secretSizeBytes) };
+  return await bucket.update(settingsKey, encode(settings), entry.revision);
 }
 
 /**

@@ -25,6 +25,7 @@ import { encodeMap } from "../partition-map/map-wire.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { followSettings, restoreSettings, type Settings } from "../partition-map/settings.ts";
 import { PeerKind } from "../rpc/calls.ts";
+import { MapAnswer, showsLease } from "./last-map-wire.ts";
 import { StrayMembers } from "./stray-members.ts";
 
 const askTimeoutMsMax = 1_000;
@@ -50,6 +51,10 @@ export interface MapRestorerOptions {
   isCutOff(): boolean;
   /** The process of this incarnation is known to be dead. */
   isDead(peer: PeerIdentity): boolean;
+  /** Whether this node knows the peer from its own store. */
+  isKnown(peer: PeerIdentity): boolean;
+  /** False while this node may not belong to the cluster whose map it has read. */
+  mayRestore(): boolean;
 }
 
 export class MapRestorer {
@@ -153,11 +158,11 @@ export class MapRestorer {
   }
 
   async #run(): Promise<void> {
-    const { bucket, log, runtime, mapStore } = this.#options;
+    const { runtime, mapStore } = this.#options;
     while (mapStore.isRestoring && !this.#stopped) {
       await mapStore.checkRestored();
       if (!mapStore.isRestoring) return;
-      const isReady = await restoreSettings(bucket, this.#settings, log);
+      const isReady = await this.#restoreSettings();
       await this.#askOthers();
       void this.#strays.check(this.#missing());
       if (isReady && this.#mayWriteBack()) await mapStore.writeBack();
@@ -165,9 +170,14 @@ export class MapRestorer {
     }
   }
 
+  async #restoreSettings(): Promise<boolean> {
+    const { bucket, log, mayRestore } = this.#options;
+    return mayRestore() && (await restoreSettings(bucket, this.#settings, log));
+  }
+
   async #putSettingsBack(): Promise<void> {
-    const { bucket, log, runtime } = this.#options;
-    while (!this.#stopped && !(await restoreSettings(bucket, this.#settings, log))) {
+    const { runtime } = this.#options;
+    while (!this.#stopped && !(await this.#restoreSettings())) {
       await sleep(runtime, retryMs * (1 + runtime.random()));
     }
   }
@@ -233,7 +243,7 @@ export class MapRestorer {
       const timeoutMs = Math.min(leaseMs / 4, askTimeoutMsMax);
       const answer = await peers.requestPromise(member, PeerKind.lastMap, frame, timeoutMs);
       if (answer.length === 0 || question.generation !== this.#generation) return false;
-      if (answer[0] === MapAnswer.unknown && answer[1] === 1) this.#leased.add(member.incarnation);
+      if (showsLease(answer)) this.#leased.add(member.incarnation);
       else this.#leased.delete(member.incarnation);
       if (answer[0] === MapAnswer.newer) mapStore.learn(answer.subarray(1));
       return answer[0] === MapAnswer.newer || answer[0] === MapAnswer.notNewer;
@@ -244,13 +254,15 @@ export class MapRestorer {
   }
 
   #answer(request: IncomingRequest): void {
-    const { isCutOff, membership, mapStore } = this.#options;
+    const { isCutOff, isKnown, membership, mapStore } = this.#options;
     const { generation, epoch } = JSON.parse(request.payload.toString("utf8")) as LastMap;
     // A disconnected node's answer is final too: it receives no maps, and discards late deliveries from the
     // old store.
     const isFinal = (mapStore.isRestoring && mapStore.generation === generation) || isCutOff();
-    if (!isFinal) request.reply(Buffer.of(MapAnswer.unknown, Number(membership.leaseHolds)));
-    else if (mapStore.map.epoch <= epoch) request.reply(Buffer.of(MapAnswer.notNewer));
+    const isNewer = mapStore.map.epoch > epoch;
+    if (!isFinal || (isNewer && !isKnown(request.from)))
+      request.reply(Buffer.of(MapAnswer.unknown, Number(membership.leaseHolds)));
+    else if (!isNewer) request.reply(Buffer.of(MapAnswer.notNewer));
     else request.reply(Buffer.concat([Buffer.of(MapAnswer.newer), encodeMap(mapStore.map)]));
   }
 
@@ -326,6 +338,3 @@ export class MapRestorer {
 function namesOf(members: readonly Member[]): string {
   return members.map(({ id }) => id).join(", ");
 }
-
-/** From 0.4.0, `unknown` is followed by 1 if the member holds its lease. Older releases read only the first byte. */
-const MapAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;

@@ -1,18 +1,10 @@
 /** `ringcache recover --cluster`: makes the next start trust the data folders instead of the coordination store. */
 
 import { RingcacheError } from "../../base/errors.ts";
-import { keptAlive, type Runtime, sleep, systemRuntime } from "../../base/runtime.ts";
-import { defaultNodeConfig } from "../../config/config.ts";
-import {
-  type Bucket,
-  type Coordination,
-  type Entry,
-  quietPrefix,
-  type WriteResult,
-} from "../../coordination/coordination.ts";
+import { type Runtime, systemRuntime } from "../../base/runtime.ts";
+import { type Bucket, type Coordination, type Entry, quietPrefix } from "../../coordination/coordination.ts";
 import { nameInStore } from "../health/crash-detector.ts";
-import { clockDriftMax } from "../membership/clocks.ts";
-import { decodeRecord, isClient, type MemberRecord } from "../membership/member-record.ts";
+import { isClient } from "../membership/member-record.ts";
 import { readClaim } from "../partition-map/claim.ts";
 import { mapKey } from "../partition-map/map-bases.ts";
 import { newerMapKey } from "../partition-map/newer-map.ts";
@@ -22,14 +14,18 @@ import {
   encodeRecoveryRequest,
   recoveryKey,
 } from "../partition-map/recovery-request.ts";
+import {
+  parsed,
+  put,
+  recordsOf,
+  renewedWithinLease,
+  requireWritten,
+  type StoredRecord,
+} from "./stored-cluster.ts";
 
 const seekTimeoutMs = 2_000;
 /** The stored map that the latest request removed. Its base stays in place until another map is published. */
-const removedMapKey = `${quietPrefix}removed-table`;
-
-interface StoredRecord extends Entry {
-  readonly record: MemberRecord;
-}
+export const removedMapKey: string = `${quietPrefix}removed-table`;
 
 /**
  * Throws COORDINATION_REFUSED unless the store shows that the cluster id belongs to this `--platform`. A
@@ -119,10 +115,7 @@ async function requireStopped(
   members: Bucket,
   runtime: Runtime,
 ): Promise<StoredRecord[]> {
-  const records = (await entriesOf(members)).flatMap((entry) => {
-    const record = parsed<MemberRecord>(entry, decodeRecord);
-    return record === undefined || isClient(record) ? [] : [{ ...entry, record }];
-  });
+  const records = (await recordsOf(members)).filter(({ record }) => !isClient(record));
   let running: string[] = [];
   const undecided: StoredRecord[] = [];
   for (const stored of records) {
@@ -145,59 +138,4 @@ function storedMapIn(entry: Entry | undefined): Partial<PartitionMap> | undefine
 
 function isSame(entry: Entry, other: Entry | undefined): boolean {
   return other !== undefined && Buffer.compare(entry.value, other.value) === 0;
-}
-
-async function put(bucket: Bucket, key: string, value: Uint8Array, before: Entry | undefined): Promise<void> {
-  requireWritten(await (before ? bucket.update(key, value, before.revision) : bucket.create(key, value)));
-}
-
-/** Waits out the longest lease. A member that is only paused loses its record, and so is fenced when it resumes. */
-async function renewedWithinLease(
-  members: Bucket,
-  records: readonly StoredRecord[],
-  runtime: Runtime,
-): Promise<string[]> {
-  if (records.length === 0) return [];
-  const leaseMs = records.reduce(
-    (ms, { record }) => Math.max(ms, record.leaseMs ?? defaultNodeConfig.leaseMs),
-    0,
-  );
-  await keptAlive(runtime, sleep(runtime, leaseMs * (1 + clockDriftMax)));
-  const renewed: string[] = [];
-  for (const { key, revision } of records)
-    if ((await members.get(key))?.revision !== revision) renewed.push(key);
-  return renewed;
-}
-
-function requireWritten({ written }: WriteResult): void {
-  if (written) return;
-  throw new RingcacheError(
-    "COORDINATION_REFUSED",
-    "A node changed the cluster's state meanwhile. Stop all nodes and try again.",
-  );
-}
-
-/** Undefined if the entry is absent or malformed, which must not prevent a recovery. */
-function parsed<T>(entry: Entry | undefined, decode: (value: Uint8Array) => T): T | undefined {
-  try {
-    return entry && decode(entry.value);
-  } catch {
-    return undefined;
-  }
-}
-
-function entriesOf(bucket: Bucket): Promise<Entry[]> {
-  const entries = new Map<string, Entry>();
-  return new Promise((resolve, reject) => {
-    const watch = bucket.watch({
-      change: ({ key, value, revision }) =>
-        value ? entries.set(key, { key, value, revision }) : entries.delete(key),
-      lost: () => entries.clear(),
-      current: () => {
-        watch.stop();
-        resolve([...entries.values()]);
-      },
-      ended: reject,
-    });
-  });
 }

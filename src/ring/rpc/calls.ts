@@ -34,6 +34,8 @@ export const PeerKind = {
   readHints: 24,
   meshGreeting: 25,
   meshRequest: 26,
+  /** An empty request. Its reply shows that the receiver knows the sender from its own store. */
+  recognize: 27,
 } as const;
 
 /** Replica syncs and replicated writes must arrive in the order in which they were sent. */

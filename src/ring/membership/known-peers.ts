@@ -1,0 +1,83 @@
+/**
+ * Decides whose requests this node serves: those of the processes that its own coordination store has listed. A node on
+ * a copy of that store has the cluster secret and the members' addresses, but registers only in the copy.
+ */
+import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
+import type { PeerAccess, PeerIdentity } from "../../peers/messages.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import { memberOf } from "../partition-map/partition-map.ts";
+import { PeerKind } from "../rpc/calls.ts";
+import { isSameProcess } from "./incarnation.ts";
+import { decodeRecord } from "./member-record.ts";
+import type { Membership } from "./membership.ts";
+
+/** A read may be stale, so the watch gets this long to deliver the record. */
+const lookUpMs = 1_000;
+const pollMs = 20;
+const warnEveryMs = 60_000;
+
+export interface KnownPeersOptions {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly membership: Pick<Membership, "bucket" | "view">;
+  readonly mapStore: Pick<MapStore, "map">;
+}
+
+export class KnownPeers implements PeerAccess {
+  /** A node sends these before it has registered. They give an unknown peer neither a lease nor a map. */
+  readonly publicKinds: readonly number[] = [PeerKind.peerLease, PeerKind.lastMap];
+  readonly #options: KnownPeersOptions;
+  #warnedAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(options: KnownPeersOptions) {
+    this.#options = options;
+  }
+
+  /** A process stays known after it has left or was fenced, because it still routes its callers' operations. */
+  knows({ id, incarnation }: PeerIdentity): boolean {
+    const { mapStore, membership } = this.#options;
+    const { record, past = [] } = membership.view.get(id) ?? {};
+    return [record?.incarnation, memberOf(mapStore.map, id)?.incarnation, ...past].some(
+      (known) => known !== undefined && isSameProcess(known, incarnation),
+    );
+  }
+
+  async lookUp(peer: PeerIdentity): Promise<boolean> {
+    const { runtime } = this.#options;
+    const untilMs = runtime.monotonicMs() + lookUpMs;
+    let isStored = false;
+    const read = this.#isStored(peer).then((found) => {
+      isStored = found;
+    });
+    await settledWithin(runtime, read, pollMs);
+    while (!isStored && !this.knows(peer)) {
+      if (runtime.monotonicMs() >= untilMs) {
+        this.#warn(peer);
+        return false;
+      }
+      await sleep(runtime, pollMs);
+    }
+    return true;
+  }
+
+  async #isStored({ id, incarnation }: PeerIdentity): Promise<boolean> {
+    try {
+      const entry = await this.#options.membership.bucket.get(id);
+      return entry !== undefined && isSameProcess(decodeRecord(entry.value).incarnation, incarnation);
+    } catch {
+      return false;
+    }
+  }
+
+  #warn({ id }: PeerIdentity): void {
+    const { log, runtime } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    if (nowMs - this.#warnedAtMs < warnEveryMs) return;
+    this.#warnedAtMs = nowMs;
+    log.warn(
+      { event: "peer-unknown", peer: id },
+      `refused the requests of ${id}, which has the cluster secret but was not found in the coordination store: it may be using a copy of the store`,
+    );
+  }
+}

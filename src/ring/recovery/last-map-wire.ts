@@ -1,0 +1,24 @@
+/** The `lastMap` request, which asks a member for a newer partition map and also reveals whether it holds its lease. */
+import type { PeerAddress } from "../../peers/messages.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { LastMap } from "../membership/member-record.ts";
+import { PeerKind } from "../rpc/calls.ts";
+
+/** From 0.4.0, `unknown` is followed by 1 if the member holds its lease. Older releases read only the first byte. */
+export const MapAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;
+
+export function showsLease(answer: Buffer): boolean {
+  return answer[0] === MapAnswer.unknown && answer[1] === 1;
+}
+
+/** Whether the member holds a lease in its own store. Undefined if it doesn't answer. */
+export function askForLease(
+  peers: Pick<Peers, "requestPromise">,
+  member: PeerAddress,
+  timeoutMs: number,
+): Promise<boolean | undefined> {
+  const question: LastMap = { generation: "", epoch: Number.MAX_SAFE_INTEGER };
+  return peers
+    .requestPromise(member, PeerKind.lastMap, Buffer.from(JSON.stringify(question)), timeoutMs)
+    .then(showsLease, () => undefined);
+}

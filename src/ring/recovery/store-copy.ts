@@ -1,0 +1,135 @@
+/**
+ * Detects at startup that the coordination store is a copy of a running cluster's, however it was made. A member holds
+ * its lease only by renewing its record. If it still holds one after its record here has been unchanged for a whole
+ * lease, it renews that record in another store.
+ */
+import { RingcacheError } from "../../base/errors.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { NodeConfig } from "../../config/config.ts";
+import { knownPeersLevel } from "../../config/release.ts";
+import { clusterFlags } from "../../coordination/cluster-flags.ts";
+import type { Coordination } from "../../coordination/coordination.ts";
+import { formatAddress } from "../../net/addresses.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { nameInStore } from "../health/crash-detector.ts";
+import { clockDriftMax } from "../membership/clocks.ts";
+import type { Membership } from "../membership/membership.ts";
+import { watchRenewals } from "../membership/renewals.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import { aboutOf, type Member } from "../partition-map/partition-map.ts";
+import { PeerKind } from "../rpc/calls.ts";
+import { askForLease } from "./last-map-wire.ts";
+
+const pollMs = 100;
+/** A member resets the link of an unknown peer, so one unanswered round doesn't mean that it has stopped. */
+const unansweredMax = 3;
+const noPayload = Buffer.alloc(0);
+
+export interface StoreCopyCheckOptions {
+  readonly config: Pick<NodeConfig, "platform" | "leaseMs">;
+  readonly coordination: Pick<Coordination, "name" | "location" | "endpoint" | "seek">;
+  readonly runtime: Runtime;
+  readonly peers: Pick<Peers, "handle" | "requestPromise">;
+  readonly membership: Pick<Membership, "bucket" | "view" | "longestLeaseMs">;
+  readonly mapStore: Pick<MapStore, "map" | "isFromDisk">;
+}
+
+export class StoreCopyCheck {
+  readonly #options: StoreCopyCheckOptions;
+  #hasPassed = false;
+  #isStopped = false;
+
+  constructor(options: StoreCopyCheckOptions) {
+    this.#options = options;
+    // Only the requests of known peers get this far.
+    options.peers.handle(PeerKind.recognize, (request) => request.reply(noPayload));
+  }
+
+  /** A map from this node's disk needs no check, because `StrayMembers` finds the members that run elsewhere. */
+  get hasPassed(): boolean {
+    return this.#hasPassed || this.#options.mapStore.isFromDisk;
+  }
+
+  /**
+   * Resolves when a member is known to use this store, or none is running within reach. Throws COORDINATION_REFUSED for a
+   * copy. `isRegistered`: the store has this node's record, so that the members can recognize it.
+   */
+  async run(isRegistered: boolean): Promise<void> {
+    const members = this.#options.mapStore.map.members.filter(({ dead }) => dead !== "gone");
+    if (!this.hasPassed && members.length > 0) {
+      const confirmed = new Promise<undefined>((resolve) => {
+        for (const member of members)
+          void this.#sharesStore(member, isRegistered).then((isShared) => isShared && resolve(undefined));
+      });
+      const stray = await Promise.race([confirmed, this.#findStray(members)]);
+      if (stray !== undefined) throw this.#refusal(stray);
+    }
+    this.#hasPassed = true;
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+  }
+
+  /** Spares an ordinary start the wait for a renewal. False proves nothing. */
+  async #sharesStore(member: Member, isRegistered: boolean): Promise<boolean> {
+    const { config, coordination, peers } = this.#options;
+    if (isRegistered && aboutOf(member).level >= knownPeersLevel) {
+      return await peers.requestPromise(member, PeerKind.recognize, noPayload, config.leaseMs).then(
+        () => true,
+        () => false,
+      );
+    }
+    // A folder's presence covers the whole machine, including the nodes of other folders.
+    if (coordination.endpoint.isLocal === true) return false;
+    return (await coordination.seek(nameInStore(config.platform, member), config.leaseMs)) === "present";
+  }
+
+  /** Returns a member that renews its record in another store. */
+  async #findStray(members: readonly Member[]): Promise<Member | undefined> {
+    const { membership, runtime } = this.#options;
+    const hasRenewed = watchRenewals(membership.view, members);
+    const expiresAtMs = runtime.monotonicMs() + membership.longestLeaseMs * (1 + clockDriftMax);
+    for (let roundsLeft = 1; !this.#hasPassed && !this.#isStopped && !hasRenewed(); ) {
+      const hasExpired = runtime.monotonicMs() >= expiresAtMs;
+      const leased = await this.#findLeased(members);
+      roundsLeft = leased === undefined ? roundsLeft - 1 : unansweredMax;
+      if (roundsLeft === 0) break;
+      if (leased !== undefined && hasExpired && (await this.#reread(leased)) && !hasRenewed()) return leased;
+      await sleep(runtime, pollMs);
+    }
+    return undefined;
+  }
+
+  /** The first member to answer that it holds its lease. */
+  #findLeased(members: readonly Member[]): Promise<Member | undefined> {
+    const { config, peers } = this.#options;
+    return new Promise((resolve) => {
+      const ask = async (member: Member): Promise<void> => {
+        if (await askForLease(peers, member, config.leaseMs)) resolve(member);
+      };
+      void Promise.all(members.map(ask)).then(() => resolve(undefined));
+    });
+  }
+
+  /** Reads the record directly, because the watch may lag. Returns false if the store doesn't answer. */
+  async #reread({ id }: Member): Promise<boolean> {
+    const { bucket, view } = this.#options.membership;
+    try {
+      const entry = await bucket.get(id);
+      if (entry !== undefined) view.observe(entry);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  #refusal(stray: Member): RingcacheError {
+    const { config, coordination } = this.#options;
+    return new RingcacheError(
+      "COORDINATION_REFUSED",
+      `The coordination store at ${coordination.location} looks like a copy of a running cluster's: it lists ${stray.id} at ${formatAddress(stray)}, which is running on another store. ` +
+        `To give the copy a cluster and a secret of its own, run \`ringcache detach ${clusterFlags(config.platform, coordination)}\`.`,
+    );
+  }
+}
