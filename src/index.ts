@@ -11,7 +11,7 @@
 export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "./base/errors.ts";
 export { CacheNode } from "./cache/node.ts";
 export type { StatsReport, StatusReport } from "./cache/reports/report.ts";
-export type { EvictionPolicy } from "./config/config.ts";
+export type { EvictionPolicy, MembersLostPolicy } from "./config/config.ts";
 export { Cache, type Inferred } from "./library/cache.ts";
 export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
 export { type CreateCacheOptions, createCache } from "./library/create-cache.ts";

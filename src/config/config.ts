@@ -73,6 +73,8 @@ export interface NodeConfig {
    * on disk.
    */
   readonly recoveryWaitMs: number;
+  /** Default: `restart`. A ring without a cache always waits. */
+  readonly membersLost?: MembersLostPolicy;
   /**
    * How long a new member waits for its share of the partitions and for missing replicas before it reports
    * ready anyway.
@@ -90,6 +92,13 @@ export const defaultSlowLogThresholdMs = 10;
  */
 export const roles = ["member", "client"] as const;
 export type Role = (typeof roles)[number];
+
+export const membersLostPolicies = ["restart", "wait"] as const;
+/**
+ * What happens when all members that hold a cache's partitions vanish, and none has a data folder. `restart`: the
+ * partitions restart empty after two minutes. `wait`: they wait for `ringcache recover --accept-loss`.
+ */
+export type MembersLostPolicy = (typeof membersLostPolicies)[number];
 
 export const evictionPolicies = ["s3-fifo", "lru", "none"] as const;
 /**

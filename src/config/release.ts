@@ -68,6 +68,8 @@ export interface About {
   readonly memory?: number;
   /** Partitions that it has recently refused for lack of memory; absent if none. Earlier releases ignore it. */
   readonly refused?: readonly number[];
+  /** Present if the member has `--members-lost wait`. Releases before {@link lostMembersLevel} always wait. */
+  readonly membersLost?: "wait";
 }
 
 /** From this feature level, a crash is proven only after `About.lingersMs`, and a reader can release its lease. */
@@ -75,6 +77,10 @@ export const threadLevel = 5;
 
 /** A node of this feature level serves only the peers that it knows from its own coordination store. */
 export const knownPeersLevel = 5;
+/** A member of this feature level obeys `ringcache remove`. */
+export const removalLevel = 5;
+/** Members of this feature level may be given up when all of them have vanished. */
+export const lostMembersLevel = 5;
 
 export const thisRelease: About = { release: "0.5.0", protocols: [2, 4], level: 5 };
 

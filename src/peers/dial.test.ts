@@ -21,7 +21,7 @@ test("a lingering connection reports a clean close that a busy machine sends lat
       protocols: [2, 3] as const,
       secrets: [createSecretKey(Buffer.alloc(32))],
       access: { publicKinds: [], knows: () => true, lookUp: async () => true },
-    protections: new Protections(undefined),
+      protections: new Protections(undefined),
       handlers: [],
       noticeSources: [],
       noticeHandlers: new Map(),

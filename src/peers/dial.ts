@@ -64,7 +64,8 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   version = 0;
   /** A process accepted the connection, and closed it during the handshake. */
   wasRejected = false;
-  #isConnected = false;
+  /** The other machine has accepted the connection. */
+  isConnected = false;
   #open = false;
   #over = false;
   #closed: (() => void) | undefined;
@@ -118,12 +119,12 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   }
 
   accepted(): void {
-    this.#isConnected = true;
+    this.isConnected = true;
   }
 
   open(): void {
     if (this.#over) return;
-    this.#isConnected = true;
+    this.isConnected = true;
     this.writer.write(FrameType.hello, 0, 0, this.#hello);
     this.writer.flush();
   }
@@ -147,7 +148,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   close(reason: CloseReason): void {
     if (reason.error === undefined) this.#lingering?.();
     this.#lingering = undefined;
-    this.wasRejected = !this.#open && this.#isConnected;
+    this.wasRejected = !this.#open && this.isConnected;
     this.#finish(reason.refused && !this.#open ? "refused" : "lost", reason.error);
     this.#closed?.();
     this.#closed = undefined;

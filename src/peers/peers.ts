@@ -46,6 +46,12 @@ const closeTimeoutMs = 1_000;
 
 export type ProbeResult = "alive" | "refused" | "replaced" | "silent";
 
+/**
+ * `rejected`: the connection was closed during the handshake, such as by a node with a different secret. `unresponsive`:
+ * it was accepted but never answered, as by a paused process.
+ */
+export type IdentifyResult = ProbeResult | "rejected" | "unresponsive";
+
 export interface PeersOptions {
   readonly runtime: Runtime;
   readonly transport: Transport;
@@ -300,17 +306,14 @@ export class Peers implements IncomingOwner {
   /** Opens a new connection to check whether exactly this incarnation of `peer` answers at its address. */
   async probe(peer: PeerAddress, timeoutMs: number): Promise<ProbeResult> {
     const found = await this.identify(peer, timeoutMs);
-    return found === "rejected" ? "silent" : found;
+    return found === "rejected" || found === "unresponsive" ? "silent" : found;
   }
 
-  /**
-   * Like {@link probe}, but distinguishes silence from a rejected handshake, such as by a node with a
-   * different secret.
-   */
-  identify(peer: PeerAddress, timeoutMs: number): Promise<ProbeResult | "rejected"> {
+  /** Like {@link probe}, but distinguishes the kinds of silence. */
+  identify(peer: PeerAddress, timeoutMs: number): Promise<IdentifyResult> {
     if (this.#closing !== undefined || hasNoAddress(peer)) return Promise.resolve("silent");
     return new Promise((resolve) => {
-      const done = (result: ProbeResult | "rejected"): void => {
+      const done = (result: IdentifyResult): void => {
         this.#probes.delete(giveUp);
         resolve(result);
       };
@@ -320,7 +323,7 @@ export class Peers implements IncomingOwner {
           done("alive");
         },
         answer() {},
-        ended: (end) => done(end !== "lost" ? end : dial.wasRejected ? "rejected" : "silent"),
+        ended: (end) => done(end !== "lost" ? end : silenceOf(dial)),
       });
       const giveUp = (): void => {
         dial.destroy();
@@ -487,6 +490,11 @@ export class Peers implements IncomingOwner {
       }
     }
   }
+}
+
+function silenceOf({ wasRejected, isConnected }: Dial): IdentifyResult {
+  if (wasRejected) return "rejected";
+  return isConnected ? "unresponsive" : "silent";
 }
 
 function keyOf({ id, incarnation, host, port }: PeerAddress): string {

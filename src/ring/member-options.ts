@@ -79,13 +79,17 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
 }
 
 /** Settings that apply only to a node that stores entries. */
-export type StorageConfig = Pick<NodeConfig, "maxMemoryBytes" | "maxBuffersBytes" | "eviction" | "noEvict">;
+export type StorageConfig = Pick<
+  NodeConfig,
+  "maxMemoryBytes" | "maxBuffersBytes" | "eviction" | "noEvict" | "membersLost"
+>;
 
 const ofStorage: readonly string[] = [
   "maxMemoryBytes",
   "maxBuffersBytes",
   "eviction",
   "noEvict",
+  "membersLost",
 ] satisfies (keyof StorageConfig)[];
 const configNames = (Object.keys(defaultNodeConfig) as (keyof NodeConfig)[]).filter(
   (name) => !ofStorage.includes(name),

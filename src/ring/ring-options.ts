@@ -6,6 +6,7 @@ import type { About } from "../config/release.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Transport } from "../peers/transport.ts";
 import type { Log } from "../telemetry/log.ts";
+import type { JoinHistory } from "./coordinator/candidacy.ts";
 import type { PartitionsHook } from "./ownership/ownership.ts";
 import type { PartitionHost } from "./ownership/partition-host.ts";
 import type { RingDisk } from "./partition-map/disks.ts";
@@ -26,6 +27,8 @@ export interface RingOptions<R = never> {
   readonly onRelease?: PartitionsHook;
   /** The startup that the join is a step of. If absent, the join gets all of `startTimeoutMs`. */
   readonly startup?: Startup;
+  /** Shared by the attempts of a node that retries its start. */
+  readonly joinHistory?: JoinHistory | undefined;
   /** Runs at the very end of `close` and `stop`. */
   readonly closed?: () => Promise<void>;
   /** Overrides the release metadata that this node advertises. For tests of mixed-release clusters. */

@@ -55,6 +55,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
     kind: options.host === undefined ? "ring" : "cache",
     ...(disk !== undefined && { disk }),
     ...(config.machine && { machine: config.machine }),
+    ...(config.membersLost === "wait" && { membersLost: "wait" }),
     ...(links !== undefined && { links }),
   };
   const identity = { id: config.node, incarnation: newIncarnation(runtime) };

@@ -92,7 +92,7 @@ export class Ring extends RingEmitter {
       await ring.#start(options, startup);
       return ring;
     } catch (error) {
-      const refusal = ring.#services.refusals.own;
+      const refusal = ring.#services.refusals.own || ring.#services.succession.candidacy.problem;
       await ring.#abandon();
       if (refusal === "" || startup.isAborted) throw error;
       throw new RingcacheError("JOIN_REFUSED", refusal, { cause: error });
@@ -125,12 +125,18 @@ export class Ring extends RingEmitter {
       this.notify("lease");
       this.#ownership.check();
     };
-    const offer = new ReplicaOffer(options.disk, () => host?.retained?.());
+    // The partitions of a node that has yielded are empty, and nothing should wait for them.
+    const offer = new ReplicaOffer(options.disk, () =>
+      this.#services.succession.candidacy.hasYielded ? undefined : host?.retained?.(),
+    );
     this.#services = new RingServices({
       ...options,
       ...parts,
       mapStore,
       coordinator: () => this.coordinator,
+      coordinates: () => this.#coordinator.isCoordinator,
+      isEmpty: () => host?.isEmpty?.() === true,
+      drain: () => this.#departure.drain(),
       grantors: (partition) => this.#ownership.grantors(partition),
       membersChanged: () => this.#coordinator.membersChanged(),
       clientsChanged: () => {
@@ -160,6 +166,7 @@ export class Ring extends RingEmitter {
       admission,
       ...config,
       stored: store.writer("coordinator"),
+      isOutsider: () => this.#services.isOutsider,
       mayBePaused: (member) => host !== undefined && !this.#services.crashDetector.isMissing(member),
     });
     this.#failedDisk = new FailedDisk({ mapStore, membership, coordinator: this.#coordinator, regained });
@@ -544,15 +551,18 @@ export class Ring extends RingEmitter {
   }
 
   async #rejoin(): Promise<void> {
-    this.#log.error(
-      { event: "fenced" },
-      "this node was declared dead: it has stopped serving its partitions and is rejoining",
-    );
+    const { succession } = this.#services;
+    if (!succession.isRemoved)
+      this.#log.error(
+        { event: "fenced" },
+        "this node was declared dead: it has stopped serving its partitions and is rejoining",
+      );
     const identity = { id: this.nodeId, incarnation: nextIncarnation(this.incarnation) };
     this.#ownership.loseAll({ ...this.#services.membership.self, ...identity });
     this.notify("fenced");
     this.peers.setSelf(identity);
     this.mesh.restart();
+    void succession.candidacy.watch();
     await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.state === "open");
   }
 

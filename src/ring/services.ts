@@ -1,11 +1,13 @@
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
+import { clusterFlags } from "../coordination/cluster-flags.ts";
 import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import type { PeerIdentity } from "../peers/messages.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Log } from "../telemetry/log.ts";
 import { Admission } from "./coordinator/admission.ts";
+import { Connectivity } from "./coordinator/connectivity.ts";
 import { JoinRefusals } from "./coordinator/join-refusals.ts";
 import { CrashDetector, nameInStore } from "./health/crash-detector.ts";
 import { Fencing } from "./health/fencing.ts";
@@ -40,11 +42,13 @@ import { MapExchange } from "./recovery/map-exchange.ts";
 import { MapRestorer } from "./recovery/map-restorer.ts";
 import { StoreCopyCheck } from "./recovery/store-copy.ts";
 import type { Startup } from "./startup.ts";
+import { Succession, type SuccessionOptions } from "./succession.ts";
 
 /** How long another node with this node's id has to answer a probe. */
 const probeTimeoutMs = 1_000;
 
-export interface RingServicesOptions {
+export interface RingServicesOptions
+  extends Pick<SuccessionOptions, "joinHistory" | "coordinates" | "isEmpty" | "drain"> {
   readonly config: NodeConfig;
   readonly members: Bucket;
   readonly bucket: Bucket;
@@ -98,6 +102,7 @@ export class RingServices {
   readonly refusals: JoinRefusals;
   readonly membership: Membership;
   readonly admission: Admission;
+  readonly succession: Succession;
   readonly store: StoreHealth;
   readonly replicaCapacity: ReplicaCapacityCheck;
   readonly settings: SettingsComparison;
@@ -146,7 +151,8 @@ export class RingServices {
         return refusals.length === 0 ? reach : { ...reach, refusals };
       },
       disk: () => (this.#joinedAs === this.membership.self.incarnation ? undefined : options.offer()),
-      lastMap: () => this.#restorer.lastMap(),
+      // The members would leave the restoration to a node that reports a newer map.
+      lastMap: () => (this.isOutsider ? undefined : this.#restorer.lastMap()),
       isStillMember: async () => {
         // Clients aren't in the map, so a client can't tell whether it was declared dead. It rejoins.
         if (isClient) return false;
@@ -175,7 +181,11 @@ export class RingServices {
       stored: this.store.writer("heartbeat"),
       leaseRegained: options.regained,
       fenced: () => this.fencing.fence(),
-      beat: options.beat,
+      isOutsider: () => this.isOutsider,
+      beat: () => {
+        this.succession.beat();
+        options.beat();
+      },
     });
     const knownPeers = new KnownPeers({ ...options, membership: this.membership });
     peers.setAccess(knownPeers);
@@ -240,7 +250,7 @@ export class RingServices {
           isCutOff: () => options.coordination.status === "disconnected",
           isDead: (peer) => this.crashDetector.isDead(peer),
           isKnown: (peer) => knownPeers.knows(peer),
-          mayRestore: () => this.#storeCopy.hasPassed,
+          mayRestore: () => this.#storeCopy.hasPassed && !this.isOutsider,
         });
     this.#exchange = new MapExchange({
       log,
@@ -250,10 +260,12 @@ export class RingServices {
       intervalMs: pingIntervalMs(heartbeatMs, leaseMs),
       isCutOff: () => options.coordination.status === "disconnected" || !this.membership.leaseHolds,
     });
+    const flags = clusterFlags(config.platform, options.coordination);
+    const connectivity = new Connectivity({ peers, clusterFlags: flags, self: () => this.membership.self });
     this.admission = new Admission({
       runtime,
       log,
-      peers,
+      connectivity,
       self: () => this.membership.self,
       changed: () => {
         this.#renewals.request();
@@ -273,8 +285,22 @@ export class RingServices {
       },
     });
     const { membership, isolation } = this;
+    this.succession = new Succession({
+      ...options,
+      membership,
+      isolation,
+      connectivity,
+      clusterFlags: flags,
+      isDead: (member) => this.crashDetector.isDead(member),
+      giveUp: options.processIsDead,
+    });
     this.refusals = new JoinRefusals({ log, membership, mapStore });
     this.fencing = new Fencing({ ...options, membership, isolation, heartbeats: this.#heartbeats });
+  }
+
+  /** See `coordinator/candidacy.ts`. */
+  get isOutsider(): boolean {
+    return this.succession.candidacy.isOutsider;
   }
 
   get clocks(): Clocks {
@@ -295,11 +321,13 @@ export class RingServices {
     try {
       await startup.within(`the id ${this.membership.self.id} to be free`, this.membership.start());
     } catch (error) {
+      if (!(error instanceof RingcacheError && error.code === "NODE_ID_IN_USE")) throw error;
       // On a copy of the store, the node that has this id belongs to the original.
-      if (error instanceof RingcacheError && error.code === "NODE_ID_IN_USE")
-        await startup.within("the members", this.#storeCopy.run(false));
+      await startup.within("the members", this.#storeCopy.run(false));
+      await startup.within("the members", this.succession.candidacy.assess());
       throw error;
     }
+    void this.succession.candidacy.watch();
     await startup.within("the members", this.#storeCopy.run(true));
   }
 
@@ -307,6 +335,7 @@ export class RingServices {
   mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const { id, incarnation } = this.membership.self;
     if (memberOf(map, id)?.incarnation === incarnation) this.#joinedAs = incarnation;
+    this.succession.mapChanged(map, previous);
     this.membership.view.reach.follow(map);
     // Otherwise calls to a hung member would wait until their deadlines, although its partitions have new
     // owners.
@@ -343,6 +372,7 @@ export class RingServices {
 
   stop(): void {
     this.#storeCopy.stop();
+    this.succession.stop();
     this.#restorer.stop();
     this.crashDetector.stop();
     this.fencing.stop();

@@ -244,6 +244,24 @@ export const logEvents = {
     meaning:
       "A node was not admitted because of a connectivity problem or an incompatible release. The message says what to do. Admission is retried.",
   },
+  outsider: {
+    level: "error",
+    fields: { members: "the members that it can't reach" },
+    meaning:
+      "This node sees running members in the coordination store, but has a two-way connection with none. Until it has one, it neither coordinates nor founds a cluster.",
+  },
+  "founder-yields": {
+    level: "error",
+    fields: { members: "the nodes with the data" },
+    meaning:
+      "This node took over a cluster whose members seemed dead. They have returned with the data and can't reach it, so it leaves.",
+  },
+  removed: {
+    level: "error",
+    fields: {},
+    meaning:
+      "An operator ran `ringcache remove`. This node hands its partitions over and leaves, until it is restarted.",
+  },
   "join-refused": {
     level: "error",
     fields: {},
@@ -416,11 +434,17 @@ export const logEvents = {
     meaning:
       "These partitions exist only on the disks of stopped nodes. Start one such node for each. If a disk is permanently lost, run `ringcache recover --accept-loss NODE`; partitions that only it held restart empty.",
   },
+  "members-lost": {
+    level: "error",
+    fields: { members: "the members that were given up" },
+    meaning:
+      "All members that held partitions have been missing for two minutes, so the partitions restart empty. `--members-lost wait` prevents this.",
+  },
   "partitions-orphaned": {
     level: "error",
     fields: { partitions: "count", silent: "unresponsive members" },
     meaning:
-      "All holders of these partitions are unresponsive, but may still be serving behind a network partition. Operations fail until one returns or is confirmed dead. If they are permanently lost, run `ringcache recover --accept-loss NODE` to restart the partitions empty.",
+      "All holders of these partitions are unresponsive, but may still be serving behind a network partition. Operations fail until one returns, is confirmed dead or is given up (`members-lost`). If they are permanently lost, run `ringcache recover --accept-loss NODE` to restart the partitions empty.",
   },
   "disk-loading": {
     level: "info",

@@ -142,13 +142,13 @@ export class SimBucketState {
   }
 
   /** The returned function puts the present state back. No client may be connected then. */
-  snapshot(): () => void {
+  snapshot(target: SimBucketState = this): () => void {
     const latest = [...this.#history].map(([key, history]) => [key, history.at(-1)!] as const);
     const [revision, generation] = [this.#revision, this.#generation];
     return () => {
-      this.#history.clear();
-      for (const [key, stored] of latest) this.#history.set(key, [stored]);
-      [this.#revision, this.#generation] = [revision, generation];
+      target.#history.clear();
+      for (const [key, stored] of latest) target.#history.set(key, [stored]);
+      [target.#revision, target.#generation] = [revision, generation];
     };
   }
 
@@ -270,6 +270,13 @@ export class SimStore {
     return () => {
       for (const rollBack of rollbacks) rollBack();
     };
+  }
+
+  /** An independent store with the same contents. */
+  copy(): SimStore {
+    const copy = new SimStore(this.sim);
+    for (const [name, bucket] of this.#buckets) bucket.snapshot(copy.open(name, {}))();
+    return copy;
   }
 
   corrupt(bucket: string, key: string): void {

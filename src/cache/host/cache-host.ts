@@ -431,6 +431,10 @@ export class CacheHost implements PartitionHost {
     return this.#retention.retained();
   }
 
+  isEmpty(): boolean {
+    return this.#options.partitions.totals().entries === 0;
+  }
+
   /** Stops accepting data from other owners. Replicas that are already on disk stay there. */
   closeReplicas(): void {
     this.#replicas.close();

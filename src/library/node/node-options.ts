@@ -7,7 +7,9 @@ import {
   type AtticPolicy,
   atticPolicies,
   type EvictionPolicy,
+  type MembersLostPolicy,
   maxMemoryBytesMin,
+  membersLostPolicies,
   type NodeConfig,
   noEvictPatternBytesMax,
   noEvictPatternsMax,
@@ -80,6 +82,11 @@ export interface NodeOptions extends MemberOptions {
   /** Like `--no-evict`, for a member of a cluster whose servers have that flag. Must match on all members. */
   readonly noEvict?: readonly string[];
   /**
+   * When all members vanish and none has `data`: restart the partitions empty after two minutes (the default), or wait
+   * for an operator. One member with `"wait"` decides for all.
+   */
+  readonly membersLost?: MembersLostPolicy;
+  /**
    * Persists entries on disk, so that they survive a restart of this process or the whole cluster. Default: memory
    * only.
    */
@@ -101,6 +108,7 @@ export const nodeOptionNames: readonly string[] = [
   "maxMemory",
   "maxBuffers",
   "noEvict",
+  "membersLost",
   "data",
   "near",
 ];
@@ -111,7 +119,7 @@ const nearBytesMin = 1024 * 1024;
 const embeddedBytesMax = 256 * 1024 * 1024;
 
 export function storageOf(options: NodeOptions): Partial<StorageConfig> {
-  const { maxMemoryBytes, maxBuffers, eviction, noEvict, role } = options;
+  const { maxMemoryBytes, maxBuffers, eviction, noEvict, membersLost, role } = options;
   const maxMemory = options.maxMemory ?? (maxMemoryBytes === 0 ? "50%" : maxMemoryBytes);
   const preset = Math.min(machineMemoryBytes() * embeddedShare, embeddedBytesMax);
   return {
@@ -120,6 +128,9 @@ export function storageOf(options: NodeOptions): Partial<StorageConfig> {
         ? Math.max(Math.floor(preset), maxMemoryBytesMin)
         : sizeOf("maxMemory", maxMemory, maxMemoryBytesMin),
     ...(maxBuffers !== undefined && { maxBuffersBytes: sizeOf("maxBuffers", maxBuffers, buffersBytesMin) }),
+    ...(membersLost !== undefined && {
+      membersLost: requireChoice(membersLost, membersLostPolicies, "membersLost"),
+    }),
     ...(eviction !== undefined && { eviction }),
     ...(noEvict !== undefined && role !== "client" && { noEvict: patternsOf(noEvict) }),
   };

@@ -1,4 +1,5 @@
 /** Starts the library's node on this thread. */
+
 import { resolve } from "node:path";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { CacheNodeOptions } from "../../cache/assembly.ts";
@@ -6,6 +7,7 @@ import { CacheNode } from "../../cache/node.ts";
 import { storedNodeOf } from "../../disk/identity.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import type { Transport } from "../../peers/transport.ts";
+import type { JoinHistory } from "../../ring/coordinator/candidacy.ts";
 import { openMembership } from "../../ring/join.ts";
 import { loggerOf } from "../../ring/member-options.ts";
 import { startWithFreeId } from "../../ring/node-id.ts";
@@ -21,6 +23,7 @@ type ThreadSetup = Pick<CacheNodeOptions, "near" | "spans">;
 interface Setup {
   readonly namespaces?: Namespaces;
   readonly attempt?: JoinAttempt;
+  readonly joinHistory?: JoinHistory;
   readonly thread?: ThreadSetup;
   /** Replaces the transport that the options select. */
   readonly transport?: Transport;
@@ -30,8 +33,9 @@ interface Setup {
 export function unstartedNode(options: NodeOptions, setup: Setup = {}): UnstartedNode {
   const { requestDeadlineMs } = checkedConfigOf(options);
   const namespaces = new Namespaces();
+  const joinHistory: JoinHistory = {};
   const start = (attempt: JoinAttempt): Promise<StartedNode> =>
-    startNode(options, { ...setup, namespaces, attempt });
+    startNode(options, { ...setup, namespaces, attempt, joinHistory });
   return { runtime: systemRuntime, log: loggerOf(options), requestDeadlineMs, namespaces, start };
 }
 
@@ -49,7 +53,7 @@ function nodeOfFolder(dir: string): Promise<string | undefined> {
 
 async function startNodeOnce(
   options: NodeOptions,
-  { namespaces, attempt, thread, transport }: Setup,
+  { namespaces, attempt, joinHistory, thread, transport }: Setup,
 ): Promise<StartedNode> {
   const { onOwn, onRelease } = options;
   const near = nearOf(options.near);
@@ -62,6 +66,7 @@ async function startNodeOnce(
     const spans = thread === undefined ? await findSpans(membership.log) : undefined;
     const node = await CacheNode.start({
       ...membership,
+      joinHistory,
       ...(thread === undefined ? { spans, near: near?.consistency } : { ...thread, isThread: true }),
       data: options.data && dataOf(options.data, membership.log),
       ...(transport && { transport }),

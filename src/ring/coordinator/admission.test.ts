@@ -6,6 +6,7 @@ import { Peers } from "../../peers/peers.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Admission } from "./admission.ts";
+import { Connectivity } from "./connectivity.ts";
 
 /** A node with peer links over a shared in-memory network. */
 class Node {
@@ -23,7 +24,12 @@ class Node {
       secret: Buffer.alloc(32),
     });
     this.admission = new Admission({
-      ...{ runtime, log: silentLog, peers: this.peers },
+      ...{ runtime, log: silentLog },
+      connectivity: new Connectivity({
+        peers: this.peers,
+        clusterFlags: "--platform p",
+        self: () => this.member,
+      }),
       self: () => this.member,
       changed: () => void this.changes++,
     });
@@ -50,6 +56,9 @@ class Node {
     }
   }
 }
+
+const remedy =
+  "Check their --advertise addresses and the firewalls between them. If a doesn't belong in this cluster, run `ringcache remove a --platform p`.";
 
 let runtime: ManualRuntime;
 let network: MemoryTransport;
@@ -95,7 +104,9 @@ test("an unreachable newcomer is refused with a reason, and admitted once it is 
   expect(a.admission.refusals()).toEqual([
     {
       incarnation: "c1",
-      why: "c was not admitted to the ring: a can't reach c at h:99: connection refused. Start c with an --advertise address that a can reach.",
+      why:
+        "c was not admitted to the ring: a can't reach c at h:99: connection refused. " +
+        `Either node may be the wrong one: c at h:99, or the member a at h:${a.member.port}. ${remedy}`,
     },
   ]);
   // The check is retried, but only after a backoff.
@@ -118,7 +129,7 @@ test("a member with a wrong address blocks newcomers, and the refusal explains h
   const [refusal] = a.admission.refusals();
   expect(refusal?.why).toBe(
     `b was not admitted to the ring: it can't reach a at h:${b.member.port}: another node answers there. ` +
-      "If that address is wrong, restart a with a different --advertise: it leaves the ring, and data held only by a is lost.",
+      `Either node may be the wrong one: b at h:${b.member.port}, or the member a at h:${b.member.port}. ${remedy}`,
   );
 });
 

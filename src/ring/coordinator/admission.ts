@@ -5,24 +5,20 @@
  * publishes the reason in its own member record and retries later.
  */
 
-import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
+import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { formatAddress } from "../../net/addresses.ts";
-import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
-import type { Peers } from "../../peers/peers.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Refusal } from "../membership/member-record.ts";
 import { kindMismatchOf } from "../membership/node-kind.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { linkMismatchOf, releaseMismatchOf } from "../partition-map/upgrade.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import type { Connectivity } from "./connectivity.ts";
 
 const witnesses = 2;
 /** The maximum number of members that test a newcomer before it is refused. */
 const witnessesMax = 5;
-/** Covers connecting in both directions. */
-const meetTimeoutMs = 3_000;
-const dialBackTimeoutMs = 1_500;
 const retryMsMin = 250;
 const retryMsMax = 10_000;
 /** A failed check is reported to the newcomer only once the retry backoff has reached this delay. */
@@ -33,7 +29,7 @@ const refusalsMax = 8;
 export interface AdmissionOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly peers: Pick<Peers, "handle" | "requestPromise" | "probe">;
+  readonly connectivity: Connectivity;
   self(): Member;
   /** A newcomer can be admitted or checked again, or {@link Admission.refusals} has changed. */
   changed(): void;
@@ -54,15 +50,6 @@ export class Admission {
 
   constructor(options: AdmissionOptions) {
     this.#options = options;
-    const { peers } = options;
-    peers.handle(PeerKind.dialBack, (request) => {
-      const member = decode(request.payload);
-      void peers.probe(member, dialBackTimeoutMs).then((found) => request.reply(Buffer.from(found)));
-    });
-    // The coordinator asks this node to test a newcomer.
-    peers.handle(PeerKind.meet, (request) => {
-      void this.#testConnectivity(decode(request.payload)).then((why) => request.reply(Buffer.from(why)));
-    });
   }
 
   /** The current refusals, to be published in this node's member record. */
@@ -92,35 +79,6 @@ export class Admission {
           kindMismatchOf(present, newcomer),
       );
     return expected.filter((member) => !newcomers.has(member) || isAdmitted(member));
-  }
-
-  /**
-   * Runs on a member: connects to the newcomer and has it connect back. Returns an empty string on success,
-   * and otherwise the reason without a final period.
-   */
-  async #testConnectivity(newcomer: PeerAddress): Promise<string> {
-    const { peers, self } = this.#options;
-    const own = self();
-    const { id } = own;
-    let found: string;
-    try {
-      found = (
-        await peers.requestPromise(newcomer, PeerKind.dialBack, encode(self()), meetTimeoutMs)
-      ).toString("utf8");
-    } catch (error) {
-      // A 0.1.0 node can't dial back, but the handshake has shown that it is reachable.
-      if (isUnsupported(error)) return "";
-      const why = `${id} ${messageOf(error)}`;
-      return isTrustError(error)
-        ? why
-        : `${why}. Start ${newcomer.id} with an --advertise address that ${id} can reach`;
-    }
-    if (found === "alive") return "";
-    const what = probeDescriptions[found as keyof typeof probeDescriptions] ?? found;
-    return (
-      `it can't reach ${id} at ${formatAddress(own)}: ${what}. If that address is wrong, restart ${id} with a different --advertise: ` +
-      `it leaves the ring, and data held only by ${id} is lost`
-    );
   }
 
   /**
@@ -188,7 +146,7 @@ export class Admission {
    * node tests first if it is a member, then others in random order.
    */
   async #refusalReason(newcomer: Member, members: readonly Member[]): Promise<string> {
-    const { peers, runtime, self } = this.#options;
+    const { connectivity, runtime, self } = this.#options;
     const own = self().incarnation;
     const rank = new Map(
       members.map(({ incarnation }) => [incarnation, incarnation === own ? -1 : runtime.random()]),
@@ -196,25 +154,19 @@ export class Admission {
     const asked = [...members]
       .sort((a, b) => rank.get(a.incarnation)! - rank.get(b.incarnation)!)
       .slice(0, witnessesMax);
+    const ask = (member: Member): Promise<string> =>
+      connectivity
+        .checkFrom(member, newcomer)
+        .catch(
+          (error: unknown) =>
+            `the connectivity check could not be requested from ${member.id} (${messageOf(error)}). ${connectivity.advice(newcomer, member)}`,
+        );
     const wanted = Math.min(witnesses, members.length);
     const reasons: string[] = [];
     let met = 0;
     while (met < wanted && asked.length > 0) {
       const round = asked.splice(0, wanted - met);
-      const answers = await Promise.all(
-        round.map(async (member) => {
-          if (member.incarnation === own) return this.#testConnectivity(newcomer);
-          try {
-            const timeoutMs = meetTimeoutMs + dialBackTimeoutMs;
-            const answer = await peers.requestPromise(member, PeerKind.meet, encode(newcomer), timeoutMs);
-            return answer.toString("utf8");
-          } catch (error) {
-            // A 0.1.0 node can't be a witness, so this node checks in its place.
-            if (isUnsupported(error)) return this.#testConnectivity(newcomer);
-            return `the connectivity check could not be requested from ${member.id} (${messageOf(error)})`;
-          }
-        }),
-      );
+      const answers = await Promise.all(round.map(ask));
       for (const answer of answers) {
         if (answer === "") met++;
         else reasons.push(answer);
@@ -233,27 +185,3 @@ export class Admission {
     this.#setRefusal({ id: "", incarnation });
   }
 }
-
-function isUnsupported(error: unknown): boolean {
-  return error instanceof RingcacheError && error.code === "METHOD_UNKNOWN";
-}
-
-/** The address is right, but the two have different secrets or certificates. */
-function isTrustError(error: unknown): boolean {
-  const cause = isError(error) ? error.cause : undefined;
-  return cause instanceof RingcacheError && cause.code === "PEER_UNTRUSTED";
-}
-
-function encode({ id, incarnation, host, port, about }: PeerAddress): Uint8Array {
-  return Buffer.from(JSON.stringify({ id, incarnation, host, port, about }));
-}
-
-function decode(payload: Buffer): PeerAddress {
-  return JSON.parse(payload.toString("utf8")) as PeerAddress;
-}
-
-const probeDescriptions = {
-  refused: "connection refused",
-  replaced: "another node answers there",
-  silent: "no answer",
-} as const;

@@ -51,6 +51,8 @@ export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaus
   /** Reports the outcome of each claim of the coordinator key: an error, or none if the store answered. */
   stored?(error?: unknown): void;
   readonly admission: Pick<Admission, "admit">;
+  /** Whether this node must neither coordinate nor declare deaths; see `candidacy.ts`. */
+  isOutsider?(): boolean;
 }
 
 export class Coordinator {
@@ -100,7 +102,11 @@ export class Coordinator {
   }
 
   get isCoordinator(): boolean {
-    return !this.#stopped && this.#election.isHeld;
+    return !this.#stopped && this.#election.isHeld && !this.#isOutsider;
+  }
+
+  get #isOutsider(): boolean {
+    return this.#options.isOutsider?.() === true;
   }
 
   async start(): Promise<void> {
@@ -207,7 +213,8 @@ export class Coordinator {
   }
 
   async #claim(): Promise<void> {
-    if (this.#options.role !== "client") await this.#election.claim();
+    if (this.#isOutsider) await this.#election.resign();
+    else if (this.#options.role !== "client") await this.#election.claim();
   }
 
   /**
@@ -331,11 +338,16 @@ export class Coordinator {
   async #markIfDead(member: Member): Promise<void> {
     const { log, membership } = this.#options;
     if (member.incarnation === membership.self.incarnation || membership.isGone(member)) return;
+    if (this.#isOutsider) return;
     const isProven = this.#roster.isProven(member);
     const seemsGone = membership.seemsGone(member);
     if (!isProven && !seemsGone && !membership.leaseRanOut(member)) return;
+    const hasLeft = membership.view.seemsToHaveLeft(member);
     if (!(await membership.declareDead(member))) {
       if (isProven && this.isCoordinator) this.#schedulePlan(markDeadRetryMs);
+    } else if (hasLeft) {
+      // The compare-and-set has confirmed the deletion, so its partitions needn't wait for it.
+      this.processIsDead(member);
     } else if (!seemsGone) {
       log.warn(
         { event: "node-died", member: member.id, proof: isProven ? "process" : "lease" },

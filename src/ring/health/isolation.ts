@@ -12,6 +12,7 @@ import type { Log } from "../../telemetry/log.ts";
 import type { Reach } from "../membership/member-record.ts";
 import type { Membership } from "../membership/membership.ts";
 import { holds, isHeldBy, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { isWhollyUnavailable } from "../partition-map/unavailable.ts";
 import { mainComponent, type Reachability, separations } from "./components.ts";
 import { type PeerHeartbeats, pingIntervalMs } from "./peer-heartbeats.ts";
 
@@ -93,6 +94,8 @@ export class Isolation {
    */
   mayRejoin(): boolean {
     if (this.#tick < this.#rejoinTick) return false;
+    // Members without data yield to a node that has it, but only once it has registered.
+    if (isWhollyUnavailable(this.#options.maps.map)) return true;
     return this.#component("outside", true).has(this.#options.membership.self.id);
   }
 
@@ -112,6 +115,16 @@ export class Isolation {
     // time.
     if (staysMember && this.#tick > separatedSinceTick) return heartbeats.isUnreachableFor(peer, 0);
     return heartbeats.isUnreachableFor(peer, settleMs + (staysMember ? this.#intervalMs : leaseMs));
+  }
+
+  /** Fences this node, and delays its rejoining. */
+  leave(): void {
+    const { isolated, leaseMs } = this.#options;
+    this.#isolated = true;
+    const soon = this.#sinceMs(this.#sinceTick) < rejoinMsMax;
+    this.#rejoinMs = soon ? Math.min(2 * this.#rejoinMs, rejoinMsMax) : leaseMs;
+    this.#rejoinTick = this.#tick + Math.ceil(this.#rejoinMs / this.#intervalMs);
+    isolated();
   }
 
   #sinceMs(tick: number): number {
@@ -163,17 +176,13 @@ export class Isolation {
   }
 
   #isolate(main: ReadonlySet<string>): void {
-    const { isolated, leaseMs, log } = this.#options;
-    this.#isolated = true;
-    const soon = this.#sinceMs(this.#sinceTick) < rejoinMsMax;
-    this.#rejoinMs = soon ? Math.min(2 * this.#rejoinMs, rejoinMsMax) : leaseMs;
-    this.#rejoinTick = this.#tick + Math.ceil(this.#rejoinMs / this.#intervalMs);
+    const { log } = this.#options;
     const members = [...main];
     log.error(
       { event: "isolated", members },
       `isolated from ${members.join(", ")}, which continue without this node`,
     );
-    isolated();
+    this.leave();
   }
 
   #component(toProve: "outside" | "inside", isNewcomer = false): ReadonlySet<string> {

@@ -142,6 +142,20 @@ export class MembershipView {
     return observation.record?.incarnation !== incarnation;
   }
 
+  /**
+   * Whether the member was leaving and its record is deleted. That is all that a node sees of members that stopped before
+   * it started. The deletion may be stale, as in {@link seemsGone}.
+   */
+  seemsToHaveLeft({ id, incarnation, leaving }: Member): boolean {
+    const observation = this.#byId.get(id);
+    if (!leaving || observation === undefined || observation.isUnreadable === true) return false;
+    return (
+      observation.record === undefined &&
+      observation.revision > 0 &&
+      observation.deletedDeathOf !== incarnation
+    );
+  }
+
   /** Records that the incarnation's record has been superseded. */
   markSuperseded({ id, incarnation }: PeerIdentity): void {
     const observation = this.#byId.get(id);

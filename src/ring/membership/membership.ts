@@ -64,6 +64,8 @@ export interface MembershipOptions extends MembershipViewOptions, SharingOptions
   hasExited?(record: MemberRecord): Promise<boolean>;
   /** Whether the record's incarnation has certainly ended, because this node now has its disk. */
   isPredecessor?(record: MemberRecord): boolean;
+  /** See `Registration.isOutsider`. */
+  isOutsider?(): boolean;
   /** The lease was renewed after it had lapsed, or for the first time. */
   leaseRegained(): void;
   /** This incarnation was declared dead: nothing may be served under it any more. */

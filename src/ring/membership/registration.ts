@@ -29,6 +29,8 @@ export interface Registration {
    * unreadable.
    */
   waitMs(record: MemberRecord | undefined): number;
+  /** An outsider must not take the id of a silent member, because that declares it dead. */
+  isOutsider?(): boolean;
   isStopped(): boolean;
 }
 
@@ -41,8 +43,7 @@ export async function claimId(
   { id, incarnation }: PeerIdentity,
   registration: Registration,
 ): Promise<boolean> {
-  const { bucket, runtime, log, leaseMs, isAlive, hasExited, isPast, write, waitMs, isStopped } =
-    registration;
+  const { bucket, runtime, log, leaseMs, isAlive, hasExited, isPast, write, isStopped } = registration;
   let holder: { revision: number; sinceMs: number } | undefined;
   const giveUpAtMs = runtime.monotonicMs() + 10 * leaseMs;
   while (!isStopped()) {
@@ -65,7 +66,7 @@ export async function claimId(
         } else if (isRenewed || (await isAlive(record))) throw idInUse(record);
         // Silence proves nothing, so wait out the lease. If the other members prove a crash, they mark the
         // record dead sooner.
-        free = runtime.monotonicMs() - holder.sinceMs >= waitMs(record);
+        free = hasOutwaited(holder.sinceMs, record, registration);
         free ||= record !== undefined && (await hasExited?.(record)) === true;
         if (isFirst && !free) logWait(log, id, record);
       }
@@ -76,6 +77,14 @@ export async function claimId(
     await sleep(runtime, Math.min(100, leaseMs / 10));
   }
   throw new RingcacheError("CLOSED", "the ring was closed");
+}
+
+function hasOutwaited(
+  sinceMs: number,
+  record: MemberRecord | undefined,
+  { isOutsider, runtime, waitMs }: Registration,
+): boolean {
+  return runtime.monotonicMs() - sinceMs >= waitMs(record) && isOutsider?.() !== true;
 }
 
 /** Whether the record is a predecessor's. If only its thread has died, this waits until its near cache has lapsed. */

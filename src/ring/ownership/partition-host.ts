@@ -60,6 +60,8 @@ export interface PartitionHost {
    * may resume.
    */
   retained?(): ReadonlyMap<number, Position>;
+  /** Whether the partitions that this node owns have no entries. */
+  isEmpty?(): boolean;
   /**
    * Whether a drop of that replica may be published on the current map. If not, the host calls
    * `Ring.backupsChanged` once it may. If absent, drops are always allowed.

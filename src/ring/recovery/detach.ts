@@ -41,17 +41,15 @@ export async function detachStore(
       `Nothing was changed, because members are running on this store: ${running.map(({ key }) => key).join(", ")}. Check that this is the copy's address. If it is, stop those nodes first.`,
     );
   }
-  // The secret comes first, so that no node can found a cluster with the old one.
-  requireWritten(await replaceSecret(ring, runtime, clusterName));
-  for (const { key } of records) if (!renewed.includes(key)) await purge(members, key);
+  // A starting node must not see the old map with the new secret: it would take the original's members for dead. Their
+  // records go last, because they keep it from founding a cluster meanwhile.
   const keys = (await entriesOf(ring)).map(({ key }) => key).filter((key) => key !== settingsKey);
-  for (const key of [...keys, ...baseKeys, removedMapKey]) await purge(ring, key);
+  for (const key of [...keys, ...baseKeys, removedMapKey]) await remove(ring, key);
+  requireWritten(await replaceSecret(ring, runtime, clusterName));
+  for (const { key } of records) if (!renewed.includes(key)) await remove(members, key);
 }
 
-async function purge(bucket: Bucket, key: string): Promise<void> {
+async function remove(bucket: Bucket, key: string): Promise<void> {
   const entry = await bucket.get(key);
-  if (entry === undefined) return;
-  const result = await bucket.remove(key, entry.revision);
-  requireWritten(result);
-  await bucket.forget(key, result.revision);
+  if (entry !== undefined) requireWritten(await bucket.remove(key, entry.revision));
 }

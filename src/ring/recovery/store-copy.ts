@@ -31,7 +31,7 @@ export interface StoreCopyCheckOptions {
   readonly runtime: Runtime;
   readonly peers: Pick<Peers, "handle" | "requestPromise">;
   readonly membership: Pick<Membership, "bucket" | "view" | "longestLeaseMs">;
-  readonly mapStore: Pick<MapStore, "map" | "isFromDisk">;
+  readonly mapStore: Pick<MapStore, "map" | "isFromDisk" | "isRestoring">;
 }
 
 export class StoreCopyCheck {
@@ -55,7 +55,10 @@ export class StoreCopyCheck {
    * copy. `isRegistered`: the store has this node's record, so that the members can recognize it.
    */
   async run(isRegistered: boolean): Promise<void> {
-    const members = this.#options.mapStore.map.members.filter(({ dead }) => dead !== "gone");
+    const { mapStore, membership } = this.#options;
+    const members = mapStore.map.members.filter(
+      (member) => member.dead !== "gone" && !membership.view.seemsToHaveLeft(member),
+    );
     if (!this.hasPassed && members.length > 0) {
       const confirmed = new Promise<undefined>((resolve) => {
         for (const member of members)
@@ -87,7 +90,7 @@ export class StoreCopyCheck {
 
   /** Returns a member that renews its record in another store. */
   async #findStray(members: readonly Member[]): Promise<Member | undefined> {
-    const { membership, runtime } = this.#options;
+    const { mapStore, membership, runtime } = this.#options;
     const hasRenewed = watchRenewals(membership.view, members);
     const expiresAtMs = runtime.monotonicMs() + membership.longestLeaseMs * (1 + clockDriftMax);
     for (let roundsLeft = 1; !this.#hasPassed && !this.#isStopped && !hasRenewed(); ) {
@@ -98,7 +101,12 @@ export class StoreCopyCheck {
       if (leased !== undefined && hasExpired && (await this.#reread(leased)) && !hasRenewed()) return leased;
       await sleep(runtime, pollMs);
     }
-    return undefined;
+    if (!mapStore.isRestoring || hasRenewed()) return undefined;
+    // Restoring the map could undo `ringcache detach`.
+    throw new RingcacheError(
+      "COORDINATION_UNAVAILABLE",
+      "The partition map was removed during startup. Start this node again.",
+    );
   }
 
   /** The first member to answer that it holds its lease. */

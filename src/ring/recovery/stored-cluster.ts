@@ -76,10 +76,8 @@ export async function renewedWithinLease(
   return renewed;
 }
 
-export function requireWritten(
-  result: WriteResult,
-): asserts result is Extract<WriteResult, { written: true }> {
-  if (result.written) return;
+export function requireWritten({ written }: WriteResult): void {
+  if (written) return;
   throw new RingcacheError(
     "COORDINATION_REFUSED",
     "A node changed the cluster's state meanwhile. Stop all nodes and try again.",

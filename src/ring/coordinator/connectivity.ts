@@ -1,0 +1,99 @@
+/** The two-way check: one node connects to another's advertised address, and has it connect back. */
+import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
+import { formatAddress } from "../../net/addresses.ts";
+import type { PeerAddress } from "../../peers/messages.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { PeerKind } from "../rpc/calls.ts";
+
+/** Covers connecting in both directions. */
+const meetTimeoutMs = 3_000;
+const dialBackTimeoutMs = 1_500;
+
+const probeDescriptions = {
+  refused: "connection refused",
+  replaced: "another node answers there",
+  silent: "no answer",
+} as const;
+
+export interface ConnectivityOptions {
+  readonly peers: Pick<Peers, "handle" | "requestPromise" | "probe">;
+  /** See `clusterFlags`. */
+  readonly clusterFlags: string;
+  self(): PeerAddress;
+}
+
+export class Connectivity {
+  readonly #options: ConnectivityOptions;
+
+  constructor(options: ConnectivityOptions) {
+    this.#options = options;
+    const { peers } = options;
+    peers.handle(PeerKind.dialBack, (request) => {
+      const member = decode(request.payload);
+      void peers.probe(member, dialBackTimeoutMs).then((found) => request.reply(Buffer.from(found)));
+    });
+    peers.handle(PeerKind.meet, (request) => {
+      void this.check(decode(request.payload)).then((why) => request.reply(Buffer.from(why)));
+    });
+  }
+
+  /** Checks the newcomer from this node. Returns an empty string on success, and otherwise the reason without a final period. */
+  async check(newcomer: PeerAddress): Promise<string> {
+    const { peers, self } = this.#options;
+    const own = self();
+    let found: string;
+    try {
+      found = String(await peers.requestPromise(newcomer, PeerKind.dialBack, encode(own), meetTimeoutMs));
+    } catch (error) {
+      // A 0.1.0 node can't dial back, but the handshake has shown that it is reachable.
+      if (isUnsupported(error)) return "";
+      return `${own.id} ${messageOf(error)}. ${this.advice(newcomer, own, isTrustError(error))}`;
+    }
+    if (found === "alive") return "";
+    const what = probeDescriptions[found as keyof typeof probeDescriptions] ?? found;
+    return `it can't reach ${own.id} at ${formatAddress(own)}: ${what}. ${this.advice(newcomer, own)}`;
+  }
+
+  /** Has `witness` run {@link check}. Rejects if the witness can't be asked. */
+  async checkFrom(witness: PeerAddress, newcomer: PeerAddress): Promise<string> {
+    const { peers, self } = this.#options;
+    if (witness.incarnation === self().incarnation) return await this.check(newcomer);
+    try {
+      const timeoutMs = meetTimeoutMs + dialBackTimeoutMs;
+      return String(await peers.requestPromise(witness, PeerKind.meet, encode(newcomer), timeoutMs));
+    } catch (error) {
+      // A 0.1.0 node can't be a witness, so this node checks in its place.
+      if (isUnsupported(error)) return await this.check(newcomer);
+      throw error;
+    }
+  }
+
+  /** What an operator can do about a failed check, without a final period. Being a member doesn't make a node the right one. */
+  advice(newcomer: PeerAddress, member: PeerAddress, isTrust = false): string {
+    const suspects = isTrust
+      ? "secrets and certificates"
+      : "--advertise addresses and the firewalls between them";
+    return (
+      `Either node may be the wrong one: ${newcomer.id} at ${formatAddress(newcomer)}, or the member ${member.id} at ${formatAddress(member)}. Check their ${suspects}. ` +
+      `If ${member.id} doesn't belong in this cluster, run \`ringcache remove ${member.id} ${this.#options.clusterFlags}\``
+    );
+  }
+}
+
+function isUnsupported(error: unknown): boolean {
+  return error instanceof RingcacheError && error.code === "METHOD_UNKNOWN";
+}
+
+/** The address is right, but the two have different secrets or certificates. */
+function isTrustError(error: unknown): boolean {
+  const cause = isError(error) ? error.cause : undefined;
+  return cause instanceof RingcacheError && cause.code === "PEER_UNTRUSTED";
+}
+
+function encode({ id, incarnation, host, port, about }: PeerAddress): Uint8Array {
+  return Buffer.from(JSON.stringify({ id, incarnation, host, port, about }));
+}
+
+function decode(payload: Buffer): PeerAddress {
+  return JSON.parse(payload.toString("utf8")) as PeerAddress;
+}
