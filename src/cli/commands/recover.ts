@@ -9,8 +9,7 @@ import { type ClientContext, printResult, requestJson } from "../client/client.t
  */
 export async function recover(context: ClientContext): Promise<number> {
   const { operands, values } = context;
-  const { body } = await requestJson(context, "GET", "/status");
-  const { members, unowned_partitions: waiting } = body as unknown as StatusReport;
+  const { members, unowned_partitions: waiting } = await fetchStatus(context);
   const dead = members
     .filter((member) => member.dead !== "")
     .map(({ id }) => id)
@@ -31,10 +30,18 @@ export async function recover(context: ClientContext): Promise<number> {
   const lost = operands.length > 0 ? operands : dead;
   if (!(await confirmLoss(context, state, lost))) return 1;
   for (const node of lost) {
-    const { body } = await requestJson(context, "POST", `/forget?node=${encodeURIComponent(node)}`);
-    await printResult(context, body, `The cluster no longer waits for ${node}.\n`);
+    await requestJson(context, "POST", `/forget?node=${encodeURIComponent(node)}`).catch(async (error) => {
+      // Abandoning one node can end the wait for the others, which then leave the partition map.
+      if (!dead.includes(node) || (await fetchStatus(context)).members.some(({ id }) => id === node))
+        throw error;
+    });
+    await printResult(context, { forgotten: true, node }, `The cluster no longer waits for ${node}.\n`);
   }
   return lost.length > 0 ? 0 : 1;
+}
+
+async function fetchStatus(context: ClientContext): Promise<StatusReport> {
+  return (await requestJson(context, "GET", "/status")).body as unknown as StatusReport;
 }
 
 /** Asks for confirmation on a terminal. In a script, the flag alone is enough. */
@@ -46,10 +53,12 @@ async function confirmLoss(
   if (lost.length === 0 || !stdin.isTTY || !stderr.isTTY) return true;
   const terminal = createInterface({ input: stdin, output: stderr });
   try {
-    const answer = await terminal.question(
+    // Ctrl-C and Ctrl-D close the prompt without an answer.
+    const closed = new Promise<string>((resolve) => terminal.once("close", () => resolve("")));
+    const answer = terminal.question(
       `${state}\nIf you give up ${listOf(lost)}, partitions with no other replica restart empty. Their entries are lost to the cluster.\nGive up ${listOf(lost)}? Type yes: `,
     );
-    return answer.trim().toLowerCase() === "yes";
+    return (await Promise.race([closed, answer])).trim().toLowerCase() === "yes";
   } finally {
     terminal.close();
   }
