@@ -98,6 +98,8 @@ function commandChunkOf(id, context) {
   const runsNode = (name) => closureOf(name, context).has(moduleAt("ring/ring"));
   if (commands.filter((name) => !runsNode(name)).some(isIn)) return null;
   if (isIn("cli/commands/start")) return "node";
+  // Two modules import the PostgreSQL client on demand. The bundler would give it a chunk that isn't minified.
+  if (isIn("coordination/postgres/postgres") && !isIn("coordination/nats/nats")) return "postgres";
   return isIn("redis/server/server") ? "redis-server" : null;
 }
 

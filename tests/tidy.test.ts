@@ -59,7 +59,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts|bitmaps|hyperloglog types",
-  "src/cli": ". commands node|migration client terminal args",
+  "src/cli": ". commands store node|migration client terminal args",
   "src/coordination": "folder|nats|postgres .",
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
@@ -210,6 +210,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
     "src/cli/commands/cert.ts",
     "src/cli/client/tls.ts",
     "src/cli/node/users-file.ts",
+    "src/cli/store/bucket-lookup.ts",
   );
   // Its marker files are optional: a failure to read or write one is handled.
   prepared.push("src/adapters/next/build.ts");
@@ -237,7 +238,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   expect(
     importing.filter(
       (line) =>
-        !/^src\/(cli\/main|cli\/run|cli\/node\/log|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
+        !/^src\/(cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
           line,
         ),
     ),

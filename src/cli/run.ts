@@ -11,6 +11,7 @@ import { commandHelp, generalHelp } from "./args/help.ts";
 import { inputWarnings } from "./args/input-warnings.ts";
 import type { CommandName } from "./args/options.ts";
 import { type CommandLine, parse } from "./args/parse.ts";
+import { checkFlags } from "./args/unused-flags.ts";
 import type { ClientContext } from "./client/client.ts";
 import { commandsThatFindDev, urlOrDev } from "./client/find-dev.ts";
 import { askPassword, followUser } from "./client/password.ts";
@@ -40,21 +41,27 @@ async function withPassword(user: string, terminal: Terminal): Promise<string> {
   return `${user}:${await askPassword(terminal, `Password for ${user}: `)}`;
 }
 
-/** Commands are imported on demand: `get` needs neither a coordination store nor the logger. */
+/** Commands are imported on demand: `get --url` needs neither a coordination store nor the logger. */
 async function load(
   line: CommandLine,
   terminal: Terminal,
   started: () => void,
 ): Promise<() => Promise<number>> {
-  const { command, operands, values, flags } = line;
+  const { command, access, operands, flags } = line;
+  const values = { ...line.values, watch: line.values.watch || command === "top" };
   const files = optionFiles(line, terminal.env);
   const output = { out: writerTo(terminal.stdout), err: writerTo(terminal.stderr) };
   const context: ClientContext = { ...output, terminal, operands, values, runtime: systemRuntime };
   const client =
     (run: (context: ClientContext) => Promise<number>): (() => Promise<number>) =>
     async () => {
+      if (access === "client-node") {
+        const { withClientNode } = await import("./store/client-node.ts");
+        return await withClientNode(line, context, run);
+      }
+      if (access !== "http") return await run(context);
       const user = await withPassword(values.user, terminal);
-      const signedIn = { ...context, values: { ...values, user, watch: values.watch || command === "top" } };
+      const signedIn = { ...context, values: { ...values, user } };
       if (files.user !== undefined && user === values.user)
         Object.defineProperty(signedIn.values, "user", { get: followUser(files.user, user) });
       const hasUrl = flags.has("url") || terminal.env.RINGCACHE_URL || terminal.env.RINGCACHE_URL_FILE;
@@ -79,7 +86,7 @@ async function load(
     drain: async () => client((await import("./commands/drain.ts")).drain),
     rebalance: async () => client((await import("./commands/rebalance.ts")).rebalance),
     recover: async () =>
-      values.cluster === "" && !values.cancel
+      access !== "store"
         ? client((await import("./commands/recover.ts")).recover)
         : client((await import("./commands/recover-cluster.ts")).recoverCluster),
     upgrade: async () => client((await import("./commands/upgrade.ts")).upgrade),
@@ -155,7 +162,7 @@ export async function run(
       const isClientCommand = !nodeCommands.includes(request.command);
       if (isClientCommand) beforeClientCommand();
       if (request.title !== undefined) process.title = request.title;
-      for (const warning of inputWarnings(request.values, terminal.env))
+      for (const warning of [...checkFlags(request), ...inputWarnings(request.values, terminal.env)])
         printError(`ringcache: warning: ${warning}\n`);
       const command = await load(request, terminal, warmedUp);
       const code = await command();

@@ -5,6 +5,7 @@ import { readFileSync, statSync } from "node:fs";
 import * as v from "valibot";
 import { messageOf } from "../../base/errors.ts";
 import { toUtf8 } from "../../input/text-file.ts";
+import { unusedOptions } from "./access.ts";
 import { CommandError } from "./command-error.ts";
 import { type Option, type OptionName, optionNames, options } from "./options.ts";
 import type { CommandLine, Environment } from "./parse.ts";
@@ -48,11 +49,12 @@ export function withFiles(given: Environment): Environment {
 export type OptionFiles = Partial<Record<OptionName, string>>;
 
 /** The files from which the command took options, except pipes, which can't be read again. */
-export function optionFiles({ command, flags }: CommandLine, given: Environment): OptionFiles {
+export function optionFiles({ command, access, flags }: CommandLine, given: Environment): OptionFiles {
   const env = withCleanNames(given);
   const entries = optionNames.flatMap((name) => {
     const { env: variable, commands }: Option<unknown> = options[name];
     if (variable === undefined || flags.has(name) || !commands.includes(command)) return [];
+    if (unusedOptions[access].includes(name)) return [];
     const path = cleanVariable(env[`${variable}_FILE`], file);
     return path !== "" && statSync(path, { throwIfNoEntry: false })?.isFile() === true ? [[name, path]] : [];
   });

@@ -42,7 +42,33 @@ import {
   toggle,
 } from "./values.ts";
 
-const natsOptionDefaults = { kind: file, default: "", commands: ["start", "dashboard", "recover"] } as const;
+const node: readonly CommandName[] = ["start"];
+const nodes: readonly CommandName[] = ["start", "dev"];
+/** Commands that run an HTTP server. */
+const serving: readonly CommandName[] = [...nodes, "dashboard"];
+const migrating: readonly CommandName[] = ["import", "export"];
+const client: readonly CommandName[] = [
+  "status",
+  "top",
+  "drain",
+  "rebalance",
+  "recover",
+  "upgrade",
+  "backup",
+  "restore",
+  ...migrating,
+  "get",
+  "set",
+  "del",
+  "keys",
+  "owner",
+];
+/** Commands that can join a cluster through a coordination store. */
+const joining: readonly CommandName[] = [...node, "dashboard", ...client.filter((name) => name !== "drain")];
+/** Commands that can connect to any coordination store. */
+const usingStore: readonly CommandName[] = [...joining];
+
+const natsOptionDefaults = { kind: file, default: "", commands: usingStore } as const;
 
 /** These files are read again for each connection. */
 const natsFileOptions = {
@@ -72,30 +98,6 @@ const natsFileOptions = {
     description: "Private key file for --nats-cert.",
   }),
 };
-
-const node: readonly CommandName[] = ["start"];
-const nodes: readonly CommandName[] = ["start", "dev"];
-/** Commands that join a cluster through a coordination store. */
-const joining: readonly CommandName[] = [...node, "dashboard"];
-/** Commands that run an HTTP server. */
-const serving: readonly CommandName[] = [...nodes, "dashboard"];
-const migrating: readonly CommandName[] = ["import", "export"];
-const client: readonly CommandName[] = [
-  "status",
-  "top",
-  "drain",
-  "rebalance",
-  "recover",
-  "upgrade",
-  "backup",
-  "restore",
-  ...migrating,
-  "get",
-  "set",
-  "del",
-  "keys",
-  "owner",
-];
 
 /** Commands that print a result. */
 const printingResults: readonly CommandName[] = [...client, "inspect", "user", "cert"];
@@ -353,7 +355,8 @@ export const options = {
     default: "node-1",
     env: "RINGCACHE_NODE",
     commands: joining,
-    description: "Unique node identifier. `dashboard` generates one unless it is given on the command line.",
+    description:
+      "Unique node identifier. Commands other than `start` generate one for their client node, unless it is given on the command line.",
     // Not a usage error: the command line is well formed, but a cluster can't have a member with that name.
     refusedWith: 1,
   }),
@@ -370,16 +373,17 @@ export const options = {
     kind: storeAddress,
     default: "",
     env: "RINGCACHE_COORDINATION",
-    commands: [...joining, "dev", "recover"],
+    commands: [...usingStore, "dev"],
     description:
       "Coordination store: a folder for the processes of one machine, or a postgres:// or nats:// URL. Default: the " +
-      "server of --nats. `dev` takes only a folder, and defaults to a temporary one.",
+      "server of --nats. `dev` takes only a folder, and defaults to a temporary one. A command that also takes --url " +
+      "uses the store only if --coordination, --nats or --platform is on the command line.",
   }),
   nats: option({
     kind: natsServers,
     default: "nats://localhost:4222",
     env: "RINGCACHE_NATS",
-    commands: [...joining, "recover"],
+    commands: usingStore,
     description: "NATS server URL, or a comma-separated list, in place of --coordination.",
   }),
   ...natsFileOptions,
@@ -516,7 +520,7 @@ export const options = {
     kind: name("_-", "`-` or `_`"),
     default: "cache-platform",
     env: "RINGCACHE_PLATFORM",
-    commands: [...serving, "recover"],
+    commands: [...usingStore, "dev"],
     description: "Cluster name. Nodes with the same name on the same coordination store form a cluster.",
     refusedWith: 1,
   }),
@@ -696,7 +700,7 @@ export const options = {
     kind: duration("1s", "60m"),
     default: "1m",
     env: "RINGCACHE_START_TIMEOUT",
-    commands: joining,
+    commands: [...node, "dashboard"],
     description:
       "Timeout for connecting to the coordination store and joining the cluster. A permanent error aborts startup immediately.",
   }),
@@ -776,7 +780,7 @@ export const options = {
     env: "RINGCACHE_TIMEOUT",
     commands: client,
     description:
-      "Response timeout. For `drain` and `rebalance`, the total time to wait; for `backup` and `restore`, how long to retry while no node responds.",
+      "Response timeout. For `drain` and `rebalance`, the total time to wait; for `backup` and `restore`, how long to retry while no node responds. With --coordination, also the time to reach a member, up to 30s.",
   }),
   ttl: option({
     kind: seconds,

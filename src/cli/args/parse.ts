@@ -1,6 +1,7 @@
 /** Parses the command line and the environment into validated option values. */
 import * as v from "valibot";
 import { nearest } from "../../config/options.ts";
+import { type Access, accessOf, unusedOptions } from "./access.ts";
 import { CommandError } from "./command-error.ts";
 import {
   type CommandName,
@@ -15,6 +16,7 @@ import { cleanVariable } from "./variable.ts";
 
 export interface CommandLine {
   readonly command: CommandName;
+  readonly access: Access;
   readonly operands: readonly string[];
   readonly values: Values;
   /** The options that were on the command line. */
@@ -44,11 +46,14 @@ export function parse(args: readonly string[], env: Environment): Request {
   const run = command ?? "start";
   checkOperands(run, operands, mayShow);
   const title = mayShow ? undefined : titleOf(run, given);
+  checkOptions(run, given);
+  const access = accessOf(run, given, (name) => variableOf(name, env) !== undefined);
   return {
     kind: "run",
     command: run,
+    access,
     operands,
-    values: resolve(run, given, env),
+    values: resolve(run, access, given, env),
     flags: new Set(given.keys()),
     title,
   };
@@ -157,7 +162,13 @@ function checkOperands(command: CommandName, operands: readonly string[], maySho
   }
 }
 
-function resolve(command: CommandName, given: ReadonlyMap<OptionName, string>, env: Environment): Values {
+function checkOptions(command: CommandName, given: ReadonlyMap<OptionName, string>): void {
+  if (command === "drain" && (given.has("coordination") || given.has("nats"))) {
+    throw new CommandError(
+      "`ringcache drain` stops one server, so it needs that server's --url. An application hands over its partitions when it closes its cache.",
+      2,
+    );
+  }
   for (const name of given.keys()) {
     const option: Option<unknown> = options[name];
     if (!option.commands.includes(command)) {
@@ -168,7 +179,21 @@ function resolve(command: CommandName, given: ReadonlyMap<OptionName, string>, e
       );
     }
   }
-  const values = Object.fromEntries(optionNames.map((name) => [name, readOption(name, command, given, env)]));
+}
+
+function resolve(
+  command: CommandName,
+  access: Access,
+  given: ReadonlyMap<OptionName, string>,
+  env: Environment,
+): Values {
+  const values = Object.fromEntries(
+    optionNames.map((name) => {
+      // A stray variable must not stop a command that doesn't use it.
+      const isUsed = options[name].commands.includes(command) && !unusedOptions[access].includes(name);
+      return [name, readOption(name, command, given.get(name), isUsed ? variableOf(name, env) : undefined)];
+    }),
+  );
   // The cast is safe, because each value was validated by its option's schema.
   const checked = values as unknown as Values;
   if (checked.lease < 2 * checked.heartbeat) {
@@ -194,7 +219,7 @@ function resolve(command: CommandName, given: ReadonlyMap<OptionName, string>, e
   }
   checkTls(checked);
   const coordination = chosenStore(checked, command, given, env);
-  return { ...checked, coordination, json: checked.json || checked.output === "json" };
+  return { ...checked, coordination, json: given.has("json") ? checked.json : checked.output === "json" };
 }
 
 /** The value of --coordination, unless --nats overrides its variable. Nodes on different stores would form separate clusters. */
@@ -213,8 +238,7 @@ function chosenStore(
     return coordination;
   }
   if (given.has("nats") || coordination === "") return "";
-  const hasNats =
-    options.nats.commands.includes(command) && cleanVariable(env.RINGCACHE_NATS, options.nats.kind) !== "";
+  const hasNats = options.nats.commands.includes(command) && variableOf("nats", env) !== undefined;
   if (hasNats && nats !== coordination)
     refuse("RINGCACHE_COORDINATION and RINGCACHE_NATS are both set: unset one of them.");
   return coordination;
@@ -234,23 +258,23 @@ function checkTls(values: Values): void {
   }
 }
 
+/** Undefined if the option's variable is unset or empty. */
+function variableOf(name: OptionName, env: Environment): string | undefined {
+  const option: Option<unknown> = options[name];
+  return option.env === undefined ? undefined : cleanVariable(env[option.env], option.kind) || undefined;
+}
+
 function readOption(
   name: OptionName,
   command: CommandName,
-  given: ReadonlyMap<OptionName, string>,
-  env: Environment,
+  fromFlag: string | undefined,
+  fromEnv: string | undefined,
 ): unknown {
   const option: Option<unknown> = options[name];
-  // An option of another command keeps its default: a stray variable must not stop a command that ignores it.
-  const applies = option.commands.includes(command);
-  const fromEnv =
-    applies && option.env !== undefined
-      ? cleanVariable(env[option.env], option.kind) || undefined
-      : undefined;
-  const text = given.get(name) ?? fromEnv ?? option.defaultIn?.[command] ?? option.default;
+  const text = fromFlag ?? fromEnv ?? option.defaultIn?.[command] ?? option.default;
   const result = v.safeParse(option.kind.schema, text);
   if (result.success) return result.output;
-  const source = given.has(name) ? `--${name}` : option.env;
+  const source = fromFlag === undefined ? option.env : `--${name}`;
   throw new CommandError(
     `${source} must be ${option.kind.bound}${shown(text, !isSecret(name), ", not ")}.`,
     option.refusedWith ?? 2,

@@ -21,6 +21,14 @@ export interface ClientContext extends Output {
   readonly operands: readonly string[];
   readonly values: Values;
   readonly runtime: Runtime;
+  /** Present if `values.url` and `values.user` belong to a client node in this process. No other node accepts that user. */
+  readonly clientNode?: {
+    readonly id: string;
+    /** Names the cluster in messages, in place of the URL. */
+    readonly target: string;
+    /** Throws an {@link UnreachableError} unless a member answers in time. */
+    reachMember(timeoutMs: number): Promise<void>;
+  };
 }
 
 /** Prints a command's result as text or, with `--output json`, as one line of JSON. */
@@ -59,7 +67,7 @@ export interface RawResponse {
   readonly body: Buffer;
 }
 
-type RequestContext = Pick<ClientContext, "values" | "runtime">;
+export type RequestContext = Pick<ClientContext, "values" | "runtime" | "clientNode">;
 
 /** Larger than any response from a node. */
 const responseSizeBytesMax = 128 * 1024 * 1024;
@@ -101,7 +109,7 @@ export function parseJsonResponse(
  * arrives.
  */
 export async function exchange(
-  { values, runtime }: RequestContext,
+  { values, runtime, clientNode }: RequestContext,
   method: string,
   path: string,
   body?: Buffer,
@@ -130,7 +138,10 @@ export async function exchange(
     });
   } catch (error) {
     throw timedOut
-      ? new UnreachableError(`No answer from ${redactedUrl(url)} within ${Math.ceil(timeoutMs)}ms.`, true)
+      ? new UnreachableError(
+          `No answer from ${clientNode?.target ?? redactedUrl(url)} within ${Math.ceil(timeoutMs)}ms.`,
+          true,
+        )
       : new UnreachableError(
           `No node can be reached at ${redactedUrl(url)}: ${reasonOf(error, isSecure)}.${adviceFor(url)}`,
           false,
@@ -144,7 +155,7 @@ export async function exchange(
 /** A hint for users who didn't set --url and may be running `ringcache dev`. */
 function adviceFor(url: string): string {
   return url === options.url.default
-    ? " Specify a node with --url; the first node of `ringcache dev` is at http://localhost:8081."
+    ? " Specify a node with --url; the first node of `ringcache dev` is at http://localhost:8081. For a cluster of applications, pass --coordination."
     : "";
 }
 

@@ -3,7 +3,7 @@ import { mergeWarnings } from "../../cache/reports/cluster-warnings.ts";
 import type { Samples, StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { redactedUrl } from "../args/values.ts";
-import { type ClientContext, requestJson, UnreachableError } from "./client.ts";
+import { type RequestContext, requestJson, UnreachableError } from "./client.ts";
 
 /** Timeout per member when there are several, so that time remains to try the next one. */
 const memberTimeoutMs = 2_000;
@@ -11,7 +11,7 @@ const memberTimeoutMs = 2_000;
 const triesMax = 8;
 
 export class Members {
-  readonly #context: Pick<ClientContext, "values" | "runtime">;
+  readonly #context: RequestContext;
   /**
    * URLs in the order to try them: the member that last responded, other known members, then those that
    * failed.
@@ -23,7 +23,7 @@ export class Members {
    */
   #clusterName: string | undefined;
 
-  constructor(context: Pick<ClientContext, "values" | "runtime">) {
+  constructor(context: RequestContext) {
     this.#context = context;
     this.#candidates = [context.values.url];
   }
@@ -39,7 +39,12 @@ export class Members {
    * node.
    */
   async status(leftMs: number): Promise<StatusReport> {
-    const { runtime } = this.#context;
+    const { runtime, clientNode } = this.#context;
+    if (clientNode !== undefined) {
+      await clientNode.reachMember(leftMs);
+      const report = await this.#statusAt(this.url, leftMs);
+      return { ...report, clients: (report.clients ?? []).filter(({ id }) => id !== clientNode.id) };
+    }
     const untilMs = runtime.monotonicMs() + leftMs;
     const eachMsMax = this.#candidates.length === 1 ? leftMs : memberTimeoutMs;
     let first: unknown;

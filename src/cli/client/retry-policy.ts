@@ -2,7 +2,7 @@
 import { messageOf } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import { CommandError } from "../args/command-error.ts";
-import { type ClientContext, exchange, parseJsonResponse, UnreachableError } from "./client.ts";
+import { exchange, parseJsonResponse, type RequestContext, UnreachableError } from "./client.ts";
 import { Members } from "./members.ts";
 
 const pauseMsMin = 50;
@@ -10,8 +10,6 @@ const pauseMsMax = 1_000;
 
 /** A failure that may not recur on a retry. */
 export class TransientError extends CommandError {}
-
-type RequestContext = Pick<ClientContext, "values" | "runtime">;
 
 export class RetryPolicy {
   readonly #context: RequestContext;

@@ -147,7 +147,7 @@ function evictionCounters(context: ClientContext, { target, status }: Plan): Pro
   const { protocol } = new URL(context.values.url);
   const members = target.isRingcache ? status.members : [];
   const ofMembers = members.map(({ http }) =>
-    http === ""
+    http === "" || context.clientNode !== undefined
       ? Number.NaN
       : requestJson(context, "GET", "/stats", {
           url: `${protocol}//${http}`,

@@ -1,18 +1,17 @@
 import type { Coordination } from "../../coordination/coordination.ts";
-import { connectStore } from "../../ring/open-coordination.ts";
+import { decodeRecoveryRequest, recoveryKey } from "../../ring/partition-map/recovery-request.ts";
 import {
   cancelRecovery,
   requestRecovery,
   requireKnownCluster,
 } from "../../ring/recovery/request-recovery.ts";
-import { silentLog } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, printResult } from "../client/client.ts";
-import { storeOptionsOf } from "../node/store-options.ts";
+import { withStore } from "../store/with-store.ts";
 
 /** `ringcache recover --cluster ID` and `--cancel`. They talk to the coordination store, because no node is running. */
 export async function recoverCluster(context: ClientContext): Promise<number> {
-  const { operands, runtime, values } = context;
+  const { operands, values } = context;
   const { cancel, cluster } = values;
   if (values["accept-loss"] || operands.length > 0)
     throw new CommandError(
@@ -21,12 +20,8 @@ export async function recoverCluster(context: ClientContext): Promise<number> {
     );
   if (!cancel && !/^[0-9a-f]{16}$/.test(cluster))
     throw new CommandError("--cluster must be the 16-digit id that the refused node printed.", 2);
-  const coordination = await connectStore({ ...storeOptionsOf(values), runtime, log: silentLog });
-  try {
-    await (cancel ? withdraw(context, coordination) : request(context, coordination));
-  } finally {
-    await coordination.close();
-  }
+  const action = cancel ? withdraw : request;
+  await withStore(context, (coordination) => action(context, coordination), { mayBeEmpty: true });
   return 0;
 }
 
@@ -42,7 +37,15 @@ async function request(context: ClientContext, coordination: Coordination): Prom
 }
 
 async function withdraw(context: ClientContext, coordination: Coordination): Promise<void> {
-  const { platform } = context.values;
+  const { cluster: named, platform } = context.values;
+  if (named !== "") {
+    const bucket = await coordination.openBucket(`${platform}-ring`);
+    if (decodeRecoveryRequest((await bucket.get(recoveryKey))?.value)?.cluster !== named)
+      throw new CommandError(
+        `Platform "${platform}" has no pending recovery request for cluster ${named}.`,
+        1,
+      );
+  }
   const cluster = await cancelRecovery(coordination, platform, context.runtime);
   if (cluster === undefined)
     throw new CommandError(`Platform "${platform}" has no pending recovery request in this store.`, 1);

@@ -25,11 +25,14 @@ export interface Notice {
   /** The URL of the responding member, and the URL that the user gave. */
   readonly url: string;
   readonly askedUrl: string;
+  /** Shown instead of the URLs. */
+  readonly target?: string | undefined;
 }
 
 /** The top line, which shows which member the data comes from, or that it is stale. */
-export function noticeLine({ silentMs, url, askedUrl }: Notice): string {
+export function noticeLine({ silentMs, url, askedUrl, target }: Notice): string {
   if (silentMs > 0) return `NO RESPONSE since ${formatDuration(silentMs)}; showing stale data; retrying`;
+  if (target !== undefined) return `from ${target}`;
   return url === askedUrl
     ? `from ${redactedUrl(url)}`
     : `from ${redactedUrl(url)}, as ${redactedUrl(askedUrl)} doesn't answer`;
@@ -160,7 +163,8 @@ export class StatusWatch {
     const screen = this.#screen;
     if (screen === undefined) return;
     const silentMs = this.#silent ? this.#context.runtime.monotonicMs() - this.#answeredMs : 0;
-    const notice = noticeLine({ silentMs, url: this.#members.url, askedUrl: this.#askedUrl });
+    const target = this.#context.clientNode?.target;
+    const notice = noticeLine({ silentMs, url: this.#members.url, askedUrl: this.#askedUrl, target });
     const header = [notice, this.#node === undefined ? keysOfNodes : keysOfNode, ""];
     const cut = header.map((line) => line.slice(0, this.#columns));
     screen.draw(screenLines(cut, this.#view(), this.#node === undefined ? this.#selected : -1, screen.rows));

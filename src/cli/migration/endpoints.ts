@@ -32,8 +32,7 @@ export async function nodeEndpoint(
   const port = values["node-redis"]?.port ?? status.redis_port;
   if (port === undefined) {
     throw new CommandError(
-      `The node at ${redactedUrl(values.url)} reports no Redis port. Start it with --redis, or point --url at a ` +
-        "temporary `ringcache start --role client --redis 127.0.0.1:0`.",
+      `The node at ${redactedUrl(values.url)} reports no Redis port. Start it with --redis, or pass --coordination instead of --url.`,
       1,
     );
   }

@@ -11,16 +11,18 @@ import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import { requireUpgraded } from "../../ring/partition-map/upgrade.ts";
 import type { Values } from "../args/options.ts";
 
+type ControlledNode = Pick<CacheNode, "ring" | "evacuate">;
+
 /**
  * `node` returns undefined until the node has joined. `leave` is called for each authorized drain request, so
  * possibly more than once.
  */
 export function nodeControl(
   values: Values,
-  node: () => CacheNode | undefined,
+  node: () => ControlledNode | undefined,
   leave: () => void,
 ): NodeControl {
-  const joined = (): CacheNode => {
+  const joined = (): ControlledNode => {
     const found = node();
     if (found === undefined) throw new RingcacheError("NOT_READY", "This node is still joining the ring.");
     return found;

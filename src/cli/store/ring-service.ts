@@ -1,0 +1,39 @@
+import type { OwnerReport, StatusReport } from "../../cache/reports/report.ts";
+import { statusReport } from "../../cache/reports/status-report.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
+import { ServiceSlot } from "../node/service-slot.ts";
+
+/** The reports of a `joinRing` cluster. It has no entries and no samples, so all other requests fail. */
+export class RingService extends ServiceSlot {
+  readonly #ring: Ring;
+
+  constructor(ring: Ring) {
+    super(ring.nodeId, Via.http);
+    this.#ring = ring;
+  }
+
+  override status(): StatusReport {
+    const { config, map, coordinator, coordination, clients } = this.#ring;
+    const { about, warnings } = this.#ring.inside();
+    return statusReport({
+      config: { platform: config.platform, backups: config.backups },
+      coordination: coordination.status,
+      map,
+      coordinator,
+      clients,
+      about,
+      warnings,
+    });
+  }
+
+  override async clusterWarnings(): Promise<readonly string[]> {
+    return this.#ring.inside().warnings;
+  }
+
+  override owner(key: Buffer): OwnerReport {
+    const partition = this.#ring.partitionFor(key);
+    const owner = this.#ring.nodeForPartition(partition);
+    return { partition, owner, is_local: false, this_node: this.nodeId };
+  }
+}
