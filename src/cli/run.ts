@@ -89,6 +89,8 @@ async function load(
       access !== "store"
         ? client((await import("./commands/recover.ts")).recover)
         : client((await import("./commands/recover-cluster.ts")).recoverCluster),
+    remove: async () => client((await import("./commands/remove.ts")).remove),
+    detach: async () => client((await import("./commands/detach.ts")).detach),
     upgrade: async () => client((await import("./commands/upgrade.ts")).upgrade),
     backup: async () => client((await import("./commands/backup.ts")).backup),
     restore: async () => client((await import("./commands/restore.ts")).restore),

@@ -9,8 +9,8 @@ const answerMsMax = 90_000;
 export class SharedProcess extends Program {
   #calls = 0;
 
-  constructor(options: Readonly<Record<string, unknown>>) {
-    super([JSON.stringify(options)], script);
+  constructor(options: Readonly<Record<string, unknown>>, launcher?: readonly string[]) {
+    super([JSON.stringify(options)], script, launcher);
   }
 
   /** Executes the body of an asynchronous function that sees `cache`, `seen`, `block(ms)` and `say(message)`. */

@@ -2,7 +2,13 @@
  * Defines every command and option. The parser, validation, help and `docs/options.md` are all derived from
  * these definitions. A flag overrides its environment variable, which overrides the default.
  */
-import { atticPolicies, defaultNodeConfig, evictionPolicies, replicasMax } from "../../config/config.ts";
+import {
+  atticPolicies,
+  defaultNodeConfig,
+  evictionPolicies,
+  membersLostPolicies,
+  replicasMax,
+} from "../../config/config.ts";
 import { domainSyntax, inboxPrefixSyntax } from "../../coordination/names.ts";
 import { fsyncPolicies } from "../../disk/journal-sync.ts";
 import { drainSources } from "../../http/handlers/control.ts";
@@ -65,8 +71,10 @@ const client: readonly CommandName[] = [
 ];
 /** Commands that can join a cluster through a coordination store. */
 const joining: readonly CommandName[] = [...node, "dashboard", ...client.filter((name) => name !== "drain")];
+/** Commands that contact no node. */
+const storeOnly: readonly CommandName[] = ["remove", "detach"];
 /** Commands that can connect to any coordination store. */
-const usingStore: readonly CommandName[] = [...joining];
+const usingStore: readonly CommandName[] = [...joining, ...storeOnly];
 
 const natsOptionDefaults = { kind: file, default: "", commands: usingStore } as const;
 
@@ -100,7 +108,7 @@ const natsFileOptions = {
 };
 
 /** Commands that print a result. */
-const printingResults: readonly CommandName[] = [...client, "inspect", "user", "cert"];
+const printingResults: readonly CommandName[] = [...client, ...storeOnly, "inspect", "user", "cert"];
 
 /** For a node's HTTP and Redis servers, and for the commands that connect to them. */
 const tlsOptions = {
@@ -281,6 +289,16 @@ export const commands = {
     operands: ["[NODE...]"],
     summary:
       "Lists partitions that are waiting for dead nodes, and exits with code 1 if there are any. --accept-loss abandons those nodes, or only the ones you name.",
+  },
+  remove: {
+    operands: ["NODE", "[NODE...]"],
+    summary:
+      "Makes members leave the cluster, even if only the coordination store can reach them. Entries that they can't hand over are lost.",
+  },
+  detach: {
+    operands: [],
+    summary:
+      "Gives a copy of a coordination store a cluster and a secret of its own. Refuses a store on which members are running.",
   },
   backup: {
     operands: ["FILE"],
@@ -640,6 +658,15 @@ export const options = {
     description:
       "How long the cluster keeps the place of a stopped node with --data, and how long a partition waits for an unresponsive node that has its last replica. The coordinator's value wins.",
   }),
+  "members-lost": option({
+    kind: oneOf(...membersLostPolicies),
+    default: "restart",
+    env: "RINGCACHE_MEMBERS_LOST",
+    commands: node,
+    description:
+      "When all members vanish and none has --data: restart the partitions empty after two minutes (restart), or wait for " +
+      "`ringcache recover --accept-loss` (wait). One member with wait decides for all.",
+  }),
   "attic-max": option({
     kind: buffers,
     default: "auto",
@@ -776,11 +803,11 @@ export const options = {
   timeout: option({
     kind: duration("10ms", "60m"),
     default: "10s",
-    defaultIn: { drain: "5m", rebalance: "5m" },
+    defaultIn: { drain: "5m", rebalance: "5m", remove: "5m" },
     env: "RINGCACHE_TIMEOUT",
-    commands: client,
+    commands: [...client, ...storeOnly],
     description:
-      "Response timeout. For `drain` and `rebalance`, the total time to wait; for `backup` and `restore`, how long to retry while no node responds. With --coordination, also the time to reach a member, up to 30s.",
+      "Response timeout. For `drain`, `rebalance` and `remove`, the total time to wait; for `backup` and `restore`, how long to retry while no node responds. With --coordination, also the time to reach a member, up to 30s.",
   }),
   ttl: option({
     kind: seconds,

@@ -148,10 +148,10 @@ function commandNamed(word: string, mayShow: boolean): CommandName {
 function checkOperands(command: CommandName, operands: readonly string[], mayShow: boolean): void {
   const wanted: readonly string[] = commands[command].operands;
   const missing = wanted[operands.length];
-  if (wanted.at(-1)?.endsWith("...]")) return;
   if (missing !== undefined && !missing.startsWith("[")) {
     throw new CommandError(`\`ringcache ${[command, ...wanted].join(" ")}\`: the ${missing} is missing.`, 2);
   }
+  if (wanted.at(-1)?.endsWith("...]")) return;
   const excess = operands[wanted.length];
   if (excess !== undefined) {
     const takes = wanted.length === 0 ? "no arguments" : `only ${wanted.join(" and ")}`;

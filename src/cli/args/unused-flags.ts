@@ -83,7 +83,7 @@ const warnings: readonly Rule[] = [
     why: "without --data",
   },
   {
-    flags: ["partitions", "peer-port", "zone", "machine", "recovery-wait", "ready-timeout"],
+    flags: ["partitions", "peer-port", "zone", "machine", "recovery-wait", "members-lost", "ready-timeout"],
     when: ({ values }) => values.role === "client",
     why: "with --role client",
   },

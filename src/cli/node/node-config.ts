@@ -40,6 +40,7 @@ export function nodeConfig(
     startTimeoutMs: values["start-timeout"],
     drainTimeoutMs: values["drain-timeout"],
     recoveryWaitMs: values["recovery-wait"],
+    membersLost: values["members-lost"],
     readyTimeoutMs: values["ready-timeout"],
     slowLogThresholdMs: values["slow-log-threshold"],
   };

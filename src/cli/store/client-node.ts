@@ -29,8 +29,8 @@ import { slotsOf } from "../node/service-slot.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 import { catchInterruption } from "./interruption.ts";
 import { reachMember } from "./reach-member.ts";
+import { readCluster } from "./read-cluster.ts";
 import { RingService } from "./ring-service.ts";
-import { readCluster } from "./stored-cluster.ts";
 import { withStore } from "./with-store.ts";
 
 /** These need no entries, so they also work on a `joinRing` cluster. */

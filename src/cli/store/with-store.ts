@@ -1,10 +1,11 @@
 /** A command's connection to the coordination store. */
+
 import { keptAlive } from "../../base/runtime.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { checkStoreAddress, openCoordination } from "../../ring/open-coordination.ts";
+import { unknownCluster } from "../../ring/recovery/stored-cluster.ts";
 import { Startup } from "../../ring/startup.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { CommandError } from "../args/command-error.ts";
 import type { ClientContext } from "../client/client.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 import { lacksBucket } from "./bucket-lookup.ts";
@@ -39,11 +40,4 @@ export async function withStore<T>(
     startup.close();
     await coordination?.close();
   }
-}
-
-export function unknownCluster(clusterName: string, location: string): CommandError {
-  return new CommandError(
-    `There is no cluster "${clusterName}" in ${location}. Check that --coordination and --platform match the options of its members.`,
-    1,
-  );
 }

@@ -1,4 +1,6 @@
 /** The handle to a node on this thread. */
+import { hasDisk } from "../../ring/partition-map/disks.ts";
+import { isWhollyUnavailable } from "../../ring/partition-map/unavailable.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
@@ -135,8 +137,9 @@ export class DirectNode implements NodeHandle {
     this.node.slowLog.add({ interface: "library", command, database: 0, key }, durationMs);
   }
 
-  whenReady(): Promise<void> {
-    return this.node.whenReady();
+  async whenReady(): Promise<void> {
+    const { map } = this.node.ring;
+    if (!isWhollyUnavailable(map) || map.members.some(hasDisk)) await this.node.whenReady();
   }
 
   async status(): Promise<StatusReport> {

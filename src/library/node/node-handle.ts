@@ -65,7 +65,10 @@ export interface NodeHandle {
   areMembersDown(timeoutMs: number): Promise<boolean>;
   /** Adds a call that consists of several operations to the slow log. */
   logSlow(command: string, key: Uint8Array, durationMs: number): void;
-  /** See `CacheNode.whenReady`. */
+  /**
+   * See `CacheNode.whenReady`. Doesn't wait if all members with data have vanished, because that would keep the whole
+   * application down for minutes.
+   */
   whenReady(): Promise<void>;
   status(): Promise<StatusReport>;
   metrics(): Promise<string>;

@@ -28,10 +28,7 @@ export async function openStoredCluster(
 ): Promise<StoredCluster> {
   const ring = await coordination.openBucket(`${clusterName}-ring`);
   const settings = await readSettings(ring, clusterName);
-  if (settings === undefined) {
-    const message = `There is no cluster "${clusterName}" at ${coordination.location}. Check --platform and the store's address.`;
-    throw new RingcacheError("COORDINATION_REFUSED", message);
-  }
+  if (settings === undefined) throw unknownCluster(clusterName, coordination.location);
   const readMap = async (): Promise<PartitionMap> => {
     const { partitions } = settings;
     const mapStore = new MapStore({ bucket: ring, partitions, runtime, log: silentLog, writer: "" });
@@ -39,6 +36,13 @@ export async function openStoredCluster(
     return mapStore.map;
   };
   return { ring, members: await coordination.openBucket(`${clusterName}-members`), readMap };
+}
+
+export function unknownCluster(clusterName: string, location: string): RingcacheError {
+  return new RingcacheError(
+    "COORDINATION_REFUSED",
+    `There is no cluster "${clusterName}" in ${location}. Check that --coordination and --platform match the options of its members.`,
+  );
 }
 
 /** The readable records of members and clients. */
