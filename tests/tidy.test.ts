@@ -195,6 +195,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   );
   // A file that it can't read fails one attempt to connect.
   prepared.push("src/coordination/postgres/tls.ts");
+  // A file that it can't read counts as missing.
+  prepared.push("src/coordination/postgres/libpq-files.ts");
   // It keeps the previous content if a read fails.
   prepared.push("src/coordination/credential-file.ts");
   // It runs before any command.

@@ -2,11 +2,12 @@
 import { Socket } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 import { Client, type CustomTypesConfig } from "pg";
+import { messageOf } from "../../base/errors.ts";
 import { type Runtime, settledWithin } from "../../base/runtime.ts";
-import type { Address } from "../../net/addresses.ts";
-import { isTlsUnsupported, LoginError, sqlStateOf } from "./errors.ts";
+import { isTlsUnsupported, sqlStateOf } from "./errors.ts";
+import { Login, unsupportedMethod } from "./login.ts";
 import { tlsOptionsOf } from "./tls.ts";
-import { isUnixSocket, type PostgresTarget } from "./url.ts";
+import { isUnixSocket, type PostgresTarget, type ServerAddress } from "./url.ts";
 
 /** Values are in PostgreSQL's text format: a boolean is `t` or `f`. */
 export type Row = Readonly<Record<string, string | null>>;
@@ -15,17 +16,30 @@ export type Row = Readonly<Record<string, string | null>>;
 const asText = { getTypeParser: () => (text: string) => text } as CustomTypesConfig;
 const closeTimeoutMs = 500;
 
+/** Ignores the host that `pg` passes, which is also the name that it sends with TLS. */
+class ServerSocket extends Socket {
+  readonly #server: ServerAddress;
+
+  constructor(server: ServerAddress) {
+    super();
+    this.#server = server;
+  }
+
+  override connect(): this {
+    const { host, port, ip = host } = this.#server;
+    return isUnixSocket(this.#server) ? super.connect(`${host}/.s.PGSQL.${port}`) : super.connect(port, ip);
+  }
+}
+
 export class PostgresClient {
   /** Resolves with the reason when the connection has ended. */
   readonly ended: Promise<Error>;
   /** The process ID that the server announced at login. A proxy makes one up. */
   announcedPid = "";
   onNotification: (channel: string, payload: string) => void = () => {};
-  readonly #socket = new Socket();
+  readonly #socket: Socket;
   readonly #client: Client;
-  readonly #target: PostgresTarget;
-  #isChannelBound = false;
-  #isServerVerified = false;
+  readonly #login: Login;
   #endedBy: Error | undefined;
   #resolveEnded: (reason: Error) => void = () => {};
   #rejectPending: ((reason: Error) => void) | undefined;
@@ -36,7 +50,7 @@ export class PostgresClient {
    */
   static async connect(
     target: PostgresTarget,
-    server: Address,
+    server: ServerAddress,
     signal: AbortSignal,
   ): Promise<PostgresClient> {
     const attempt = async (usesTls: boolean): Promise<PostgresClient> => {
@@ -60,20 +74,23 @@ export class PostgresClient {
     }
   }
 
-  private constructor(target: PostgresTarget, server: Address, ssl: ConnectionOptions | false) {
-    this.#target = target;
+  private constructor(target: PostgresTarget, server: ServerAddress, ssl: ConnectionOptions | false) {
+    this.#socket = new ServerSocket(server);
+    this.#login = new Login(target, server);
     this.ended = new Promise((resolve) => {
       this.#resolveEnded = resolve;
     });
     const mayBind = ssl !== false && target.tls.channelBinding !== "disable";
     this.#client = new Client({
-      ...server,
+      // `pg` sends no server name for an IP address. The certificate is then checked against `ssl.host`.
+      host: target.tls.sendsName ? server.host : "0.0.0.0",
+      port: server.port,
       user: target.user,
-      password: () => this.#password(),
+      password: () => this.#login.password(),
       database: target.database,
       options: target.options,
       application_name: target.applicationName,
-      ssl,
+      ssl: ssl && { ...ssl, host: server.host },
       sslnegotiation: ssl !== false && target.tls.isDirect ? "direct" : "postgres",
       enableChannelBinding: mayBind,
       types: asText,
@@ -85,17 +102,8 @@ export class PostgresClient {
     connection.on("backendKeyData", ({ processID }: { processID: number }) => {
       this.announcedPid = String(processID);
     });
-    connection.on("authenticationSASL", ({ mechanisms }: { mechanisms: string[] }) => {
-      this.#isChannelBound = mayBind && mechanisms.includes("SCRAM-SHA-256-PLUS");
-    });
-    connection.on("authenticationSASLFinal", () => {
-      this.#isServerVerified = true;
-    });
-    for (const request of ["authenticationCleartextPassword", "authenticationMD5Password"]) {
-      connection.on(request, () => {
-        this.#isChannelBound = false;
-      });
-    }
+    this.#login.follow(connection, mayBind, (error) => this.#abort(error));
+    connection.once(ssl === false ? "connect" : "sslconnect", () => this.#guardParser());
   }
 
   /** Undefined for a Unix socket. */
@@ -130,26 +138,34 @@ export class PostgresClient {
   async #logIn(): Promise<void> {
     try {
       await this.#untilEnded(() => this.#client.connect());
-      this.#requireBinding(this.#isChannelBound && this.#isServerVerified);
+      this.#login.requireComplete();
     } catch (error) {
       this.destroy(error as Error);
       throw error;
     }
   }
 
-  #password(): string {
-    this.#requireBinding(this.#isChannelBound);
-    if (this.#target.password === "")
-      throw new LoginError("the server requires a password, but the URL has none");
-    return this.#target.password;
+  /** Also destroys the TLS layer, so that `pg` can't answer the message that it is handling. */
+  #abort(reason: Error): void {
+    this.destroy(reason);
+    this.#client.connection.stream.destroy();
   }
 
-  /** `pg` uses channel binding if it is offered, but can't require it. */
-  #requireBinding(isBound: boolean): void {
-    if (isBound || this.#target.tls.channelBinding !== "require") return;
-    throw new LoginError(
-      "channel_binding=require needs TLS and SCRAM authentication, which the server didn't offer",
-    );
+  /** `pg` throws from its socket listener if the server asks for GSSAPI or SSPI, which would end the process. */
+  #guardParser(): void {
+    const { stream } = this.#client.connection;
+    for (const parse of stream.listeners("data") as ((chunk: Buffer) => void)[]) {
+      stream.on("data", (chunk: Buffer) => {
+        try {
+          parse(chunk);
+        } catch (error) {
+          this.#abort(
+            /^Unknown authentication/.test(messageOf(error)) ? unsupportedMethod() : (error as Error),
+          );
+        }
+      });
+      stream.off("data", parse);
+    }
   }
 
   /**

@@ -43,8 +43,10 @@ const remediesByText: readonly (readonly [RegExp, string])[] = [
 const tlsProblems: readonly (readonly [RegExp, string])[] = [
   [
     /SELF_SIGNED|^UNABLE_TO_(GET_ISSUER|VERIFY)|^CERT_UNTRUSTED/,
-    "the server's certificate is not signed by a trusted CA; set sslrootcert in the URL",
+    "the server's certificate is not signed by a trusted CA; set sslrootcert in the URL, or sslmode=require to encrypt without verifying",
   ],
+  [/^CERT_REVOKED$/, "the server's certificate is revoked"],
+  [/CRL/, "sslcrl or sslcrldir must have a current revocation list of every CA in the server's chain"],
   [/ALTNAME_INVALID$/, "the server's certificate doesn't match the host in the URL"],
   [/^CERT_/, "the server's certificate is not valid"],
   [

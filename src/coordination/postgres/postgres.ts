@@ -51,9 +51,13 @@ export async function connectPostgres(options: PostgresOptions): Promise<Coordin
   const { runtime, log, failed, requestTimeoutMs = 2_000, presenceGraceMs = 10_000 } = options;
   const target = parsePostgresUrl(options.url, process.env);
   const session = await openSession(target, runtime);
-  const { currentUrl } = options;
-  const currentTarget = (): PostgresTarget =>
-    currentUrl ? parsePostgresUrl(currentUrl(), process.env) : target;
+  let latest = { url: options.url, target };
+  // Parsing may read a service file, whose later edits must not move a running node to another database.
+  const currentTarget = (): PostgresTarget => {
+    const url = options.currentUrl?.() ?? latest.url;
+    if (url !== latest.url) latest = { url, target: parsePostgresUrl(url, process.env) };
+    return latest.target;
+  };
   const connection = new Connection(session, {
     target,
     currentTarget,
@@ -108,7 +112,8 @@ class PostgresCoordination implements Coordination {
   }
 
   get warnings(): readonly string[] {
-    return this.#connection.session?.isPooled === true ? [pooledWarning] : [];
+    const { session, target } = this.#connection;
+    return [...target.warnings, ...(session?.isPooled === true ? [pooledWarning] : [])];
   }
 
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {

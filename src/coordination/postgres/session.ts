@@ -1,13 +1,12 @@
 /** Establishes a session: finds the primary, checks it, and prepares the table and the session's settings. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import type { Address } from "../../net/addresses.ts";
 import { PostgresClient } from "./client.ts";
 import { connectErrorOf, ReadOnlyError, refused, sqlStateOf } from "./errors.ts";
 import { hasOwnSession } from "./pooler.ts";
 import { ensureTable } from "./schema.ts";
 import { changesChannel, lockTimeout, type Statements, serverHistory, statementsFor } from "./statements.ts";
-import type { PostgresTarget } from "./url.ts";
+import type { PostgresTarget, ServerAddress } from "./url.ts";
 
 export interface Session {
   readonly client: PostgresClient;
@@ -58,7 +57,7 @@ export async function openSession(
 }
 
 async function openAt(
-  server: Address,
+  server: ServerAddress,
   target: PostgresTarget,
   runtime: Runtime,
   signal: AbortSignal | undefined,

@@ -1,22 +1,32 @@
 /** Node's TLS options for an `sslmode`. Files are read for each connection, so renewed certificates take effect. */
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { Socket } from "node:net";
+import { join } from "node:path";
 import { type ConnectionOptions, createSecureContext, TLSSocket } from "node:tls";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { bundleExpiry, type CertificateExpiry, chainExpiry, expiryOf } from "../../net/tls/expiry.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { credentialFile } from "../credential-file.ts";
-import type { TlsSettings } from "./url.ts";
+import type { TlsSettings } from "./security-settings.ts";
 
 /** Throws OPTION_INVALID if a file is unreadable or malformed. */
-export function tlsOptionsOf({ mode, files, passphrase }: TlsSettings): ConnectionOptions {
+export function tlsOptionsOf({
+  mode,
+  files,
+  passphrase,
+  minVersion,
+  maxVersion,
+}: TlsSettings): ConnectionOptions {
   try {
     const secureContext = createSecureContext({
       ...(files.ca !== "" && { ca: readPem(files.ca) }),
       ...(files.cert !== "" && { cert: readPem(files.cert), key: readPem(files.key) }),
       ...(files.pfx !== "" && { pfx: readFileSync(files.pfx) }),
       ...(passphrase !== "" && { passphrase }),
+      ...(files.crl + files.crlFolder !== "" && { crl: readRevocationLists(files) }),
+      minVersion,
+      maxVersion,
     });
     return {
       secureContext,
@@ -71,6 +81,20 @@ function pfxExpiry(path: string, pfx: Buffer, passphrase: string): CertificateEx
   const certificate = socket.getX509Certificate();
   socket.destroy();
   return certificate === undefined ? [] : [expiryOf(path, certificate)];
+}
+
+/** Splits the files, because Node reads only the first list of each. A folder has the names of `openssl rehash`. */
+function readRevocationLists({ crl, crlFolder }: TlsSettings["files"]): string[] {
+  const names =
+    crlFolder === "" ? [] : readdirSync(crlFolder).filter((name) => /^[0-9a-f]{8}\.r\d+$/.test(name));
+  if (crl === "" && names.length === 0)
+    throw new Error(`${crlFolder} has no revocation list; run openssl rehash`);
+  const paths = names.map((name) => join(crlFolder, name));
+  return (crl === "" ? paths : [crl, ...paths]).flatMap((path) => {
+    const lists = String(readPem(path)).match(/-----BEGIN X509 CRL-----[^-]+-----END X509 CRL-----/g);
+    if (lists === null) throw new Error(`${path} has no revocation list`);
+    return lists;
+  });
 }
 
 /** Node ignores a CA file in another format, which would later look like an untrusted server. */

@@ -2,29 +2,26 @@
  * PostgreSQL connection URLs, as libpq, `pg` and Prisma accept them. They are parsed by hand, because the WHATWG parser
  * rejects several hosts, an empty host and unescaped passwords. No error quotes the URL: any part may be a password.
  */
-import { RingcacheError } from "../../base/errors.ts";
+import { isIP } from "node:net";
 import { type Address, formatAddress } from "../../net/addresses.ts";
+import { defaultPasswordFile, type Environment } from "./libpq-files.ts";
+import { ConnectionParameters, invalid } from "./parameters.ts";
+import { type AuthMethod, authMethodsOf, type TlsSettings, tlsSettingsOf } from "./security-settings.ts";
 
-const sslModes = ["disable", "allow", "prefer", "require", "verify-ca", "verify-full"] as const;
-export type SslMode = (typeof sslModes)[number];
-
-const channelBindings = ["disable", "prefer", "require"] as const;
-
-export interface TlsSettings {
-  readonly mode: SslMode;
-  /** Paths; empty if not set. */
-  readonly files: Readonly<Record<"ca" | "cert" | "key" | "pfx", string>>;
-  readonly passphrase: string;
-  readonly channelBinding: (typeof channelBindings)[number];
-  /** Starts with the TLS handshake, which PostgreSQL 17 supports. */
-  readonly isDirect: boolean;
+export interface ServerAddress extends Address {
+  /** The IP address to connect to. `host` then only names the server, for TLS and the password file. */
+  readonly ip?: string;
 }
 
 export interface PostgresTarget {
   /** Tried in order. A host that starts with `/` is the folder of a Unix socket. */
-  readonly servers: readonly Address[];
+  readonly servers: readonly ServerAddress[];
   readonly user: string;
   readonly password: string;
+  /** Used if `password` is empty. */
+  readonly passwordFile: string;
+  /** The methods with which the server may authenticate this client. */
+  readonly authMethods: readonly AuthMethod[];
   readonly database: string;
   readonly schema: string;
   readonly tls: TlsSettings;
@@ -37,48 +34,61 @@ export interface PostgresTarget {
   readonly isPooled: boolean;
   /** For messages: no credentials. */
   readonly location: string;
+  readonly warnings: readonly string[];
 }
-
-type Environment = Readonly<Record<string, string | undefined>>;
-/** The value of a query parameter, or else of libpq's environment variable; empty if neither is set. */
-type Lookup = (name: string, variable?: string) => string;
 
 const defaultSchema = "ringcache";
 const defaultConnectTimeoutSeconds = 5;
 /** An `@` in the value of these parameters doesn't end the credentials. */
-const freeTextParameters = /[?&](user|password|host|dbname|options|application_name|schema|ssl[a-z]+)=[^&]*/g;
+const freeTextParameters =
+  /[?&](user|password|passfile|service|host|dbname|options|application_name|schema|ssl[a-z]+)=[^&]*/g;
 
 /** Throws OPTION_INVALID. Unknown parameters are ignored, because they are meant for the application's own client. */
 export function parsePostgresUrl(url: string, env: Environment = {}): PostgresTarget {
-  const { userInfo, hosts, path, parameters } = split(url.trim());
-  const lookUp: Lookup = (name, variable = "") => parameters.get(name) || env[variable] || "";
+  const { userInfo, hosts, path, query } = split(url.trim());
+  const parameters = new ConnectionParameters(query, env);
+  const partOf = (name: "user" | "password" | "dbname", written: string): string =>
+    parameters.inUrl(name) || decode(written) || parameters.defaultOf(name);
   const [name = "", ...secret] = userInfo.split(":");
-  const user = lookUp("user") || decode(name) || env.PGUSER || env.USER || env.USERNAME || "";
+  const user = partOf("user", name) || env.USER || env.USERNAME || "";
   if (user === "") invalid("has no user name");
-  const database = lookUp("dbname") || decode(path) || env.PGDATABASE || user;
-  const servers = serversOf(hosts, lookUp, env);
-  const schema = lookUp("ringcache_schema") || defaultSchema;
+  const database = partOf("dbname", path) || user;
+  const servers = serversOf(hosts, parameters);
+  if (parameters.get("requirepeer") !== "" && servers.some(isUnixSocket))
+    parameters.refuse("requirepeer", "ringcache can't check which user runs the server");
+  const schema = parameters.get("ringcache_schema") || defaultSchema;
   if (!/^(?!pg_)[A-Za-z_][\w-]{0,62}$/.test(schema))
     invalid("has an invalid ringcache_schema: use up to 63 letters, digits, _ or -, and no pg_ prefix");
-  const timeoutSeconds = Number(lookUp("connect_timeout", "PGCONNECT_TIMEOUT"));
-  const query = schema === defaultSchema ? "" : `?ringcache_schema=${schema}`;
+  const timeoutSeconds = Number(parameters.get("connect_timeout"));
   return {
     servers,
     user,
-    password: lookUp("password") || decode(secret.join(":")) || env.PGPASSWORD || "",
+    password: partOf("password", secret.join(":")),
+    passwordFile: parameters.get("passfile") || defaultPasswordFile(env),
+    authMethods: authMethodsOf(parameters),
     database,
     schema,
-    tls: tlsSettingsOf(lookUp),
-    options: lookUp("options", "PGOPTIONS"),
-    applicationName: lookUp("application_name") || "ringcache",
+    tls: tlsSettingsOf(parameters),
+    options: parameters.get("options"),
+    applicationName: parameters.get("application_name") || "ringcache",
     connectTimeoutMs: 1_000 * (timeoutSeconds > 0 ? timeoutSeconds : defaultConnectTimeoutSeconds),
-    isPooled: lookUp("pgbouncer") === "true",
-    location: `postgres://${servers.map(formatServer).join(",")}/${encodeURIComponent(database)}${query}`,
+    isPooled: parameters.get("pgbouncer") === "true",
+    location: locationOf(servers, database, schema),
+    warnings: parameters.suspicious.map(
+      (unknown) =>
+        `The PostgreSQL URL has the unknown parameter ${unknown}, which ringcache ignores: check its spelling`,
+    ),
   };
 }
 
-export function isUnixSocket({ host }: Address): boolean {
-  return host.startsWith("/");
+export function isUnixSocket({ host, ip }: ServerAddress): boolean {
+  return ip === undefined && host.startsWith("/");
+}
+
+function locationOf(servers: readonly ServerAddress[], database: string, schema: string): string {
+  const hosts = servers.map(({ host, port, ip = host }) => formatServer({ host: ip, port }));
+  const query = schema === defaultSchema ? "" : `?ringcache_schema=${schema}`;
+  return `postgres://${hosts.join(",")}/${encodeURIComponent(database)}${query}`;
 }
 
 function formatServer(server: Address): string {
@@ -89,69 +99,55 @@ function split(url: string): {
   userInfo: string;
   hosts: string;
   path: string;
-  parameters: Map<string, string>;
+  query: Map<string, string>;
 } {
   const rest = /^postgres(?:ql)?:\/\/(.*)$/is.exec(url)?.[1];
   if (rest === undefined) invalid("must look like postgres://user:password@host:5432/database");
   const at = rest.replace(freeTextParameters, (text) => " ".repeat(text.length)).lastIndexOf("@");
   const [, hosts = "", path = "", query = ""] = /^([^/?]*)\/?([^?]*)\??(.*)$/s.exec(rest.slice(at + 1))!;
-  const parameters = new Map<string, string>();
-  // Not URLSearchParams, which would turn a + into a space.
-  for (const [, name, value] of query.matchAll(/([^&=]+)=([^&]*)/g)) parameters.set(name!, decode(value!));
-  return { userInfo: rest.slice(0, Math.max(at, 0)), hosts, path, parameters };
+  return { userInfo: rest.slice(0, Math.max(at, 0)), hosts, path, query: parseQuery(query) };
 }
 
-function serversOf(authority: string, lookUp: Lookup, env: Environment): Address[] {
+/** In the order of each name's last occurrence. Unlike URLSearchParams, libpq doesn't turn a + into a space. */
+function parseQuery(text: string): Map<string, string> {
+  const query = new Map<string, string>();
+  for (const [, written = "", value = ""] of text.matchAll(/([^&=]+)=([^&]*)/g)) {
+    const name = decode(written);
+    // The server rejects `-c+name=value`, so these can only be spaces, as `pg` reads them.
+    const isFormEncoded = name === "options" && value.startsWith("-c+");
+    query.delete(name);
+    query.set(name, decode(isFormEncoded ? value.replaceAll("+", " ") : value));
+  }
+  return query;
+}
+
+function serversOf(authority: string, parameters: ConnectionParameters): ServerAddress[] {
   const listed = authority.split(",").map((part) => {
     const match = /^(?:\[([^\]]+)\]|([^:[\]\s]*))(?::(.*))?$/s.exec(part) ?? invalid("has an invalid host");
     return { host: decode(match[1] ?? match[2] ?? ""), port: match[3] ?? "" };
   });
-  const hosts = lookUp("host") === "" ? listed.map(({ host }) => host) : lookUp("host").split(",");
-  const ports = lookUp("port") === "" ? listed.map(({ port }) => port) : lookUp("port").split(",");
-  return hosts.map((host, index) => {
-    const port = ports[ports.length === 1 ? 0 : index] || env.PGPORT || "5432";
-    if (!/^[1-9]\d*$/.test(port) || Number(port) > 65_535) invalid("has an invalid port");
-    return { host: host || env.PGHOST || "localhost", port: Number(port) };
-  });
-}
-
-function tlsSettingsOf(lookUp: Lookup): TlsSettings {
-  const [rootCert, cert, key] = [
-    lookUp("sslrootcert", "PGSSLROOTCERT"),
-    lookUp("sslcert", "PGSSLCERT"),
-    lookUp("sslkey", "PGSSLKEY"),
-  ];
-  // In Prisma's URLs, `sslcert` is the CA and comes without a key.
-  const isCertCa = key === "" && rootCert === "";
-  if (!isCertCa && (cert === "") !== (key === "")) invalid("must set sslcert and sslkey together");
-  const ca = isCertCa ? cert : rootCert;
-  const channelBinding = lookUp("channel_binding", "PGCHANNELBINDING") || "disable";
-  return {
-    mode: sslModeOf(lookUp, ca),
-    files: { ca: ca === "system" ? "" : ca, cert: isCertCa ? "" : cert, key, pfx: lookUp("sslidentity") },
-    passphrase: lookUp("sslpassword"),
-    channelBinding: oneOf("channel_binding", channelBinding, channelBindings),
-    isDirect: lookUp("sslnegotiation", "PGSSLNEGOTIATION") === "direct",
+  const listOf = (name: "host" | "port"): string[] => {
+    const given =
+      parameters.inUrl(name) === ""
+        ? listed.map((server) => server[name])
+        : parameters.inUrl(name).split(",");
+    const fallback = parameters.defaultOf(name);
+    return given.length === 1 && given[0] === ""
+      ? fallback.split(",")
+      : given.map((item) => item || fallback);
   };
-}
-
-/** libpq's meanings, plus the spellings of `pg` (`ssl`, `no-verify`) and Prisma (`sslaccept`). */
-function sslModeOf(lookUp: Lookup, ca: string): SslMode {
-  const aliases: Environment = { true: "verify-full", 1: "verify-full", false: "disable", 0: "disable" };
-  const ssl = aliases[lookUp("ssl")] ?? lookUp("ssl");
-  const given = lookUp("sslmode") || ssl || lookUp("sslmode", "PGSSLMODE") || "prefer";
-  if (given === "no-verify") return "require";
-  const mode = oneOf("sslmode", given, sslModes);
-  if (mode === "disable" || mode === "verify-full") return mode;
-  if (ca === "system" || lookUp("sslaccept") === "strict") return "verify-full";
-  if (mode === "verify-ca" && ca === "")
-    invalid("needs sslrootcert for sslmode=verify-ca; for a public CA, use sslmode=verify-full");
-  return ca === "" || lookUp("sslaccept") === "accept_invalid_certs" ? mode : "verify-ca";
-}
-
-function oneOf<T extends string>(name: string, value: string, choices: readonly T[]): T {
-  const choice = choices.find((each) => each === value);
-  return choice ?? invalid(`has an invalid ${name}: use one of ${choices.join(", ")}`);
+  const [names, ports] = [listOf("host"), listOf("port")];
+  const ips = parameters.get("hostaddr") === "" ? names.map(() => "") : parameters.get("hostaddr").split(",");
+  const hosts = names.join() === "" ? ips : names;
+  if (ips.length !== hosts.length || ips.some((ip) => ip !== "" && isIP(ip) === 0))
+    parameters.refuse("hostaddr", "it must list one IP address for each host");
+  if (ports.length > 1 && ports.length < hosts.length) invalid("must have one port, or one for each host");
+  return hosts.map((host, index) => {
+    const port = ports[ports.length === 1 ? 0 : index] || "5432";
+    if (!/^[1-9]\d*$/.test(port) || Number(port) > 65_535) invalid("has an invalid port");
+    const ip = ips[index]!;
+    return { host: host || ip || "localhost", port: Number(port), ...(ip !== "" && { ip }) };
+  });
 }
 
 /** Text with a stray `%` was not percent-encoded. */
@@ -161,8 +157,4 @@ function decode(text: string): string {
   } catch {
     return text;
   }
-}
-
-function invalid(problem: string): never {
-  throw new RingcacheError("OPTION_INVALID", `The PostgreSQL URL ${problem}.`);
 }
