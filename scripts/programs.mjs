@@ -44,8 +44,8 @@ export const programs = {
       ].map((folder) => join(folder, "bin/postgres"));
     },
     unpack: ["postgresql"],
-    // The server and its libraries, without those of the JIT compiler and of Debian's Perl scripts.
-    unpackDependencies: /^(postgresql-\d+$|lib(?!llvm|z3|.*perl))/,
+    // The server, pg_dump and their libraries, without those of the JIT compiler and of Debian's Perl scripts.
+    unpackDependencies: /^(postgresql-(client-)?\d+$|lib(?!llvm|z3|.*perl))/,
     brew: ["postgresql@17"],
   },
   pgbouncer: {

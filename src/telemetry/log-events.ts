@@ -651,6 +651,12 @@ export const logEvents = {
     fields: { location },
     meaning: "PostgreSQL or the coordination folder is available again.",
   },
+  "store-published": {
+    level: "warn",
+    fields: { location },
+    meaning:
+      "ringcache's table is or was in a PostgreSQL publication, which can stall logical replication. The message has the SQL to run.",
+  },
   "nats-disconnected": {
     level: "warn",
     fields: { location },

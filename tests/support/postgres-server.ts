@@ -16,6 +16,8 @@ export interface PostgresServerOptions {
   /** Lines of pg_hba.conf that precede the default, which asks for a password. */
   readonly hba?: readonly string[];
   readonly tls?: CertificatePaths;
+  /** Where it listens. Default: 127.0.0.1. */
+  readonly host?: string;
 }
 
 export function urlOf(port: number, user = "app", database = "app"): string {
@@ -87,11 +89,25 @@ export class PostgresServer {
     }
   }
 
+  /** Runs a client program such as `pg_dump` in {@link folder}. Throws if it fails. */
+  run(program: string, ...args: string[]): Promise<void> {
+    return this.#folder.run(program, args);
+  }
+
   /** Starts on the same data, after a fast shutdown if it is running. */
   async restart(port = this.#port): Promise<void> {
     await this.terminate();
     this.#port = port;
-    const args = ["-D", this.#data, "-p", String(port), "-k", this.folder, "-h", "127.0.0.1"];
+    const args = [
+      "-D",
+      this.#data,
+      "-p",
+      String(port),
+      "-k",
+      this.folder,
+      "-h",
+      this.#options.host ?? "127.0.0.1",
+    ];
     await this.#folder.start(args, /ready to accept (read.only )?connections/);
   }
 

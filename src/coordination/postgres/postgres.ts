@@ -18,6 +18,7 @@ import { Connection } from "./connection.ts";
 import { closedError } from "./errors.ts";
 import { Feed } from "./feed.ts";
 import { PostgresPresence } from "./presence.ts";
+import { PublicationGuard } from "./publications.ts";
 import { openSession } from "./session.ts";
 import { changesChannel } from "./statements.ts";
 import { certificatesOf } from "./tls.ts";
@@ -67,7 +68,15 @@ export async function connectPostgres(options: PostgresOptions): Promise<Coordin
     failed,
   });
   const certificates = certificatesOf(() => currentTarget().tls, runtime, log);
-  return new PostgresCoordination(connection, presenceGraceMs, certificates);
+  const publications = new PublicationGuard(connection, log);
+  const coordination = new PostgresCoordination(connection, publications, presenceGraceMs, certificates);
+  try {
+    await publications.start();
+  } catch (error) {
+    await coordination.close();
+    throw error;
+  }
+  return coordination;
 }
 
 class PostgresCoordination implements Coordination {
@@ -76,16 +85,23 @@ class PostgresCoordination implements Coordination {
   readonly endpoint: StoreEndpoint;
   readonly certificates: () => readonly CertificateExpiry[];
   readonly #connection: Connection;
+  readonly #publications: PublicationGuard;
   readonly #feed: Feed;
   readonly #presence: PostgresPresence;
   readonly #buckets: PostgresBucket[] = [];
 
-  constructor(connection: Connection, graceMs: number, certificates: () => readonly CertificateExpiry[]) {
+  constructor(
+    connection: Connection,
+    publications: PublicationGuard,
+    graceMs: number,
+    certificates: () => readonly CertificateExpiry[],
+  ) {
     this.certificates = certificates;
     this.location = connection.target.location;
     // Nodes only ever connect to the primary.
     this.endpoint = { server: this.location, isOnly: true };
     this.#connection = connection;
+    this.#publications = publications;
     this.#feed = new Feed(connection);
     // A node is marked dead on the revision of its last renewal, which the feed may not have polled yet.
     // Behind a pooler, this also fetches the resulting partition map sooner.
@@ -113,7 +129,11 @@ class PostgresCoordination implements Coordination {
 
   get warnings(): readonly string[] {
     const { session, target } = this.#connection;
-    return [...target.warnings, ...(session?.isPooled === true ? [pooledWarning] : [])];
+    return [
+      ...target.warnings,
+      this.#publications.warning,
+      session?.isPooled === true ? pooledWarning : "",
+    ].filter((warning) => warning !== "");
   }
 
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {

@@ -14,7 +14,7 @@ import type { Presence } from "../coordination.ts";
 import type { Connection } from "./connection.ts";
 import { tableIn } from "./schema.ts";
 import type { Session } from "./session.ts";
-import { channelOf } from "./statements.ts";
+import { channelOf, writeSettings } from "./statements.ts";
 
 export interface PresenceOptions {
   readonly connection: Connection;
@@ -173,11 +173,11 @@ export class PostgresPresence {
     const table = tableIn(this.#schema);
     await client.query(
       `WITH removed AS (
-        DELETE FROM ${table} WHERE bucket = '${markerBucket}' AND key <> ALL ($1::text[])
+        DELETE FROM ${table} WHERE ${writeSettings} AND bucket = '${markerBucket}' AND key <> ALL ($1::text[])
           AND (key = ANY ($2::text[]) OR revision < extract(epoch FROM now()) - ${markerLifeSeconds})
       )
       INSERT INTO ${table} (bucket, key, generation, revision)
-      SELECT '${markerBucket}', unnest($1::text[]), '', extract(epoch FROM now())
+      SELECT '${markerBucket}', unnest($1::text[]), '', extract(epoch FROM now()) WHERE ${writeSettings}
       ON CONFLICT (bucket, key) DO UPDATE SET revision = excluded.revision`,
       [names, ended],
     );

@@ -7,7 +7,7 @@ import type { PostgresClient } from "./client.ts";
 import { refused, SqlState, sqlStateOf } from "./errors.ts";
 import type { PostgresTarget } from "./url.ts";
 
-const tableName = "ringcache_state";
+export const tableName = "ringcache_state";
 /** Another node created the same object concurrently. */
 const lostRace: readonly string[] = [
   SqlState.uniqueViolation,
@@ -20,6 +20,11 @@ const lostRace: readonly string[] = [
  */
 const attemptsMax = 3;
 
+/** Below the request timeout, so that a blocked statement ends before its node gives up and opens another session. */
+export const lockTimeout = "1500ms";
+/** Applies to the statements that follow it in the same query. */
+export const limitLockWait = `SET LOCAL lock_timeout = '${lockTimeout}';`;
+
 /** The quoted name. The URL parser admits no schema name that needs escaping. */
 export function tableIn(schema: string): string {
   return `"${schema}".${tableName}`;
@@ -29,11 +34,25 @@ export function tableIn(schema: string): string {
  * Updates change no indexed column and pages keep free space, so heartbeats are heap-only updates that need no vacuum.
  * Truncation by vacuum is off, because it takes an exclusive lock.
  */
-function createTable(schema: string): string {
+export function createTable(schema: string): string {
   return `CREATE TABLE IF NOT EXISTS ${tableIn(schema)} (
   bucket text COLLATE "C", key text COLLATE "C", generation text NOT NULL, revision bigint NOT NULL,
   value bytea, announced bigint, origin text, PRIMARY KEY (bucket, key)
 ) WITH (fillfactor = 50, vacuum_truncate = false);`;
+}
+
+/** An SQL condition: logical replication could read the table's changes, now or without a restart. */
+export const mayBeDecoded = "current_setting('wal_level') = 'logical' OR EXISTS (SELECT FROM pg_publication)";
+
+export function setUnlogged(schema: string): string {
+  return `ALTER TABLE ${tableIn(schema)} SET UNLOGGED;`;
+}
+
+/** See `publications.ts`. On other servers the table stays logged, so that it survives a crash. */
+function avoidPublications(schema: string): string {
+  return `DO $$ BEGIN IF ${mayBeDecoded} THEN
+  ${setUnlogged(schema)}
+END IF; END $$;`;
 }
 
 /**
@@ -56,6 +75,7 @@ export function setupSql(schema: string, role: string): string {
   return [
     `CREATE SCHEMA IF NOT EXISTS "${schema}";`,
     createTable(schema),
+    avoidPublications(schema),
     revokeDefaultGrants(schema),
     `GRANT USAGE ON SCHEMA "${schema}" TO ${role};`,
     `GRANT SELECT, INSERT, UPDATE, DELETE ON ${tableIn(schema)} TO ${role};`,
@@ -94,7 +114,9 @@ export async function ensureTable(
     // Without IF NOT EXISTS, so that grants are revoked only from a new table. It is all one transaction.
     const create = createTable(schema).replace(" IF NOT EXISTS", "");
     try {
-      await client.query(createSchema + create + revokeDefaultGrants(schema));
+      await client.query(
+        limitLockWait + createSchema + create + avoidPublications(schema) + revokeDefaultGrants(schema),
+      );
       return;
     } catch (error) {
       if (sqlStateOf(error) === SqlState.insufficientPrivilege)

@@ -4,8 +4,8 @@ import type { Runtime } from "../../base/runtime.ts";
 import { PostgresClient } from "./client.ts";
 import { connectErrorOf, ReadOnlyError, refused, sqlStateOf } from "./errors.ts";
 import { hasOwnSession } from "./pooler.ts";
-import { ensureTable } from "./schema.ts";
-import { changesChannel, lockTimeout, type Statements, serverHistory, statementsFor } from "./statements.ts";
+import { ensureTable, limitLockWait, lockTimeout, tableIn } from "./schema.ts";
+import { changesChannel, type Statements, serverHistory, statementsFor } from "./statements.ts";
 import type { PostgresTarget, ServerAddress } from "./url.ts";
 
 export interface Session {
@@ -34,7 +34,7 @@ const describeServer = `
 const configureSession = `
   SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES
     ('idle_session_timeout', '0'), ('statement_timeout', '5s'), ('lock_timeout', '${lockTimeout}'),
-    ('default_transaction_isolation', 'read committed'), ('tcp_user_timeout', '60s'),
+    ('transaction_timeout', '0'), ('default_transaction_isolation', 'read committed'), ('tcp_user_timeout', '60s'),
     ('tcp_keepalives_idle', '30'), ('tcp_keepalives_interval', '10'), ('tcp_keepalives_count', '3')
   ) overrides (name, wanted) USING (name)`;
 
@@ -100,6 +100,9 @@ async function prepare(
     await client.query(`LISTEN ${changesChannel(target.schema)}`);
   }
   await ensureTable(client, target);
+  // A pooled session has no lock timeout, and a backend that waits for a lock outlives its client. Without this
+  // check, each reconnect during a long migration would use up another of the server's connections.
+  if (isPooled) await client.query(`${limitLockWait} LOCK ${tableIn(target.schema)} IN ROW EXCLUSIVE MODE`);
   const statements = statementsFor(target.schema, await knowsHistory(client));
   return { client, statements, isPooled, backendPid: server.pid!, serverStartedAtMs };
 }

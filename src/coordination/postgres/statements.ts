@@ -11,10 +11,15 @@
  */
 import { createHash } from "node:crypto";
 import { quietPrefix } from "../coordination.ts";
-import { tableIn } from "./schema.ts";
+import { lockTimeout, tableIn } from "./schema.ts";
 
-/** Below the request timeout, so that a blocked statement ends before its node gives up and opens another session. */
-export const lockTimeout = "1500ms";
+/**
+ * A condition for every write, which is always true. Its settings are local to the transaction, because a pooler shares
+ * sessions with the application. Commits are synchronous because a node acts on an acknowledged write: if a crash undid
+ * it, the generation would go on, and another node could win the same compare-and-set.
+ */
+export const writeSettings = `(SELECT set_config('synchronous_commit', 'on', true)
+  || set_config('lock_timeout', '${lockTimeout}', true)) IS NOT NULL`;
 
 /** Changes with a failover, a point-in-time recovery or a restore into another server. Some services forbid it. */
 export const serverHistory = `(SELECT system_identifier FROM pg_control_system())
@@ -48,9 +53,6 @@ export function statementsFor(schema: string, knowsHistory: boolean) {
   const table = tableIn(schema);
   const origin = originOf(table, knowsHistory);
   const notify = `pg_notify('${changesChannel(schema)}', $1)`;
-  // Local to the transaction, because a pooler shares sessions with the application.
-  const settings = `(SELECT set_config('synchronous_commit', 'on', true)
-    || set_config('lock_timeout', '${lockTimeout}', true)) IS NOT NULL`;
   const isOfThisOrigin = `coalesce(coalesce(head.origin, '') = ${origin}, true)`;
   /** False if the bucket has lost revisions that the node has seen. */
   const isIntact = (generation: string, seen: string): string =>
@@ -60,7 +62,7 @@ export function statementsFor(schema: string, knowsHistory: boolean) {
     WITH next AS (
       UPDATE ${table} head
       SET revision = revision + 1, announced = CASE WHEN $4 THEN revision + 1 ELSE announced END
-      WHERE ${settings} AND bucket = $1 AND ${isIntact("$2", "$3")} RETURNING revision
+      WHERE ${writeSettings} AND bucket = $1 AND ${isIntact("$2", "$3")} RETURNING revision
     ), changed AS (${change} RETURNING CASE WHEN $4 THEN ${notify} END)
     SELECT revision, EXISTS (SELECT FROM changed) AS written FROM next`;
 
@@ -79,7 +81,7 @@ export function statementsFor(schema: string, knowsHistory: boolean) {
     /** $1 bucket, $2 generation, $3 key, $4 revision. */
     forget: `
       DELETE FROM ${table}
-      WHERE ${settings} AND bucket = $1 AND generation = $2 AND key = $3 AND revision = $4 AND value IS NULL`,
+      WHERE ${writeSettings} AND bucket = $1 AND generation = $2 AND key = $3 AND revision = $4 AND value IS NULL`,
 
     /**
      * Arrays with an element for each reader: $1 bucket, $2 generation, $3 highest revision seen, $4 revision after which
@@ -103,7 +105,7 @@ export function statementsFor(schema: string, knowsHistory: boolean) {
     open: `
       WITH opened AS (
         INSERT INTO ${table} AS head (bucket, key, generation, revision, origin)
-        SELECT $1, '', $2, 0, ${origin} WHERE ${settings}
+        SELECT $1, '', $2, 0, ${origin} WHERE ${writeSettings}
         ON CONFLICT (bucket, key) DO UPDATE SET (generation, revision, origin) = (
           SELECT head.generation, head.revision, head.origin WHERE head.generation <> $3 AND ${isOfThisOrigin}
           UNION ALL SELECT $2, 0, excluded.origin WHERE head.generation = $3 OR NOT ${isOfThisOrigin})

@@ -1,0 +1,135 @@
+/** What an application does to its database while ringcache uses it: dumps, migrations, timeouts, limits and vacuum. */
+import { afterAll, afterEach, expect, onTestFinished, test } from "vitest";
+import { systemRuntime as runtime, sleep } from "../../src/base/runtime.ts";
+import type { Coordination } from "../../src/coordination/coordination.ts";
+import { connectPostgres } from "../../src/coordination/postgres/postgres.ts";
+import { openSession } from "../../src/coordination/postgres/session.ts";
+import { parsePostgresUrl } from "../../src/coordination/postgres/url.ts";
+import { silentLog as log } from "../../src/telemetry/log.ts";
+import { PostgresServer, password, startPgBouncer, urlOf } from "../support/postgres-server.ts";
+import { bytes, Recorder, written } from "../support/recorder.ts";
+import { beforeAllWith } from "../support/requirements.ts";
+
+const table = "ringcache.ringcache_state";
+const sessions = "FROM pg_stat_activity WHERE application_name = 'ringcache'";
+
+let server: PostgresServer;
+const opened: Coordination[] = [];
+
+beforeAllWith(["postgres", "pgbouncer"], async () => {
+  server = await PostgresServer.start();
+});
+afterEach(async () => {
+  for (const coordination of opened.splice(0)) await coordination.close();
+  await server?.sql("DROP SCHEMA IF EXISTS ringcache CASCADE; ALTER ROLE app RESET ALL");
+});
+afterAll(() => server?.stop());
+
+async function connect(url = server.url, requestTimeoutMs = 30_000): Promise<Coordination> {
+  const coordination = await connectPostgres({ url, runtime, log, requestTimeoutMs });
+  opened.push(coordination);
+  return coordination;
+}
+
+/** A connection that watches a bucket. `write` returns all that the watch has seen, up to that write. */
+async function watching(
+  url = server.url,
+): Promise<{ seen: Recorder; write(key: string): Promise<readonly string[]> }> {
+  const bucket = await (await connect(url)).openBucket("b");
+  const seen = await new Recorder(bucket).isCurrent();
+  return {
+    seen,
+    async write(key) {
+      written(await bucket.create(key, bytes("1")));
+      await seen.sees(`${key}=1`);
+      return seen.events;
+    },
+  };
+}
+
+test("a migration tool finds nothing of ringcache in the application's schema, and may reset it", async () => {
+  const { write } = await watching(`${server.url}?schema=public`);
+  // Without CASCADE, this fails if the schema has any object.
+  await server.sql("DROP SCHEMA public; CREATE SCHEMA public AUTHORIZATION app");
+  expect(await write("a")).toEqual(["current", "a=1"]);
+});
+
+test("a node carries on after its database is dropped and created again", async () => {
+  await server.sql("CREATE DATABASE scratch OWNER app");
+  const { seen, write } = await watching(urlOf(server.port, "app", "scratch"));
+  await server.sql("DROP DATABASE scratch WITH (FORCE)");
+  await server.sql("CREATE DATABASE scratch OWNER app");
+  await seen.sees("lost");
+  expect(await write("a")).toEqual(["current", "lost", "a=1"]);
+});
+
+test("the application's role can dump its database, and restore it, while a node runs", async () => {
+  const { seen, write } = await watching();
+  await server.run("pg_dump", "-Fd", "--jobs=2", "-f", "dump", server.url);
+  await server.run("pg_restore", "--clean", "--if-exists", "--single-transaction", "-d", server.url, "dump");
+  await seen.sees("lost");
+  expect(await write("a")).toEqual(["current", "lost", "a=1"]);
+});
+
+test("a backup role without access to the table must exclude the schema", async () => {
+  await server.sql(`CREATE ROLE backup LOGIN PASSWORD '${password}'`);
+  await connect();
+  const dump = ["-f", "backup.sql", "-d", urlOf(server.port, "backup")];
+  await expect(server.run("pg_dump", ...dump)).rejects.toThrow("permission denied for schema ringcache");
+  await server.run("pg_dump", "--exclude-schema=ringcache", ...dump);
+});
+
+test("the locks of a dump and of vacuum block no write, and a node holds back no vacuum", async () => {
+  const { write } = await watching();
+  const other = await server.admin();
+  await other.query(
+    `BEGIN; LOCK ${table} IN ACCESS SHARE MODE; LOCK ${table} IN SHARE UPDATE EXCLUSIVE MODE`,
+  );
+  await write("a").finally(() => other.end());
+  await server.sql(`VACUUM FULL ${table}`);
+  expect(await write("b")).toEqual(["current", "a=1", "b=1"]);
+  await expect
+    .poll(() => server.sql(`SELECT state, backend_xmin ${sessions}`))
+    .toEqual([{ state: "idle", backend_xmin: null }]);
+});
+
+test("the role's timeouts don't end a node's session or its statements", async () => {
+  const timeouts = await server.sql(
+    "SELECT name FROM pg_settings WHERE name ~ '^(idle.*session|statement|transaction|lock)_timeout$'",
+  );
+  for (const { name } of timeouts) await server.sql(`ALTER ROLE app SET ${name} = '1s'`);
+  const { client } = await openSession(parsePostgresUrl(server.url), runtime);
+  onTestFinished(() => client.close(runtime));
+  await sleep(runtime, 1_100);
+  expect(await client.query("SELECT pg_sleep(1.1)")).toHaveLength(1);
+});
+
+test("a node needs one connection, and reports a connection limit as temporary", async () => {
+  await server.sql(`CREATE ROLE single LOGIN PASSWORD '${password}' CONNECTION LIMIT 1 IN ROLE app`);
+  const url = urlOf(server.port, "single");
+  await (await watching(url)).write("a");
+  await expect(connect(url)).rejects.toMatchObject({
+    code: "COORDINATION_UNAVAILABLE",
+    message: expect.stringContaining("too many connections"),
+  });
+});
+
+test("behind a pooler, reconnects don't pile up server connections while a migration locks the table", async () => {
+  const pooler = await startPgBouncer(server, "transaction");
+  onTestFinished(() => pooler.stop());
+  const coordination = await connect(`${pooler.url}?pgbouncer=true`, 2_000);
+  const bucket = await coordination.openBucket("b");
+  const migration = await server.admin();
+  try {
+    await migration.query(`BEGIN; LOCK ${table}`);
+    await expect.poll(() => bucket.get("a").catch(String)).toMatch(/Cannot connect.*lock timeout/);
+    // The statement that the node gave up on, and its current attempt to reconnect.
+    expect((await server.sql(`SELECT ${sessions} AND wait_event_type = 'Lock'`)).length).toBeLessThanOrEqual(
+      2,
+    );
+  } finally {
+    await migration.end();
+  }
+  await expect.poll(() => coordination.status).toBe("connected");
+  written(await bucket.create("a", bytes("1")));
+});
