@@ -146,6 +146,8 @@ export interface Coordination {
   readonly name: string;
   /** Where the store is, for messages: a URL without credentials, a folder's path, or "memory". */
   readonly location: string;
+  /** The database schemas that the application uses. They don't select the cluster, so nodes warn if they differ. */
+  readonly applicationSchema?: string;
   /** The store starts empty with the process that hosts it, so a recovery request can't be left in it. */
   readonly isTemporary?: boolean;
   readonly status: CoordinationStatus;

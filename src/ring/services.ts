@@ -64,6 +64,7 @@ export interface RingServicesOptions
     | "seek"
     | "endpoint"
     | "mayLackPresence"
+    | "applicationSchema"
   >;
   readonly runtime: Runtime;
   readonly log: Log;
@@ -134,7 +135,8 @@ export class RingServices {
     this.#renewals = new Pacer(runtime, heartbeatMs / 2, () => void this.membership.renew());
     this.store = new StoreHealth(options.coordination, log);
     this.replicaCapacity = new ReplicaCapacityCheck(config.role === "client" ? 0 : config.backups, log);
-    this.settings = new SettingsComparison(log);
+    const shared = sharedSettings(config, options.coordination.applicationSchema);
+    this.settings = new SettingsComparison(log, isClient ? { id: self.id, settings: shared } : undefined);
     this.membership = new Membership({
       bucket: members,
       peers,
@@ -167,7 +169,7 @@ export class RingServices {
       },
       hasExited: (peer) => this.crashDetector.hasExited(peer),
       isPredecessor: (record) => isPredecessor(memberOfRecord(record), options.disk),
-      ...(!isClient && { settings: sharedSettings(config) }),
+      ...(!isClient && { settings: shared }),
       changed: () => {
         this.settings.compare(this.membership.reports());
         this.replicaCapacity.update(this.membership.living());

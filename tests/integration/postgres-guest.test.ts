@@ -1,4 +1,4 @@
-/** What an application does to its database while ringcache uses it: dumps, migrations, timeouts, limits and vacuum. */
+/** Sharing the application's database: its schemas, dumps, migrations, timeouts, limits and vacuum. */
 import { afterAll, afterEach, expect, onTestFinished, test } from "vitest";
 import { systemRuntime as runtime, sleep } from "../../src/base/runtime.ts";
 import type { Coordination } from "../../src/coordination/coordination.ts";
@@ -6,6 +6,7 @@ import { connectPostgres } from "../../src/coordination/postgres/postgres.ts";
 import { openSession } from "../../src/coordination/postgres/session.ts";
 import { parsePostgresUrl } from "../../src/coordination/postgres/url.ts";
 import { silentLog as log } from "../../src/telemetry/log.ts";
+import { Cluster, type NodeProcess } from "../support/node-process.ts";
 import { PostgresServer, password, startPgBouncer, urlOf } from "../support/postgres-server.ts";
 import { bytes, Recorder, written } from "../support/recorder.ts";
 import { beforeAllWith } from "../support/requirements.ts";
@@ -132,4 +133,57 @@ test("behind a pooler, reconnects don't pile up server connections while a migra
   }
   await expect.poll(() => coordination.status).toBe("connected");
   written(await bucket.create("a", bytes("1")));
+});
+
+test.each([
+  ["", "", "public"],
+  ["schema=public", "", "public"],
+  ["schema=Prod", "", "Prod"],
+  ["search_path=Prod,public", "", "prod"],
+  ["currentSchema=prod", "", "prod"],
+  ["options=-c%20search_path%3Dprod", "", "prod"],
+  ["options=--search-path%3Dpublic,prod", "", "public,prod"],
+  ["", '"Prod", public', "Prod"],
+  ["", '"$user", public, extensions', "public,extensions"],
+  ["schema=public", '"$user", public, extensions', "public,extensions"],
+])(
+  "with ?%s and the role's search_path %j, the application's schema is %s",
+  async (query, path, expected) => {
+    if (path !== "") await server.sql(`ALTER ROLE app SET search_path = ${path}`);
+    expect((await connect(`${server.url}?${query}`)).applicationSchema).toBe(expected);
+  },
+);
+
+test("a schema named after the role is the application's schema", async () => {
+  await server.sql(`CREATE ROLE qa LOGIN PASSWORD '${password}' IN ROLE app; CREATE SCHEMA AUTHORIZATION qa`);
+  expect((await connect(urlOf(server.port, "qa"))).applicationSchema).toBe("qa");
+});
+
+test("members and clients whose URLs differ in ?schema warn that they share a cache, until platform separates them", async () => {
+  const cluster = new Cluster(server.url, ["--partitions", "4"]);
+  onTestFinished(() => cluster.end());
+  const start = (id: string, schema: string, ...args: string[]): Promise<NodeProcess> =>
+    cluster.spawn(id, { nats: `${server.url}?schema=${schema}`, args }).serving();
+  const prod = await start("a", "prod");
+  await prod.http.set("key", "of prod");
+  const client = await start("c", "qa", "--role", "client", "--backups", "2");
+  await client.logged("settings-differ");
+  expect(client.events("settings-differ")).toMatchObject([
+    { setting: "schema", values: "prod on a, qa on c" },
+  ]);
+  await client.terminate();
+  const staging = await start("b", "staging");
+  for (const node of [prod, staging]) {
+    const { msg } = await node.logged("settings-differ");
+    expect(msg).toMatch(
+      /schema or search_path differs: prod on a, staging on b.*share one cache.*--platform/,
+    );
+    expect((await node.status()).warnings).toContain(msg);
+  }
+  expect((await staging.http.get("key")).body).toMatchObject({ value: "of prod" });
+  await staging.terminate();
+  await prod.logged("settings-agree");
+  const separate = await start("b", "staging", "--platform", "staging");
+  expect((await separate.http.get("key")).status).toBe(404);
+  expect(separate.events("settings-differ")).toEqual([]);
 });

@@ -119,6 +119,7 @@ test("the table of a running 0.4.0 node leaves the publication, and both release
     await expectReplication();
     const restorations = () => nodes.flatMap((node) => node.events("table-restored"));
     expect(restorations()).toEqual([]);
+    expect(nodes.flatMap((node) => node.events("settings-differ"))).toEqual([]);
     await subscriber.sql("DROP SCHEMA ringcache CASCADE");
     await publisher.kill();
     await publisher.restart();

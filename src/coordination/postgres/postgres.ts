@@ -82,6 +82,7 @@ export async function connectPostgres(options: PostgresOptions): Promise<Coordin
 class PostgresCoordination implements Coordination {
   readonly name = "PostgreSQL";
   readonly location: string;
+  readonly applicationSchema: string;
   readonly endpoint: StoreEndpoint;
   readonly certificates: () => readonly CertificateExpiry[];
   readonly #connection: Connection;
@@ -98,6 +99,7 @@ class PostgresCoordination implements Coordination {
   ) {
     this.certificates = certificates;
     this.location = connection.target.location;
+    this.applicationSchema = connection.session!.applicationSchema;
     // Nodes only ever connect to the primary.
     this.endpoint = { server: this.location, isOnly: true };
     this.#connection = connection;

@@ -5,6 +5,7 @@ import { PostgresClient } from "./client.ts";
 import { connectErrorOf, ReadOnlyError, refused, sqlStateOf } from "./errors.ts";
 import { hasOwnSession } from "./pooler.ts";
 import { ensureTable, limitLockWait, lockTimeout, tableIn } from "./schema.ts";
+import { applicationSchemaOf, searchPathColumns } from "./search-path.ts";
 import { changesChannel, type Statements, serverHistory, statementsFor } from "./statements.ts";
 import type { PostgresTarget, ServerAddress } from "./url.ts";
 
@@ -13,6 +14,7 @@ export interface Session {
   readonly statements: Statements;
   /** Behind a transaction pooler: there are no notifications and no session locks. */
   readonly isPooled: boolean;
+  readonly applicationSchema: string;
   readonly backendPid: string;
   /** On this node's monotonic clock. */
   readonly serverStartedAtMs: number;
@@ -25,7 +27,7 @@ const prepareMsMax = 5_000;
 const describeServer = `
   SELECT current_setting('server_version_num') AS version, pg_backend_pid() AS pid,
     pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean AS read_only,
-    extract(epoch FROM now() - pg_postmaster_start_time()) * 1000 AS uptime_ms`;
+    extract(epoch FROM now() - pg_postmaster_start_time()) * 1000 AS uptime_ms, ${searchPathColumns}`;
 
 /**
  * Overrides the defaults of the role and the database; the join skips settings that the server's version lacks. An idle
@@ -104,7 +106,10 @@ async function prepare(
   // check, each reconnect during a long migration would use up another of the server's connections.
   if (isPooled) await client.query(`${limitLockWait} LOCK ${tableIn(target.schema)} IN ROW EXCLUSIVE MODE`);
   const statements = statementsFor(target.schema, await knowsHistory(client));
-  return { client, statements, isPooled, backendPid: server.pid!, serverStartedAtMs };
+  // ringcache's own schema didn't exist yet when the first node looked.
+  const userSchema = server.user_schema === target.schema ? "" : (server.user_schema ?? "");
+  const applicationSchema = applicationSchemaOf(target.searchPath, server.search_path ?? "", userSchema);
+  return { client, statements, isPooled, applicationSchema, backendPid: server.pid!, serverStartedAtMs };
 }
 
 /** `version` has the format of `server_version_num`. Throws COORDINATION_REFUSED. */

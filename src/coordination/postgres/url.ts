@@ -24,6 +24,8 @@ export interface PostgresTarget {
   readonly authMethods: readonly AuthMethod[];
   readonly database: string;
   readonly schema: string;
+  /** The application's own schemas, in the syntax of `search_path`; empty if the URL has no parameter for them. */
+  readonly searchPath: string;
   readonly tls: TlsSettings;
   /** Command-line options for the backend. */
   readonly options: string;
@@ -68,6 +70,7 @@ export function parsePostgresUrl(url: string, env: Environment = {}): PostgresTa
     authMethods: authMethodsOf(parameters),
     database,
     schema,
+    searchPath: searchPathOf(parameters),
     tls: tlsSettingsOf(parameters),
     options: parameters.get("options"),
     applicationName: parameters.get("application_name") || "ringcache",
@@ -83,6 +86,12 @@ export function parsePostgresUrl(url: string, env: Environment = {}): PostgresTa
 
 export function isUnixSocket({ host, ip }: ServerAddress): boolean {
   return ip === undefined && host.startsWith("/");
+}
+
+function searchPathOf(parameters: ConnectionParameters): string {
+  // Prisma's parameter is a single, case-sensitive name.
+  const name = parameters.get("schema").replaceAll('"', '""');
+  return name === "" ? parameters.get("search_path") || parameters.get("currentSchema") : `"${name}"`;
 }
 
 function locationOf(servers: readonly ServerAddress[], database: string, schema: string): string {

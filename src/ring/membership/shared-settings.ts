@@ -10,17 +10,25 @@ import type { Log } from "../../telemetry/log.ts";
  */
 export type SharedSettings = Readonly<Record<string, string | number>>;
 
-export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone"] as const;
+export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone", "schema"] as const;
 
 /** The maximum number of ids listed for each value of a setting. */
 const idsShownMax = 5;
 
-export function sharedSettings({ backups, eviction, noEvict = [], zone }: NodeConfig): SharedSettings {
+/** `schema` is `Coordination.applicationSchema`. */
+export function sharedSettings(
+  { backups, eviction, noEvict = [], zone }: NodeConfig,
+  schema?: string,
+): SharedSettings {
   const patterns = noEvict.length > 0 && { "no-evict": JSON.stringify(noEvict.toSorted()) };
   // Zone names are expected to differ, so compare only whether a zone is set.
-  return { backups, eviction, zone: zone === "" ? "none" : "named", ...patterns } satisfies Partial<
-    Record<(typeof sharedSettingNames)[number], string | number>
-  >;
+  return {
+    backups,
+    eviction,
+    zone: zone === "" ? "none" : "named",
+    ...patterns,
+    ...(schema !== undefined && { schema }),
+  } satisfies Partial<Record<(typeof sharedSettingNames)[number], string | number>>;
 }
 
 export interface Difference {
@@ -34,11 +42,12 @@ interface MemberSettings {
   readonly settings?: SharedSettings | undefined;
 }
 
-/** The settings known to this release that differ between members. */
-export function differencesOf(members: readonly MemberSettings[]): Difference[] {
+/** The settings known to this release that differ between members. Of a `client`, only the schema counts. */
+export function differencesOf(members: readonly MemberSettings[], client?: MemberSettings): Difference[] {
   return sharedSettingNames.flatMap((setting) => {
     const idsByValue = new Map<string, string[]>();
-    for (const { id, settings } of members) {
+    const nodes = setting === "schema" && client !== undefined ? [...members, client] : members;
+    for (const { id, settings } of nodes) {
       // A release without --no-evict evicts any key, like a node without the flag.
       const value = settings?.[setting] ?? (setting === "no-evict" ? "none" : undefined);
       if (value === undefined) continue;
@@ -60,9 +69,12 @@ function shortened(ids: readonly string[]): string {
 /** Logs each mismatch once, and again when it is resolved. */
 export class SettingsComparison {
   readonly #log: Log;
+  readonly #client: MemberSettings | undefined;
   #known: ReadonlyMap<string, string> = new Map();
 
-  constructor(log: Log) {
+  /** `client`: this node, if it is a client, whose record has no settings. */
+  constructor(log: Log, client?: MemberSettings) {
+    this.#client = client;
     this.#log = log;
   }
 
@@ -72,20 +84,32 @@ export class SettingsComparison {
 
   compare(members: readonly MemberSettings[]): void {
     const before = this.#known;
-    this.#known = new Map(differencesOf(members).map(({ setting, values }) => [setting, values]));
+    this.#known = new Map(
+      differencesOf(members, this.#client).map(({ setting, values }) => [setting, values]),
+    );
     for (const [setting, values] of this.#known) {
       if (before.get(setting) === values) continue;
       this.#log.warn({ event: "settings-differ", setting, values }, describeDifference({ setting, values }));
     }
     for (const setting of before.keys()) {
       if (this.#known.has(setting)) continue;
-      this.#log.info({ event: "settings-agree", setting }, `--${setting} is the same on all nodes again`);
+      this.#log.info(
+        { event: "settings-agree", setting },
+        `${labelOf(setting)} is the same on all nodes again`,
+      );
     }
   }
 }
 
+function labelOf(setting: string): string {
+  return setting === "schema" ? "The PostgreSQL schema or search_path" : `--${setting}`;
+}
+
 export function describeDifference({ setting, values }: Difference): string {
+  const difference = `${labelOf(setting)} differs: ${values}.`;
+  if (setting === "schema")
+    return `${difference} These nodes still share one cache. If they are separate environments, give each its own \`platform\` (--platform).`;
   const remedy = setting === "zone" ? "Set it on all nodes or on none" : "Use the same value on all nodes";
   const risk = setting === "no-evict" ? " A node evicts the keys that its own patterns don't match." : "";
-  return `--${setting} differs: ${values}.${risk} ${remedy}.`;
+  return `${difference}${risk} ${remedy}.`;
 }
