@@ -138,6 +138,14 @@ export interface StoreEndpoint {
   readonly isLocal?: boolean;
 }
 
+/** A connection as the store's server sees it. An address is empty if the server doesn't tell. */
+export interface StoreRoute {
+  readonly clientHost: string;
+  readonly serverHost: string;
+  /** The server belongs to a cloud service, so it isn't on this machine. */
+  readonly isHosted: boolean;
+}
+
 /** The default NATS payload limit of 1 MiB, minus room for the sender ID. */
 export const channelMessageBytesMax = 1024 * 1024 - 64;
 
@@ -186,6 +194,8 @@ export interface Coordination {
   seek(name: string, timeoutMs: number): Promise<Presence>;
   /** The address of the local interface that routes to the store. Throws COORDINATION_UNAVAILABLE. */
   localHost(): Promise<string>;
+  /** Reveals what lies behind a local proxy. Absent for a store without a server. Throws like {@link localHost}. */
+  route?(): Promise<StoreRoute>;
   /** Calls `listener` whenever {@link status} changes. Returns a function that unsubscribes. */
   onStatus(listener: (status: CoordinationStatus) => void): () => void;
   /** Ends all watches and closes the connection, if any. Pending calls fail with CLOSED. */

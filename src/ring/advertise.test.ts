@@ -46,6 +46,45 @@ test.each([
   },
 );
 
+const { docker0, eth0 } = interfaces;
+
+test.each([
+  ["a local server", "127.0.0.1", "127.0.0.1", false, { eth0 }, "127.0.0.1"],
+  ["a local pooler before a local server", "192.0.2.7", "192.0.2.7", false, { eth0 }, "127.0.0.1"],
+  ["a container's published port", "172.17.0.1", "172.17.0.2", false, { docker0, eth0 }, "127.0.0.1"],
+  ["a container in a local virtual machine", "192.168.65.1", "172.17.0.2", false, { eth0 }, "127.0.0.1"],
+  [
+    "a remote server that sees this machine",
+    "::ffff:192.0.2.8",
+    "192.0.2.99",
+    false,
+    interfaces,
+    "192.0.2.8",
+  ],
+  ["a hosted server, from one network", "", "", true, { docker0, eth0 }, "192.0.2.7"],
+  ["a hosted server, from IPv6 only", "", "", true, { eth0: eth0.slice(1) }, "2001:db8::7"],
+  ["a hosted server, from two networks", "", "", true, interfaces, "127.0.0.1"],
+])(
+  "chooses the addresses when loopback leads to %s",
+  async (_, clientHost, serverHost, isHosted, own, expected) => {
+    const choose = (given: typeof nothing) =>
+      chooseHosts(
+        given,
+        async () => "127.0.0.1",
+        own,
+        async () => ({ clientHost, serverHost, isHosted }),
+      );
+    const loopback = { advertiseHost: "127.0.0.1", peerHost: "127.0.0.1" };
+    const outward = {
+      advertiseHost: expected,
+      peerHost: expected.includes(":") ? "::" : "0.0.0.0",
+      isBehindProxy: true,
+    };
+    expect(await choose(nothing)).toEqual(expected === "127.0.0.1" ? loopback : outward);
+    expect(await choose({ ...nothing, advertiseHost: "127.0.0.1" })).toEqual(loopback);
+  },
+);
+
 test("a machine with only a link-local address requires --advertise", async () => {
   await expect(chooseHosts(nothing, async () => "fe80::9%eth2", interfaces)).rejects.toMatchObject({
     code: "OPTION_INVALID",

@@ -2,6 +2,7 @@
 import { isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
 import { RingcacheError } from "../base/errors.ts";
+import type { StoreRoute } from "../coordination/coordination.ts";
 import { formatAddress, isExposed, plainAddress } from "../net/addresses.ts";
 import type { PeerAddress } from "../peers/messages.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -13,23 +14,53 @@ export interface Hosts {
   /** Empty: chosen automatically. */
   readonly advertiseHost: string;
   readonly peerHost: string;
+  /** The store is reached over loopback, but `advertiseHost` was chosen because it is on another machine. */
+  readonly isBehindProxy?: true;
 }
 
 const probeTimeoutMs = 1_000;
+/** Interfaces that lead only to this machine's containers and virtual machines. */
+const hostOnlyInterface =
+  /^(docker|br-[0-9a-f]{12}|podman|cni|veth|virbr|lx[cd]br|incusbr|vboxnet|vmnet|bridge\d{3})/i;
 
 /**
  * Chooses the hosts that aren't configured. The advertised host defaults to the bind address, unless that is
  * a wildcard. Otherwise it is the local address of the connection to the coordination store (`localHostForStore`),
- * since the other nodes reach that network too. Throws OPTION_INVALID if no other machine could use it.
+ * since the other nodes reach that network too. If that is loopback, `route` may reveal a proxy to another
+ * machine. Throws OPTION_INVALID if no other machine could use it.
  */
 export async function chooseHosts(
   given: Hosts,
   localHostForStore: () => Promise<string>,
   interfaces: Interfaces,
+  route?: () => Promise<StoreRoute>,
 ): Promise<Hosts> {
   const chosen = given.advertiseHost || (isSpecific(given.peerHost) ? given.peerHost : "");
   const advertiseHost = chosen || withoutZone(await localHostForStore(), interfaces);
-  return { advertiseHost, peerHost: given.peerHost || choosePeerHost(advertiseHost) };
+  const hostsOf = (host: string): Hosts => ({
+    advertiseHost: host,
+    peerHost: given.peerHost || choosePeerHost(host),
+  });
+  if (chosen !== "" || isExposed(advertiseHost) || route === undefined) return hostsOf(advertiseHost);
+  const outward = hostBehindProxy(await route(), interfaces);
+  return outward === undefined ? hostsOf(advertiseHost) : { ...hostsOf(outward), isBehindProxy: true };
+}
+
+/**
+ * This machine's address, if the store is on another machine and the choice is unambiguous. A foreign server address
+ * alone proves nothing, because a local container with a published port has one too.
+ */
+function hostBehindProxy(route: StoreRoute, interfaces: Interfaces): string | undefined {
+  const usable = Object.entries(interfaces)
+    .flatMap(([name, list = []]) => (hostOnlyInterface.test(name) ? [] : list))
+    .filter(({ address, internal }) => !internal && !isLinkLocal(address) && !address.startsWith("169.254."))
+    .map(({ address }) => address);
+  const client = plainAddress(route.clientHost);
+  if (usable.includes(plainAddress(route.serverHost))) return undefined;
+  if (usable.includes(client)) return client;
+  const ipv4 = usable.filter((address) => !isIPv6(address));
+  const candidates = ipv4.length > 0 ? ipv4 : usable;
+  return route.isHosted && candidates.length === 1 ? candidates[0] : undefined;
 }
 
 /**

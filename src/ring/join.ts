@@ -135,6 +135,12 @@ export async function partitionsOf(
 
 /** Chooses the advertised and bind addresses as a step of `startup`. Throws as {@link chooseHosts}. */
 export function openHosts(given: Hosts, coordination: Coordination, startup: Startup): Promise<Hosts> {
-  const chosen = chooseHosts(given, () => coordination.localHost(), networkInterfaces());
+  const route = coordination.route?.bind(coordination);
+  const chosen = chooseHosts(
+    given,
+    () => coordination.localHost(),
+    networkInterfaces(),
+    route && (() => startup.until(coordination.name, route)),
+  );
   return startup.within(`the local address of the connection to ${coordination.name}`, chosen);
 }

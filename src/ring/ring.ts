@@ -15,6 +15,7 @@ import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordi
 import { Departure } from "./departure.ts";
 import { FailedDisk } from "./failed-disk.ts";
 import type { Relay } from "./health/relay.ts";
+import { LoopbackCheck } from "./loopback-check.ts";
 import { nextIncarnation } from "./membership/incarnation.ts";
 import { kindMismatchOf, requireSameKind } from "./membership/node-kind.ts";
 import { Mesh } from "./mesh/mesh.ts";
@@ -95,6 +96,8 @@ export class Ring extends RingEmitter {
       const refusal = ring.#services.refusals.own || ring.#services.succession.candidacy.problem;
       await ring.#abandon();
       if (refusal === "" || startup.isAborted) throw error;
+      // The error may add advice to the refusal.
+      if (error instanceof RingcacheError && error.message.startsWith(refusal)) throw error;
       throw new RingcacheError("JOIN_REFUSED", refusal, { cause: error });
     }
   }
@@ -228,7 +231,9 @@ export class Ring extends RingEmitter {
         "admission by the coordinator",
         this.#waitFor(isDecided, startTimeoutMs, "a partition map that includes this node"),
       );
-    await admission(() => this.isMember || kindMismatchOf(livingMembers(this.map), self) !== "");
+    await new LoopbackCheck(this, this.#services, this.#runtime).during(
+      admission(() => this.isMember || kindMismatchOf(livingMembers(this.map), self) !== ""),
+    );
     if (this.isMember) return;
     // A node of the other kind may have founded the cluster meanwhile.
     await startup.within("the members", requireSameKind(this, self));

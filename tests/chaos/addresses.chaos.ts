@@ -1,13 +1,11 @@
 /** Nodes whose addresses mislead the others, or mean something else on each machine. Needs network namespaces. */
-import { fileURLToPath } from "node:url";
 import { afterEach, expect, test } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
-import { Cluster, type NodeProcess, Program, settled } from "../support/node-process.ts";
+import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { Network, type NetworkOptions, whyNoNetwork } from "./network.ts";
 
 const machines = ["nats", "node-1", "node-2", "node-3"];
 const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
-const tunnel = fileURLToPath(new URL("tunnel.mjs", import.meta.url));
 
 let network: Network;
 let nats: NatsServer | undefined;
@@ -29,10 +27,10 @@ async function open(options: NetworkOptions = {}): Promise<void> {
 }
 
 /** Starts a node without address options, as a user who relies on the defaults would. */
-function spawn(id: string, args: readonly string[] = [], url = nats!.url): NodeProcess {
+function spawn(id: string, args: readonly string[] = []): NodeProcess {
   const host = network.address(id);
   const http = `${host.includes(":") ? `[${host}]` : host}:8080`;
-  return cluster!.spawn(id, { http, args, nats: url, launcher: network.launcher(id) });
+  return cluster!.spawn(id, { http, args, launcher: network.launcher(id) });
 }
 
 async function store(node: NodeProcess): Promise<void> {
@@ -68,14 +66,11 @@ for (const [title, options] of surroundings) {
   });
 }
 
-test("a first node that reaches NATS through a tunnel keeps its entries when a second machine joins", async (context) => {
+test("a first node that advertises loopback keeps its entries when a second machine joins", async (context) => {
   const why = whyNoNetwork();
   if (why !== undefined) context.skip(why);
   await open();
-  const args = ["4222", network.address("nats"), "4222"];
-  const through = cluster!.add(new Program(args, tunnel, network.launcher("node-1")));
-  await through.until(() => (through.stdout === "" ? undefined : true), "the tunnel is open", 10_000);
-  const one = await spawn("node-1", [], "nats://127.0.0.1:4222").serving();
+  const one = await spawn("node-1", ["--advertise", "127.0.0.1"]).serving();
   await store(one);
   const two = spawn("node-2");
   const { msg } = await two.logged("join-refused");

@@ -90,6 +90,11 @@ export class Network {
     return this.#options.ipv6 ? `${ipv6Subnet}::${last}` : `${subnet(this.#number)}.${last}`;
   }
 
+  /** The address at which the machines reach the test process. */
+  get gateway(): string {
+    return `${subnet(this.#number)}.1`;
+  }
+
   /** The command prefix that runs a program on the machine. The process ID is preserved. */
   launcher(name: string): string[] {
     return ["ip", "netns", "exec", this.#namespace(name)];

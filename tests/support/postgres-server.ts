@@ -226,6 +226,8 @@ function childrenOf(pid: number): number[] {
 export interface PgBouncer {
   readonly url: string;
   readonly port: number;
+  /** Holds the Unix socket. */
+  readonly folder: string;
   readonly output: string;
   stop(): Promise<void>;
 }
@@ -242,7 +244,7 @@ export async function startPgBouncer(
     "[pgbouncer]",
     "listen_addr = 127.0.0.1",
     `listen_port = ${port}`,
-    "unix_socket_dir =",
+    `unix_socket_dir = ${folder.path}`,
     "auth_type = scram-sha-256",
     `auth_file = ${folder.write("users.txt", `"app" "${password}"\n`)}`,
     `pool_mode = ${mode}`,
@@ -251,6 +253,7 @@ export async function startPgBouncer(
   await folder.start([folder.write("pgbouncer.ini", `${config.join("\n")}\n`)], /process up/);
   return {
     url: urlOf(port),
+    folder: folder.path,
     port,
     get output() {
       return folder.output;

@@ -565,7 +565,7 @@ export const options = {
     commands: node,
     description:
       "Host that other nodes use to reach this one. Default: the host in `--peer-port` if it has one, " +
-      "otherwise the local address of the connection to the coordination store.",
+      "otherwise the local address of the connection to the coordination store, or behind a local proxy the machine's address, if that is unambiguous.",
   }),
   "peer-port": option({
     kind: address,

@@ -6,6 +6,7 @@ import { defaultHttpLimits, type HttpLimits } from "../../http/connection/limits
 import { type Address, formatAddress } from "../../net/addresses.ts";
 import { type Hosts, isSpecific } from "../../ring/advertise.ts";
 import type { Values } from "../args/options.ts";
+import { allowsRemoteClients } from "./protected.ts";
 
 /**
  * `http` and `redisCluster` are the addresses that the servers have bound, with their actual ports. The hosts
@@ -15,8 +16,11 @@ export function nodeConfig(
   values: Values,
   http: Address,
   redisCluster: Address | undefined,
-  { advertiseHost, peerHost }: Hosts,
+  { advertiseHost, peerHost, isBehindProxy }: Hosts,
 ): NodeConfig {
+  // Protected mode would refuse local cluster clients that are sent to the machine's network address.
+  const isProtected = !allowsRemoteClients(values) && values.users === "" && values["redis-password"] === "";
+  const redisHost = isBehindProxy && isProtected ? "127.0.0.1" : advertiseHost;
   return {
     node: values.node,
     role: values.role,
@@ -26,7 +30,7 @@ export function nodeConfig(
     peerPort: values["peer-port"].port,
     advertiseHost,
     advertiseHttp: advertisedAddress(http, advertiseHost),
-    advertiseRedisCluster: redisCluster === undefined ? "" : advertisedAddress(redisCluster, advertiseHost),
+    advertiseRedisCluster: redisCluster === undefined ? "" : advertisedAddress(redisCluster, redisHost),
     backups: values.backups,
     zone: values.zone,
     machine: values.machine,

@@ -13,6 +13,7 @@ import type {
   CoordinationStatus,
   Presence,
   StoreEndpoint,
+  StoreRoute,
 } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { NatsBucket } from "./bucket.ts";
@@ -203,6 +204,11 @@ export class NatsCoordination implements Coordination {
 
   localHost(): Promise<string> {
     return localHostForNats(this.#session);
+  }
+
+  async route(): Promise<StoreRoute> {
+    const { client_ip = "", host = "" }: Partial<ServerInfo> = this.#session.connection.info ?? {};
+    return { clientHost: client_ip, serverHost: host, isHosted: false };
   }
 
   async close(): Promise<void> {

@@ -11,6 +11,7 @@ import type {
   CoordinationStatus,
   Presence,
   StoreEndpoint,
+  StoreRoute,
 } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { PostgresBucket } from "./bucket.ts";
@@ -19,6 +20,7 @@ import { closedError } from "./errors.ts";
 import { Feed } from "./feed.ts";
 import { PostgresPresence } from "./presence.ts";
 import { PublicationGuard } from "./publications.ts";
+import { routeOf } from "./route.ts";
 import { openSession } from "./session.ts";
 import { changesChannel } from "./statements.ts";
 import { certificatesOf } from "./tls.ts";
@@ -159,6 +161,10 @@ class PostgresCoordination implements Coordination {
 
   localHost(): Promise<string> {
     return this.#connection.run(async ({ client }) => plainAddress(client.localAddress ?? "127.0.0.1"));
+  }
+
+  route(): Promise<StoreRoute> {
+    return this.#connection.run(({ client }) => routeOf(client));
   }
 
   onStatus(listener: (status: CoordinationStatus) => void): () => void {
