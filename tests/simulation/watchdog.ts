@@ -8,6 +8,7 @@ import {
   type Assignment,
   aboutOf,
   isAtRest,
+  isDifferentCluster,
   lostPartitions,
   type Member,
   memberOf,
@@ -244,7 +245,9 @@ export class Watchdog {
     this.#wiped = false;
     if (latest === undefined) return;
     const before = rebuilt ? (this.#unseen(map) ?? latest) : latest;
-    if (rebuilt && !this.#survived(before)) {
+    // A cluster that was founded on the empty store is discarded when a member of the original one returns.
+    const isReplaced = !rebuilt && !this.#options.careful && isDifferentCluster(map.history, latest.history);
+    if (isReplaced || (rebuilt && !this.#survived(before))) {
       for (let partition = 0; partition < map.assignments.length; partition++) this.lost.add(partition);
       this.#ownershipEpochs.clear();
       return;
