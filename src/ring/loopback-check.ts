@@ -2,12 +2,14 @@
  * Ends a start early if a loopback address separates this node from a member on another machine. Other connectivity
  * problems may pass, so they are retried until the start times out.
  */
+
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import { isExposed } from "../net/addresses.ts";
 import type { Peers } from "../peers/peers.ts";
+import type { Candidacy } from "./coordinator/candidacy.ts";
 import { nameInStore } from "./health/crash-detector.ts";
 import type { Membership } from "./membership/membership.ts";
 import { livingMembers, type Member, type PartitionMap } from "./partition-map/partition-map.ts";
@@ -27,6 +29,7 @@ interface JoiningRing {
 interface Services {
   readonly membership: Pick<Membership, "self" | "reports">;
   readonly refusals: { readonly own: string };
+  readonly succession: { readonly candidacy: Pick<Candidacy, "exclude" | "isOutsider"> };
 }
 
 export class LoopbackCheck {
@@ -96,8 +99,16 @@ export class LoopbackCheck {
     const isRunning = presence === "present" || (seenAtMs !== undefined && seenAtMs !== known.seenAtMs);
     const signs = known.signs + Number(isRunning);
     this.#suspects.set(incarnation, { seenAtMs, signs });
-    if (signs >= confirmations) throw this.#refusal(member);
+    if (signs >= confirmations && this.#givesUp()) throw this.#refusal(member);
     return isRunning;
+  }
+
+  /** The next attempt must know that members are running. A node with their data stays, so that they can yield to it. */
+  #givesUp(): boolean {
+    if (this.#ring.config.role === "client") return true;
+    const { candidacy } = this.#services.succession;
+    if (this.#services.refusals.own !== "") candidacy.exclude(livingMembers(this.#ring.map));
+    return candidacy.isOutsider;
   }
 
   #refusal(member: Member): RingcacheError {

@@ -93,7 +93,9 @@ export class Ring extends RingEmitter {
       await ring.#start(options, startup);
       return ring;
     } catch (error) {
-      const refusal = ring.#services.refusals.own || ring.#services.succession.candidacy.problem;
+      const { refusals, succession } = ring.#services;
+      const hasTimedOut = error instanceof RingcacheError && error.code === "DEADLINE_EXCEEDED";
+      const refusal = refusals.own || (hasTimedOut ? succession.candidacy.problem : "");
       await ring.#abandon();
       if (refusal === "" || startup.isAborted) throw error;
       // The error may add advice to the refusal.

@@ -78,7 +78,9 @@ test("a first node that advertises loopback keeps its entries when a second mach
   expect(msg).toMatch(
     /^node-2 was not admitted to the ring: it can't reach node-1 at 127\.0\.0\.1:\d+: (connection refused|another node answers there)\. /,
   );
-  expect(msg).toContain("restart node-1 with a different --advertise");
+  expect(msg).toMatch(
+    /Either node may be the wrong one: node-2 at 10\.\S+, or the member node-1 at 127\.0\.0\.1:\d+\. Check their --advertise .*`ringcache remove node-1 /,
+  );
   expect((await one.logged("member-refused")).msg).toBe(msg);
   expect(await two.exited).toEqual({ code: 1, signal: null });
   expect(two.stderr).toContain(msg);
@@ -106,7 +108,9 @@ for (const advertised of ["127.0.0.1", "cache-3.example"]) {
     expect(msg).toMatch(
       /^node-3 was not admitted to the ring: node-[12] can't reach node-3 at [^ ]+: connection refused/,
     );
-    expect(msg).toMatch(/Start node-3 with an --advertise address that node-[12] can reach\.$/);
+    expect(msg).toMatch(
+      /Either node may be the wrong one: node-3 at \S+, or the member node-[12] at 10\.\S+ Check their --advertise /,
+    );
     expect(await bad.exited).toEqual({ code: 1, signal: null });
     await expectAll(...pair);
     expect((await pair[0]!.status()).epoch).toBe(epoch);

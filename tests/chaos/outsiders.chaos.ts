@@ -70,15 +70,20 @@ describe.each([...networkStores, "a folder"] as const)("on %s", (name) => {
     await production[0]!.fill(entries);
     await expectWhole(production);
 
-    // Its attempt to join ends during the outage.
-    const early = site.start("laptop", { startTimeoutMs: 8_000 });
-    await expect.poll(() => eventsOf(early), patiently).toContain("outsider");
+    // Their attempts to join end during the outage. One advertises loopback, as it may behind a database proxy.
+    const early = [{ startTimeoutMs: 8_000 }, { advertiseHost: "127.0.0.1" }].map((options) =>
+      site.start("laptop", options),
+    );
+    await Promise.all(early.map((app) => expect.poll(() => eventsOf(app), patiently).toContain("outsider")));
     await site.outage(production, () => pause(10_000));
     await expectWhole(production);
-    expect((await eventsOf(early)).filter((event) => /^(coordinator|node-died)$/.test(event))).toEqual([]);
-    await early.kill();
+    for (const app of early) {
+      expect((await eventsOf(app)).filter((event) => /^(coordinator|node-died)$/.test(event))).toEqual([]);
+      await app.kill();
+    }
 
-    const late = await site.outage(production, () => site.start("laptop").ready());
+    const late = site.start("laptop");
+    await site.outage(production, () => late.run("await cache.whenJoined()"));
     await expect.poll(() => eventsOf(late), patiently).toContain("founder-yields");
     await expectWhole(production);
   });

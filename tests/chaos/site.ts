@@ -17,7 +17,7 @@ export async function openSite(
   if (why !== undefined) context.skip(why);
   const network = new Network(machines);
   context.onTestFinished(() => network.remove());
-  const host = network.address(machines[0]!).replace(/\d+$/, "1");
+  const host = network.gateway;
   const store = await (name === "NATS"
     ? startNatsStore({ host })
     : startPostgresStore({ host, hba: ["host all all samenet scram-sha-256"] }));

@@ -1,6 +1,5 @@
 /** The handle to a node on this thread. */
-import { hasDisk } from "../../ring/partition-map/disks.ts";
-import { isWhollyUnavailable } from "../../ring/partition-map/unavailable.ts";
+
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
@@ -12,7 +11,9 @@ import { runOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import type { LocalReads } from "../../cache/routing/local-reads.ts";
 import type { Filter } from "../../cache/watches/change.ts";
 import type { Watcher } from "../../cache/watches/watcher.ts";
+import { hasDisk } from "../../ring/partition-map/disks.ts";
 import { livingMembers } from "../../ring/partition-map/partition-map.ts";
+import { isWhollyUnavailable } from "../../ring/partition-map/unavailable.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import type { Spans } from "../../telemetry/tracing.ts";

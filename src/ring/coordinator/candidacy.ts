@@ -122,7 +122,16 @@ export class Candidacy {
 
   yieldTo(members: readonly Member[]): void {
     this.hasYielded = true;
-    this.#exclude(members);
+    this.exclude(members);
+  }
+
+  /** Makes this node an outsider, because these members are running and out of reach. */
+  exclude(members: readonly Member[]): void {
+    const { log, runtime } = this.#options;
+    const wasOutsider = this.isOutsider;
+    this.#history.unreached = { members, seenAtMs: runtime.monotonicMs() };
+    if (!wasOutsider && this.isOutsider)
+      log.error({ event: "outsider", members: members.map(({ id }) => id) }, this.problem);
   }
 
   stop(): void {
@@ -154,17 +163,9 @@ export class Candidacy {
     } else if (outcome === "failed") {
       const members = this.#members();
       if (members.length > 0 && this.#hasRenewed?.() === true && ++this.#renewals >= renewalsMin)
-        this.#exclude(members);
+        this.exclude(members);
       this.#hasRenewed = watchRenewals(this.#options.membership.view, members);
     }
-  }
-
-  #exclude(members: readonly Member[]): void {
-    const { log, runtime } = this.#options;
-    const wasOutsider = this.isOutsider;
-    this.#history.unreached = { members, seenAtMs: runtime.monotonicMs() };
-    if (!wasOutsider && this.isOutsider)
-      log.error({ event: "outsider", members: members.map(({ id }) => id) }, this.problem);
   }
 
   /** The other live members. After yielding, those without data don't count, because they are about to yield too. */
