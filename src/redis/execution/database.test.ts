@@ -101,6 +101,8 @@ test("single-key commands outside database 0 join batches", async () => {
 test("the library lists, watches and clears only database 0", async () => {
   const { cache, client } = await start();
   const [zero, one] = [client(0), client(1)];
+  // Waits for all partitions: one that starts serving after the watch has begun reports another gap.
+  await zero.dbsize();
   const changes = cache.watch({});
   expect((await changes.next()).value).toEqual({ type: "gap" });
   await one.pipeline().set("k", "1").flushdb().set("k", "1").exec();
