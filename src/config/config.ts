@@ -139,6 +139,7 @@ export const defaultNodeConfig: NodeConfig = {
   maxMemoryBytes: 0,
   maxBuffersBytes: 0,
   eviction: "s3-fifo",
+  membersLost: "restart",
   requestDeadlineMs: 5_000,
   heartbeatMs: 1_000,
   leaseMs: 3_000,

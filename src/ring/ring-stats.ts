@@ -76,6 +76,7 @@ export function ringDiagnostics(services: RingServices, ownership: Ownership): R
     suspectedAddresses: addresses.length,
     warnings: [
       ...[...refused, ...deaf, ...store.warnings, ...addresses],
+      ...services.storeCopy.warnings,
       ...services.succession.warnings,
       ...differences.map(describeDifference),
       ...(services.restoreWaitsFor === "" ? [] : [`${id}: ${services.restoreWaitsFor}`]),

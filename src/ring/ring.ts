@@ -140,7 +140,7 @@ export class Ring extends RingEmitter {
       mapStore,
       coordinator: () => this.coordinator,
       coordinates: () => this.#coordinator.isCoordinator,
-      isEmpty: () => host?.isEmpty?.() === true,
+      isEmpty: () => host === undefined || host.isEmpty?.() === true,
       drain: () => this.#departure.drain(),
       grantors: (partition) => this.#ownership.grantors(partition),
       membersChanged: () => this.#coordinator.membersChanged(),

@@ -118,7 +118,7 @@ export class RingServices {
   readonly isolation: Isolation;
   readonly #restorer: MapRestorer | ClientRecovery;
   readonly #exchange: MapExchange;
-  readonly #storeCopy: StoreCopyCheck;
+  readonly storeCopy: StoreCopyCheck;
   readonly crashDetector: CrashDetector;
   readonly takeoverDelay: TakeoverDelay;
   /**
@@ -186,12 +186,13 @@ export class RingServices {
       isOutsider: () => this.isOutsider,
       beat: () => {
         this.succession.beat();
+        void this.storeCopy.recheck();
         options.beat();
       },
     });
     const knownPeers = new KnownPeers({ ...options, membership: this.membership });
     peers.setAccess(knownPeers);
-    this.#storeCopy = new StoreCopyCheck({ ...options, membership: this.membership });
+    this.storeCopy = new StoreCopyCheck({ ...options, membership: this.membership });
     peers.setDirectory({
       find: (id) => this.membership.view.get(id)?.record ?? memberOf(mapStore.map, id),
       isCertified: () => isCertified(mapStore.map, self.id),
@@ -252,7 +253,7 @@ export class RingServices {
           isCutOff: () => options.coordination.status === "disconnected",
           isDead: (peer) => this.crashDetector.isDead(peer),
           isKnown: (peer) => knownPeers.knows(peer),
-          mayRestore: () => this.#storeCopy.hasPassed && !this.isOutsider,
+          mayRestore: () => this.storeCopy.hasPassed && !this.isOutsider,
         });
     this.#exchange = new MapExchange({
       log,
@@ -325,12 +326,12 @@ export class RingServices {
     } catch (error) {
       if (!(error instanceof RingcacheError && error.code === "NODE_ID_IN_USE")) throw error;
       // On a copy of the store, the node that has this id belongs to the original.
-      await startup.within("the members", this.#storeCopy.run(false));
+      await startup.within("the members", this.storeCopy.run(false));
       await startup.within("the members", this.succession.candidacy.assess());
       throw error;
     }
     void this.succession.candidacy.watch();
-    await startup.within("the members", this.#storeCopy.run(true));
+    await startup.within("the members", this.storeCopy.run(true));
   }
 
   /** Must be called with every new map. */
@@ -373,7 +374,7 @@ export class RingServices {
   }
 
   stop(): void {
-    this.#storeCopy.stop();
+    this.storeCopy.stop();
     this.succession.stop();
     this.#restorer.stop();
     this.crashDetector.stop();
@@ -390,7 +391,7 @@ export class RingServices {
   #checkHealth(ranMs: number): boolean {
     const { peersChanged, regained, beat, coordination } = this.#options;
     const isWhole = this.isolation.check(ranMs) && coordination.status === "connected";
-    if (this.#storeCopy.hasPassed) this.#exchange.poll();
+    if (this.storeCopy.hasPassed) this.#exchange.poll();
     if (!this.membership.leaseHolds) regained();
     if (this.#heartbeats.unreachable().length === 0) return isWhole;
     peersChanged();

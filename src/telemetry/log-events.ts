@@ -250,6 +250,12 @@ export const logEvents = {
     meaning:
       "This node sees running members in the coordination store, but has a two-way connection with none. Until it has one, it neither coordinates nor founds a cluster.",
   },
+  "store-copy": {
+    level: "error",
+    fields: { member: "a member of the original cluster" },
+    meaning:
+      "A member that is dead in this coordination store is running on another, so this store is probably a copy. Stop its nodes and run `ringcache detach`.",
+  },
   "founder-yields": {
     level: "error",
     fields: { members: "the nodes with the data" },

@@ -1,7 +1,9 @@
 /** A laptop reaches production's coordination store, but not its members. */
+
 import { expect, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
 import { removeMembers } from "../../src/ring/recovery/remove-members.ts";
+import { Ring } from "../../src/ring/ring.ts";
 import { type App, type AppOptions, Fleet } from "./fleet.ts";
 
 const ids = ["p1", "p2", "p3", "p4"];
@@ -76,6 +78,21 @@ test("a laptop doesn't take the cluster while production is stopped for a deploy
   await expectUndisturbed(fleet, await fleet.found(ids), [laptop]);
 });
 
+test("laptops that reach each other take the cluster neither in a long outage nor in a deployment", async () => {
+  const fleet = new Fleet();
+  fleet.network.partition(ids, ["l1", "l2"]);
+  const production = await fleet.found(["p1", "p2"]);
+  const laptops = ["l1", "l2"].map((id) => fleet.start(id));
+  await fleet.wait(10_000);
+  await fleet.outage(production, () => fleet.wait(270_000));
+  await expectUndisturbed(fleet, production, laptops);
+  for (const { node } of production) {
+    await fleet.sim.settle(node!.leave(), 70_000);
+    await fleet.wait(10_000);
+  }
+  await expectUndisturbed(fleet, await fleet.found(["p3", "p4"]), laptops);
+});
+
 test("an isolated former member doesn't take the cluster during the others' store outage", async () => {
   const fleet = new Fleet();
   const production = await fleet.found(ids);
@@ -140,6 +157,31 @@ test("a founder without data yields to nodes that restart from their disks", asy
   const production = ids.map((id) => fleet.start(id, { hasDisk: true }));
   await fleet.settled(production);
   expect(await fleet.read(production[0]!)).toEqual(["kept"]);
+});
+
+test("a founder that wants no replicas doesn't discard partitions that have them", async () => {
+  const fleet = separated();
+  const production = await fleet.found(ids);
+  await takeOver(fleet, production, ["l1"], { backups: 0 });
+  await fleet.until(() => production.every(({ events }) => events.includes("fenced")));
+  await fleet.settled(production);
+  expect(await fleet.read(production[0]!)).toEqual(["kept"]);
+});
+
+test("the founder of a ring without a cache yields to the former members", async () => {
+  const fleet = separated();
+  const production = ids.map((id) => fleet.prepare(id));
+  const rings = await fleet.sim.settle(
+    Promise.all(production.map(({ options }) => Ring.join(options))),
+    30_000,
+  );
+  await fleet.wait(5_000);
+  const laptop = await fleet.outage(
+    production.map(({ app }) => app),
+    () => fleet.sim.settle(Ring.join(fleet.prepare("laptop").options), 30_000),
+  );
+  await fleet.wait(30_000);
+  expect([...rings, laptop].map((ring) => ring.ownedPartitions().length)).toEqual([2, 2, 2, 2, 0]);
 });
 
 test("without replicas, a founder whose partitions are still empty yields", async () => {

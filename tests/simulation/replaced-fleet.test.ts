@@ -109,6 +109,23 @@ test("a new member with an old member's id doesn't make the other partitions wai
   await fleet.settled([...apps, fleet.start("o1", { host: "n3" })], 135_000);
 });
 
+test("a client warns while no member is left, and works again with the new ones", async () => {
+  const fleet = new Fleet();
+  const former = await fleet.found(oldIds);
+  const client = fleet.start("c1", { role: "client" });
+  const warnings = () => client.node!.status().warnings.join();
+  await fleet.wait(10_000);
+  expect(warnings()).toBe("");
+  fleet.network.partition(oldIds, ["c1", ...newIds]);
+  for (const { process } of former) process.crash();
+  await fleet.until(() => warnings().includes("No member is renewing its lease"), 5_000);
+  const apps = newIds.map((id) => fleet.start(id));
+  await fleet.until(() => warnings().includes(command), 10_000);
+  await fleet.settled(apps, 135_000);
+  await fleet.write(client, "new");
+  expect(warnings()).toBe("");
+});
+
 test("a ring without a cache keeps waiting", async () => {
   const fleet = new Fleet();
   const old = oldIds.map((id) => fleet.prepare(id));

@@ -64,6 +64,40 @@ test("detach refuses the store of a running cluster", async () => {
   expect(secretOf(fleet.store)).toBe(secret);
 });
 
+test("detach refuses the store of a cluster whose members are paused", async () => {
+  const fleet = new Fleet();
+  for (const { process } of await fleet.found(ids)) process.pause();
+  await expect(detach(fleet, fleet.store)).rejects.toThrow("members are running on this store");
+});
+
+test.each([1, 2, 3])(
+  "detaching the original by mistake during a store outage loses no entries (seed %i)",
+  async (seed) => {
+    const fleet = new Fleet(seed);
+    const production = await fleet.found(ids);
+    await fleet.outage(production, () => detach(fleet, fleet.store));
+    await fleet.wait(10_000);
+    await fleet.settled(production);
+    await fleet.settled([...production, fleet.start("p5")]);
+    expect(await fleet.read(production[0]!)).toEqual(["kept"]);
+  },
+);
+
+test("members that started on a copy while the original was out of reach name the command later", async () => {
+  const fleet = new Fleet();
+  await fleet.found(ids);
+  fleet.network.partition(ids, ["s1", "s2"]);
+  const store = fleet.store.copy();
+  const staging = ["s1", "s2"].map((id) => fleet.start(id, { store }));
+  await fleet.wait(15_000);
+  fleet.network.heal();
+  await fleet.wait(10_000);
+  for (const { node } of staging)
+    expect(node!.status().warnings[0]).toMatch(
+      /looks like a copy.*stop its nodes and run `ringcache detach /,
+    );
+});
+
 test("a client that started on a copy while the original was out of reach gets no data later", async () => {
   const fleet = new Fleet();
   const production = await fleet.found(ids);

@@ -16,7 +16,8 @@ export async function remove(context: ClientContext): Promise<number> {
   await printResult(
     context,
     { removed: operands },
-    `Removed ${operands.join(", ")}. A removed node joins again if it is restarted with the same options.\n`,
+    `Removed ${operands.join(", ")}. A removed node joins again if it is restarted with the same options.\n` +
+      "If it had the only copy of a partition, `ringcache recover` shows whether the cluster still waits for it.\n",
   );
   return 0;
 }

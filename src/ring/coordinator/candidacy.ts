@@ -25,13 +25,22 @@ import type { Connectivity } from "./connectivity.ts";
 /** One renewal could be the last of a member that has just crashed, delivered late. */
 const renewalsMin = 2;
 const roundsPerHeartbeat = 4;
-/** After this long without a renewal by the members, outsiders on different machines may check each other instead. */
+/** After this long without a renewal by the members, outsiders that outnumber them may check each other instead. */
 const absenceMs = 120_000;
+
+/** The running members that a node has failed to reach. */
+interface Unreached {
+  readonly members: readonly Member[];
+  /** When it last saw one of them renew. */
+  readonly seenAtMs: number;
+  /** The most machines that they ran on. `members` shrinks while they stop one by one. */
+  readonly machinesMax: number;
+}
 
 /** What a node remembers from one attempt to join to the next. */
 export interface JoinHistory {
-  /** Set while the node is an outsider: the members that it failed to reach, and when it last saw one renew. */
-  unreached?: { readonly members: readonly Member[]; readonly seenAtMs: number } | undefined;
+  /** Set while the node is an outsider. */
+  unreached?: Unreached | undefined;
 }
 
 export interface CandidacyOptions {
@@ -129,7 +138,8 @@ export class Candidacy {
   exclude(members: readonly Member[]): void {
     const { log, runtime } = this.#options;
     const wasOutsider = this.isOutsider;
-    this.#history.unreached = { members, seenAtMs: runtime.monotonicMs() };
+    const machinesMax = Math.max(countMachines(members), this.#history.unreached?.machinesMax ?? 0);
+    this.#history.unreached = { members, seenAtMs: runtime.monotonicMs(), machinesMax };
     if (!wasOutsider && this.isOutsider)
       log.error({ event: "outsider", members: members.map(({ id }) => id) }, this.problem);
   }
@@ -180,7 +190,10 @@ export class Candidacy {
     );
   }
 
-  /** Joining nodes on other machines, once the members are gone. Otherwise a fleet in a new network would wait for ever. */
+  /**
+   * Joining nodes on other machines, once the members are gone, if they run on more machines than the members did. So a
+   * fleet can succeed a laptop, but two laptops can't succeed a fleet.
+   */
   #substitutes(): Member[] {
     const { membership, runtime } = this.#options;
     const { unreached } = this.#history;
@@ -189,7 +202,9 @@ export class Candidacy {
     const isGone = (member: Member): boolean =>
       this.#hasEnded(member) || (isLongAgo && membership.leaseRanOut(member));
     if (!unreached.members.every(isGone)) return [];
-    return membership.living().filter(({ host }) => host !== membership.self.host);
+    const joining = membership.living().filter((node) => !membership.leaseRanOut(node));
+    if (countMachines(joining) <= unreached.machinesMax) return [];
+    return joining.filter(({ host }) => host !== membership.self.host);
   }
 
   #hasEnded(member: Member): boolean {
@@ -214,4 +229,8 @@ export class Candidacy {
     const answers = await Promise.all(nodes.map((node) => askForLease(peers, node, config.leaseMs / 4)));
     return nodes.filter((_, i) => answers[i] !== undefined);
   }
+}
+
+function countMachines(nodes: readonly Member[]): number {
+  return new Set(nodes.map(({ host }) => host)).size;
 }

@@ -89,10 +89,13 @@ export class GracePeriods {
   paused(map: PartitionMap, members: readonly Member[], reports: Reports): Set<string> {
     const { backups, mayBePaused, recoveryWaitMs, runtime } = this.#options;
     const paused = new Set<string>();
-    if (backups === 0 || featureLevelOf(map) < recoveryLevel) return paused;
+    if (featureLevelOf(map) < recoveryLevel) return paused;
     const { dead, survivors } = memberStatesOf(map, members, reports);
+    // This node's option doesn't decide for partitions that have replicas: it may be a stray node.
     const assignments = map.assignments.filter(
-      (assignment) => !holdersOf(assignment).some((id) => survivors.has(id)),
+      (assignment) =>
+        (backups > 0 || assignment.replicas.length > 0) &&
+        !holdersOf(assignment).some((id) => survivors.has(id)),
     );
     const lastHolders = new Set(assignments.flatMap(holdersOf));
     const rejoining = new Set([...reports.values()].flatMap(({ incarnations = [] }) => incarnations));

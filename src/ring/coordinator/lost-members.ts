@@ -13,7 +13,13 @@ import { nameInStore } from "../health/crash-detector.ts";
 import type { Membership } from "../membership/membership.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { aboutOf, lostPartitions, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
+import {
+  aboutOf,
+  livingMembers,
+  lostPartitions,
+  type Member,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
 import { returnsAsOneOf, unavailableIn } from "../partition-map/unavailable.ts";
 
 const vanishedMs = 120_000;
@@ -21,12 +27,12 @@ const probeTimeoutMs = 2_000;
 const namesMax = 5;
 
 export interface LostMembersOptions {
-  readonly config: Pick<NodeConfig, "platform" | "leaseMs">;
+  readonly config: Pick<NodeConfig, "platform" | "leaseMs" | "role">;
   readonly coordination: Pick<Coordination, "seek">;
   readonly runtime: Runtime;
   readonly log: Log;
   readonly peers: Pick<Peers, "identify">;
-  readonly membership: Pick<Membership, "reports">;
+  readonly membership: Pick<Membership, "reports" | "leaseRanOut">;
   readonly mapStore: Pick<MapStore, "map">;
   /** See `clusterFlags`. */
   readonly clusterFlags: string;
@@ -56,7 +62,11 @@ export class LostMembers {
 
   /** Says which partitions wait for dead members, and how to end the wait; empty if none does. */
   get warning(): string {
-    const { clusterFlags, mapStore } = this.#options;
+    const { clusterFlags, config, mapStore, membership } = this.#options;
+    const living = livingMembers(mapStore.map);
+    // Without a member, nothing declares the others dead, so the map still looks healthy.
+    if (config.role === "client" && living.length > 0 && living.every((one) => membership.leaseRanOut(one)))
+      return "No member is renewing its lease. If all members have stopped, start new ones";
     const { partitions, holders } = unavailableIn(mapStore.map);
     if (partitions.length === 0) return "";
     const ids = holders.map(({ id }) => id).sort();

@@ -1,8 +1,10 @@
 /** `ringcache detach`: gives a copy of a coordination store a cluster and a secret of its own. */
+
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Bucket, Coordination } from "../../coordination/coordination.ts";
-import { isClient } from "../membership/member-record.ts";
+import { nameInStore } from "../health/crash-detector.ts";
+import { encodeRecord, isClient } from "../membership/member-record.ts";
 import { baseKeys } from "../partition-map/map-bases.ts";
 import { memberOf } from "../partition-map/partition-map.ts";
 import { replaceSecret, settingsKey } from "../partition-map/settings.ts";
@@ -10,13 +12,17 @@ import { removedMapKey } from "./request-recovery.ts";
 import {
   entriesOf,
   openStoredCluster,
+  put,
   recordsOf,
   renewedWithinLease,
   requireWritten,
+  type StoredRecord,
 } from "./stored-cluster.ts";
 
+const seekTimeoutMs = 2_000;
+
 /**
- * Replaces the secret, and removes the partition map and the copied records. Nodes that keep trying to join may stay up.
+ * Replaces the secret, removes the partition map and marks the copied records dead. Nodes that keep trying to join may stay up.
  * Can be repeated after a failure. Throws COORDINATION_REFUSED if the cluster doesn't exist or a member is running on
  * this store, and the errors of the store.
  */
@@ -27,13 +33,13 @@ export async function detachStore(
 ): Promise<void> {
   const { ring, members, readMap } = await openStoredCluster(coordination, clusterName, runtime);
   const records = await recordsOf(members);
-  // Presence can't decide this: a folder's covers the whole machine, including the original's members.
   const renewed = await renewedWithinLease(members, records, runtime);
+  const connected = await connectedAmong(records, coordination, clusterName);
   const map = await readMap();
   const running = (await recordsOf(members)).filter(({ key, record }) => {
     const isMember = memberOf(map, key)?.incarnation === record.incarnation && !isClient(record);
     const isNew = !records.some((earlier) => earlier.key === key);
-    return isMember && record.dead !== true && (isNew || renewed.includes(key));
+    return isMember && record.dead !== true && (isNew || renewed.includes(key) || connected.includes(key));
   });
   if (running.length > 0) {
     throw new RingcacheError(
@@ -46,7 +52,25 @@ export async function detachStore(
   const keys = (await entriesOf(ring)).map(({ key }) => key).filter((key) => key !== settingsKey);
   for (const key of [...keys, ...baseKeys, removedMapKey]) await remove(ring, key);
   requireWritten(await replaceSecret(ring, runtime, clusterName));
-  for (const { key } of records) if (!renewed.includes(key)) await remove(members, key);
+  // This may be the original after all, with members that are cut off. Deleted records would say that their data is gone.
+  for (const stored of records.filter(({ key }) => !renewed.includes(key))) {
+    if (isClient(stored.record)) await remove(members, stored.key);
+    else await put(members, stored.key, encodeRecord({ ...stored.record, dead: true }), stored);
+  }
+}
+
+/** The nodes that still have a connection to the store, as paused ones do. */
+async function connectedAmong(
+  records: readonly StoredRecord[],
+  coordination: Coordination,
+  clusterName: string,
+): Promise<string[]> {
+  // A folder's presence covers the whole machine, including the original's members.
+  if (coordination.endpoint.isLocal === true || coordination.mayLackPresence === true) return [];
+  const presences = await Promise.all(
+    records.map(({ record }) => coordination.seek(nameInStore(clusterName, record), seekTimeoutMs)),
+  );
+  return records.filter((_, i) => presences[i] !== "absent").map(({ key }) => key);
 }
 
 async function remove(bucket: Bucket, key: string): Promise<void> {

@@ -1,8 +1,9 @@
 /**
- * Detects at startup that the coordination store is a copy of a running cluster's, however it was made. A member holds
+ * Detects that the coordination store is a copy of a running cluster's, however it was made. A member holds
  * its lease only by renewing its record. If it still holds one after its record here has been unchanged for a whole
  * lease, it renews that record in another store.
  */
+
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
@@ -11,12 +12,14 @@ import { clusterFlags } from "../../coordination/cluster-flags.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
 import type { Peers } from "../../peers/peers.ts";
+import type { Log } from "../../telemetry/log.ts";
 import { nameInStore } from "../health/crash-detector.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
 import { watchRenewals } from "../membership/renewals.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
+import { unavailableIn } from "../partition-map/unavailable.ts";
 import { PeerKind } from "../rpc/calls.ts";
 import { askForLease } from "./last-map-wire.ts";
 
@@ -29,6 +32,7 @@ export interface StoreCopyCheckOptions {
   readonly config: Pick<NodeConfig, "platform" | "leaseMs">;
   readonly coordination: Pick<Coordination, "name" | "location" | "endpoint" | "seek">;
   readonly runtime: Runtime;
+  readonly log: Log;
   readonly peers: Pick<Peers, "handle" | "requestPromise">;
   readonly membership: Pick<Membership, "bucket" | "view" | "longestLeaseMs">;
   readonly mapStore: Pick<MapStore, "map" | "isFromDisk" | "isRestoring">;
@@ -38,6 +42,8 @@ export class StoreCopyCheck {
   readonly #options: StoreCopyCheckOptions;
   #hasPassed = false;
   #isStopped = false;
+  /** Found after startup. */
+  #stray: Member | undefined;
 
   constructor(options: StoreCopyCheckOptions) {
     this.#options = options;
@@ -65,9 +71,28 @@ export class StoreCopyCheck {
           void this.#sharesStore(member, isRegistered).then((isShared) => isShared && resolve(undefined));
       });
       const stray = await Promise.race([confirmed, this.#findStray(members)]);
-      if (stray !== undefined) throw this.#refusal(stray);
+      if (stray !== undefined) throw new RingcacheError("COORDINATION_REFUSED", this.#describe(stray, "run"));
     }
     this.#hasPassed = true;
+  }
+
+  get warnings(): string[] {
+    return this.#stray === undefined ? [] : [this.#describe(this.#stray, "stop its nodes and run")];
+  }
+
+  /**
+   * To be called at every heartbeat, because the original may have been out of reach at startup. A member that is dead in
+   * this store can hold a lease only in another.
+   */
+  async recheck(): Promise<void> {
+    const { config, log, mapStore, peers, runtime } = this.#options;
+    const silent = unavailableIn(mapStore.map).holders.filter(({ dead }) => dead === "silent");
+    if (silent.length === 0) this.#stray = undefined;
+    if (silent.length === 0 || this.#stray !== undefined) return;
+    const member = silent[Math.floor(runtime.random() * silent.length)]!;
+    if (!(await askForLease(peers, member, config.leaseMs)) || this.#stray !== undefined) return;
+    this.#stray = member;
+    log.error({ event: "store-copy", member: member.id }, this.warnings[0]!);
   }
 
   stop(): void {
@@ -132,12 +157,11 @@ export class StoreCopyCheck {
     }
   }
 
-  #refusal(stray: Member): RingcacheError {
+  #describe(stray: Member, action: string): string {
     const { config, coordination } = this.#options;
-    return new RingcacheError(
-      "COORDINATION_REFUSED",
+    return (
       `The coordination store at ${coordination.location} looks like a copy of a running cluster's: it lists ${stray.id} at ${formatAddress(stray)}, which is running on another store. ` +
-        `To give the copy a cluster and a secret of its own, run \`ringcache detach ${clusterFlags(config.platform, coordination)}\`.`,
+      `To give the copy a cluster and a secret of its own, ${action} \`ringcache detach ${clusterFlags(config.platform, coordination)}\`.`
     );
   }
 }
