@@ -96,7 +96,7 @@ describe.concurrent("a new NATS server", () => {
     await settled(nodes, 60_000);
     const values = await changeAll(nodes[0]!);
     // The warning reflects the latest probe, which a busy node may answer too late.
-    await expect
+    await context.expect
       .poll(async () => (await moved.status()).warnings.join())
       .toContain("node-1 still answers at");
     expect((await moved.http.get("key:1")).body).not.toMatchObject({ value: "key:1" });
@@ -109,16 +109,18 @@ describe.concurrent("a new NATS server", () => {
   test("the manual's steps move a cluster to the new server, with data folders and without", async (context) => {
     const { nodes, shell, start } = await deploy(context, pair);
     await Promise.all(nodes.map((node) => node.terminate()));
-    const withDisks = await start(pair, undefined, await newNats(context));
+    let store = await newNats(context);
+    const withDisks = await start(pair, undefined, store);
     expect(await valuesAt(withDisks[0]!)).toEqual(keys);
     const [backup, restore] = printedCommands("coordination.md", "Moving to another store");
     let running = withDisks;
     for (const label of ["first", "second"]) {
       const values = await changeAll(running[0]!, label);
-      expect(await shell(backup!.replace("URL", urlOf(running[0]!)))).toMatchObject({ code: 0 });
+      expect(await shell(backup!.replace("OLD", store))).toMatchObject({ code: 0 });
       await Promise.all(running.map((node) => node.terminate()));
-      running = await start(pair, [], await newNats(context));
-      expect(await shell(restore!.replace("URL", urlOf(running[0]!)))).toMatchObject({ code: 0 });
+      store = await newNats(context);
+      running = await start(pair, [], store);
+      expect(await shell(restore!.replace("NEW", store))).toMatchObject({ code: 0 });
       expect(await valuesAt(running[1]!)).toEqual(values);
     }
   });

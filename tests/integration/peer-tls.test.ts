@@ -74,7 +74,9 @@ test("a node with a different secret is rejected with a one-line error", async (
   await cluster.start("node-1", { args: ["--secret-file", await secretFile("one", newSecret())] });
   const other = cluster.spawn("node-2", { args: ["--secret-file", await secretFile("other", newSecret())] });
   expect(await refusalOf(other)).toBe(
-    "ringcache: node-2 was not admitted to the ring: node-1 can't reach node-2 at ADDRESS: the two nodes have different secrets.",
+    "ringcache: node-2 was not admitted to the ring: node-1 can't reach node-2 at ADDRESS: the two nodes have different secrets. " +
+      "Either node may be the wrong one: node-2 at ADDRESS, or the member node-1 at ADDRESS. Check their secrets and certificates. " +
+      "If node-1 doesn't belong in this cluster, run `ringcache remove node-1 --platform cache-platform --nats nats://ADDRESS`.",
   );
   const wrong = cluster.spawn("node-2", { args: ["--secret-file", await secretFile("short", "abc")] });
   expect(await refusalOf(wrong)).toMatch(/short must contain one or two lines of 64 hexadecimal digits/);
