@@ -1,7 +1,9 @@
 /** Reads libpq's connection service file and password file. A file that can't be read counts as missing. */
+
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { homeFolder } from "../../base/machine.ts";
+import { toUtf8 } from "../../input/text-file.ts";
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -48,7 +50,9 @@ function linesOf(path: string, forbiddenModeBits = 0): string[] {
   try {
     const stats = statSync(path);
     return stats.isFile() && (stats.mode & forbiddenModeBits) === 0
-      ? readFileSync(path, "utf8").split(/\r?\n/)
+      ? toUtf8(readFileSync(path))
+          .toString()
+          .split(/\r\n?|\n/)
       : [];
   } catch {
     return [];
