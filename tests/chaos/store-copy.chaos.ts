@@ -87,7 +87,10 @@ test.each(["folder", "NATS", "PostgreSQL"] as const)(
       app.run<string>("return cache.set('key:0', 'staging').then(() => 'written', (e) => e.message)");
     await Promise.all(staging.map((app) => expect.poll(() => write(app)).toMatch(refusal)));
     await expect(staging[1]!.run("return cache.get('key:1')")).rejects.toThrow(refusal);
-    const message = await staging[0]!.run<string>("return seen.warnings.join()");
+    // The node's thread sends the warning after the refusal.
+    const warnings = () => staging[0]!.run<string>("return seen.warnings.join()");
+    await expect.poll(warnings).toMatch(refusal);
+    const message = await warnings();
 
     const [mistaken, meant] = await Promise.all([
       followAdvice(message, url),

@@ -6,7 +6,7 @@ import { profiles, runScenario } from "./simulator.ts";
 const nodes = 60;
 
 test("a cluster of 60 nodes stabilizes after losing a third of them at once", async () => {
-  const kill: Fault = { atMs: 1_000, kind: "kill", node: 57, other: 0, forMs: 0, size: 0 };
+  const kill: Fault = { atMs: 1_000, kind: "kill", node: 25, other: 0, forMs: 0, size: 0 };
   const schedule = new Array<Fault>(nodes / 3).fill(kill);
   const profile = { ...profiles.largeClusters, nodes: [nodes, nodes] as const, excessFailures: 1 };
   const report = await runScenario(1, { profile, schedule });
