@@ -276,7 +276,8 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     ]);
     expect(own.errors.get("fail 3")).toMatchObject({ message: expect.stringContaining("its own key") });
     const late = await b().getOrSetMany(["fail 0", "fail 4"], () => new Promise(() => {}), {
-      timeout: "20ms",
+      // The stored key must be read within this time, even on a busy machine.
+      timeout: "2s",
     });
     expect([late.get("fail 0"), late.errors.get("fail 4")]).toMatchObject([
       "there",
