@@ -159,7 +159,7 @@ test("docs/options.md is the table of options", async () => {
     "| choice | `info`, `INFO` | Redis's `allkeys-lru`, `noeviction` and, for `--fsync`, `no` are accepted too. |",
     "",
     "**A flag that has no effect**, such as `--fsync` without `--data`, causes a warning on stderr. One that leaves the target",
-    "or the permissions in doubt, such as `--url` with `--coordination`, is a usage error. See",
+    "or the permissions in doubt, such as `--url` with `--coordination`, is a usage error, although `recover` only warns. See",
     "[Connecting a command](monitoring.md#connecting-a-command).",
     "",
     "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",

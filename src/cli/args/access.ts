@@ -33,6 +33,8 @@ export function accessOf(
 ): Access {
   if (!options.url.commands.includes(command)) return "fixed";
   if (given.has("cluster") || parseBoolean(given.get("cancel")) === true) return "store";
+  // Released versions of `recover` accept both, and use the node.
+  if (command === "recover" && given.has("url")) return "http";
   if (given.has("coordination") || given.has("nats")) return "client-node";
   const namesCluster = given.has("platform") && !given.has("url");
   return namesCluster && (hasVariable("coordination") || hasVariable("nats")) ? "client-node" : "http";

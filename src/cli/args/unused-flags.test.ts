@@ -32,24 +32,31 @@ const patterns = ["--keys=a*", "--channels=a*"];
 const clusterCommands = options.url.commands
   .filter((name) => name !== "drain")
   .map((name) => [name, ...commands[name].operands].join(" "));
+const strictCommands = clusterCommands.filter((name) => !name.startsWith("recover"));
 const storeModes = ["recover --cluster=c", "recover --cancel"];
 const servers = ["start", "dev", "dashboard"];
 const migrations = ["import redis://h", "export redis://h"];
 
 type Outcome = "accepts" | "warns of" | "refuses";
 const cases: [commands: string[], mode: string, outcome: Outcome, flags: string[]][] = [
-  [clusterCommands, "", "refuses", ["--platform=p", ...nats, ...peer]],
+  [strictCommands, "", "refuses", ["--platform=p", ...nats, ...peer]],
   [[...clusterCommands, "drain"], "", "warns of", tls],
   [[...clusterCommands, "drain"], "--url=https://h", "accepts", [...tls, "--user=a:b"]],
-  [clusterCommands, "--coordination=./s", "refuses", ["--url=http://h", "--user=a:b", "--nats=h"]],
-  [clusterCommands, "--nats=h", "refuses", ["--url=http://h", "--user=a:b"]],
+  [strictCommands, "--coordination=./s", "refuses", ["--url=http://h", "--user=a:b", "--nats=h"]],
+  [strictCommands, "--nats=h", "refuses", ["--url=http://h", "--user=a:b"]],
   [clusterCommands, "--nats=h", "accepts", ["--platform=p", ...nats, ...peer]],
   [clusterCommands, "--nats=h", "warns of", tls],
   [clusterCommands, "--nats=h --peer-tls=certificate", "accepts", [tls.join(" ")]],
   [[...clusterCommands, ...storeModes, "start", "dashboard"], "--coordination=./s", "warns of", nats],
   [["start", "status"], "--coordination=postgres://h/d", "warns of", nats],
   [["start", "status", ...storeModes], "--coordination=nats://h", "accepts", nats],
-  [storeModes, "", "refuses", ["--url=http://h", ...peer]],
+  [["recover", ...storeModes], "", "refuses", peer],
+  [["recover"], "--coordination=./s", "refuses", ["--nats=h"]],
+  // Released versions accept these.
+  [storeModes, "", "warns of", ["--url=http://h"]],
+  [["recover"], "", "warns of", ["--platform=p", ...nats]],
+  [["recover"], "--url=http://h", "warns of", ["--coordination=./s", "--nats=h"]],
+  [["recover --coordination=./s", "recover --nats=h"], "", "warns of", ["--user=a:b"]],
   [storeModes, "", "warns of", [...tls, "--user=a:b"]],
   [["recover", "recover --accept-loss", "recover --cancel"], "", "warns of", ["--force"]],
   [["recover"], "--cluster=c", "accepts", ["--force", "--platform=p"]],
@@ -68,7 +75,7 @@ const cases: [commands: string[], mode: string, outcome: Outcome, flags: string[
   [["start"], "--role=client", "warns of", member],
   [["user add a"], "", "accepts", patterns],
   [["user list"], "", "warns of", patterns],
-  [["user remove a"], "", "refuses", patterns],
+  [["user remove a"], "", "warns of", patterns],
   [["get k"], "--json", "warns of", ["--raw"]],
   [["status", "cert", "inspect f", "user list"], "--json", "warns of", ["--output=table"]],
 ];

@@ -5,9 +5,10 @@
 import { parseStoreAddress } from "../../coordination/address.ts";
 import { type Access, certificateOptions, natsOptions, peerOptions, unusedOptions } from "./access.ts";
 import { CommandError } from "./command-error.ts";
-import type { OptionName, Values } from "./options.ts";
+import type { CommandName, OptionName, Values } from "./options.ts";
 
 interface Invocation {
+  readonly command: CommandName;
   readonly access: Access;
   readonly operands: readonly string[];
   readonly values: Values;
@@ -37,11 +38,6 @@ const refusals: readonly Rule[] = [
     flags: ["url", ...peerOptions],
     when: ({ access }) => access === "store",
     why: "with --cluster or --cancel, which contact no node: name the store with --coordination",
-  },
-  {
-    flags: ["keys", "channels"],
-    when: ({ operands }) => operands[0] === "remove",
-    why: "with `user remove`, which removes the whole user: change patterns with `user add`",
   },
 ];
 
@@ -103,6 +99,11 @@ const warnings: readonly Rule[] = [
     why: "with a password in the URL",
   },
   { flags: ["keys", "channels"], when: ({ operands }) => operands[0] === "list", why: "with `user list`" },
+  {
+    flags: ["keys", "channels"],
+    when: ({ operands }) => operands[0] === "remove",
+    why: "with `user remove`, which removes the whole user: change patterns with `user add`",
+  },
   { flags: ["raw"], when: ({ values }) => values.json, why: "with JSON output" },
   { flags: ["output"], when: ({ values }) => values.json !== (values.output === "json"), why: "with --json" },
 ];
@@ -116,8 +117,11 @@ export function checkFlags(invocation: Invocation): string[] {
   return [...invocation.flags].flatMap((flag) => {
     const applies = (rule: Rule): boolean => rule.flags.includes(flag) && rule.when(invocation);
     const refusal = refusals.find(applies);
-    if (refusal !== undefined) throw new CommandError(`--${flag} can't be used ${refusal.why}.`, 2);
-    const warning = warnings.find(applies);
+    // Released versions of `recover` accept these flags in any combination.
+    const isTolerated = invocation.command === "recover" && !peerOptions.includes(flag);
+    if (refusal !== undefined && !isTolerated)
+      throw new CommandError(`--${flag} can't be used ${refusal.why}.`, 2);
+    const warning = refusal ?? warnings.find(applies);
     return warning === undefined ? [] : [`--${flag} has no effect ${warning.why}.`];
   });
 }
