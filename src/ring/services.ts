@@ -282,6 +282,7 @@ export class RingServices {
       address: self,
       clusterName: config.platform,
       coordination: options.coordination,
+      isAwaited: (incarnation) => this.takeoverDelay.awaits(incarnation),
       dead: (peer) => {
         options.peersChanged();
         options.processIsDead(peer);

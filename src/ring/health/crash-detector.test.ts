@@ -18,6 +18,7 @@ let endpoint: StoreEndpoint;
 let elsewhere: { presence: Presence; server: string };
 let probed: ProbeResult;
 let mayLackPresence: boolean;
+let isAwaited: boolean;
 let dead: string[];
 let lines: string[];
 let crashDetector: CrashDetector;
@@ -44,6 +45,7 @@ beforeEach(() => {
   elsewhere = { presence: "absent", server: "two" };
   probed = "refused";
   mayLackPresence = false;
+  isAwaited = false;
   dead = [];
   lines = [];
   const note = ({ event }: { event: string }, message: string): void =>
@@ -69,6 +71,7 @@ beforeEach(() => {
       },
       requestPromise: async () => Buffer.from(JSON.stringify(elsewhere)),
     },
+    isAwaited: () => isAwaited && dead.length === 0,
     dead: ({ id }) => void dead.push(id),
   });
 });
@@ -334,5 +337,39 @@ test.each(["", "a b", "\0", "x".repeat(300)])(
     const reply = (bytes: Uint8Array): void => void replies.push(Buffer.from(bytes).toString());
     asked({ from: c, payload: Buffer.from(name), reply, hasRoom: () => true });
     expect(replies).toEqual(['{"presence":"unknown","server":"one"}']);
+  },
+);
+
+describe.each([false, true])(
+  "a member that leaves the map before its crash is proven (isLocal: %s)",
+  (isLocal) => {
+    beforeEach(async () => {
+      endpoint = { ...endpoint, isLocal };
+      await known();
+      presence = "absent";
+      isAwaited = true;
+      tell("up", "closed", "down");
+    });
+
+    test("is probed until it is proven dead, if partitions wait for it", async () => {
+      probed = "silent";
+      crashDetector.setMembers([c]);
+      await runtime.advance(50);
+      expect(dead).toEqual([]);
+      probed = "refused";
+      await runtime.advance(100);
+      expect(dead).toEqual(["b"]);
+    });
+
+    test.each([
+      ["nothing waits for it", () => (isAwaited = false)],
+      ["its address answers", () => (probed = "alive")],
+      ["it answers through the store", () => (presence = "present")],
+    ])("is not reported if %s", async (_, arrange) => {
+      arrange();
+      crashDetector.setMembers([c]);
+      await runtime.advance(10_000);
+      expect(dead).toEqual([]);
+    });
   },
 );

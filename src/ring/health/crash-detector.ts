@@ -61,6 +61,8 @@ const lostMs = 120_000;
 const checkMsMax = 5_000;
 /** When a process exits, the kernel closes all its connections within this time. */
 const closeWindowMs = 1_000;
+/** Interval of the probes to a member that has left the map. It doubles after each one. */
+const pursueMsMin = 25;
 const proofsMax = 1_024;
 const never = Number.NEGATIVE_INFINITY;
 
@@ -72,6 +74,8 @@ export interface CrashDetectorOptions {
   readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
   /** Where this node listens. */
   readonly address: Address;
+  /** Whether partitions wait on this node until that incarnation is proven dead or its peer lease expires. */
+  isAwaited(incarnation: string): boolean;
   /** Called when a crash is proven, and again for every later refused connection. */
   dead(peer: PeerIdentity): void;
 }
@@ -128,8 +132,10 @@ export class CrashDetector {
   /** Must be called with every new map. `members` are the clients and the other members that may be alive. */
   setMembers(members: readonly Member[]): void {
     const incarnations = new Set(members.map(({ incarnation }) => incarnation));
-    for (const incarnation of this.#known.keys()) {
-      if (!incarnations.has(incarnation)) this.#known.delete(incarnation);
+    for (const [incarnation, known] of this.#known) {
+      if (incarnations.has(incarnation)) continue;
+      this.#known.delete(incarnation);
+      void this.#pursue(known);
     }
     for (const member of members) {
       const known = this.#known.get(member.incarnation);
@@ -277,6 +283,22 @@ export class CrashDetector {
     }
   }
 
+  /**
+   * Keeps probing a member that another node has declared dead before this one had its own proof. It has left the map,
+   * so no link reports on its address any more.
+   */
+  async #pursue(known: TrackedPeer): Promise<void> {
+    const { isAwaited, peers, runtime } = this.#options;
+    const { member } = known;
+    for (let waitMs = pursueMsMin; !this.#stopped && isAwaited(member.incarnation); waitMs *= 2) {
+      const found = await peers.probe(member, probeTimeoutMs);
+      known.refusal = found === "refused" || found === "replaced" ? found : undefined;
+      if (found === "alive") known.closedAtMs = never;
+      if (known.refusal !== undefined && !known.isProbing) await this.#inquire(known);
+      await sleep(runtime, waitMs);
+    }
+  }
+
   async #inquire(known: TrackedPeer): Promise<void> {
     const { member } = known;
     known.isProbing = true;
@@ -299,8 +321,9 @@ export class CrashDetector {
     // A link may have been opened meanwhile.
     if (this.#stopped || known.refusal === undefined) return;
     if (presence === "present") this.#suspect(known, known.refusal);
-    if (!isDead || !isProven() || this.#known.get(member.incarnation) !== known) return;
-    this.#announce(member, known.refusal);
+    const isTracked =
+      this.#known.get(member.incarnation) === known || this.#options.isAwaited(member.incarnation);
+    if (isDead && isProven() && isTracked) this.#announce(member, known.refusal);
   }
 
   #countMissed(known: TrackedPeer, presence: Presence): void {

@@ -53,6 +53,16 @@ export class TakeoverDelay {
     return Math.max(0, Math.max(grantedMs, grantedBeforeMs) - nowMs);
   }
 
+  /** Whether a partition of this node waits for the peer lease that was granted to this dead member. */
+  awaits(incarnation: string): boolean {
+    const { heartbeats, isDead, mapStore, membership, runtime } = this.#options;
+    if (isDead(incarnation) || heartbeats.grantedUntilMs(incarnation) <= runtime.monotonicMs()) return false;
+    return mapStore.map.assignments.some(
+      (assignment) =>
+        assignment.owner === membership.self.id && assignment.wait && assignment.came === "promotion",
+    );
+  }
+
   /** After this long without a renewal, every store lease and peer lease has expired. */
   get #silenceMs(): number {
     return this.#options.membership.longestLeaseMs * (1 + clockDriftMax);
