@@ -1,7 +1,7 @@
 /** Small JSON files with a checksum. They are replaced atomically and never changed in place. */
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../base/errors.ts";
-import { type Disk, listIfPresent } from "./disk.ts";
+import { type Disk, type DiskFile, listIfPresent } from "./disk.ts";
 
 const sizeBytesMax = 64 * 1024 * 1024;
 
@@ -10,12 +10,7 @@ export async function readJson(disk: Disk, name: string): Promise<unknown> {
   const found = (await listIfPresent(disk, "")).find((file) => file.name === name);
   if (found === undefined) return undefined;
   const file = await disk.open(name, "read");
-  const bytes = Buffer.alloc(Math.min(found.sizeBytes, sizeBytesMax));
-  try {
-    await file.read(bytes, 0);
-  } finally {
-    await file.close();
-  }
+  const bytes = await readAll(file, found.sizeBytes).finally(() => file.close());
   const [, checksum, text] = /^\{"checksum":(\d+),"content":(.*)\}\n$/s.exec(bytes.toString()) ?? [];
   if (text === undefined || crc32(text) !== Number(checksum)) {
     throw new RingcacheError(
@@ -24,6 +19,15 @@ export async function readJson(disk: Disk, name: string): Promise<unknown> {
     );
   }
   return JSON.parse(text);
+}
+
+/** The listed size is only a hint, because the folder's holder may have replaced the file since. */
+async function readAll(file: DiskFile, listedBytes: number): Promise<Buffer> {
+  for (let sizeBytes = listedBytes + 1; ; sizeBytes *= 2) {
+    const bytes = Buffer.alloc(Math.min(sizeBytes, sizeBytesMax));
+    const length = await file.read(bytes, 0);
+    if (length < sizeBytes) return bytes.subarray(0, length);
+  }
 }
 
 /** Replaces the file durably. `content` must be serializable as JSON. */
