@@ -15,9 +15,9 @@ import { isError } from "../base/errors.ts";
 
 /**
  * `read` and `change` open an existing file. `write` creates or truncates one. `synced` is like `write`, but
- * each completed write survives a power loss.
+ * each completed write survives a power loss. `create` fails with EEXIST if the file exists.
  */
-export type OpenMode = "read" | "change" | "write" | "synced";
+export type OpenMode = "read" | "change" | "write" | "synced" | "create";
 
 export interface DiskFile {
   /**

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { Random } from "../../tests/simulation/random.ts";
 import { SimDisk } from "../../tests/simulation/sim-disk.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
+import { sleep } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";
 import { Lock } from "./lock.ts";
 
@@ -80,4 +81,25 @@ test("exactly one of two processes that start simultaneously gets the lock", asy
     Promise.allSettled(["four", "five"].map((name) => Lock.take(container(disk, name), runtime, () => {}))),
   );
   expect(outcomes.map(({ status }) => status).sort()).toEqual(["fulfilled", "rejected"]);
+});
+
+test("a process that stalls between reading and writing the lock file doesn't become a second holder", async () => {
+  const disk = new SimDisk(new Random(1));
+  const slow = container(disk, "slow");
+  const open = slow.open.bind(slow);
+  slow.open = (path, mode) => sleep(runtime, mode === "write" ? 500 : 0).then(() => open(path, mode));
+  const outcomes = await settle(
+    Promise.allSettled([
+      Lock.take(slow, runtime, () => {}),
+      sleep(runtime, 200).then(() => Lock.take(container(disk, "fast"), runtime, () => {})),
+    ]),
+  );
+  expect(outcomes.map(({ status }) => status)).toEqual(["fulfilled", "rejected"]);
+});
+
+test("a gate that a dead process has left closed only delays the next one", async () => {
+  const disk = container(new SimDisk(new Random(1)), "one");
+  await settle(disk.open("lock.gate", "create"));
+  await settle(Lock.take(disk, runtime, () => {}));
+  expect((await settle(disk.list(""))).map(({ name }) => name)).toEqual(["lock"]);
 });

@@ -8,12 +8,24 @@ import { type Runtime, sleep, type Timer } from "../base/runtime.ts";
 import { codeOf, type Disk, type DiskFile } from "./disk.ts";
 
 const fileName = "lock";
+/** Exists while a process checks and writes the lock file, which makes those two steps atomic. */
+const gateName = "lock.gate";
+const pollMs = 50;
 const beatMs = 1_000;
 /** A holder without a heartbeat for this long is presumed dead. */
 const silentMs = 3_000;
-/** Time for a process that started simultaneously to write its own ID, so that the race is detected. */
+/** Time for a process that has bypassed the gate to write its own ID, so that the race is detected. */
 const settleMs = 100;
 const sizeBytesMax = 1_024;
+
+/** The lock file at one moment. */
+export interface LockObservation {
+  /** Undefined if there is no file. It changes with every heartbeat. */
+  readonly content: string | undefined;
+  /** The holder's boot ID. */
+  readonly boot: string | undefined;
+  readonly atMs: number;
+}
 
 export class Lock {
   /** The boot ID of this start, in hex. */
@@ -23,12 +35,14 @@ export class Lock {
    * or merely stopped its heartbeat.
    */
   endedBoot: string | undefined;
+  /** Called if another process takes the folder because this one's heartbeat stopped for too long. */
+  #lost: (error: RingcacheError) => void;
   readonly #disk: Disk;
   readonly #runtime: Runtime;
-  readonly #lost: (error: RingcacheError) => void;
   /** The boot ID and the claim's scope: see `Disk.claim`. */
   readonly #holder: string;
   #file: DiskFile | undefined;
+  #released: Promise<void> | undefined;
   #beats = 0;
   #timer: Timer | undefined;
 
@@ -40,25 +54,27 @@ export class Lock {
     this.#holder = `${this.boot}\n${place}\n`;
   }
 
-  /**
-   * Throws DATA_DIR_LOCKED. `lost` is called if another process takes the folder because this one's heartbeat
-   * stopped for too long.
-   */
-  static async take(disk: Disk, runtime: Runtime, lost: (error: RingcacheError) => void): Promise<Lock> {
+  static async observe(disk: Disk, runtime: Runtime): Promise<LockObservation> {
+    const content = await read(disk);
+    return { content, boot: content?.split("\n")[0], atMs: runtime.monotonicMs() };
+  }
+
+  /** Throws DATA_DIR_LOCKED. An `earlier` observation shortens the wait for the previous holder's heartbeat. */
+  static async take(
+    disk: Disk,
+    runtime: Runtime,
+    lost: (error: RingcacheError) => void,
+    earlier?: LockObservation,
+  ): Promise<Lock> {
     const place = await disk.claim();
     if (place === undefined) throw locked(disk);
     const lock = new Lock(disk, runtime, place, lost);
     try {
-      const before = await lock.#read();
-      const [bootBefore, placeBefore] = before?.split("\n") ?? [];
+      const seen = await Lock.observe(disk, runtime);
       // The previous holder had the claim that this process now holds, so it has ended.
-      if (place !== "" && placeBefore === place) lock.endedBoot = bootBefore;
-      else if (before !== undefined) {
-        await sleep(runtime, silentMs);
-        if ((await lock.#read()) !== before) throw locked(disk);
-      }
-      lock.#file = await disk.open(fileName, "write");
-      await lock.#write();
+      if (place !== "" && seen.content?.split("\n")[1] === place) lock.endedBoot = seen.boot;
+      else if (seen.content !== undefined) await lock.#outwait(earlier ?? seen);
+      await lock.#replace(seen);
       await sleep(runtime, settleMs);
       if (!(await lock.#isHeld())) throw locked(disk);
     } catch (error) {
@@ -70,7 +86,55 @@ export class Lock {
     return lock;
   }
 
-  async release(): Promise<void> {
+  /** Reports a later loss to `lost` instead. Throws DATA_DIR_LOCKED if the lock is lost already. */
+  async transfer(lost: (error: RingcacheError) => void): Promise<void> {
+    this.#lost = lost;
+    if (!(await this.#isHeld())) throw locked(this.#disk);
+  }
+
+  /** May be called repeatedly. */
+  release(): Promise<void> {
+    this.#released ??= this.#release();
+    return this.#released;
+  }
+
+  /** Resolves when the holder has released the folder or has been silent for long enough. */
+  async #outwait(seen: LockObservation): Promise<void> {
+    while ((await this.#remains(seen)) && this.#runtime.monotonicMs() - seen.atMs < silentMs)
+      await sleep(this.#runtime, pollMs);
+  }
+
+  /** Whether the file still exists. Throws DATA_DIR_LOCKED if it has been written since the observation. */
+  async #remains(seen: LockObservation): Promise<boolean> {
+    const content = await read(this.#disk);
+    if (content !== undefined && content !== seen.content) throw locked(this.#disk);
+    return content !== undefined;
+  }
+
+  async #replace(seen: LockObservation): Promise<void> {
+    await this.#enterGate();
+    try {
+      await this.#remains(seen);
+      this.#file = await this.#disk.open(fileName, "write");
+      await this.#write();
+    } finally {
+      await this.#disk.remove(gateName);
+    }
+  }
+
+  /** Bypasses a gate that stays closed, because its process has died. */
+  async #enterGate(): Promise<void> {
+    for (let waitedMs = 0; waitedMs < silentMs; waitedMs += pollMs) {
+      try {
+        return await (await this.#disk.open(gateName, "create")).close();
+      } catch (error) {
+        if (codeOf(error) !== "EEXIST") throw error;
+      }
+      await sleep(this.#runtime, pollMs);
+    }
+  }
+
+  async #release(): Promise<void> {
     this.#timer?.cancel();
     this.#timer = undefined;
     if (await this.#isHeld()) await this.#disk.remove(fileName);
@@ -99,29 +163,29 @@ export class Lock {
   }
 
   async #isHeld(): Promise<boolean> {
-    return (await this.#read())?.startsWith(this.#holder) === true;
+    return (await read(this.#disk))?.startsWith(this.#holder) === true;
   }
+}
 
-  async #read(): Promise<string | undefined> {
-    let file: DiskFile;
-    try {
-      file = await this.#disk.open(fileName, "read");
-    } catch (error) {
-      if (codeOf(error) === "ENOENT") return undefined;
-      throw error;
-    }
-    const bytes = Buffer.alloc(sizeBytesMax);
-    try {
-      return bytes.toString("latin1", 0, await file.read(bytes, 0));
-    } finally {
-      await file.close();
-    }
+async function read(disk: Disk): Promise<string | undefined> {
+  let file: DiskFile;
+  try {
+    file = await disk.open(fileName, "read");
+  } catch (error) {
+    if (codeOf(error) === "ENOENT") return undefined;
+    throw error;
+  }
+  const bytes = Buffer.alloc(sizeBytesMax);
+  try {
+    return bytes.toString("latin1", 0, await file.read(bytes, 0));
+  } finally {
+    await file.close();
   }
 }
 
 function locked({ location }: Disk): RingcacheError {
   return new RingcacheError(
     "DATA_DIR_LOCKED",
-    `Another process uses ${location}. Stop it, or give each node a folder of its own.`,
+    `Another process uses ${location}. Stop it, or give each node a folder of its own. Workers can share a folder with sharedCache, if they name no node ID.`,
   );
 }

@@ -18,7 +18,7 @@ import {
   write,
   writeSync,
 } from "node:fs";
-import { createServer, type Server } from "node:net";
+import { connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { codeOf, type Disk, type DiskFile, type ListedFile, type OpenMode } from "./disk.ts";
@@ -36,11 +36,13 @@ const flags = {
   read: constants.O_RDONLY,
   change: constants.O_RDWR,
   write: newFile,
+  create: newFile | constants.O_EXCL,
   synced: newFile | constants.O_DSYNC,
 };
 /** Owner-only, because the files contain keys and values. */
 const fileMode = 0o600;
 const folderMode = 0o700;
+const claimPrefix = "\0ringcache-";
 
 /**
  * Windows has no `O_DSYNC`, and on macOS it leaves the data in the drive's cache. `fdatasync` flushes that cache,
@@ -159,11 +161,11 @@ export class NodeDisk implements Disk {
    */
   async claim(): Promise<string | undefined> {
     if (process.platform !== "linux") return "";
-    const { dev, ino } = await statFile(this.location);
+    const inode = await this.#inode();
     const server = createServer((socket) => socket.destroy()).unref();
     const failure = await new Promise<unknown>((resolve) => {
       server.on("error", resolve);
-      server.listen({ path: `\0ringcache-${dev}-${ino}`, exclusive: true }, () => resolve(undefined));
+      server.listen({ path: claimPrefix + inode, exclusive: true }, () => resolve(undefined));
     });
     if (codeOf(failure) === "EADDRINUSE") return undefined;
     if (failure !== undefined) return "";
@@ -171,7 +173,7 @@ export class NodeDisk implements Disk {
     try {
       const boot = await promisify(readFile)("/proc/sys/kernel/random/boot_id", "latin1");
       // Include the folder's inode, because a copied folder's lock file may name the holder of the original.
-      return `${boot.trim()} ${await promisify(readlink)("/proc/self/ns/net")} ${dev}-${ino}`;
+      return `${boot.trim()} ${await promisify(readlink)("/proc/self/ns/net")} ${inode}`;
     } catch {
       return "";
     }
@@ -181,6 +183,20 @@ export class NodeDisk implements Disk {
     const server = this.#claim;
     this.#claim = undefined;
     if (server !== undefined) await new Promise((resolve) => server.close(resolve));
+  }
+
+  /** Whether a claim on the folder is visible from here. Unlike {@link claim}, this can't make another claim fail. */
+  async isClaimed(): Promise<boolean> {
+    if (process.platform !== "linux") return false;
+    const socket = connect(claimPrefix + (await this.#inode()));
+    return await new Promise<boolean>((resolve) => {
+      socket.on("connect", () => resolve(true)).on("error", () => resolve(false));
+    }).finally(() => socket.destroy());
+  }
+
+  async #inode(): Promise<string> {
+    const { dev, ino } = await statFile(this.location);
+    return `${dev}-${ino}`;
   }
 
   #path(path: string): string {

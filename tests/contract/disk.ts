@@ -47,6 +47,13 @@ export function diskContract(name: string, setUp: () => Promise<DiskSetup>): voi
       expect(await readAt("a", 14)).toBe("");
     });
 
+    it("creates a file exclusively, and leaves an existing one alone", async () => {
+      await (await disk.open("a", "create")).close();
+      await written("a", "kept");
+      await expect(disk.open("a", "create")).rejects.toMatchObject({ code: "EEXIST" });
+      expect(await readAt("a")).toBe("kept");
+    });
+
     it("shows another process what was written, synced or not", async () => {
       const file = await disk.open("a", "write");
       file.writeNow(text("now"), 0);

@@ -210,15 +210,16 @@ export class SimDiskProcess implements Disk {
         return new SimOpenFile(this.#disk, this, file, false);
       }
       if (!folders.has(folderOf(path))) throw this.#unopened(path);
+      if (mode === "create" && names.has(path)) throw this.#unopened(path, "EEXIST");
       const file = new SimFile();
       this.#disk.change(folderOf(path), (changed) => changed.set(path, file));
       return new SimOpenFile(this.#disk, this, file, mode === "synced");
     });
   }
 
-  #unopened(path: string): Error {
+  #unopened(path: string, code = "ENOENT"): Error {
     this.count(-1);
-    return failure("ENOENT", path);
+    return failure(code, path);
   }
 
   list(folder: string): Promise<ListedFile[]> {
