@@ -63,7 +63,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/coordination": "folder|nats|postgres .",
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
-  "src/library": ". thread lifecycle node near options|encoding",
+  "src/library": ". thread lifecycle|pool node near options|encoding",
   "src/net": "tls .",
   "src/redis": "server commands scripting lua|execution cluster registry resp",
   "src/redis/commands": ". connection admin transactions data pubsub",
@@ -230,6 +230,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push("src/library/lifecycle/shutdown-signals.ts");
   // It uses only the serializer of `v8`.
   prepared.push("src/library/encoding/serializers.ts");
+  // A failed adoption is reported and tried again.
+  prepared.push("src/disk/pool-folder.ts");
   const modules = /from "(node:)?(os|fs|fs\/promises|child_process|dns|dns\/promises|v8|worker_threads)"/;
   const asking = elsewhere.filter(({ text }) => modules.test(text.replace(/^import type .*$/gm, "")));
   expect(

@@ -86,6 +86,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
   const { budget = new BufferBudget({ sizeBytesMax, runtime, log }) } = options;
   const parts: { current: Parts | undefined } = { current: undefined };
   const { startup = new Startup({ runtime, log, timeoutMs: config.startTimeoutMs }) } = options;
+  let opening: Promise<Persistence> | undefined;
   let persistence: Persistence | undefined;
   /** Writes that may depend on the failed disk wait until the cluster knows that this node is diskless. */
   const abandonDisk = (): void =>
@@ -99,9 +100,8 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
       const saved = await startup.untimed(readSavedState(options.data.disk, config));
       await precheckStart({ ...options, startup, saved });
       const featureLevel = (): number | undefined => parts.current?.router.ring.map.featureLevel;
-      persistence = await startup.untimed(
-        Persistence.open({ ...config, ...options.data, failed, runtime, log, stores, featureLevel }),
-      );
+      opening = Persistence.open({ ...config, ...options.data, failed, runtime, log, stores, featureLevel });
+      persistence = await startup.untimed(opening);
     }
     const disk = await persistence?.found();
     const ring = await Ring.join({
@@ -213,6 +213,8 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
     return { ring, parts: parts.current! };
   } catch (error) {
     startup.close();
+    // An aborted start doesn't stop the loading, and a caller must not release its lock while that can write.
+    if (options.data?.lock !== undefined) persistence ??= await opening?.catch(() => undefined);
     // Close before the replicas leave memory: a checkpoint that missed one would drop it from the disk.
     const closed = persistence?.close();
     parts.current?.router.close();

@@ -11,6 +11,7 @@
  * | `attic/` | Damaged files, and backups of replicas that can't be served (`cache/persistence/attic.ts`) |
  * | `reserve` | Space to free when the disk is full |
  * | `lock` | The process that uses the folder |
+ * | `worker-N/`, `adopted-ID` | Further data folders of a pool of workers, and a marker (`pool-folder.ts`) |
  *
  * **Startup**: {@link DataFolder.open} feeds a {@link PartitionLoader}: for each partition `begin`, its
  * deduplication records and its images, and then the journal's writes in order. Afterwards,
@@ -48,6 +49,8 @@ export interface DataFolderOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly owner: DiskOwner;
+  /** The folder's lock, if the caller has taken it already. */
+  readonly lock?: Lock | undefined;
   readonly fsync: Fsync;
   /**
    * The journal size below which no checkpoint is due. Each journal file, and the reserve, is half this size.
@@ -125,7 +128,8 @@ export class DataFolder {
       options.failed(error);
     };
     await disk.makeFolder("");
-    const lock = await Lock.take(disk, runtime, failed);
+    await options.lock?.transfer(failed);
+    const lock = options.lock ?? (await Lock.take(disk, runtime, failed));
     try {
       folder = new DataFolder(options, {
         lock,

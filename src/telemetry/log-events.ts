@@ -177,6 +177,18 @@ export const logEvents = {
     fields: { error },
     meaning: "A write to the data folder failed. The message says whether persistence has stopped.",
   },
+  "folder-adopted": {
+    level: "info",
+    fields: { dir: "the data folder", member: "its node ID" },
+    meaning:
+      "No worker has taken a data folder that the cluster needs, so this process runs a second node on it for a while.",
+  },
+  "folder-unavailable": {
+    level: "warn",
+    fields: { error: "the cause" },
+    meaning:
+      "Partitions wait for a worker's data folder that is missing or can't be opened. Restore it, or run `ringcache recover --accept-loss`.",
+  },
   "disk-stalled": {
     level: "error",
     fields: { stalledMs: "how long the write or sync has been pending" },

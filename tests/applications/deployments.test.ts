@@ -26,9 +26,10 @@ test.each([
   ...backends.map((backend) => ({ ...backend, flags: [], entryPoint: "createCache" })),
   { ...backends[0]!, flags: ["--wait-ready"], entryPoint: "createCache" },
   { ...backends[0]!, flags: [], entryPoint: "sharedCache" },
+  { ...backends[1]!, name: "a data folder", flags: [], entryPoint: "sharedCache" },
 ])(
   "`pm2 reload` of three workers keeps all entries, with $entryPoint, $name and flags $flags",
-  async ({ start, flags, entryPoint }) => {
+  async ({ name, start, flags, entryPoint }) => {
     const [store, port] = [await start(), await freePort()];
     onTestFinished(() => store.stop());
     const home = mkdtempSync(join(tmpdir(), "pm2-"));
@@ -44,6 +45,7 @@ test.each([
     const pids = async (): Promise<number[]> =>
       JSON.parse((await pm2("jlist")).stdout).map(({ pid }: { pid: number }) => pid);
     onTestFinished(() => pm2("kill").then(() => rmSync(home, { recursive: true })));
+    const data = name === "a data folder" ? { dir: join(home, "data") } : undefined;
     await pm2(
       "start",
       fileOf("app.mjs"),
@@ -51,7 +53,7 @@ test.each([
       "3",
       ...flags,
       "--",
-      JSON.stringify({ coordination: store.url, port, entryPoint }),
+      JSON.stringify({ coordination: store.url, port, entryPoint, data }),
     );
     const ask = async (route: string) =>
       await (await fetch(`http://127.0.0.1:${port}/${route}`, { headers: { connection: "close" } })).json();
@@ -64,6 +66,10 @@ test.each([
       expect(await vi.waitFor(() => ask("count"), 30_000)).toBe(1_000);
     }
     if (entryPoint === "sharedCache") expect(await ask("near")).toEqual({ value: "key 0", warnings: [] });
+    if (data === undefined) return;
+    await pm2("stop", "app");
+    await pm2("start", "app");
+    expect(await vi.waitFor(() => ask("count"), 30_000)).toBe(1_000);
   },
 );
 

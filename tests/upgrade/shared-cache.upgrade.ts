@@ -1,10 +1,14 @@
 /** Nodes before level 5 don't wait for the read lease of a thread that has died, so its near cache must stay off. */
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { ringcache, urlOf } from "../support/deployment.ts";
 import { startNatsServer } from "../support/nats-server.ts";
 import { Cluster, settled } from "../support/node-process.ts";
 import { SharedProcess } from "../support/shared-process.ts";
-import { programOf } from "./releases.ts";
+import { folderOf, programOf } from "./releases.ts";
 
 const entries = 200;
 const keys = Array.from({ length: 16 }, (_, i) => `key:${i}`);
@@ -51,3 +55,25 @@ test("sharedCache works beside 0.4.0 as a member and as a client, and uses its n
     expect(await child.run("return seen.warnings")).toEqual([]);
   }
 });
+
+test.each(["await cache.close()", "process.exit()"])(
+  "a pool of workers opens the data folder of a createCache of 0.4.0 that ended with %s",
+  async (end) => {
+    const home = mkdtempSync(join(tmpdir(), "ringcache-pool-"));
+    onTestFinished(() => rmSync(home, { recursive: true }));
+    const options = { coordination: join(home, "store"), data: { dir: join(home, "data") } };
+    const program = `import { createCache } from "ringcache";
+      const cache = await createCache(${JSON.stringify(options)});
+      for (let i = 0; i < ${entries}; i++) await cache.set("key:" + i, i);
+      ${end}`;
+    execFileSync(process.execPath, ["--input-type=module", "-e", program], { cwd: folderOf("d10a94fb") });
+    for (const length of [3, 1]) {
+      const workers = Array.from({ length }, () => new SharedProcess(options));
+      const kill = async () => void (await Promise.all(workers.map((worker) => worker.kill())));
+      onTestFinished(kill);
+      await Promise.all(workers.map((worker) => worker.ready()));
+      for (const worker of workers) expect(await worker.count(entries)).toBe(entries);
+      await kill();
+    }
+  },
+);

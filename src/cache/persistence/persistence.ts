@@ -14,6 +14,7 @@ import { type Disk, isFullError } from "../../disk/disk.ts";
 import { FrameKind } from "../../disk/frames.ts";
 import type { JournalWaiter } from "../../disk/journal.ts";
 import type { Fsync } from "../../disk/journal-sync.ts";
+import type { Lock } from "../../disk/lock.ts";
 import type { RingDisk } from "../../ring/partition-map/disks.ts";
 import { encodeMap } from "../../ring/partition-map/map-wire.ts";
 import { featureLevelOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
@@ -45,6 +46,8 @@ const defaultAtticBytesMin = 1024 ** 3;
 
 export interface DataOptions {
   readonly disk: Disk;
+  /** See `DataFolderOptions`. */
+  readonly lock?: Lock | undefined;
   readonly fsync: Fsync;
   /** 0 or absent: twice the memory for entries, and at least 1 GiB. */
   readonly atticBytesMax?: number;
@@ -150,6 +153,7 @@ export class Persistence implements Saver {
           runtime,
           log,
           fsync,
+          lock: options.lock,
           owner: { node, platform, partitions },
           ...(journalBytesMin !== undefined && { journalBytesMin }),
           reading: (read) => {

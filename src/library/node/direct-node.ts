@@ -34,6 +34,8 @@ export interface StartedNode {
   readonly spans?: Spans | undefined;
   /** The memory limit of a near cache on this thread. Absent if there is none. */
   readonly nearBytesMax?: number | undefined;
+  /** Called before the node drains or leaves, possibly more than once. */
+  prepareToLeave?(): Promise<void>;
   /** Closes the resources that were opened for the node. Called after it has left. */
   release(): Promise<void>;
 }
@@ -154,12 +156,14 @@ export class DirectNode implements NodeHandle {
   async drain(): Promise<void> {
     if (this.joining !== undefined)
       await this.#stopJoining(new RingcacheError("NOT_READY", "the process is shutting down"));
+    if (this.#started?.prepareToLeave !== undefined) await this.#started.prepareToLeave();
     await this.#started?.node.drain();
   }
 
   async leave(): Promise<void> {
     if (this.joining !== undefined)
       await this.#stopJoining(new RingcacheError("CLOSED", "the cache was closed"));
+    if (this.#started?.prepareToLeave !== undefined) await this.#started.prepareToLeave();
     await this.#started?.node.leave();
     await this.#started?.release();
   }

@@ -34,7 +34,10 @@ import type { PartitionsHook } from "../../ring/ownership/ownership.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 
 export interface CacheDataOptions {
-  /** Data folder, exclusive to this node. Created if it doesn't exist. */
+  /**
+   * Data folder, created if it doesn't exist. The processes of `sharedCache` can share it unless they set `node`.
+   * Otherwise it is exclusive to one node.
+   */
   readonly dir: string;
   /**
    * When writes are synced to disk: before they are acknowledged, once a second (the default), or when the OS

@@ -5,10 +5,11 @@ import { systemRuntime } from "../../base/runtime.ts";
 import type { CacheNodeOptions } from "../../cache/assembly.ts";
 import { CacheNode } from "../../cache/node.ts";
 import { storedNodeOf } from "../../disk/identity.ts";
+import type { Lock } from "../../disk/lock.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import type { Transport } from "../../peers/transport.ts";
 import type { JoinHistory } from "../../ring/coordinator/candidacy.ts";
-import { openMembership } from "../../ring/join.ts";
+import { type OpenMembership, openMembership } from "../../ring/join.ts";
 import { loggerOf } from "../../ring/member-options.ts";
 import { startWithFreeId } from "../../ring/node-id.ts";
 import { Namespaces } from "../../telemetry/metrics/namespaces.ts";
@@ -20,7 +21,7 @@ import { checkedConfigOf, dataOf, type NodeOptions, nearOf, storageOf } from "./
 /** For a node on its own thread, whose near cache and tracer are on the application's. */
 type ThreadSetup = Pick<CacheNodeOptions, "near" | "spans">;
 
-interface Setup {
+export interface Setup {
   readonly namespaces?: Namespaces;
   readonly attempt?: JoinAttempt;
   readonly joinHistory?: JoinHistory;
@@ -30,20 +31,24 @@ interface Setup {
 }
 
 /** Prepares a node that joins in the background. Throws OPTION_INVALID. */
-export function unstartedNode(options: NodeOptions, setup: Setup = {}): UnstartedNode {
+export function unstartedNode(options: NodeOptions, setup: Setup = {}, startOnce = startNode): UnstartedNode {
   const { requestDeadlineMs } = checkedConfigOf(options);
   const namespaces = new Namespaces();
   const joinHistory: JoinHistory = {};
   const start = (attempt: JoinAttempt): Promise<StartedNode> =>
-    startNode(options, { ...setup, namespaces, attempt, joinHistory });
+    startOnce(options, { ...setup, namespaces, attempt, joinHistory });
   return { runtime: systemRuntime, log: loggerOf(options), requestDeadlineMs, namespaces, start };
 }
 
 /** Resolves when the node has joined. For its errors, see `createCache`. */
 export async function startNode(options: NodeOptions, setup: Setup = {}): Promise<StartedNode> {
+  // An invalid option must not wait for the store.
+  nearOf(options.near);
   const node = options.node ?? (options.data && (await nodeOfFolder(options.data.dir)));
   const named = node === undefined ? options : { ...options, node };
-  return await startWithFreeId(named, (attempt) => startNodeOnce(attempt, setup));
+  return await startWithFreeId(named, (attempt) =>
+    withMembership(attempt, setup, (membership) => startOn(membership, attempt, setup)),
+  );
 }
 
 function nodeOfFolder(dir: string): Promise<string | undefined> {
@@ -51,32 +56,44 @@ function nodeOfFolder(dir: string): Promise<string | undefined> {
   return storedNodeOf(new NodeDisk(resolve(dir))).catch(() => undefined);
 }
 
-async function startNodeOnce(
+/** Connects to the coordination store, and disconnects again if `start` fails. */
+export async function withMembership(
   options: NodeOptions,
-  { namespaces, attempt, joinHistory, thread, transport }: Setup,
+  { attempt }: Setup,
+  start: (membership: OpenMembership) => Promise<StartedNode>,
 ): Promise<StartedNode> {
-  const { onOwn, onRelease } = options;
-  const near = nearOf(options.near);
   const membership = await openMembership(options, storageOf(options), attempt?.signal);
   const { coordination, startup } = membership;
   // From here on the node waits for its disk or for the other members, which may be slow but hold the data.
   if (attempt !== undefined)
     attempt.isProgressing = () => coordination.status === "connected" && !startup.isStoreFailing;
   try {
-    const spans = thread === undefined ? await findSpans(membership.log) : undefined;
-    const node = await CacheNode.start({
-      ...membership,
-      joinHistory,
-      ...(thread === undefined ? { spans, near: near?.consistency } : { ...thread, isThread: true }),
-      data: options.data && dataOf(options.data, membership.log),
-      ...(transport && { transport }),
-      ...(namespaces && { namespaces }),
-      ...(onOwn && { onOwn }),
-      ...(onRelease && { onRelease }),
-    });
-    return { node, spans, nearBytesMax: near?.sizeBytesMax, ...membership };
+    return await start(membership);
   } catch (error) {
     await membership.release();
     throw error;
   }
+}
+
+/** `lock`: that of the data folder, if the caller has taken it. */
+export async function startOn(
+  membership: OpenMembership,
+  options: NodeOptions,
+  { namespaces, joinHistory, thread, transport }: Setup,
+  lock?: Lock,
+): Promise<StartedNode> {
+  const { onOwn, onRelease } = options;
+  const near = nearOf(options.near);
+  const spans = thread === undefined ? await findSpans(membership.log) : undefined;
+  const node = await CacheNode.start({
+    ...membership,
+    joinHistory,
+    ...(thread === undefined ? { spans, near: near?.consistency } : { ...thread, isThread: true }),
+    data: options.data && { ...dataOf(options.data, membership.log), lock },
+    ...(transport && { transport }),
+    ...(namespaces && { namespaces }),
+    ...(onOwn && { onOwn }),
+    ...(onRelease && { onRelease }),
+  });
+  return { node, spans, nearBytesMax: near?.sizeBytesMax, ...membership };
 }

@@ -1,10 +1,12 @@
 /** Runs a node behind a message port. */
+
 import type { MessagePort } from "node:worker_threads";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { NearConsistency } from "../../config/release.ts";
 import { DirectNode } from "../node/direct-node.ts";
 import type { NodeOptions } from "../node/node-options.ts";
-import { unstartedNode } from "../node/start-node.ts";
+import { startNode, unstartedNode } from "../node/start-node.ts";
+import { startWorker } from "../pool/start-worker.ts";
 import type { FromNode, ToNode } from "./messages.ts";
 import { NodeServer } from "./node-server.ts";
 import { NoticeSender } from "./notices.ts";
@@ -35,8 +37,10 @@ export function servePort({ port, flags, options, near, isLogged, isTraced }: Po
         (context, span) => void notices.send({ type: "serverSpan", context, span }),
       )
     : undefined;
+  // An ID belongs to one process, and so does its data folder.
+  const start = options.data !== undefined && options.node === undefined ? startWorker : startNode;
   const handle = new DirectNode(
-    unstartedNode({ ...options, ...(isLogged && { log: notices.log }) }, { thread: { near, spans } }),
+    unstartedNode({ ...options, ...(isLogged && { log: notices.log }) }, { thread: { near, spans } }, start),
   );
   const server = new NodeServer({ handle, flags, spans, post });
   port.on("message", (message: ToNode) => server.receive(message));

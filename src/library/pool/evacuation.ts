@@ -1,0 +1,59 @@
+/**
+ * Decides whether a stopping worker evacuates its folder, or leaves its entries there. It can't know whether the other
+ * workers are about to stop too. If they are, evacuating would push all entries into the last one, which would evict them.
+ */
+import type { Runtime } from "../../base/runtime.ts";
+import type { CacheNode } from "../../cache/node.ts";
+import { isStopping } from "../../ring/partition-map/disks.ts";
+import { aboutOf, holds, livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+
+/** Leaves room for overhead, and for partitions that are larger than those of this node. */
+const fitsUpToShare = 0.7;
+/** For how long after its join a new member counts as a replacement. */
+const replacementMs = 120_000;
+
+/** Whether any one member could hold the entries of the whole cluster, judging by this node's partitions. */
+export function fitsInOneMember(node: CacheNode): boolean {
+  const { map } = node.ring;
+  const held = map.assignments.filter((assignment) => holds(assignment, node.nodeId)).length;
+  if (held === 0) return true;
+  const totalBytes = (node.stats().memory_bytes / held) * map.assignments.length;
+  return livingMembers(map).every((member) => totalBytes <= fitsUpToShare * (aboutOf(member).memory ?? 0));
+}
+
+export class Evacuation {
+  readonly #node: CacheNode;
+  readonly #runtime: Runtime;
+  /** By the number of members, when a large cache last grew from that number. */
+  readonly #grownAtMs = new Map<number, number>();
+
+  constructor(node: CacheNode, runtime: Runtime) {
+    this.#node = node;
+    this.#runtime = runtime;
+    let size = sizeOf(node.ring.map);
+    node.ring.on("map", (map) => {
+      // Workers that start together find a small cache, and must not count as each other's replacements.
+      if (sizeOf(map) > size && !fitsInOneMember(node)) this.#grownAtMs.set(size, runtime.monotonicMs());
+      size = sizeOf(map);
+    });
+  }
+
+  /** Whether the remaining members have room: the cache is small, or a replacement has joined. */
+  get isSafe(): boolean {
+    const { ring } = this.#node;
+    if (!ring.isMember || !ring.hasOthers) return false;
+    const staying = livingMembers(ring.map).filter(
+      (member) => member.id !== ring.nodeId && !member.leaving && !isStopping(member),
+    );
+    const nowMs = this.#runtime.monotonicMs();
+    const isReplaced = [...this.#grownAtMs].some(
+      ([size, atMs]) => staying.length >= size && nowMs - atMs < replacementMs,
+    );
+    return isReplaced || fitsInOneMember(this.#node);
+  }
+}
+
+/** Includes the dead members, so that one which returns with its folder is no replacement. */
+function sizeOf({ members }: PartitionMap): number {
+  return members.filter(({ leaving }) => !leaving).length;
+}

@@ -1,0 +1,78 @@
+/** Starts the node of one of several identical processes that name the same data folder. */
+import { resolve } from "node:path";
+import { clusterFlags } from "../../coordination/cluster-flags.ts";
+import { storedNodeOf } from "../../disk/identity.ts";
+import type { OpenMembership } from "../../ring/join.ts";
+import { generateNodeId } from "../../ring/node-id.ts";
+import type { StartedNode } from "../node/direct-node.ts";
+import type { NodeOptions } from "../node/node-options.ts";
+import { type Setup, startOn, withMembership } from "../node/start-node.ts";
+import { Adoptions } from "./adoptions.ts";
+import { chooseFolder, type LockedFolder } from "./choose-folder.ts";
+import { Evacuation } from "./evacuation.ts";
+
+/** Like `startNode`, for options that have `data` but no `node`. */
+export function startWorker(options: NodeOptions, setup: Setup = {}): Promise<StartedNode> {
+  const dir = resolve(options.data!.dir);
+  return withMembership({ ...options, node: generateNodeId() }, setup, async (membership) => {
+    const { config, coordination, log, runtime } = membership;
+    const chosen = await chooseFolder(dir, membership);
+    const adoptions = new Adoptions({
+      ...{ dir, runtime, log },
+      clusterFlags: clusterFlags(config.platform, coordination),
+      start: (locked, signal) => startAdopted(locked, options, signal),
+    });
+    try {
+      await chosen.folder.removeMarkers();
+      // All folders load together, because the coordinator waits only one lease for a disk that is late.
+      await adoptions.adopt(chosen.others);
+      return withAdoptions(await startOnFolder(chosen, membership, options, setup), adoptions);
+    } catch (error) {
+      await Promise.all([adoptions.close(), chosen.lock.release()]);
+      throw error;
+    }
+  });
+}
+
+function withAdoptions(started: StartedNode, adoptions: Adoptions): StartedNode {
+  const { node, runtime } = started;
+  const evacuation = new Evacuation(node, runtime);
+  adoptions.follow(node);
+  return {
+    ...started,
+    async prepareToLeave() {
+      adoptions.stop();
+      if (node.ring.state === "open" && evacuation.isSafe)
+        await Promise.all([node.evacuate(), adoptions.evacuate()]);
+    },
+    async release() {
+      await Promise.all([adoptions.close(), started.release()]);
+    },
+  };
+}
+
+async function startAdopted(
+  locked: LockedFolder,
+  given: NodeOptions,
+  signal: AbortSignal,
+): Promise<StartedNode> {
+  await locked.folder.removeMarkers();
+  await locked.folder.markAdopted(locked.lock);
+  const options = { ...given, node: generateNodeId(), peerPort: 0 };
+  const setup = { attempt: { signal, isProgressing: () => false }, thread: {} };
+  return await withMembership(options, setup, (membership) =>
+    startOnFolder(locked, membership, options, setup),
+  );
+}
+
+/** A folder that has been used keeps its node ID. */
+async function startOnFolder(
+  { folder: { disk }, lock }: LockedFolder,
+  membership: OpenMembership,
+  options: NodeOptions,
+  setup: Setup,
+): Promise<StartedNode> {
+  const config = { ...membership.config, node: (await storedNodeOf(disk)) ?? membership.config.node };
+  const data = { ...options.data, dir: disk.location };
+  return await startOn({ ...membership, config }, { ...options, data }, setup, lock);
+}

@@ -1,0 +1,43 @@
+/** What a pool's data folders remember, and which of them a partition map needs. */
+import type { Runtime } from "../../base/runtime.ts";
+import { readSavedState } from "../../cache/persistence/saved-state.ts";
+import { type DiskOwner, storedNodeOf } from "../../disk/identity.ts";
+import { PoolFolder } from "../../disk/pool-folder.ts";
+import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+
+export interface SurveyedFolder {
+  readonly folder: PoolFolder;
+  /** Undefined if no node has used the folder. */
+  readonly node: string | undefined;
+  readonly map: PartitionMap | undefined;
+}
+
+/** Changes no file. Throws DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW and DATA_CORRUPT if that applies to any folder. */
+export async function survey(
+  dir: string,
+  cluster: Omit<DiskOwner, "node">,
+  runtime: Runtime,
+): Promise<SurveyedFolder[]> {
+  const read = async (folder: PoolFolder): Promise<SurveyedFolder> => {
+    const node = await storedNodeOf(folder.disk);
+    const saved = node === undefined ? undefined : await readSavedState(folder.disk, { ...cluster, node });
+    return { folder, node, map: saved?.map };
+  };
+  return await Promise.all((await PoolFolder.list(dir, runtime)).map(read));
+}
+
+/** The newest saved map, preferably of the cluster with that ID. */
+export function newestMapOf(
+  folders: readonly SurveyedFolder[],
+  clusterId: string | undefined,
+): PartitionMap | undefined {
+  const maps = folders.flatMap(({ map }) => map ?? []).sort((a, b) => b.epoch - a.epoch);
+  return maps.find(({ history }) => history?.id === clusterId) ?? maps[0];
+}
+
+/** The folders of the map's members, living or dead. The others are spares, whose nodes have left. */
+export function neededBy(map: PartitionMap, folders: readonly SurveyedFolder[]): PoolFolder[] {
+  return folders
+    .filter(({ node }) => node !== undefined && memberOf(map, node) !== undefined)
+    .map(({ folder }) => folder);
+}
