@@ -250,8 +250,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Counts a call against a fixed window, in one round trip. Each window length has its own counter. Throws
-   * OPTION_INVALID.
+   * Counts a call against a fixed window, in one round trip. Each `name` and window length has its own counter.
+   * Throws OPTION_INVALID.
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
     return rateLimit(this.#scope, key, options);

@@ -59,7 +59,25 @@ test("a burst limit and a sustained limit on one key count separately", async ()
   expect(allowed).toEqual([true, true, true, false]);
 });
 
+test("limits with different names count separately, whatever their names and keys contain", async () => {
+  const names = [undefined, "login", "login:a", "login%3Aa", "60000", "/login"];
+  const keys = ["ip", "a:ip", "login:ip", "/login:ip", "60000:ip"];
+  const take = (name: string | undefined, key: string) =>
+    cache.rateLimit(key, { name, limit: 1, window: "1m" });
+  for (const allowed of [true, false])
+    for (const name of names)
+      for (const key of keys) expect(await take(name, key)).toMatchObject({ allowed });
+  await cache.delete("rate-limit:60000/login:ip");
+  expect([await take("login", "ip"), await take(undefined, "ip")]).toMatchObject([
+    { allowed: true },
+    { allowed: false },
+  ]);
+});
+
 test.each([
+  [{ name: "", limit: 1, window: 1 }],
+  [{ name: 5, limit: 1, window: 1 }],
+  [{ name: "\ud800", limit: 1, window: 1 }],
   [undefined],
   [{ limit: 1 }],
   [{ window: 1 }],

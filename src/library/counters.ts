@@ -16,6 +16,8 @@ import { exactly, type SetOptions, setOptionNamesOf } from "./options/entry-opti
 import type { Scope } from "./scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
+  /** Separates this limit from others with the same key and window, such as `"login"`. Default: none. */
+  readonly name?: string | undefined;
   /** The number of calls allowed per window. */
   readonly limit: number;
   /** Length of the window, which starts at its first call. */
@@ -31,7 +33,7 @@ export interface RateLimit {
   readonly resetAt: number;
 }
 
-const rateLimitNames = ["limit", "window", ...callOptionNames];
+const rateLimitNames = ["name", "limit", "window", ...callOptionNames];
 
 /** See `Cache.increment`. */
 export async function increment(
@@ -66,11 +68,11 @@ export async function increment(
 /** See `Cache.rateLimit`. */
 export async function rateLimit(
   scope: Scope<unknown>,
-  name: string,
+  subject: string,
   options: RateLimitOptions,
 ): Promise<RateLimit> {
   requireOptions(options, rateLimitNames, "rateLimit", '{ limit: 100, window: "1m" }');
-  const { limit, window } = options;
+  const { name, limit, window } = options;
   if (!Number.isSafeInteger(limit) || limit < 0) {
     throw new RingcacheError(
       "OPTION_INVALID",
@@ -78,16 +80,26 @@ export async function rateLimit(
     );
   }
   const windowMs = requireDuration(window, "window", { minMs: 1 });
-  // The key includes the window, because a burst limit and a sustained limit often have the same name.
-  const key = scope.key(`rate-limit:${windowMs}:${requireKey(name)}`);
+  // The key includes the window, because a burst limit and a sustained limit often have the same subject.
+  const key = scope.key(`rate-limit:${windowMs}${suffixOf(name)}:${requireKey(subject)}`);
   const { parts, at } = addition(key, 1, scope.put({ ...exactly(window), tags: [] }, "rateLimit"));
   const outcome = (result: Result): RateLimit => {
     const results = result as readonly Result[];
-    const count = sumOf(name, results[at]!);
+    const count = sumOf(subject, results[at]!);
     const resetAt = Math.round(scope.host.runtime.wallMs() + (results.at(-1) as number));
     return { allowed: count <= limit, remaining: Math.max(limit - count, 0), resetAt };
   };
   return await scope.run(atomicBatchOf([...parts, ofKey(Code.expiry, key)]), outcome, options);
+}
+
+/** Follows the window in a counter's key. Encoding removes colons, which would let keys collide, and hash tags. */
+function suffixOf(name: string | undefined): string {
+  if (name === undefined) return "";
+  if (typeof name === "string" && name !== "" && name.isWellFormed()) return `/${encodeURIComponent(name)}`;
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `name must be a non-empty, well-formed string, such as "login", not ${described(name)}`,
+  );
 }
 
 /** The operations that add to a counter, and create it with `put` if need be. The sum is the result at index `at`. */
