@@ -42,7 +42,7 @@ export async function readMany<V>(
   call: CallOptions | undefined,
 ): Promise<Results<V>> {
   const found = new Results<V>();
-  // `inChunks` watches the signal. A listener for each key would exceed Node's warning threshold.
+  // `inChunks` watches the signal, so the reads needn't.
   const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
   await inChunks(keys, { signal: call?.signal }, (part) => readChunk(scope, part, found, limit));
   return found;

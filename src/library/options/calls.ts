@@ -8,6 +8,7 @@ import type { CacheNode } from "../../cache/node.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import { described, requireOptions } from "../../config/options.ts";
+import { onAbort } from "./abort-listeners.ts";
 import { type Duration, durationMs, requireDuration } from "./durations.ts";
 
 /** Limits how long the caller waits. An operation that was already sent may still be executed. */
@@ -112,9 +113,8 @@ export function withCallTimeout<T>(
 /** Settles like `work`, but rejects with ABORTED and the given `outcome` if the signal aborts first. */
 export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal, outcome: Outcome): Promise<T> {
   return new Promise((resolve, reject) => {
-    const abort = (): void => reject(abortedError(signal, outcome));
-    signal.addEventListener("abort", abort, { once: true });
-    work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+    const unsubscribe = onAbort(signal, () => reject(abortedError(signal, outcome)));
+    work.then(resolve, reject).finally(unsubscribe);
   });
 }
 
