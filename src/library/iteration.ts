@@ -109,7 +109,7 @@ async function valuesOf<V>(
   return [await scope.run(reads[0]!, decoded, call)];
 }
 
-/** A glob pattern for the keys that start with `prefix`. See `cache/operations/types/glob.ts`. */
+/** A glob pattern for the keys that start with `prefix`. See `input/glob.ts`. */
 function patternOf(prefix: string): Buffer {
   return Buffer.from(`${prefix.replace(/[*?[\]\\^-]/g, "\\$&")}*`);
 }

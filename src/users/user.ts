@@ -1,5 +1,5 @@
 /** A user of the Redis and HTTP APIs: name, role, and permitted keys and channels. */
-import { globOf, patternSizeBytesMax } from "../cache/operations/types/glob.ts";
+import { globOf, patternSizeBytesMax } from "../input/glob.ts";
 import { isSame } from "./password.ts";
 import { includes, type Role } from "./role.ts";
 

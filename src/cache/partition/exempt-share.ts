@@ -3,6 +3,8 @@
  * them runs under a savepoint and is rolled back if it did. So no operation has to predict its size, and overwrites that
  * add nothing still succeed.
  */
+
+import { globOf } from "../../input/glob.ts";
 import { clientKey } from "../../storage/databases.ts";
 import type { ExemptKeys } from "../../storage/exemptions.ts";
 import { Type } from "../../storage/extension.ts";
@@ -12,7 +14,6 @@ import { decodeHead } from "../keyspace/fragments.ts";
 import { atomicBatchCode, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { mayAdd, partsOf } from "../operations/execute.ts";
 import { isExemptPut } from "../operations/types/entries.ts";
-import { globOf } from "../operations/types/glob.ts";
 
 /** Fragments take about a tenth more than their members: keys, headers and room to grow. */
 const fragmentFactor = 1.1;

@@ -3,7 +3,7 @@
  * paths described here.
  */
 import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
-import { patternSizeBytesMax } from "../../cache/operations/types/glob.ts";
+import { patternSizeBytesMax } from "../../input/glob.ts";
 import { databaseCount } from "../../storage/databases.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { passwordBytesMax } from "../../users/password.ts";

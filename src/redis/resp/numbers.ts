@@ -1,7 +1,7 @@
 /** Parses numeric arguments by Redis's rules. */
 
 import { fromNow } from "../../cache/keyspace/expiry.ts";
-import { patternSizeBytesMax } from "../../cache/operations/types/glob.ts";
+import { patternSizeBytesMax } from "../../input/glob.ts";
 import {
   digitsMax,
   integerMax,

@@ -1,6 +1,7 @@
 /** Operations on keys, whatever their values, and on a partition as a whole. */
 
 import { mutants } from "../../../base/mutants.ts";
+import { globOf, globWork } from "../../../input/glob.ts";
 import { clientKey } from "../../../storage/databases.ts";
 import { isLarge, Type, tagBytesMax, typeOf } from "../../../storage/extension.ts";
 import { Invalidation } from "../../../storage/invalidations.ts";
@@ -13,7 +14,6 @@ import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { ok, type Result } from "../../keyspace/result.ts";
 import { Compensated, compensate } from "../../keyspace/rollback.ts";
 import { stateOf } from "./describe.ts";
-import { globOf, globWork } from "./glob.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
 

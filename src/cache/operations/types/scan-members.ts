@@ -1,4 +1,6 @@
 /** Cursor-based scans of a collection, and OBJECT ENCODING. */
+
+import { globOf, globWork } from "../../../input/glob.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerBytesMax, integerOf } from "../../../storage/integer.ts";
 import { Span, spanOf } from "../../../storage/span.ts";
@@ -10,7 +12,6 @@ import { countOf, Members } from "../../keyspace/packed.ts";
 import { type Failure, isFailure, wrongType } from "../../keyspace/result.ts";
 import { liveFieldsOf } from "../../keyspace/timed-hash.ts";
 import { collectionOf } from "./collections.ts";
-import { globOf, globWork } from "./glob.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
 

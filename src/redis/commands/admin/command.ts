@@ -1,6 +1,6 @@
 /** COMMAND and its subcommands, which let clients discover the supported commands. */
 
-import { globOf, patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { globOf, patternSizeBytesMax } from "../../../input/glob.ts";
 import { textOf } from "../../execution/arguments.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

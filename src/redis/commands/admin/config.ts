@@ -1,6 +1,6 @@
 /** CONFIG GET, SET and RESETSTAT. */
 import { RingcacheError } from "../../../base/errors.ts";
-import { globOf, patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { globOf, patternSizeBytesMax } from "../../../input/glob.ts";
 import { databaseCount } from "../../../storage/databases.ts";
 import { textOf } from "../../execution/arguments.ts";
 import type { Call } from "../../execution/call.ts";

@@ -4,7 +4,7 @@ import { noBytes } from "../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { countOf, Members, offsetsOf } from "../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
-import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
 import { type Key, keyOf, Span } from "../../../storage/span.ts";

@@ -5,7 +5,7 @@ import { Code, type Operation, operation } from "../../../cache/keyspace/operati
 import { detached, type Result } from "../../../cache/keyspace/result.ts";
 import { clearAll, clearOf, scanOf, sizeOf } from "../../../cache/operations/databases.ts";
 import { collectionsLevel, databasesLevel, invalidateLevel } from "../../../cache/operations/table.ts";
-import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";
 import { Type, typeNamed } from "../../../storage/extension.ts";

@@ -1,5 +1,5 @@
 /** Matches channel names against the patterns of this node and the others, and measures the work so that callers can pause. */
-import { globOf, globWork } from "../../../cache/operations/types/glob.ts";
+import { globOf, globWork } from "../../../input/glob.ts";
 
 /** Further and longer patterns are compiled for each message, because each star takes a kilobyte or more. */
 const compiledMax = 1_000;

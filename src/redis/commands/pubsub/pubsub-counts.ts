@@ -3,7 +3,7 @@
  * nodes. On the cluster port it covers only this node.
  */
 
-import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { patternSizeBytesMax } from "../../../input/glob.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import type { RedisContext } from "../../execution/session.ts";

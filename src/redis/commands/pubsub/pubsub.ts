@@ -1,6 +1,6 @@
 /** The commands that subscribe and publish. */
 
-import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { patternSizeBytesMax } from "../../../input/glob.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { onceJoined } from "../../execution/once-joined.ts";

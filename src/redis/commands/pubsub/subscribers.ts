@@ -1,7 +1,7 @@
 /** The queries that nodes send each other for PUBSUB, and how a node answers them. */
 
 import type { Scheduler } from "../../../base/scheduler.ts";
-import { globOf, globWork } from "../../../cache/operations/types/glob.ts";
+import { globOf, globWork } from "../../../input/glob.ts";
 
 /** The ring method that carries the queries while pub/sub uses the coordination store's channel. */
 export const countMethod = "redis.subscriptions";
