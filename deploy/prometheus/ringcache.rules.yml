@@ -181,7 +181,7 @@ groups:
           severity: warning
         annotations:
           summary: "Writes through {{ $labels.instance }} are rejected because memory is full"
-          description: "Eviction is disabled. Delete entries, raise --max-memory or add nodes."
+          description: "Eviction is disabled, or exempt entries such as sessions have filled their share. Delete entries, raise --max-memory or add nodes."
 
       - alert: RingcacheDiskNearlyFull
         # A new checkpoint needs room beside the old one, and the journal grows meanwhile.

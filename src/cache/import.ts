@@ -2,15 +2,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { partitionOf, slotOf } from "../ring/partition-map/slots.ts";
 import { clientKey } from "../storage/databases.ts";
-import {
-  decodeExtension,
-  Flag,
-  givenFlags,
-  isTimed,
-  keyExpiryOf,
-  Type,
-  typeOf,
-} from "../storage/extension.ts";
+import { decodeExtension, Flag, isTimed, keyExpiryOf, Type, typeOf } from "../storage/extension.ts";
 import { readImage } from "../storage/image.ts";
 import { spanOf } from "../storage/span.ts";
 import type { CacheService } from "./cache-service.ts";
@@ -28,7 +20,7 @@ import {
 } from "./keyspace/operation.ts";
 import { Members, scoreBytes } from "./keyspace/packed.ts";
 import { isFailure, type Result } from "./keyspace/result.ts";
-import { putOf } from "./operations/types/entries.ts";
+import { optionsOfFlags, putOf } from "./operations/types/entries.ts";
 import { onlyIfNewField } from "./operations/types/hashes.ts";
 import { ExpireFlag, onlyIfNew } from "./operations/types/keys.ts";
 import { AddFlag } from "./operations/types/sorted-sets.ts";
@@ -202,8 +194,7 @@ export function writeOf(
   return putOf(key, value, {
     ...extension,
     expiry: expiryOf(endsAtMs, options),
-    flags: flags & givenFlags,
-    isExempt: (flags & Flag.exempt) !== 0,
+    ...optionsOfFlags(flags),
     ...(!replace && { if: "absent" }),
   });
 }

@@ -243,7 +243,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Adds an integer to a counter and returns the sum. A missing key counts as 0. The `ttl` starts at the first
-   * increment, and the cache's `defaults` don't change it.
+   * increment, and the cache's `defaults` don't change it. The counter is evicted like any entry of its namespace, so
+   * use `rateLimit` for limits.
    */
   increment(key: string, by = 1, options?: SetOptions): Promise<number> {
     return increment(this.#scope, key, by, options);
@@ -251,7 +252,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Counts a call against a fixed window, in one round trip. Each `name` and window length has its own counter.
-   * Throws OPTION_INVALID.
+   * Counters have their own share of memory, an eighth of `maxMemory`, within which nothing evicts them. Throws
+   * OPTION_INVALID.
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
     return rateLimit(this.#scope, key, options);

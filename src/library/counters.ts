@@ -6,6 +6,7 @@ import { hasMetadata, type Put, putOf, storedOf } from "../cache/operations/type
 import { ExpireFlag } from "../cache/operations/types/keys.ts";
 import { deltaOf } from "../cache/operations/types/strings.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
+import { firstReleases } from "../config/release.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
@@ -82,7 +83,11 @@ export async function rateLimit(
   const windowMs = requireDuration(window, "window", { minMs: 1 });
   // The key includes the window, because a burst limit and a sustained limit often have the same subject.
   const key = scope.key(`rate-limit:${windowMs}${suffixOf(name)}:${requireKey(subject)}`);
-  const { parts, at } = addition(key, 1, scope.put({ ...exactly(window), tags: [] }, "rateLimit"));
+  const { handle } = scope.host;
+  // The first feature level has no put. The router adapts the request to the others.
+  const isCounter = handle.joining !== undefined || handle.facts.featureLevel > firstReleases.level;
+  const put = scope.put({ ...exactly(window), tags: [] }, "rateLimit");
+  const { parts, at } = addition(key, 1, { ...put, isCounter });
   const outcome = (result: Result): RateLimit => {
     const results = result as readonly Result[];
     const count = sumOf(subject, results[at]!);

@@ -169,13 +169,14 @@ export function tooManyConflicts(): RingcacheError {
 
 /** Carries over the entry's expiry settings and tags, unless `options` overrides them. */
 export function preservedOptionsOf(
-  { lifeMs, idleMs, staleMs, tags, isExempt }: Found,
+  { lifeMs, idleMs, staleMs, tags, isExempt, isCounter }: Found,
   put: Put,
   options: SetOptions = {},
 ): Put {
   return {
     ...put,
     ...(isExempt && { isExempt }),
+    ...(isCounter && { isCounter }),
     ...(options.ttl === undefined && { expiry: lifeMs === 0 ? 0 : fromNow(lifeMs) }),
     ...(options.idle === undefined && { idleMs }),
     ...(options.stale === undefined && { staleMs }),

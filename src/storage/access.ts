@@ -3,6 +3,7 @@
  * objects.
  */
 import type { Compactor } from "./compactor.ts";
+import { initialFrequencyOf } from "./counter-evictor.ts";
 import { databaseOf } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
@@ -318,7 +319,8 @@ export class Access {
     const { exemptions } = this.#entries;
     if (ref === 0) {
       const queue = this.#evictor.queueFor(hash, key, flags);
-      const added = segments.append(queue, key, value, expiresAtMs, version, flags, 0);
+      const frequency = queue === Queue.counters ? initialFrequencyOf(value, flags) : 0;
+      const added = segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
       index.insert(hash, added);
       if (queue === Queue.exempt) exemptions.add(added);
       const isFragment = (flags & Flag.fragment) !== 0;

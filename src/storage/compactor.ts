@@ -11,7 +11,7 @@ import { type LogQueue, Queue, type Segment } from "./segments.ts";
 /** Compaction starts when 1/`deadParts` of all bytes are dead, or sooner under memory pressure. */
 const deadParts = 6;
 const deadPartsIfShort = 16;
-const queues: readonly LogQueue[] = [Queue.small, Queue.main, Queue.kept, Queue.exempt];
+const queues: readonly LogQueue[] = [Queue.small, Queue.main, Queue.kept, Queue.exempt, Queue.counters];
 /** The number of segments sampled to choose a victim. */
 const comparedMax = 128;
 

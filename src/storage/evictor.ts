@@ -6,7 +6,7 @@
  */
 import type { EvictionPolicy } from "../config/config.ts";
 import type { Entries } from "./entries.ts";
-import { isKept } from "./extension.ts";
+import { isCounter, isKept } from "./extension.ts";
 import { Ghost } from "./ghost.ts";
 import { flagsAt, isExpiredAt, Mark, recordBytesAt } from "./record.ts";
 import { type LogQueue, Queue, type Segment } from "./segments.ts";
@@ -112,9 +112,9 @@ export class Evictor {
     this.#ghost = undefined;
   }
 
-  /** The queue for an entry that is never evicted; undefined if it is evictable. */
+  /** The queue for an entry that the policy never evicts; undefined for any other. */
   #queueApart(key: Span, flags: number): LogQueue | undefined {
-    if (isKept(flags)) return Queue.kept;
+    if (isKept(flags)) return isCounter(flags) ? Queue.counters : Queue.kept;
     return this.#entries.exemptions.covers(key, flags) ? Queue.exempt : undefined;
   }
 

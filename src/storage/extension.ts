@@ -30,9 +30,18 @@ export const Flag = {
   fragment: 0x4000_0000,
   /** It is never evicted, and counts against the exempt share: see `exemptions.ts`. From feature level 4 on. */
   exempt: 0x8000_0000,
+  /**
+   * Both `pinned` and `exempt`, because no bit is free: a rate-limit counter, which is evicted only to enforce the
+   * counter share. From feature level 5 on. An earlier release that restores one from a backup keeps it until it expires.
+   */
+  counter: 0x9000_0000,
 } as const;
 
-/** Whether the evictor never picks the entry: it is pinned or a fragment. */
+export function isCounter(flags: number): boolean {
+  return (~flags & Flag.counter) === 0;
+}
+
+/** Whether the eviction policy never picks the entry: it is pinned, a counter or a fragment. */
 export function isKept(flags: number): boolean {
   return (flags & (Flag.pinned | Flag.fragment)) !== 0;
 }

@@ -4,7 +4,7 @@
  */
 import type { StoredEntry } from "./access.ts";
 import type { Entries } from "./entries.ts";
-import { decodeExtension, Flag } from "./extension.ts";
+import { decodeExtension, Flag, isCounter } from "./extension.ts";
 import { cursorEnd, type KeyIndex } from "./key-index.ts";
 import { blockBytes } from "./memory.ts";
 import {
@@ -133,15 +133,16 @@ type SetRecord = (key: Buffer, value: Buffer, expiresAtMs: number, version: numb
 /** See `PartitionStore.apply`. `set` stores one entry. */
 export function applyImage(entries: Entries, image: Buffer, set: SetRecord): void {
   const isWhole = check(entries.segments, image);
-  if (isWhole && !mayHaveExempt(entries, image)) adopt(entries, image);
+  if (isWhole && !needsOtherQueue(entries, image)) adopt(entries, image);
   else visitRecords(image, set);
 }
 
-/** An adopted segment joins the main queue, where exempt entries and their fragments don't belong. */
-function mayHaveExempt({ exemptions }: Entries, image: Buffer): boolean {
+/** An adopted segment joins the main queue, where counters, exempt entries and their fragments don't belong. */
+function needsOtherQueue({ exemptions }: Entries, image: Buffer): boolean {
   const key = new Span();
   for (let at = 0; at < image.length; at += recordBytesAt(image, at)) {
     const flags = flagsAt(image, at);
+    if (isCounter(flags)) return true;
     if (exemptions.keys !== undefined && (flags & Flag.fragment) !== 0) return true;
     const from = at + headerBytesOf(image[at]!);
     if (exemptions.covers(key.of(image, from, from + keyLengthAt(image, at)), flags)) return true;

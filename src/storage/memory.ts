@@ -56,6 +56,8 @@ export class StoreMemory {
   ghostAtMs: number = Number.NEGATIVE_INFINITY;
   /** Memory used by entries that are exempt from eviction, in all stores: see `exemptions.ts`. */
   exemptBytes = 0;
+  /** The records of rate-limit counters, in all stores. */
+  counterBytes = 0;
   #usedBytes = 0;
   #peakBytes = 0;
   #blocks = 0;

@@ -6,6 +6,7 @@
 import type { EvictionPolicy } from "../config/config.ts";
 import { Access, compactPerWrite, type PlacedEntry } from "./access.ts";
 import { Compactor } from "./compactor.ts";
+import { CounterEvictor } from "./counter-evictor.ts";
 import type { DatabaseSize } from "./databases.ts";
 import { Entries } from "./entries.ts";
 import { Evictor } from "./evictor.ts";
@@ -75,6 +76,7 @@ export class PartitionStore {
   readonly #entries: Entries;
   readonly #compactor: Compactor;
   readonly #evictor: Evictor;
+  readonly #counterEvictor: CounterEvictor;
   readonly #sweeper: Sweeper;
 
   constructor({
@@ -88,6 +90,7 @@ export class PartitionStore {
     this.#entries = new Entries(memory, seed, segmentBytesMax, exemptKeys);
     this.#compactor = new Compactor(this.#entries);
     this.#evictor = new Evictor(this.#entries, eviction ?? "s3-fifo");
+    this.#counterEvictor = new CounterEvictor(this.#entries);
     this.#sweeper = new Sweeper(this.#entries);
     this.access = new Access(this.#entries, this.#compactor, this.#evictor);
   }
@@ -169,7 +172,17 @@ export class PartitionStore {
   /** The size of all entries with their headers, excluding dead records, free space and the index. */
   get liveBytes(): number {
     const { segments } = this.#entries;
-    return this.#queuedBytes + segments.liveBytes(Queue.kept) + segments.liveBytes(Queue.exempt);
+    return (
+      this.#queuedBytes +
+      segments.liveBytes(Queue.kept) +
+      segments.liveBytes(Queue.exempt) +
+      this.counterBytes
+    );
+  }
+
+  /** The part of {@link liveBytes} that rate-limit counters take. */
+  get counterBytes(): number {
+    return this.#entries.segments.liveBytes(Queue.counters);
   }
 
   /** Memory used by entries that are exempt from eviction. */
@@ -181,7 +194,7 @@ export class PartitionStore {
   get evictableBytes(): number {
     const queuedBytes = this.#queuedBytes;
     if (queuedBytes === 0 || this.fragments === 0) return queuedBytes;
-    return Math.max(this.liveBytes - this.exemptBytes, queuedBytes);
+    return Math.max(this.liveBytes - this.exemptBytes - this.counterBytes, queuedBytes);
   }
 
   get #queuedBytes(): number {
@@ -376,6 +389,15 @@ export class PartitionStore {
     isPinned?: (key: Buffer) => boolean,
   ): number {
     return this.#evictor.step(limit, nowMs, evicted, isPinned);
+  }
+
+  /** Like {@link evict}, but visits one rate-limit counter, even if eviction is disabled. */
+  evictCounter(
+    nowMs: number,
+    evicted: (key: Buffer, hasExpired: boolean) => void,
+    isPinned?: (key: Buffer) => boolean,
+  ): void {
+    this.#counterEvictor.step(nowMs, evicted, isPinned);
   }
 
   /**

@@ -23,10 +23,11 @@ import {
 import { copyBytes, equalBytes, Span, spanOf } from "./span.ts";
 
 /**
- * The queue that a segment belongs to. `kept` holds fragments and pinned entries, and `exempt` those of
- * `exemptions.ts`. An `own` segment holds part of one large entry, whose record refers to it.
+ * The queue that a segment belongs to. `kept` holds fragments and pinned entries, `exempt` those of
+ * `exemptions.ts`, and `counters` those with `Flag.counter`. An `own` segment holds part of one large entry,
+ * whose record refers to it.
  */
-export const Queue = { small: 0, main: 1, kept: 2, exempt: 3, own: 4, free: 5 } as const;
+export const Queue = { small: 0, main: 1, kept: 2, exempt: 3, counters: 4, own: 5, free: 6 } as const;
 export type Queue = (typeof Queue)[keyof typeof Queue];
 export type LogQueue = Exclude<Queue, typeof Queue.own | typeof Queue.free>;
 
@@ -70,7 +71,13 @@ export class Segments {
   readonly #bytes: Buffer[] = [noBytes];
   readonly #offsets: number[] = [0];
   readonly #spare: number[] = [];
-  readonly #lists: readonly [List, List, List, List] = [newList(), newList(), newList(), newList()];
+  readonly #lists: readonly [List, List, List, List, List] = [
+    newList(),
+    newList(),
+    newList(),
+    newList(),
+    newList(),
+  ];
   #allocatedBytes = 0;
   /** No entry expires before this time. */
   dueMs: number = Number.POSITIVE_INFINITY;
@@ -197,7 +204,7 @@ export class Segments {
     writeHeader(bytes, at, marks, key.length, value.length, version, expiresAtMs, flags);
     if (own !== undefined) {
       writeOwnSegments(bytes, at, own);
-      this.#lists[queue].ownBytes += contentBytes;
+      this.#countOwn(queue, contentBytes);
     } else {
       const from = at + headerBytesOf(marks);
       copyBytes(key.bytes, key.from, key.to, bytes, from);
@@ -253,7 +260,7 @@ export class Segments {
     writeHeader(segment.bytes, to, marks, keyLength, length, version, expiresAtMs, flags);
     writeOwnSegments(segment.bytes, to, own);
     if (expiresAtMs !== 0) this.due(segment, expiresAtMs);
-    this.#lists[old.queue as LogQueue].ownBytes += length - before;
+    this.#countOwn(old.queue, length - before);
     for (const number of numbers.slice(kept)) this.#free(this.#segments[number]!);
     this.#markDead(old, at, recordBytesAt(bytes, at));
     return this.refAt(segment.number, to);
@@ -280,8 +287,8 @@ export class Segments {
     if ((to.bytes[place]! & Mark.expires) !== 0) this.due(to, expiresAtMsAt(to.bytes, place));
     if ((to.bytes[place]! & Mark.own) !== 0) {
       const contentBytes = keyLengthAt(to.bytes, place) + valueLengthAt(to.bytes, place);
-      this.#lists[from.queue as LogQueue].ownBytes -= contentBytes;
-      this.#lists[to.queue as LogQueue].ownBytes += contentBytes;
+      this.#countOwn(from.queue, -contentBytes);
+      this.#countOwn(to.queue, contentBytes);
     }
     this.#markDead(from, at, sizeBytes);
     return this.refAt(to.number, place);
@@ -299,7 +306,7 @@ export class Segments {
     const at = placeInSegment(ref);
     const { bytes } = segment;
     if ((bytes[at]! & Mark.own) !== 0) {
-      this.#lists[segment.queue as LogQueue].ownBytes -= keyLengthAt(bytes, at) + valueLengthAt(bytes, at);
+      this.#countOwn(segment.queue, -keyLengthAt(bytes, at) - valueLengthAt(bytes, at));
       const count = ownSegmentsAt(bytes, at);
       for (let i = 0; i < count; i++) this.#free(this.#segments[ownSegmentAt(bytes, at, i)]!);
     }
@@ -335,6 +342,7 @@ export class Segments {
 
   /** Frees all segments. */
   clear(): void {
+    this.#memory.counterBytes -= this.liveBytes(Queue.counters);
     for (const segment of this.#segments) {
       if (segment === undefined) continue;
       this.#memory.give(segment.bytes);
@@ -372,6 +380,12 @@ export class Segments {
   #fill(segment: Segment, sizeBytes: number): void {
     segment.usedBytes += sizeBytes;
     this.#lists[segment.queue as LogQueue].usedBytes += sizeBytes;
+    if (segment.queue === Queue.counters) this.#memory.counterBytes += sizeBytes;
+  }
+
+  #countOwn(queue: Queue, sizeBytes: number): void {
+    this.#lists[queue as LogQueue].ownBytes += sizeBytes;
+    if (queue === Queue.counters) this.#memory.counterBytes += sizeBytes;
   }
 
   #markDead(segment: Segment, at: number, sizeBytes: number): void {
@@ -379,6 +393,7 @@ export class Segments {
     segment.deadBytes += sizeBytes;
     const list = this.#lists[segment.queue as LogQueue];
     list.deadBytes += sizeBytes;
+    if (segment.queue === Queue.counters) this.#memory.counterBytes -= sizeBytes;
     if (segment.deadBytes < segment.usedBytes) return;
     list.usedBytes -= segment.usedBytes;
     list.deadBytes -= segment.deadBytes;

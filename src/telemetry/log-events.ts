@@ -593,6 +593,18 @@ export const logEvents = {
     meaning:
       "This node has begun to refuse replicas, because entries that can't be evicted would exceed `--max-memory`. Partitions that fit on no other node stay under-replicated.",
   },
+  "exempt-memory-low": {
+    level: "warn",
+    fields: { maxMemoryBytes: "the node's limit" },
+    meaning:
+      "Entries that are exempt from eviction, such as sessions, use over 80% of the memory available to them. Add memory or shorten their TTL before writes fail with `MEMORY_FULL`. Logged at most hourly.",
+  },
+  "counters-evicted": {
+    level: "warn",
+    fields: { maxMemoryBytes: "the node's limit" },
+    meaning:
+      "Rate-limit counters exceed their share of memory, so those of the least active clients are reset early. Add memory or shorten the windows. Logged at most hourly.",
+  },
   "fill-retry": {
     level: "warn",
     fields: { partition, to: "target node", error },

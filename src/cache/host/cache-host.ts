@@ -35,6 +35,7 @@ import { memoryWarnings } from "./memory-warnings.ts";
 import { MemoryPressure } from "./pressure.ts";
 import { ReplicaRetention } from "./replica-retention.ts";
 import { ReplicaRoom } from "./replica-room.ts";
+import { ShareWarnings } from "./share-warnings.ts";
 
 /** Replica drops that wait for a read lease to expire are rechecked at least this often. */
 const dropReviewMs = 50;
@@ -81,6 +82,7 @@ export class CacheHost implements PartitionHost {
   /** Bytes sent and received by replica syncs. */
   readonly traffic = new SyncTraffic();
   readonly #pressure: MemoryPressure;
+  readonly #shareWarnings: ShareWarnings;
   readonly #host: OwnerHost;
   #sessions = 0;
   #dropReview: Timer | undefined;
@@ -136,7 +138,9 @@ export class CacheHost implements PartitionHost {
       const replica = this.#replicas.get(partition);
       return replica?.isComplete === true ? { data: replica, committedLsn: replica.committedLsn } : undefined;
     });
+    this.#shareWarnings = new ShareWarnings({ node: ring.nodeId, runtime, log, stores });
     this.#pressure = new MemoryPressure({
+      warnings: this.#shareWarnings,
       peers: ring.peers,
       runtime,
       stores,
@@ -179,7 +183,10 @@ export class CacheHost implements PartitionHost {
 
   get warnings(): string[] {
     const { ring, stores } = this.#options;
-    return memoryWarnings(ring.nodeId, ring.map, stores.memory, this.#room);
+    return [
+      ...memoryWarnings(ring.nodeId, ring.map, stores.memory, this.#room),
+      ...this.#shareWarnings.current,
+    ];
   }
 
   serveScripts(runner: ScriptRunner): void {

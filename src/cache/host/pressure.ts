@@ -15,10 +15,12 @@ import type { Peers } from "../../peers/peers.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { noBytes } from "../keyspace/limits.ts";
-import { exemptLevel } from "../operations/types/entries.ts";
+import { counterLevel, exemptLevel } from "../operations/types/entries.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
+import { CounterShare } from "./counter-share.ts";
+import type { ShareWarnings } from "./share-warnings.ts";
 
 /** How often a node under pressure evicts and sends requests to the owners of its replicas. */
 const reliefEveryMs = 20;
@@ -52,14 +54,18 @@ const fullForMs = 1_000;
 /** The exempt share may stay full for a long time, so it is reported less often. */
 const exemptNoticeEveryMs = 200;
 const requestBytes = 7;
-/** Flags in a request's first byte that say which of the sender's resources is full. */
-const Full = { memory: 1, disk: 2, exempt: 4 } as const;
+/**
+ * Flags in a request's first byte that say which of the sender's resources is full. The bytes to evict follow or, with
+ * `counters`, the bytes of counters that each partition may keep.
+ */
+const Full = { memory: 1, disk: 2, exempt: 4, counters: 8 } as const;
 
 export interface PressureOptions {
   readonly peers: Peers;
   readonly runtime: Runtime;
   readonly stores: Stores;
   readonly partitions: Partitions;
+  readonly warnings?: ShareWarnings;
   /** Whether this node's disk has no room for new data. */
   isDiskFull(): boolean;
   featureLevel(): number;
@@ -71,6 +77,7 @@ export interface PressureOptions {
 
 export class MemoryPressure {
   readonly #options: PressureOptions;
+  readonly #counters: CounterShare;
   #timer: Timer | undefined;
   /** The partition last evicted from to relieve this node's own memory. */
   #choice: Choice | undefined;
@@ -92,6 +99,16 @@ export class MemoryPressure {
 
   constructor(options: PressureOptions) {
     this.#options = options;
+    this.#counters = new CounterShare({
+      runtime: options.runtime,
+      memory: options.stores.memory,
+      owned: () => options.partitions.all(),
+      replicas: options.replicas,
+      askOwners: (quotaBytes) => {
+        if (options.featureLevel() >= counterLevel) this.#notifyOwners(Full.counters, quotaBytes);
+      },
+      exceeded: () => options.warnings?.countersEvicted(),
+    });
     options.peers.handle(PeerKind.pressure, (request) => {
       const { from, payload } = request;
       if (payload.length === requestBytes) this.#onRequest(from, payload[0]!, payload.readUIntBE(1, 6));
@@ -101,12 +118,15 @@ export class MemoryPressure {
 
   close(): void {
     this.#closed = true;
+    this.#counters.close();
     this.#timer?.cancel();
   }
 
   /** Called after a write adds about `sizeBytes` to an owned partition. Evicts as much if memory is short. */
   written(sizeBytes: number): void {
     const { memory, eviction } = this.#options.stores;
+    this.#options.warnings?.check();
+    this.#counters.written(sizeBytes);
     if (!memory.isShort) return;
     if (eviction !== "none" && this.#mustEvictOwn) {
       const factor = memory.excessBytes > 0 ? 4 : 1;
@@ -121,6 +141,8 @@ export class MemoryPressure {
    * and requests to the owners.
    */
   check(): void {
+    this.#options.warnings?.check();
+    this.#counters.check();
     if (this.#timer !== undefined || this.#closed || !this.#isUnderPressure()) return;
     this.#timer = this.#options.runtime.after(reliefEveryMs, () => {
       this.#timer = undefined;
@@ -173,9 +195,9 @@ export class MemoryPressure {
     this.#notifyOwners(Full.exempt);
   }
 
-  #notifyOwners(full: number): void {
+  #notifyOwners(full: number, sizeBytes = 0): void {
     const owners = new Set([...this.#options.replicas()].map(({ owner }) => owner?.incarnation ?? ""));
-    for (const incarnation of owners) this.#sendRequest(incarnation, 0, full);
+    for (const incarnation of owners) this.#sendRequest(incarnation, sizeBytes, full);
   }
 
   /** Evicts locally, and asks the owners of this node's replicas to evict their share. */
@@ -226,6 +248,7 @@ export class MemoryPressure {
   #onRequest(from: PeerIdentity, full: number, sizeBytes: number): void {
     if ((full & Full.disk) !== 0) this.#recordFull(this.#diskFullUntilMs, from, true);
     else if ((full & Full.exempt) !== 0) this.#recordFull(this.#exemptFullUntilMs, from, true);
+    else if ((full & Full.counters) !== 0) this.#counters.trim(sizeBytes, from.incarnation);
     else this.#relieve(from, sizeBytes, (full & Full.memory) !== 0);
   }
 
@@ -340,7 +363,7 @@ function isExhausted({ owned, candidatesLeft, untilBytes }: Choice): boolean {
 
 /** The memory that one owner's partitions use on this node. */
 interface Held {
-  /** Excludes `exemptBytes`, which the owner can't evict. */
+  /** Excludes `exemptBytes`, the exempt entries and counters, which the owner's policy can't evict. */
   bytes: number;
   exemptBytes: number;
   count: number;
@@ -351,7 +374,9 @@ function add(held: Map<string, Held>, owner: string, store: PartitionStore): voi
   const one = held.get(owner) ?? { bytes: 0, exemptBytes: 0, count: 0, overBytes: 0 };
   const { allocatedBytes } = store;
   const bytes =
-    store.exemptBytes === 0 ? allocatedBytes : (allocatedBytes * store.evictableBytes) / store.liveBytes;
+    store.exemptBytes + store.counterBytes === 0
+      ? allocatedBytes
+      : (allocatedBytes * store.evictableBytes) / store.liveBytes;
   one.bytes += bytes;
   one.exemptBytes += allocatedBytes - bytes;
   one.count++;

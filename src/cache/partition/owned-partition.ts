@@ -465,6 +465,15 @@ export class OwnedPartition implements StreamOwner {
     );
   }
 
+  /** Like {@link evict}: see `PartitionStore.evictCounter`. */
+  evictCounter(wallMs: number): void {
+    this.data.store.evictCounter(
+      wallMs + this.data.clockOffsetMs,
+      (key, hasExpired) => this.#removed(key, hasExpired ? "expiry" : "eviction"),
+      this.locks.isEmpty ? undefined : (key) => this.locks.isLocked(slotOf(key)),
+    );
+  }
+
   /** Cancels the loads of nodes that have left the cluster, and lets their locks expire early. */
   reviewLoads(isMember: (incarnation: string) => boolean): void {
     this.#loadWaiters.review(isMember);

@@ -17,7 +17,7 @@ import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { mayChange } from "../operations/execute.ts";
 import { operationsLevelMax } from "../operations/table.ts";
-import { exemptLevel, withoutExemptions } from "../operations/types/entries.ts";
+import { counterLevel, withPutsOfLevel } from "../operations/types/entries.ts";
 import { mayBlock } from "../operations/types/loads.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { type Done, DoneListener } from "../protocol/answers.ts";
@@ -102,9 +102,10 @@ export class Router implements RoutingContext {
    * must not change until it is answered. Requests of one `caller` take effect in their order on each key.
    */
   execute(given: Request, partition: number, client: ClientAnswer, caller: Caller): void {
-    const request = this.ring.featureLevel < exemptLevel ? withoutExemptions(given) : given;
+    const { featureLevel } = this.ring;
+    const request = featureLevel < counterLevel ? withPutsOfLevel(given, featureLevel) : given;
     // Refuse regardless of the current owner, because the key may move to an older node.
-    if (this.#mayHaveOlderMembers && levelOf(request) > this.ring.featureLevel) {
+    if (this.#mayHaveOlderMembers && levelOf(request) > featureLevel) {
       client.failed(new RingcacheError("UPGRADE_INCOMPLETE", notYet));
       return;
     }

@@ -4,6 +4,7 @@ import {
   type Extension,
   Flag,
   givenFlags,
+  isCounter,
   isLarge,
   isTimed,
   noExtension,
@@ -68,14 +69,19 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
    * {@link exemptLevel}.
    */
   readonly isExempt?: boolean;
+  /** The entry is a rate-limit counter, which overrides `isExempt`. Ignored below feature level {@link counterLevel}. */
+  readonly isCounter?: boolean;
 }
 
 /** The feature level from which every member knows `Flag.exempt` and the messages about the exempt share. */
 export const exemptLevel = 4;
+/** The same for `Flag.counter` and the counter share. */
+export const counterLevel = 5;
 
 /** Whether the options need {@link put} rather than a plain set. */
-export function hasMetadata({ flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt }: Put): boolean {
-  return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt === true;
+export function hasMetadata(put: Put): boolean {
+  const { flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt = false, isCounter = false } = put;
+  return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt || isCounter;
 }
 
 const PutFlag = {
@@ -89,6 +95,10 @@ const PutFlag = {
   ifValue: 64,
   exempt: 128,
 } as const;
+/** The index of the entry's flags among a put's numbers. */
+const givenAt = 4;
+/** {@link PutFlag} is full, so {@link Put.isCounter} travels in the entry's flags, outside `givenFlags`. */
+const givenCounter = 1;
 const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
 
 export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
@@ -100,9 +110,10 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
         ? [put.if.since, put.if.lsn]
         : [0, 0];
   const expected = typeof put.if === "object" && "value" in put.if ? put.if.value : undefined;
+  const given = put.isCounter === true ? flags | givenCounter : flags;
   return operation(Code.put, [key], {
     values: expected === undefined ? [value, ...tags] : [value, expected, ...tags],
-    numbers: [expiry, staleMs, idleMs, plainBytes, flags, since, number],
+    numbers: [expiry, staleMs, idleMs, plainBytes, given, since, number],
     flags: putFlags(put) | (put.isExempt === true ? PutFlag.exempt : 0),
   });
 }
@@ -111,12 +122,23 @@ export function isExemptPut({ code, flags }: Operation): boolean {
   return code === Code.put && (flags & PutFlag.exempt) !== 0;
 }
 
-/** The same request for a cluster below {@link exemptLevel}: it stores ordinary entries. */
-export function withoutExemptions(request: Request): Request {
-  const plain = (one: Operation): Operation =>
-    isExemptPut(one) ? { ...one, flags: one.flags & ~PutFlag.exempt } : one;
-  if (request.code !== atomicBatchCode) return plain(request);
-  return request.parts.some(isExemptPut) ? { ...request, parts: request.parts.map(plain) } : request;
+/** The same request for a cluster below {@link counterLevel}, without the options that its feature level lacks. */
+export function withPutsOfLevel(request: Request, level: number): Request {
+  const lower = (one: Operation): Operation => {
+    if (one.code !== Code.put) return one;
+    const flags = level < exemptLevel ? one.flags & ~PutFlag.exempt : one.flags;
+    return { ...one, flags, numbers: one.numbers.with(givenAt, one.numbers[givenAt]! & ~givenCounter) };
+  };
+  if (request.code !== atomicBatchCode) return lower(request);
+  const hasPut = request.parts.some(({ code }) => code === Code.put);
+  return hasPut ? { ...request, parts: request.parts.map(lower) } : request;
+}
+
+/** The options that store an entry with these flags again. */
+export function optionsOfFlags(flags: number): Pick<Found, "flags" | "isExempt" | "isCounter"> {
+  return isCounter(flags)
+    ? { flags: flags & givenFlags & ~Flag.counter, isExempt: false, isCounter: true }
+    : { flags: flags & givenFlags, isExempt: (flags & Flag.exempt) !== 0 };
 }
 
 function putFlags({ if: condition, token, isDated }: Put): number {
@@ -190,6 +212,7 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
 };
 
 function storedFlags(given: number, putFlags: number): number {
+  if ((given & givenCounter) !== 0) return ((given & givenFlags) | Flag.counter) >>> 0;
   return ((given & givenFlags) | ((putFlags & PutFlag.exempt) === 0 ? 0 : Flag.exempt)) >>> 0;
 }
 
@@ -265,8 +288,9 @@ export interface Found {
   readonly lifeMs: number;
   readonly idleMs: number;
   readonly staleMs: number;
-  /** Whether the entry was stored with {@link Put.isExempt}. */
+  /** Whether the entry was stored with {@link Put.isExempt} and, below, with {@link Put.isCounter}. */
   readonly isExempt?: boolean;
+  readonly isCounter?: boolean;
   /**
    * The number by which invalidations refer to the reader's near-cache entry: see `cache/near/`. Undefined if
    * the reader may not cache it.
@@ -344,10 +368,12 @@ export function foundOf(result: Result): Found | undefined {
   if (result === null) return undefined;
   const fields = result as FoundResult;
   const [value, flags, since, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs] = fields;
+  const options = optionsOfFlags(flags);
   return {
     value: value.buffer,
-    flags: flags & givenFlags,
-    isExempt: (flags & Flag.exempt) !== 0,
+    flags: options.flags,
+    isExempt: options.isExempt,
+    isCounter: options.isCounter,
     version: { since, lsn, isStale: isStale === 1 },
     isStale: isStale === 1,
     ttlMs,
