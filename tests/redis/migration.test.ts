@@ -555,6 +555,12 @@ test("an export through a client node names the library entries that lose metada
   expect(await migrate(...args, "--match", "c*")).toMatchObject({ ...success, verified: 1 });
   expect(await migrate(...args)).toMatchObject({ code: 1, errors: [], copied: 4, altered: 4, named });
   expect(await redis.get("compressed")).toBe(JSON.stringify("x".repeat(10_000)));
+
+  const kept = cache.namespace("kept", { evict: false });
+  await kept.set("session", 1, { ttl: "10m" });
+  await kept.getOrSet("loaded", () => 1);
+  await kept.rateLimit("ip", { limit: 1, window: "10m" });
+  expect(await migrate(...args, "--match", "kept:*")).toMatchObject({ ...success, verified: 3, altered: 0 });
 });
 
 test("a million members are read within a 32 MB heap", async () => {

@@ -4,7 +4,7 @@
  */
 import { decodeChunk } from "../../cache/exports/chunk.ts";
 import { Entry } from "../../cache/keyspace/entry.ts";
-import { Flag, serializerOf } from "../../storage/extension.ts";
+import { Flag, isCounter, serializerOf } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { StoreMemory } from "../../storage/memory.ts";
@@ -58,12 +58,14 @@ function entriesOf(store: PartitionStore): LibraryEntry[] {
   return entries;
 }
 
+/** How an entry is evicted or compressed is a matter of the server, and no loss. */
 function lossOf(entry: Entry): string | undefined {
   if ((entry.flags & Flag.collection) !== 0) return undefined;
-  if ((entry.flags & Flag.pinned) !== 0) return "a library lock becomes a plain string";
+  if ((entry.flags & Flag.pinned) !== 0 && !isCounter(entry.flags))
+    return "a library lock becomes a plain string";
   if (serializerOf(entry.flags) !== 0) return "a serialized value becomes plain bytes";
   const { tags, staleMs, idleMs } = entry.extension;
   if (tags.length > 0 || staleMs > 0 || idleMs > 0)
     return "Redis has no tags, stale periods or sliding expiry";
-  return (entry.flags & Flag.exempt) === 0 ? undefined : "Redis can't exempt an entry from eviction";
+  return undefined;
 }
