@@ -26,7 +26,7 @@ export {
 } from "./library/encoding/serializers.ts";
 export type { Entry, Stored } from "./library/entries.ts";
 export type { FactoryContext } from "./library/factory-call.ts";
-export type { InvalidateOptions } from "./library/invalidating.ts";
+export type { ClearOptions, InvalidateOptions } from "./library/invalidating.ts";
 export type { IterationOptions } from "./library/iteration.ts";
 export type { BindOptions } from "./library/lifecycle/process-binding.ts";
 export type { Factory } from "./library/loading.ts";

@@ -23,7 +23,7 @@ import {
 import type { FactoryContext } from "./factory-call.ts";
 import { getOrSet } from "./get-or-set.ts";
 import type { Host } from "./host.ts";
-import { clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
+import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { entriesOf, type IterationOptions, keysOf } from "./iteration.ts";
 import { type BindOptions, bindToProcess } from "./lifecycle/process-binding.ts";
 import type { Factory } from "./loading.ts";
@@ -188,10 +188,13 @@ export class Cache<V = unknown> implements AsyncDisposable {
     return this.#keptAlive(invalidateTag(this.#scope, tag, options));
   }
 
-  /** Removes all entries of the cache or namespace, with the same guarantees as `invalidateTag`. */
-  clear(call?: CallOptions): Promise<void> {
-    checkCall(call, "clear");
-    return this.#keptAlive(clear(this.#scope, call));
+  /**
+   * Removes all entries of the cache or namespace, with the same guarantees as `invalidateTag`. That includes sessions,
+   * rate-limit counters and locks, so on the cache itself it logs everyone out. `{ only: "cached" }` keeps those; below
+   * feature level 5 it throws UPGRADE_INCOMPLETE and removes nothing.
+   */
+  clear(options?: ClearOptions): Promise<void> {
+    return this.#keptAlive(clear(this.#scope, options));
   }
 
   /** Returns the value and its metadata, even if it is stale, or undefined if the key doesn't exist. */

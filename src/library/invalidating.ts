@@ -4,17 +4,25 @@ import { RingcacheError } from "../base/errors.ts";
 import { type AtomicBatch, Code, type Operation, operation } from "../cache/keyspace/operation.ts";
 import { runOnAllPartitions } from "../cache/routing/all-partitions.ts";
 import { defaultNodeConfig } from "../config/config.ts";
-import { requireOptions } from "../config/options.ts";
+import { described, requireOptions } from "../config/options.ts";
 import { Invalidation } from "../storage/invalidations.ts";
 import { inChunks } from "./chunks.ts";
 import { clearEverything, forLevel, inEveryPartition } from "./node/invalidation.ts";
-import { type CallOptions, run } from "./options/calls.ts";
+import { type CallOptions, callOptionNames, run } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
 import type { Scope } from "./scope.ts";
 
 export interface InvalidateOptions extends CallOptions {
   /** `delete` (the default) removes the entries; `expire` keeps those stored with `stale` as stale values. */
   readonly mode?: "delete" | "expire";
+}
+
+export interface ClearOptions extends CallOptions {
+  /**
+   * `"cached"` keeps rate-limit counters, locks and entries that are exempt from eviction, such as sessions. Default: all
+   * entries are removed.
+   */
+  readonly only?: "cached";
 }
 
 const requestsAtOnce = 1_024;
@@ -43,16 +51,23 @@ export async function invalidateTag(
   );
 }
 
-/** See `Cache.clear`. */
-export async function clear(scope: Scope<unknown>, call: CallOptions = {}): Promise<void> {
-  const part =
-    scope.prefix === ""
-      ? clearEverything
-      : operation(Code.invalidate, [], { flags: Invalidation.clear, values: [Buffer.from(scope.prefix)] });
-  await inAll(scope, part, call);
+/** See `Cache.clear`. Throws OPTION_INVALID synchronously. */
+export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promise<void> {
+  requireOptions(options, ["only", ...callOptionNames], "clear", '{ only: "cached" }');
+  const { only } = options;
+  if (only !== undefined && only !== "cached") {
+    throw new RingcacheError("OPTION_INVALID", `only must be "cached", not ${described(only)}`);
+  }
+  if (only === undefined && scope.prefix === "") return inAll(scope, clearEverything, options);
+  const flags = only === undefined ? Invalidation.clear : Invalidation.clearCached;
+  return inAll(
+    scope,
+    operation(Code.invalidate, [], { flags, values: [Buffer.from(scope.prefix)] }),
+    options,
+  );
 }
 
-function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
+async function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
   const { breaker, handle } = scope.host;
   if (handle.joining !== undefined) {
     const send = (): Promise<void> => run(handle, inEveryPartition(part), nothing, call);
@@ -60,7 +75,7 @@ function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promi
   }
   const { partitionCount, featureLevel } = handle.facts;
   const runOne = (request: AtomicBatch): Promise<void> => scope.run(request, nothing, call);
-  return runOnAllPartitions(partitionCount, forLevel(part, featureLevel), runOne);
+  await runOnAllPartitions(partitionCount, forLevel(part, featureLevel), runOne);
 }
 
 function nothing(): void {}

@@ -156,8 +156,7 @@ export class Access {
     const length = this.flagsOf(ref) & Flag.length;
     const extension = length === 0 ? undefined : this.segments.valueOf(ref, length);
     const tags = extension === undefined ? noTags : tagsAt(extension, 0);
-    const isFragment = (this.flagsOf(ref) & Flag.fragment) !== 0;
-    const verdict = this.invalidations.verdictOf(version, this.segments.keyOf(ref), tags, isFragment);
+    const verdict = this.invalidations.verdictOf(version, this.segments.keyOf(ref), tags, this.flagsOf(ref));
     const isKept = extension !== undefined && staleMsAt(extension, 0) > 0;
     return verdict === Verdict.stale && !isKept ? Verdict.over : verdict;
   }

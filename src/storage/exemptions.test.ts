@@ -11,6 +11,7 @@ function storeOf(prefix?: string, memory = new StoreMemory()): PartitionStore {
     prefix === undefined
       ? undefined
       : {
+          patterns: [`${prefix}*`],
           has: ({ latin1 }: { latin1: string }) => latin1.startsWith(prefix),
           fragmentBytes: () => 0,
         };

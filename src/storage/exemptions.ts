@@ -10,6 +10,8 @@ import type { Span } from "./span.ts";
 
 /** Keys that are exempt whatever their flags. The answers must not change while a store exists. */
 export interface ExemptKeys {
+  /** The glob patterns that select the keys. */
+  readonly patterns: readonly string[];
   /** `key`: as stored, with its database prefix. */
   has(key: Span): boolean;
   /** About how much memory the fragments of the large collection with that head take. */

@@ -6,7 +6,9 @@
  */
 
 import { crc32 } from "node:zlib";
+import { CachedValues, clearedPrefixOf, sparedPatternsOf } from "./cached-clear.ts";
 import { databaseOf } from "./databases.ts";
+import { Flag } from "./extension.ts";
 
 /** The numbers are on the wire and on disks. */
 export const Invalidation = {
@@ -20,6 +22,8 @@ export const Invalidation = {
   clear: 3,
   /** Removes the entries of one database, named by one byte. From feature level 3. */
   clearDatabase: 4,
+  /** Like `clear` in database 0, but keeps exempt entries, counters and locks: see `cached-clear.ts`. */
+  clearCached: 5,
 } as const;
 export type Invalidation = (typeof Invalidation)[keyof typeof Invalidation];
 
@@ -28,6 +32,18 @@ export type Invalidation = (typeof Invalidation)[keyof typeof Invalidation];
  * lost.
  */
 export const invalidationsMax = 16_384;
+/** About the most that the names of one kind take. Only those of `clearCached` can reach it. */
+const namesBytesMax = 256 * invalidationsMax;
+
+/** The feature level from which every member knows `Invalidation.clearCached`. */
+export const clearCachedLevel = 5;
+
+/** The kinds that select entries by key, and not by tag. */
+export const clearKinds: readonly number[] = [
+  Invalidation.clear,
+  Invalidation.clearDatabase,
+  Invalidation.clearCached,
+];
 
 /** An entry's state after applying the invalidations. */
 export const Verdict = { alive: 0, stale: 1, over: 2 } as const;
@@ -45,19 +61,19 @@ export class Invalidations {
     [Invalidation.expireTag, new Map<string, number>()],
     [Invalidation.clear, new Map<string, number>()],
     [Invalidation.clearDatabase, new Map<string, number>()],
+    [Invalidation.clearCached, new Map<string, number>()],
   ]);
+  readonly #cached = new CachedValues();
 
   /** Whether a prefix or database was cleared, which may affect almost all entries. */
   get hasCleared(): boolean {
-    return (
-      this.#rows.get(Invalidation.clear)!.size > 0 || this.#rows.get(Invalidation.clearDatabase)!.size > 0
-    );
+    return clearKinds.some((kind) => this.#rows.get(kind as Invalidation)!.size > 0);
   }
 
   /** Whether adding this one would exceed {@link invalidationsMax}. */
   overflows(kind: Invalidation, name: string): boolean {
     const rows = this.#rows.get(kind)!;
-    return rows.size >= invalidationsMax && !rows.has(name);
+    return (rows.size >= invalidationsMax || rows.size * name.length > namesBytesMax) && !rows.has(name);
   }
 
   add(kind: Invalidation, name: string, lsn: number): void {
@@ -68,7 +84,8 @@ export class Invalidations {
     const rows = this.#rows.get(kind);
     if (rows === undefined) throw new RangeError("unknown invalidation type");
     if (kind === Invalidation.clearDatabase && name === "\0") this.#forgetNamespaces(lsn);
-    if (this.overflows(kind, name)) {
+    if (kind === Invalidation.clearCached) this.#addCachedClear(name, lsn);
+    else if (this.overflows(kind, name)) {
       rows.clear();
       rows.set("", lsn);
     } else rows.set(name, Math.max(lsn, rows.get(name) ?? 0));
@@ -76,15 +93,16 @@ export class Invalidations {
   }
 
   /** The state of an entry that was stored at LSN `version`. */
-  verdictOf(version: number, key: Buffer, tags: Iterable<Buffer>, isFragment = false): Verdict {
+  verdictOf(version: number, key: Buffer, tags: Iterable<Buffer>, flags = 0): Verdict {
     if (version >= this.last) return Verdict.alive;
     for (const [prefix, lsn] of this.#rows.get(Invalidation.clear)!) {
       if (version < lsn && key.length >= prefix.length && startsWith(key, prefix)) return Verdict.over;
     }
+    if (this.#isClearedValue(version, key, flags)) return Verdict.over;
     const flushed =
       this.#rows.get(Invalidation.clearDatabase)!.get(String.fromCharCode(databaseOf(key))) ?? 0;
     // A fragment's key doesn't show its database. It is removed with its head.
-    if (version < flushed && !isFragment) return Verdict.over;
+    if (version < flushed && (flags & Flag.fragment) === 0) return Verdict.over;
     const deleted = this.#rows.get(Invalidation.deleteTag)!;
     const expired = this.#rows.get(Invalidation.expireTag)!;
     let verdict: Verdict = Verdict.alive;
@@ -127,6 +145,7 @@ export class Invalidations {
   }
 
   clear(): void {
+    this.#cached.clear();
     this.last = 0;
     for (const rows of this.#rows.values()) rows.clear();
   }
@@ -137,6 +156,23 @@ export class Invalidations {
     }
   }
 
+  #isClearedValue(version: number, key: Buffer, flags: number): boolean {
+    for (const [name, lsn] of this.#rows.get(Invalidation.clearCached)!) {
+      if (version < lsn && this.#cached.covers(name, key, flags)) return true;
+    }
+    return false;
+  }
+
+  /** One without a prefix replaces those that it covers. That is how the owner resolves an overflow. */
+  #addCachedClear(name: string, lsn: number): void {
+    const rows = this.#rows.get(Invalidation.clearCached)!;
+    if (clearedPrefixOf(name) === "") {
+      for (const [other, at] of rows)
+        if (at <= lsn && sparedPatternsOf(other) === sparedPatternsOf(name)) rows.delete(other);
+    }
+    rows.set(name, Math.max(lsn, rows.get(name) ?? 0));
+  }
+
   /** Namespaces exist only in database 0, so clearing that covers them. */
   #forgetNamespaces(upTo: number): void {
     const rows = this.#rows.get(Invalidation.clear)!;
@@ -144,6 +180,7 @@ export class Invalidations {
   }
 
   #forget(upTo: number): void {
+    this.#cached.clear();
     this.last = 0;
     for (const rows of this.#rows.values()) {
       for (const [name, lsn] of rows) {

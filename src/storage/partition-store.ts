@@ -202,6 +202,10 @@ export class PartitionStore {
     return segments.liveBytes(Queue.small) + segments.liveBytes(Queue.main);
   }
 
+  get exemptPatterns(): readonly string[] {
+    return this.#entries.exemptions.keys?.patterns ?? [];
+  }
+
   /** Whether the key is exempt from eviction, or has an entry that is. */
   isExempt(key: Key): boolean {
     const { exemptions } = this.#entries;

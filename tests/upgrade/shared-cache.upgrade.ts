@@ -42,6 +42,14 @@ test("sharedCache works beside 0.4.0 as a member and as a client, and uses its n
   await old[1]!.http.delete("farewell");
   for (const child of [member, client]) expect(await child.run("return cache.has('farewell')")).toBe(false);
 
+  const countAllowed = `
+    const calls = ${JSON.stringify(keys)}.map((key) => cache.rateLimit(key, { name: "login", limit: 1, window: "1h" }));
+    return (await Promise.all(calls)).filter(({ allowed }) => allowed).length;`;
+  const clearCached = "return cache.clear({ only: 'cached' }).then(() => 'cleared', (error) => error.code)";
+  await member.run("await cache.namespace('session', { evict: false }).set('1', 1)");
+  expect([await member.run(countAllowed), await client.run(countAllowed)]).toEqual([keys.length, 0]);
+  for (const child of [member, client]) expect(await child.run(clearCached)).toBe("UPGRADE_INCOMPLETE");
+
   const upgraded = await cluster.spawn("new").serving();
   for (const node of old) await node.terminate();
   await expect
@@ -54,6 +62,9 @@ test("sharedCache works beside 0.4.0 as a member and as a client, and uses its n
     expect(await child.count(entries)).toBe(entries - 1);
     expect(await child.run("return seen.warnings")).toEqual([]);
   }
+  expect(await client.run(countAllowed)).toBe(0);
+  expect(await client.run(clearCached)).toBe("cleared");
+  expect([await member.count(entries), await member.run("return cache.has('session:1')")]).toEqual([0, true]);
 });
 
 test.each(["await cache.close()", "process.exit()"])(

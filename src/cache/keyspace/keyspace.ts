@@ -3,6 +3,7 @@
  * store immediately and recorded as effects for the partition's followers (replicas, the disk and watchers).
  */
 
+import { clearedPrefixOf } from "../../storage/cached-clear.ts";
 import {
   compressionOf,
   Flag,
@@ -424,6 +425,7 @@ export class Keyspace {
     this.store.invalidations.apply(encoded);
     const text = Buffer.from(name).toString("latin1");
     if (kind === Invalidation.clear) this.loads.cleared(text);
+    else if (kind === Invalidation.clearCached) this.loads.cleared(clearedPrefixOf(text));
     else if (kind === Invalidation.clearDatabase) {
       // Only the library loads values.
       if (name[0] === 0) this.loads.cleared("");

@@ -25,6 +25,7 @@ export function exemptKeysOf(patterns: readonly string[]): ExemptKeys | undefine
   if (patterns.length === 0) return undefined;
   const globs = patterns.map((pattern) => globOf(Buffer.from(pattern)));
   return {
+    patterns,
     has({ buffer }) {
       const key = clientKey(buffer);
       return globs.some((matches) => matches(key));

@@ -3,6 +3,7 @@
 import { firstReleases } from "../../config/release.ts";
 import { unknownRequest } from "../../peers/frames.ts";
 import { ownsItsMemory } from "../../storage/free-buffer.ts";
+import { clearCachedLevel, Invalidation } from "../../storage/invalidations.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import {
@@ -178,7 +179,9 @@ export function encodeRequest(request: Request, sending: RequestHeader): Buffer 
 export function levelOf(request: Request): number {
   let level = firstReleases.level;
   if (formOf(request) !== Form.atomicBatch) return level;
-  for (const { code, values } of partsOf(request)) {
+  for (const { code, values, flags } of partsOf(request)) {
+    if (code === Code.invalidate && flags === Invalidation.clearCached)
+      level = Math.max(level, clearCachedLevel);
     const isOfCollections = code === Code.script && makesCollections(values[0]!.latin1);
     level = Math.max(level, isOfCollections ? collectionsLevel : (operationTable[code]?.level ?? 0));
   }

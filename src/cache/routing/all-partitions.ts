@@ -14,17 +14,21 @@ export async function runOnAllPartitions(
   run: (request: AtomicBatch) => Promise<unknown>,
 ): Promise<void> {
   const failed: number[] = [];
+  let unsupported = 0;
   let cause: unknown;
   const one = async (partition: number): Promise<void> => {
     try {
       await run(atomicBatchOf([part], partition));
     } catch (error) {
       cause ??= error;
+      if (error instanceof RingcacheError && error.code === "UPGRADE_INCOMPLETE") unsupported++;
       failed.push(partition);
     }
   };
   await Promise.all(Array.from({ length: partitions }, (_, partition) => one(partition)));
   if (cause === undefined) return;
+  // Every partition was refused before anything was sent, and a retry wouldn't help.
+  if (unsupported === partitions) throw cause;
   const which = failed.slice(0, partitionsShownMax).join(", ");
   const more = failed.length > partitionsShownMax ? ` and ${failed.length - partitionsShownMax} more` : "";
   const code = cause instanceof RingcacheError ? cause.code : "INTERNAL";

@@ -9,6 +9,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { thisRelease } from "../../config/release.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -16,7 +17,6 @@ import type { Key } from "../../storage/span.ts";
 import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { mayChange } from "../operations/execute.ts";
-import { operationsLevelMax } from "../operations/table.ts";
 import { counterLevel, withPutsOfLevel } from "../operations/types/entries.ts";
 import { mayBlock } from "../operations/types/loads.ts";
 import type { Partitions } from "../partition/partitions.ts";
@@ -80,7 +80,7 @@ export class Router implements RoutingContext {
     this.deadlines = new Deadlines(runtime);
     this.extension = new DeadlineExtension(runtime, ring.config.requestDeadlineMs);
     ring.on("map", () => {
-      this.#mayHaveOlderMembers = ring.featureLevel < operationsLevelMax;
+      this.#mayHaveOlderMembers = ring.featureLevel < thisRelease.level;
       this.room.wakeAll();
     });
     ring.on("lease", () => this.room.wakeAll());

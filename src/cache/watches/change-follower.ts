@@ -111,7 +111,7 @@ export class ChangeFollower implements Follower {
     const kind = invalidations[encoded[0]!];
     // Other kinds only clean up earlier invalidations, and affect no entry.
     if (kind === undefined) return;
-    this.#add(kind, subjectOf(encoded));
+    this.#add(kind, kind === ChangeKind.gap ? "" : subjectOf(encoded));
     const before = this.#ended;
     this.#ended = new Map();
     for (const key of this.#options.watchedKeys()) {
@@ -150,6 +150,8 @@ const invalidations: Readonly<Partial<Record<number, ChangeKind>>> = {
   [Invalidation.expireTag]: ChangeKind.expireTag,
   [Invalidation.clear]: ChangeKind.clear,
   [Invalidation.clearDatabase]: ChangeKind.clear,
+  // A watcher can't tell which entries were kept, so it must reload.
+  [Invalidation.clearCached]: ChangeKind.gap,
 };
 
 /** The tag or key prefix of an invalidation. */
