@@ -9,6 +9,7 @@ import { createTestCache } from "../testing.ts";
 import { KeyvRingcache } from "./keyv.ts";
 import { nextCaches } from "./next.ts";
 import { RingcacheSessionStore } from "./session.ts";
+import { failedInvalidationsMax } from "./shared/failed-invalidations.ts";
 import { UndiciRingcache } from "./undici.ts";
 import ringcache from "./unstorage.ts";
 
@@ -23,6 +24,15 @@ function storeResponse(store: UndiciRingcache, lifeMs: number): Promise<void> {
     ...times,
   });
   return new Promise((resolve) => stream.end(Buffer.from("body"), resolve));
+}
+
+function failWrites(cache: Cache) {
+  const execute = cache.node.execute.bind(cache.node);
+  const error = new RingcacheError("LINK_LOST", "down");
+  return vi.spyOn(cache.node, "execute").mockImplementation((request, done, deadlineMs) => {
+    if (mayChange(request)) done(error, null, "");
+    else execute(request, done, deadlineMs);
+  });
 }
 
 const keysOf = async (cache: Cache): Promise<string[]> => {
@@ -123,13 +133,43 @@ test("a Next.js revalidation that fails applies to its own instance at once, and
   const read = (handler = own!) => handler.get("data", { kind: "FETCH", tags: ["tag"] });
   await own!.set("data", { kind: "FETCH" }, { fetchCache: true, tags: ["tag"] });
   expect(await read()).not.toBeNull();
-  const execute = cache.node.execute.bind(cache.node);
-  const outage = vi.spyOn(cache.node, "execute").mockImplementation((request, done, deadlineMs) => {
-    if (mayChange(request)) done(new RingcacheError("LINK_LOST", "down"), null, "");
-    else execute(request, done, deadlineMs);
-  });
+  const outage = failWrites(cache);
   await expect(own!.revalidateTag("tag")).rejects.toThrow(RingcacheError);
   expect([await read(), await read(other)]).toEqual([null, expect.anything()]);
   outage.mockRestore();
   await expect.poll(() => read(other)).toBeNull();
+});
+
+test.each([0, failedInvalidationsMax])(
+  "a removal by undici that fails after %i others applies to its own process at once, and to all after the outage",
+  async (others) => {
+    const cache = await createTestCache();
+    const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+    onTestFinished(() => cache.close().then(() => warnings.mockRestore()));
+    const [own, other] = [new UndiciRingcache(cache), new UndiciRingcache(cache)];
+    await storeResponse(own, 3_600_000);
+    const outage = failWrites(cache);
+    for (let i = 0; i < others; i++) await own.delete({ ...request, path: `/${i}` });
+    await own.delete({ ...request, method: "POST" });
+    expect([await own.get(request), await other.get(request)]).toEqual([undefined, expect.anything()]);
+    outage.mockRestore();
+    await expect.poll(() => cache.has("undici:GET http://origin/")).toBe(false);
+    await expect.poll(() => storeResponse(other, 3_600_000).then(() => own.get(request))).toBeDefined();
+  },
+);
+
+test("Keyv, unstorage and the session store report a failed removal to their caller", async () => {
+  const cache = await createTestCache();
+  onTestFinished(() => cache.close());
+  const keyv = new Keyv({ store: new KeyvRingcache(cache) });
+  const onError = vi.fn();
+  keyv.on("error", onError);
+  failWrites(cache);
+  await createManager({ stores: [keyv] }).del("key");
+  expect(onError).toHaveBeenCalledWith(expect.any(RingcacheError));
+  await expect(createStorage({ driver: ringcache({ cache }) }).removeItem("key")).rejects.toThrow(
+    RingcacheError,
+  );
+  const store = new RingcacheSessionStore(cache);
+  expect(await new Promise((resolve) => store.destroy("id", resolve))).toBeInstanceOf(RingcacheError);
 });

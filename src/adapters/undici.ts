@@ -8,9 +8,11 @@
  */
 import { randomUUID } from "node:crypto";
 import { Writable } from "node:stream";
+import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import type { Cache } from "../library/cache.ts";
 import { type EntryOptions, exactly } from "../library/options/entry-options.ts";
+import { FailedInvalidations } from "./shared/failed-invalidations.ts";
 import { PendingWrites, withTimeout } from "./shared/pending-writes.ts";
 import { Warnings } from "./shared/warnings.ts";
 
@@ -78,6 +80,13 @@ type Found = StoredResponse | Index;
 export class UndiciRingcache {
   readonly #cache: Cache<Found>;
   readonly #writes = new PendingWrites();
+  /** A write stops waiting for a slow removal before it, but a read must not. */
+  readonly #removals = new PendingWrites();
+  /** The keys to remove, by URL. */
+  readonly #failed = new FailedInvalidations<ReadonlySet<string>>(
+    (keys) => this.#remove(keys),
+    () => this.#cache.clear(),
+  );
   readonly #warnings = new Warnings("ringcache/undici");
 
   /** The application closes the cache. */
@@ -118,13 +127,27 @@ export class UndiciRingcache {
     });
   }
 
-  /** Never rejects, because undici does not always handle the promise. A failure is reported as a process warning. */
+  /**
+   * Never rejects, because undici does not always handle the promise. A failure is reported as a process warning and
+   * retried. Until that succeeds, this store returns no response for the URL.
+   */
   delete(request: RequestKey): Promise<void> {
-    return this.#write(request, async () => {
+    const url = urlOf(request);
+    const removal = this.#write(request, async () => {
       const keys = [...methods, request.method].map((method) => keyOf({ ...request, method }));
-      const { errors } = await this.#cache.deleteMany(new Set(keys));
-      for (const error of errors.values()) throw error;
+      try {
+        await this.#remove(new Set(keys));
+      } catch (error) {
+        this.#failed.add(url, new Set([...keys, ...(this.#failed.get(url) ?? [])]));
+        throw error;
+      }
     });
+    return this.#removals.add(url, () => removal);
+  }
+
+  async #remove(keys: ReadonlySet<string>): Promise<void> {
+    const { errors } = await this.#cache.deleteMany(keys);
+    for (const error of errors.values()) if (!isInvalidKey(error)) throw error;
   }
 
   #write(request: RequestKey, write: () => Promise<void>): Promise<void> {
@@ -132,7 +155,10 @@ export class UndiciRingcache {
   }
 
   async #find(request: RequestKey): Promise<StoredResponse | undefined> {
-    await this.#writes.settled(urlOf(request));
+    const url = urlOf(request);
+    await this.#writes.settled(url);
+    await this.#removals.settled(url);
+    if (this.#failed.hasOverflowed || this.#failed.get(url) !== undefined) return undefined;
     const found = await this.#cache.get(keyOf(request));
     if (isUsable(found)) return found;
     for (const group of groupsOf(found)) {
@@ -172,6 +198,11 @@ export class UndiciRingcache {
       return;
     }
   }
+}
+
+/** Nothing is stored under such a key, and a retry would never succeed. */
+function isInvalidKey(error: Error): boolean {
+  return error instanceof RingcacheError && (error.code === "KEY_TOO_LONG" || error.code === "KEY_INVALID");
 }
 
 function isUsable(found: Found | undefined): found is StoredResponse {

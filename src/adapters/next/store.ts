@@ -11,10 +11,10 @@ import type { Cache } from "../../library/cache.ts";
 import type { Entry } from "../../library/entries.ts";
 import { exactly } from "../../library/options/entry-options.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
+import { FailedInvalidations } from "../shared/failed-invalidations.ts";
 import type { LazyCache } from "../shared/lazy-cache.ts";
 import { PendingWrites, withTimeout } from "../shared/pending-writes.ts";
 import { Warnings } from "../shared/warnings.ts";
-import { FailedRevalidations, type Revalidation } from "./failed-revalidations.ts";
 import { type Freshness, TagManifest } from "./tag-manifest.ts";
 import type { Durations } from "./types.ts";
 
@@ -22,6 +22,12 @@ const ttlSecondsMax = 365 * 24 * 3_600;
 /** Leaves room for namespaces. The key of a cached function contains its arguments, and can have any length. */
 const keyBytesMax = keySizeBytesMax - 256;
 const pathTagPrefix = "_N_T_";
+
+interface Revalidation {
+  readonly tag: string;
+  readonly atMs: number;
+  readonly expireSeconds: number | undefined;
+}
 
 interface Namespaces {
   readonly entries: Cache;
@@ -39,7 +45,10 @@ export class Store {
   readonly #revalidations = new PendingWrites();
   /** Next.js passes each revalidation to all its handlers in one tick. */
   readonly #revalidatedThisTick = new Map<string, Promise<unknown>>();
-  readonly #failed = new FailedRevalidations((revalidation) => this.#revalidate(revalidation));
+  readonly #failed = new FailedInvalidations<Revalidation>(
+    (revalidation) => this.#revalidate(revalidation),
+    async () => await (await this.manifest()).expireAll(),
+  );
   #namespaces: Namespaces | undefined;
 
   constructor(lazy: LazyCache) {
@@ -96,7 +105,8 @@ export class Store {
     const { manifest, legacyPaths } = await this.#open();
     const all = [...new Set([...tags, ...softTags])];
     await Promise.all(all.map((tag) => this.#revalidations.settled(tag)));
-    if (all.some((tag) => this.#failed.has(tag, startedMs))) return "expired";
+    const hasFailed = (tag: string) => (this.#failed.get(tag)?.atMs ?? -Infinity) >= Math.floor(startedMs);
+    if (this.#failed.hasOverflowed || all.some(hasFailed)) return "expired";
     const [freshness, paths] = await Promise.all([
       manifest.freshness(all, startedMs),
       legacyPaths.getMany(softTags.map(cacheTag)),
@@ -124,7 +134,7 @@ export class Store {
     try {
       await this.#revalidate(revalidation);
     } catch (error) {
-      this.#failed.add(revalidation);
+      this.#failed.add(revalidation.tag, merged(revalidation, this.#failed.get(revalidation.tag)));
       throw error;
     }
   }
@@ -150,6 +160,12 @@ export class Store {
     };
     return this.#namespaces;
   }
+}
+
+/** One revalidation that covers both. If they differ, that is an immediate expiry. */
+function merged(one: Revalidation, other = one): Revalidation {
+  const expireSeconds = one.expireSeconds === other.expireSeconds ? one.expireSeconds : 0;
+  return { tag: one.tag, atMs: Math.max(one.atMs, other.atMs), expireSeconds };
 }
 
 function cacheTag(tag: string): string {

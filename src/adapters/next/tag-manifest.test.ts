@@ -44,3 +44,14 @@ test("a later stale-while-revalidate of a tag does not undo its expiry", async (
   const states = await Promise.all([1_000, 3_000, 5_000].map((ms) => manifest.freshness(["a"], ms)));
   expect(states).toEqual(["expired", "stale", "fresh"]);
 });
+
+test("expireAll expires the earlier entries of every tag, but not later ones", async () => {
+  const cache = await createTestCache();
+  const manifest = new TagManifest(cache);
+  const beforeMs = Date.now();
+  expect(await manifest.freshness(["tag"], beforeMs)).toBe("fresh");
+  await manifest.expireAll();
+  expect(await manifest.freshness(["tag"], beforeMs)).toBe("expired");
+  expect(await manifest.freshness(["tag"], Date.now() + 1)).toBe("fresh");
+  await cache.close();
+});

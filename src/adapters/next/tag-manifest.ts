@@ -74,6 +74,12 @@ export class TagManifest {
     await this.#shards.update(key, add, permanent);
   }
 
+  /** Expires every entry that has a tag. */
+  async expireAll(): Promise<void> {
+    const expire = (shard?: Shard): Shard => ({ ...lostShard(), tags: shard?.tags ?? {} });
+    await Promise.all(shardKeys.map((key) => this.#shards.update(key, expire, permanent)));
+  }
+
   async #read(keys: readonly string[]): Promise<ReadonlyMap<string, Shard>> {
     const shards = await this.#getMany(keys);
     if (keys.every((key) => shards.has(key))) return shards;
