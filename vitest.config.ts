@@ -16,6 +16,7 @@ const withOptionalPrograms = [
 const exclusive = ["tests/applications/deployments.test.ts", "tests/browser/many-nodes.test.ts"];
 /** Unit tests that run long scripts or move many megabytes through a cluster, and are left to the full tier. */
 const slowUnits = [
+  "src/adapters/session/{lifetimes,memory}.test.ts",
   "src/cache/{partition/exempt-share,routing/lane}.test.ts",
   "src/redis/commands/data/{chunked/replacement,collections}.test.ts",
   "src/redis/execution/isolation-limits.test.ts",

@@ -5,14 +5,18 @@
  * import { RingcacheSessionStore } from "ringcache/session";
  * app.use(session({ secret, store: new RingcacheSessionStore(cache), resave: false, saveUninitialized: false }));
  * ```
+ *
+ * Set `saveUninitialized: false` with both libraries. By default, they store a session for every anonymous request.
  */
 import { EventEmitter } from "node:events";
 import { RingcacheError } from "../base/errors.ts";
-import { dateOf, microtask, systemRuntime, wallMsOf } from "../base/runtime.ts";
+import { dateOf, microtask } from "../base/runtime.ts";
 import { described, requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
-import { exactly } from "../library/options/entry-options.ts";
+import type { SessionData } from "./session/data.ts";
+import { replacedIdOf } from "./session/fastify.ts";
+import { Sessions } from "./session/sessions.ts";
 
 export interface SessionStoreOptions {
   /** The cache namespace that holds the sessions. Default: `"session"`. */
@@ -25,14 +29,6 @@ export interface SessionStoreOptions {
 
 type Callback<T = void> = (error: Error | null, result?: T) => void;
 
-/** The fields that the store reads. Stored as JSON, `expires` is a string. */
-interface SessionData {
-  readonly cookie?: {
-    readonly expires?: ReturnType<typeof dateOf> | string | null;
-    readonly originalMaxAge?: number | null;
-  };
-}
-
 /** The classes of express-session, which is not a dependency. */
 interface SessionClasses {
   readonly Session: new (request: object, data: object) => object;
@@ -43,8 +39,9 @@ interface SessionClasses {
 export class RingcacheSessionStore extends EventEmitter {
   /** Set by express-session: gives the request a new, empty session. */
   declare generate?: (request: object) => void;
-  readonly #sessions: Cache<SessionData>;
-  readonly #ttlMs: number;
+  readonly #sessions: Sessions;
+  /** Set during the callback of `destroy`, from which `@fastify/session` 11.1 saves a regenerated session. */
+  #destroyedId: string | undefined;
   #classes: SessionClasses | undefined;
 
   /** The application closes the cache. Throws OPTION_INVALID. */
@@ -58,53 +55,83 @@ export class RingcacheSessionStore extends EventEmitter {
     }
     requireOptions(options, ["namespace", "ttl", "evict"], "RingcacheSessionStore", '{ ttl: "30m" }');
     const { namespace = "session", ttl = "1d", evict = false } = options;
-    this.#ttlMs = requireDuration(ttl, "ttl", { minMs: 1 });
-    this.#sessions = (cache as Cache).namespace(namespace, {
-      serializer: "json",
+    this.#sessions = new Sessions(
+      cache as Cache,
+      namespace,
+      requireDuration(ttl, "ttl", { minMs: 1 }),
       evict,
-      near: false,
-      failFast: true,
-    });
+    );
   }
 
   get<Data>(id: string, callback: Callback<Data | null>): void {
+    // `@fastify/session` never calls `touch`, so the read counts as the request. It always stores a `sameSite`.
+    const renews = ({ cookie }: SessionData) => this.generate === undefined && cookie?.sameSite !== undefined;
     settle(
-      this.#read(id).then((data) => (data as Data | undefined) ?? null),
+      this.#sessions.read(id, renews).then((data) => (data as Data | undefined) ?? null),
       callback,
     );
   }
 
+  /**
+   * Saves the session. If it came from this store and has since been destroyed or has expired, the call succeeds without
+   * storing it. Any other object creates the session.
+   */
   set(id: string, data: object, callback?: Callback): void {
-    const ttlMs = this.#ttlMsOf(data);
-    if (ttlMs <= 0) this.destroy(id, callback);
-    else settle(this.#sessions.set(id, data, { ...exactly(ttlMs / 1_000), tags: [] }), callback);
+    const replacedId = replacedIdOf(data);
+    const isRegenerated =
+      replacedId !== undefined &&
+      (replacedId === this.#destroyedId || this.#sessions.origins.of(id, data) === undefined);
+    settle(
+      isRegenerated ? this.#sessions.saveRegenerated(id, data) : this.#sessions.save(id, data),
+      callback,
+    );
+  }
+
+  /**
+   * Called by `@fastify/session` 11.2 and later. Atomically replaces the session if it still has that generation, and
+   * otherwise fails with the code `ENOENT`, as that library requires.
+   */
+  compareAndSet(id: string, generation: string, data: object, callback?: Callback): void {
+    const saved = this.#sessions.saveIf(id, generation, data).then((isSaved) => {
+      if (!isSaved)
+        throw Object.assign(new Error("the session has expired, or was destroyed or regenerated"), {
+          code: "ENOENT",
+        });
+    });
+    settle(saved, callback);
   }
 
   /** Extends the session's life. It neither overwrites the data of a concurrent request nor undoes a logout. */
   touch(id: string, data: object, callback?: Callback): void {
-    const ttlMs = this.#ttlMsOf(data);
-    if (ttlMs <= 0) this.destroy(id, callback);
-    else settle(this.#sessions.touch(id, ttlMs / 1_000).then(nothing), callback);
+    settle(this.#sessions.touch(id, data), callback);
   }
 
+  /** Removes the session. Requests that are still running, in any process, can't save it again. */
   destroy(id: string, callback?: Callback): void {
-    settle(this.#sessions.delete(id).then(nothing), callback);
+    settle(this.#sessions.delete(id), (error) => {
+      this.#destroyedId = id;
+      try {
+        callback?.(error);
+      } finally {
+        this.#destroyedId = undefined;
+      }
+    });
   }
 
   /** All sessions, by id. */
   all<Data>(callback: Callback<Record<string, Data>>): void {
-    settle(collect(this.#sessions.entries()).then(Object.fromEntries), callback);
+    settle(this.#sessions.all() as Promise<Record<string, Data>>, callback);
   }
 
   length(callback: Callback<number>): void {
     settle(
-      collect(this.#sessions.keys()).then(({ length }) => length),
+      collect(this.#sessions.entries.keys()).then(({ length }) => length),
       callback,
     );
   }
 
   clear(callback?: Callback): void {
-    settle(this.#sessions.clear(), callback);
+    settle(this.#sessions.entries.clear(), callback);
   }
 
   /** Called by express-session. */
@@ -119,7 +146,7 @@ export class RingcacheSessionStore extends EventEmitter {
   load<Session>(id: string, callback: Callback<Session>): void {
     const request = { sessionID: id, sessionStore: this, headers: {} };
     settle(
-      this.#read(id).then((data) => data && this.createSession<Session>(request, data)),
+      this.#sessions.read(id).then((data) => data && this.createSession<Session>(request, data)),
       callback,
     );
   }
@@ -135,18 +162,9 @@ export class RingcacheSessionStore extends EventEmitter {
       ...data,
       cookie: Object.assign(Object.create(cookiePrototype), { path: "/", httpOnly: true }, attributes, times),
     });
+    this.#sessions.origins.derived(session, data);
     Object.assign(request, { session });
     return session as Session;
-  }
-
-  /** `touch` extends the entry without rewriting it, so a rolling cookie takes its expiry from the entry. */
-  async #read(id: string): Promise<SessionData | undefined> {
-    const entry = await this.#sessions.entry(id);
-    if (entry === undefined || entry.isStale) return undefined;
-    const { value: data, expiresAt = 0 } = entry;
-    const { expires, originalMaxAge } = data.cookie ?? {};
-    if (!originalMaxAge || typeof expires !== "string" || wallMsOf(expires) >= expiresAt) return data;
-    return { ...data, cookie: { ...data.cookie, expires: dateOf(expiresAt).toISOString() } };
   }
 
   #classesOf(request: object): SessionClasses {
@@ -156,12 +174,6 @@ export class RingcacheSessionStore extends EventEmitter {
       Session: scratch.session.constructor,
       cookiePrototype: Object.getPrototypeOf(scratch.session.cookie),
     };
-  }
-
-  #ttlMsOf({ cookie }: SessionData): number {
-    if (!cookie?.expires) return this.#ttlMs;
-    const { expires } = cookie;
-    return (typeof expires === "string" ? wallMsOf(expires) : expires.valueOf()) - systemRuntime.wallMs();
   }
 }
 

@@ -2,12 +2,14 @@
 import { join } from "node:path";
 import { finished } from "node:stream/promises";
 import Keyv from "keyv";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { KeyvRingcache } from "../../src/adapters/keyv.ts";
 import { type NextCaches, nextCaches } from "../../src/adapters/next.ts";
+import { RingcacheSessionStore } from "../../src/adapters/session.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
+import { addToCart, call, libraries, logIn, startSite } from "../support/session-site.ts";
 import { folderOf, releases } from "../upgrade/releases.ts";
 
 describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version", ({ version, commit }) => {
@@ -88,4 +90,29 @@ describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version"
       }
     }
   });
+});
+
+describe.each(releases.filter(({ level }) => level >= 4))("the session store of $version", ({ commit }) => {
+  test.each(libraries.slice(0, 2))(
+    "shares sessions and logouts with the current one, with %s",
+    async (library) => {
+      const cache = await createTestCache();
+      onTestFinished(() => cache.close());
+      const { RingcacheSessionStore: Old } = await import(join(folderOf(commit), "dist/adapters/session.js"));
+      const start = (store: RingcacheSessionStore) =>
+        startSite(library, store, { cookie: { maxAge: 3_600_000 } });
+      const [old, current] = [await start(new Old(cache)), await start(new RingcacheSessionStore(cache))];
+      for (const [one, other] of [
+        [old, current],
+        [current, old],
+      ] as const) {
+        const { cookie } = await one(logIn);
+        await other(addToCart, cookie);
+        expect((await one(addToCart, cookie)).result).toBe("bookbook");
+        const logOut = () => one(({ session }) => call(session, "destroy"), cookie);
+        await current((request) => logOut().then(() => addToCart(request)), cookie);
+        expect([await call(new Old(cache), "all"), await call(new Old(cache), "length")]).toEqual([{}, 0]);
+      }
+    },
+  );
 });

@@ -1,0 +1,62 @@
+/** The parts of a session that the store reads. */
+import { dateOf, wallMsOf } from "../../base/runtime.ts";
+
+/** Stored as JSON, `expires` is a string. */
+export interface SessionData {
+  readonly cookie?: {
+    readonly expires?: ReturnType<typeof dateOf> | string | null;
+    readonly originalMaxAge?: number | null;
+    readonly sameSite?: unknown;
+  };
+  /** `@fastify/session` 11.2 regenerates a session in place, by changing this. */
+  readonly __fastifySessionMetadata?: { readonly generation?: string };
+}
+
+/** A cookie's expiry settings, each 0 if it has none. */
+export interface Lifetime {
+  readonly maxAgeMs: number;
+  readonly expiresAtMs: number;
+}
+
+/** The libraries derive `expires` and `originalMaxAge` from each other and the clock, so both drift. */
+const driftMsMax = 100;
+const libraryFields = ["cookie", "__fastifySessionMetadata"];
+
+export function lifetimeOf(data: SessionData): Lifetime {
+  return { maxAgeMs: data.cookie?.originalMaxAge || 0, expiresAtMs: expiryOf(data) ?? 0 };
+}
+
+/** In Unix milliseconds. */
+export function expiryOf({ cookie }: SessionData): number | undefined {
+  if (!cookie?.expires) return undefined;
+  return typeof cookie.expires === "string" ? wallMsOf(cookie.expires) : cookie.expires.valueOf();
+}
+
+export function hasMaxAge(data: SessionData, { maxAgeMs }: Lifetime): boolean {
+  return Math.abs(lifetimeOf(data).maxAgeMs - maxAgeMs) <= driftMsMax;
+}
+
+/** Whether the cookie has a `maxAge`, and was at most renewed since it had the lifetime `before`. */
+export function continues(data: SessionData, before: Lifetime): boolean {
+  const { maxAgeMs, expiresAtMs } = lifetimeOf(data);
+  return maxAgeMs > 0 && hasMaxAge(data, before) && expiresAtMs >= before.expiresAtMs - driftMsMax;
+}
+
+/** A touch extends the entry without rewriting it, so a cookie with a `maxAge` takes its expiry from the entry. */
+export function extendedTo(data: SessionData, expiresAtMs = 0): SessionData {
+  if (!data.cookie?.originalMaxAge || (expiryOf(data) ?? expiresAtMs) >= expiresAtMs) return data;
+  return { ...data, cookie: { ...data.cookie, expires: dateOf(expiresAtMs).toISOString() } };
+}
+
+export function generationOf(data: SessionData): string | undefined {
+  return data.__fastifySessionMetadata?.generation;
+}
+
+export function isEmpty(data: SessionData): boolean {
+  return Object.entries(data).every(([name, value]) => libraryFields.includes(name) || value === undefined);
+}
+
+/** Whether this is a library's `request.session`, as opposed to data that the application passes to the store. */
+export function isRequestSession(data: object): boolean {
+  return "save" in data && typeof data.save === "function";
+}

@@ -1,0 +1,73 @@
+/**
+ * Tells a session that has been stored from a new one: both libraries save either with the same call. A record lives as
+ * long as the session object, however long its request runs.
+ */
+import { systemRuntime } from "../../base/runtime.ts";
+import { type Lifetime, lifetimeOf, type SessionData } from "./data.ts";
+import { isFromCookie, makeTraceable, requestOf, sourceOf } from "./fastify.ts";
+
+export interface Origin {
+  readonly id: string;
+  /** False if this request created the session. */
+  readonly isLoaded: boolean;
+  /** When the session was loaded or created, in Unix milliseconds. */
+  readonly atMs: number;
+  /** As this request last read or wrote it. */
+  lifetime: Lifetime;
+  /** Set while the first save is in flight. Never rejects. */
+  creating?: Promise<unknown> | undefined;
+}
+
+export class Origins {
+  /** By stored data, session or Fastify request. */
+  readonly #origins = new WeakMap<object, Origin>();
+  #hasLoaded = false;
+  #hasTraced = false;
+
+  /** Undefined for a new session, and for data that is copied to another id. */
+  of(id: string, session: SessionData): Origin | undefined {
+    for (const holder of [session, sourceOf(session), requestOf(session)]) {
+      const origin = holder && this.#origins.get(holder);
+      if (origin?.id === id) return origin;
+    }
+    // For versions of `@fastify/session` that leave no trace. It is less exact, because an id generator may repeat an id.
+    if (!this.#hasLoaded || this.#hasTraced || !isFromCookie(session)) return undefined;
+    return { id, isLoaded: true, atMs: 0, lifetime: lifetimeOf(session) };
+  }
+
+  loaded(id: string, data: SessionData): void {
+    this.#hasLoaded = true;
+    this.#origins.set(data, originOf(id, data, true));
+    makeTraceable(data, () => {
+      this.#hasTraced = true;
+    });
+  }
+
+  /** Records that `session` was built from `data`. */
+  derived(session: object, data: object): void {
+    const origin = this.#origins.get(data);
+    if (origin !== undefined) this.#origins.set(session, origin);
+  }
+
+  /** If `write` fails, the session is new again, so that the application can retry. */
+  created(id: string, session: SessionData, write: Promise<unknown>): void {
+    const origin = originOf(id, session, false);
+    const holders = [session, requestOf(session) ?? session];
+    for (const holder of holders) this.#origins.set(holder, origin);
+    origin.creating = write.then(
+      () => {
+        origin.creating = undefined;
+      },
+      () => {
+        for (const holder of holders) this.#origins.delete(holder);
+      },
+    );
+  }
+}
+
+function originOf(id: string, data: SessionData, isLoaded: boolean): Origin {
+  const atMs = systemRuntime.wallMs();
+  const { maxAgeMs, expiresAtMs } = lifetimeOf(data);
+  // The clock of the process that wrote the cookie may be ahead.
+  return { id, isLoaded, atMs, lifetime: { maxAgeMs, expiresAtMs: Math.min(expiresAtMs, atMs + maxAgeMs) } };
+}
