@@ -24,7 +24,7 @@ const app = express();
 
 // At most 100 requests a minute from one address, counted over all processes.
 app.use(async (request, response, next) => {
-  const { allowed } = await cache.rateLimit(request.ip, { limit: 100, window: "1m" });
+  const { allowed } = await cache.rateLimit(request.ip, { name: "general", limit: 100, window: "1m" });
   if (allowed) next();
   else response.status(429).send("Too many requests");
 });

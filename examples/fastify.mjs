@@ -16,7 +16,7 @@ const cache = sharedCache({ coordination: COORDINATION });
 await cache.bindToProcess();
 // A session expires after half an hour without a request.
 const sessions = cache.namespace("sessions", { evict: false, defaults: { idle: "30m", ttl: "7d" } });
-const flags = cache.namespace("flags");
+const flags = cache.namespace("flags", { evict: false });
 
 const app = fastify();
 

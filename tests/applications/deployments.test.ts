@@ -10,6 +10,7 @@ import { HttpClient } from "../support/http-client.ts";
 import { freePort, startNatsServer } from "../support/nats-server.ts";
 import { nodeBinary } from "../support/node-versions.ts";
 import { expectEntries, writeEntries } from "../support/numbered-entries.ts";
+import { recipe } from "../support/recipes.ts";
 import { inlineCommand, Shell } from "../support/runbook.ts";
 import { backends } from "../support/test-store.ts";
 import { installBuild, installProject, root } from "../support/upstream.ts";
@@ -117,11 +118,8 @@ test("a Nitro server that has had no request takes over the entries of the one i
 }, async () => {
   const nats = await ownNats();
   installBuild(folder);
-  const storage = { cache: { driver: "ringcache/unstorage", nats: nats.url } };
-  writeFileSync(
-    join(folder, "nitro.config.js"),
-    `export default ${JSON.stringify({ storage, compatibilityDate: "2026-01-01" })};`,
-  );
+  const config = recipe("Nuxt, Nitro and unstorage", 1).replace("./.ringcache", nats.url);
+  writeFileSync(join(folder, "nitro.config.js"), config);
   mkdirSync(join(folder, "routes"), { recursive: true });
   const route = `const load = defineCachedFunction(() => Math.random(), { maxAge: 3600, name: "load" });
     export default defineEventHandler(() => Promise.all(Array.from({ length: 50 }, (_, i) => load(i))));`;

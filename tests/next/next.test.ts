@@ -19,6 +19,7 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 
 import { createCache } from "../../src/index.ts";
 import { onceCached } from "../applications/application.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
+import { filesOf, recipe } from "../support/recipes.ts";
 import { startRedisSubject } from "../support/redis-subject.ts";
 import { backends } from "../support/test-store.ts";
 import { installProject, root } from "../support/upstream.ts";
@@ -29,6 +30,9 @@ const next = join(folder, "node_modules", "next", "dist", "bin", "next");
 /** A node would create this folder when it joins. */
 const storeOfBuild = join(folder, "store-of-build");
 const startMsMax = 60_000;
+/** The app's own `caches.mjs` can also select other caches, and its configuration extends that of the recipe. */
+const { "caches.mjs": printedCaches, "next.config.mjs": config, ...handlers } = filesOf(recipe("Next.js"));
+const printedFiles = { ...handlers, "recipe.config.mjs": config! };
 
 let nats: NatsServer;
 let env: NodeJS.ProcessEnv;
@@ -55,6 +59,7 @@ const originServer = createServer(async (request, response) => {
 });
 
 async function build(): Promise<void> {
+  for (const [name, text] of Object.entries(printedFiles)) writeFileSync(join(folder, name), text);
   const own = join(folder, "node_modules", "ringcache");
   cpSync(join(root, "dist"), join(own, "dist"), { recursive: true });
   cpSync(join(root, "package.json"), join(own, "package.json"));
@@ -70,7 +75,11 @@ async function build(): Promise<void> {
 function deploy(buildId: string): string {
   const target = join(folder, "deployments", buildId);
   const filter = (path: string): boolean => !path.endsWith(join("cache", "turbopack"));
-  for (const name of [".next", ...readdirSync(join(root, "tests", "next", "app"))]) {
+  for (const name of [
+    ".next",
+    ...Object.keys(printedFiles),
+    ...readdirSync(join(root, "tests", "next", "app")),
+  ]) {
     cpSync(join(folder, name), join(target, name), { recursive: true, preserveTimestamps: true, filter });
   }
   writeFileSync(join(target, ".next", "BUILD_ID"), buildId);
@@ -228,6 +237,22 @@ test("two servers share pages, data and revalidations, and data survives a new d
   expect(await third.get("/page")).not.toBe(before[2]);
   expect(await other.get("/page")).toBe(before[2]);
   await Promise.all([other.stop(), third.stop()]);
+});
+
+test("two servers with the recipe's files share pages, data, functions and revalidations", async () => {
+  const deployment = deploy("recipe");
+  writeFileSync(join(deployment, "caches.mjs"), printedCaches!);
+  // With these, the app's own `caches.mjs` would share nothing.
+  const more = { CACHE: "next", COORDINATION: "./.ringcache" };
+  const [one, other] = await Promise.all([serve(deployment, more), serve(deployment, more)]);
+  for (const tag of ["function", "data", "page"]) {
+    const both = async () => [await one.get(`/${tag}`), await other.get(`/${tag}`)];
+    await expect.poll(both).toSatisfy(([first, second]) => first === second);
+    const before = await other.get(`/${tag}`);
+    await one.revalidate({ tag, profile: { expire: 0 } });
+    await expect.poll(both).toSatisfy(([first, second]) => first === second && first !== before);
+  }
+  await Promise.all([one.stop(), other.stop()]);
 });
 
 test.each(backends)(

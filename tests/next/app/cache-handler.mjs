@@ -1,1 +1,0 @@
-export { CacheHandler as default } from "./caches.mjs";

@@ -1,1 +1,0 @@
-export { useCacheHandler as default } from "./caches.mjs";

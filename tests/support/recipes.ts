@@ -1,0 +1,42 @@
+/** The code blocks of docs/recipes.md. */
+import { readFileSync } from "node:fs";
+
+export interface Recipe {
+  readonly heading: string;
+  /** Among the blocks under the heading. */
+  readonly index: number;
+  readonly text: string;
+}
+
+function parse(page: string): Recipe[] {
+  const blocks: Recipe[] = [];
+  let heading = "";
+  for (const [, title, , text] of page.matchAll(/^#+ ([^\n]+)|^ *(```+|~~~+)[^\n]*\n(.*?)^ *\2$/gms)) {
+    if (title !== undefined) heading = title;
+    else
+      blocks.push({
+        heading,
+        index: blocks.filter((block) => block.heading === heading).length,
+        text: text!,
+      });
+  }
+  return blocks;
+}
+
+export const recipes: readonly Recipe[] = parse(
+  readFileSync(new URL("../../docs/recipes.md", import.meta.url), "utf8"),
+);
+
+/** Call it with literals: `tests/recipe-coverage.test.ts` searches for them. */
+export function recipe(heading: string, index = 0): string {
+  const found = recipes.find((block) => block.heading === heading && block.index === index);
+  if (found === undefined) throw new Error(`recipes.md has no block ${index} under "${heading}"`);
+  return found.text;
+}
+
+/** Splits a block at the comments that name a file. */
+export function filesOf(text: string): Record<string, string> {
+  return Object.fromEntries(
+    text.split(/^(?=\/\/ \S+\.m?js$)/m).map((file) => [file.slice(3, file.indexOf("\n")), file]),
+  );
+}
