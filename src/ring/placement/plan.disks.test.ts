@@ -75,6 +75,23 @@ describe("when all nodes have died", () => {
     expect([after.assignments[3]!.owner, after.assignments[5]!.owner]).toEqual(["b", "b"]);
   });
 
+  test("nodes that return together get the partitions that they had, but as replicas only after a sync", () => {
+    const down = plan(map, dead(a, b, c), replicas)!;
+    const disks = reports(
+      ["a", [1, 2], [0, 1, 2, 4]],
+      ["b", [1, 2], [0, 2, 3, 5]],
+      ["c", [1, 2], [1, 3, 4, 5]],
+    );
+    const next = plan(
+      down,
+      ["c", "b", "a"].map((id) => started(id, 2)),
+      { ...replicas, disks },
+    )!;
+    expect(next.assignments).toMatchObject(
+      assignments.map(({ owner, wanted }) => ({ owner, wanted, replicas: [], incoming: "" })),
+    );
+  });
+
   test("a partition doesn't resume from an older disk image, a different disk, or a disk that lacks it", () => {
     const a2 = started("a", 2);
     for (const found of [
@@ -122,6 +139,15 @@ describe("during a stopped node's restart grace period", () => {
       replicas: one.replicas.filter((id) => id !== "a"),
     }));
     expect(plan({ ...next, assignments: dropped }, [away, b, c], { ...replicas, awaited })).toBeUndefined();
+  });
+
+  test("it stays in the map when the nodes that took its partitions over stop too", () => {
+    const taken = {
+      ...stopped,
+      assignments: [..."bcbbcc"].map((id) => ({ ...assignment(id), wanted: ["a"] })),
+    };
+    const next = plan(taken, [away, ...dead(b, c)], { ...replicas, awaited })!;
+    expect(next.members.map(({ id }) => id)).toEqual(["a", "b", "c"]);
   });
 
   test("it gets its partitions back if it returns, and is replaced once the period ends", () => {

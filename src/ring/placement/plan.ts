@@ -56,7 +56,7 @@ type Disposition = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awa
  * `members` are the nodes that should be in the map now, in join order, plus the map's members that have
  * died. Members are matched by both id and incarnation. A member of the map that is missing from `members`,
  * or whose id another incarnation has taken, is gone. A member that is dead or gone in the map stays so. Dead
- * members remain in the map while an assignment names them as owner or replica.
+ * members remain in the map while an assignment names them as owner or replica, or they are expected back.
  *
  * The result is balanced: counted by final owner (`incoming`, else `owner`) and excluding orphans, all live
  * members that aren't leaving have their shares (`shares.ts`). It is also minimal: no balanced plan changes
@@ -116,6 +116,8 @@ export function plan(
     if (isInGracePeriod) for (const id of next.wanted) named.add(id);
     return next;
   });
+  // A partition that waits has no planned replicas. Forgetting them would restart the cluster on too few members.
+  if (layout.excluded.includes(1)) for (const { id } of away) named.add(id);
   const present = states.all.filter((member) => member.dead === "" || named.has(member.id));
   if (!changed && sameMembers(map.members, present)) return undefined;
   const next: PartitionMap = { ...map, epoch, members: present, assignments, writer: "" };
@@ -204,11 +206,7 @@ function layoutOf(map: PartitionMap, states: MemberStates, dispositions: readonl
     if (disposition === "restored") return resumersOf(assignment, partition, states);
     const candidates = indexesOf(assignment.replicas, states);
     if (disposition === "promoted") return candidates;
-    // A node that has returned with its disk needs only a delta.
-    const back = [...states.returned.values()].filter(
-      ({ index, positionOf }) => hasDisk(living[index]!) && positionOf(partition) !== undefined,
-    );
-    return [...candidates, ...back.map(({ index }) => index)];
+    return [...candidates, ...disksWith(partition, states)];
   });
   const excluded = Uint8Array.from(dispositions, (disposition) =>
     disposition === "orphan" || disposition === "awaited" ? 1 : 0,
@@ -216,15 +214,22 @@ function layoutOf(map: PartitionMap, states: MemberStates, dispositions: readonl
   return { members: living, owner, target, replicas, excluded };
 }
 
+/** The members that have returned with the partition on their disks. They need only a delta, and no further memory. */
+function disksWith(partition: number, { living, returned }: MemberStates): number[] {
+  return [...returned.values()]
+    .filter(({ index, positionOf }) => hasDisk(living[index]!) && positionOf(partition) !== undefined)
+    .map(({ index }) => index);
+}
+
 /**
- * Replaces each dead owner with a member that has all its data: the incoming owner if it is a replica,
- * otherwise the least loaded one, preferring members that aren't leaving.
+ * Replaces each dead owner with a member that has all its data: the incoming owner if it is a replica, or the same
+ * node if it has returned, otherwise the least loaded one, preferring members that aren't leaving.
  */
 function promote(
   map: PartitionMap,
   dispositions: readonly Disposition[],
   layout: Layout,
-  { survivors }: MemberStates,
+  states: MemberStates,
 ): void {
   const { members, owner, target, replicas } = layout;
   const load = new Int32Array(members.length);
@@ -234,15 +239,16 @@ function promote(
   dispositions.forEach((disposition, partition) => {
     if (disposition !== "promoted" && disposition !== "restored") return;
     const candidates = replicas[partition]!;
-    const incoming = survivors.get(map.assignments[partition]!.incoming);
+    const before = map.assignments[partition]!;
+    const preferred = states.survivors.get(before.incoming) ?? states.returned.get(before.owner)?.index;
     const staying = candidates.filter((i) => !members[i]!.leaving);
     const among = staying.length > 0 ? staying : candidates;
     const least = among.reduce((best, i) => (nextRatio(i) < nextRatio(best) ? i : best));
-    const successor = incoming !== undefined && staying.includes(incoming) ? incoming : least;
+    const successor = preferred !== undefined && staying.includes(preferred) ? preferred : least;
     owner[partition] = successor;
     target[partition] = members[successor]!.leaving ? noMember : successor;
-    // The other disks are stale as soon as the restored owner accepts a write.
-    replicas[partition] = disposition === "restored" ? [] : candidates.filter((i) => i !== successor);
+    const others = disposition === "restored" ? disksWith(partition, states) : candidates;
+    replicas[partition] = others.filter((i) => i !== successor);
     load[successor]!++;
   });
 }
@@ -291,7 +297,8 @@ function ownedAssignment(
     case "promoted":
     case "restored": {
       const owner = idOf(layout.owner[partition]!);
-      const replicas = layout.replicas[partition]!.map(idOf);
+      // The other disks are stale as soon as the restored owner accepts a write.
+      const replicas = disposition === "restored" ? [] : layout.replicas[partition]!.map(idOf);
       // If the dead owner's own takeover delay wasn't over, its predecessor may still be serving too.
       const isUncertain = (id: string): boolean => dead.get(id)?.dead === "silent";
       const wait =
