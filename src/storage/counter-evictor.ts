@@ -1,5 +1,5 @@
 /**
- * Chooses the rate-limit counters to evict, with the CLOCK algorithm under every eviction policy. Each call after a
+ * Chooses the rate-limit counters to evict, with the CLOCK algorithm under both eviction policies. Each call after a
  * client's first saves its counter for one more pass, up to two. So a flood of distinct keys displaces its own counters,
  * and not those of clients that keep calling.
  */

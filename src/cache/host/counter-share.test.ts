@@ -80,9 +80,7 @@ describe.each(["s3-fifo", "lru"] as const)("with eviction %s", (eviction) => {
     expect(await store(sessions, 600)).toBeLessThan(600);
     await flood(sessions);
   });
-});
 
-describe.each(["s3-fifo", "lru", "none"] as const)("with eviction %s", (eviction) => {
   test.each([1, 2])("a flood of counters leaves sessions their memory on %i node(s)", async (size) => {
     const cluster = await start({ eviction }, size);
     const sessions = cluster.cache().namespace("session", { evict: false });
@@ -93,6 +91,14 @@ describe.each(["s3-fifo", "lru", "none"] as const)("with eviction %s", (eviction
     for (const node of cluster.nodes)
       await expect.poll(() => node.stats().memory_bytes).toBeLessThan(4 * mib);
   });
+});
+
+test("with eviction none, a flood of counters is refused and resets no limit", async () => {
+  const cache = (await start({ eviction: "none" })).cache();
+  await allowed(cache);
+  await expect(flood(cache)).rejects.toMatchObject({ code: "MEMORY_FULL" });
+  const keys = Array.from({ length: 50 }, (_, i) => `rate-limit:3600000:client:${i}`);
+  expect((await cache.getMany(keys)).size).toBe(50);
 });
 
 test("counters beyond their share stay while memory is free", async () => {

@@ -10,7 +10,7 @@ import type { OwnedPartition } from "../partition/owned-partition.ts";
 const counterShare = 1 / 8;
 /** After a failure, exempt entries can exceed their half of the memory. Counters then get this part of the rest. */
 const shareOfRest = 1 / 4;
-/** Well below the limit, so that counters are evicted before `--eviction none` has to reject a write. */
+/** Well below the limit, so that the counters beyond their share go before cached values do. */
 const nearlyFullFrom = 7 / 8;
 /** A round of evictions runs after this time, or after this many bytes were written. */
 const roundEveryMs = 20;

@@ -77,7 +77,8 @@ export interface PressureOptions {
 
 export class MemoryPressure {
   readonly #options: PressureOptions;
-  readonly #counters: CounterShare;
+  /** Undefined with `--eviction none`, which evicts nothing. */
+  readonly #counters: CounterShare | undefined;
   #timer: Timer | undefined;
   /** The partition last evicted from to relieve this node's own memory. */
   #choice: Choice | undefined;
@@ -99,16 +100,17 @@ export class MemoryPressure {
 
   constructor(options: PressureOptions) {
     this.#options = options;
-    this.#counters = new CounterShare({
-      runtime: options.runtime,
-      memory: options.stores.memory,
-      owned: () => options.partitions.all(),
-      replicas: options.replicas,
-      askOwners: (quotaBytes) => {
-        if (options.featureLevel() >= counterLevel) this.#notifyOwners(Full.counters, quotaBytes);
-      },
-      exceeded: () => options.warnings?.countersEvicted(),
-    });
+    if (options.stores.eviction !== "none")
+      this.#counters = new CounterShare({
+        runtime: options.runtime,
+        memory: options.stores.memory,
+        owned: () => options.partitions.all(),
+        replicas: options.replicas,
+        askOwners: (quotaBytes) => {
+          if (options.featureLevel() >= counterLevel) this.#notifyOwners(Full.counters, quotaBytes);
+        },
+        exceeded: () => options.warnings?.countersEvicted(),
+      });
     options.peers.handle(PeerKind.pressure, (request) => {
       const { from, payload } = request;
       if (payload.length === requestBytes) this.#onRequest(from, payload[0]!, payload.readUIntBE(1, 6));
@@ -118,7 +120,7 @@ export class MemoryPressure {
 
   close(): void {
     this.#closed = true;
-    this.#counters.close();
+    this.#counters?.close();
     this.#timer?.cancel();
   }
 
@@ -126,7 +128,7 @@ export class MemoryPressure {
   written(sizeBytes: number): void {
     const { memory, eviction } = this.#options.stores;
     this.#options.warnings?.check();
-    this.#counters.written(sizeBytes);
+    this.#counters?.written(sizeBytes);
     if (!memory.isShort) return;
     if (eviction !== "none" && this.#mustEvictOwn) {
       const factor = memory.excessBytes > 0 ? 4 : 1;
@@ -142,7 +144,7 @@ export class MemoryPressure {
    */
   check(): void {
     this.#options.warnings?.check();
-    this.#counters.check();
+    this.#counters?.check();
     if (this.#timer !== undefined || this.#closed || !this.#isUnderPressure()) return;
     this.#timer = this.#options.runtime.after(reliefEveryMs, () => {
       this.#timer = undefined;
@@ -248,7 +250,7 @@ export class MemoryPressure {
   #onRequest(from: PeerIdentity, full: number, sizeBytes: number): void {
     if ((full & Full.disk) !== 0) this.#recordFull(this.#diskFullUntilMs, from, true);
     else if ((full & Full.exempt) !== 0) this.#recordFull(this.#exemptFullUntilMs, from, true);
-    else if ((full & Full.counters) !== 0) this.#counters.trim(sizeBytes, from.incarnation);
+    else if ((full & Full.counters) !== 0) this.#counters?.trim(sizeBytes, from.incarnation);
     else this.#relieve(from, sizeBytes, (full & Full.memory) !== 0);
   }
 

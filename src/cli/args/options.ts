@@ -619,8 +619,7 @@ export const options = {
     commands: nodes,
     description:
       "Eviction policy at --max-memory: evict rarely used entries (s3-fifo), evict the least recently used (lru), or " +
-      "reject writes (none). The library's rate-limit counters have their own share under every policy. " +
-      "Must match on all nodes: each owner applies its own policy, and a full replica " +
+      "reject writes (none). Must match on all nodes: each owner applies its own policy, and a full replica " +
       "set to none also blocks writes. `ringcache status` warns of a mismatch.",
   }),
   "no-evict": option({
