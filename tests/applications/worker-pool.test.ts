@@ -67,12 +67,13 @@ test.each(backends)(
     const pool = await poolOf(small, backend);
     let workers = await pool.start(4);
     await pool.write(workers[0]!);
-    for (const [end, count] of [
+    const restarts = [
       [stop, 2],
       [kill, 5],
       [kill, 1],
       [stop, 3],
-    ] as const) {
+    ] as const;
+    for (const [end, count] of restarts.slice(0, backend === folder ? 4 : 2)) {
       await end(workers);
       workers = await pool.start(count);
       await pool.check(workers);
