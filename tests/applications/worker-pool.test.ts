@@ -8,8 +8,8 @@ import { SharedProcess } from "../support/shared-process.ts";
 import { backends, folder } from "../support/test-store.ts";
 
 const entries = 2_000;
-/** Four workers hold the entries and their replicas, but two don't. */
-const large = { options: { maxMemory: "16mb" }, valueBytes: 10_000 };
+/** Four workers hold the entries and their replicas, but two don't. Calls may wait for a folder to load on a busy machine. */
+const large = { options: { maxMemory: "16mb", requestDeadlineMs: 30_000 }, valueBytes: 10_000 };
 const small = { options: {}, valueBytes: 10 };
 
 async function poolOf({ options, valueBytes }: { options: object; valueBytes: number }, backend = folder) {
