@@ -1,4 +1,4 @@
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import {
   call,
   type Handler,
@@ -10,6 +10,7 @@ import {
   startSite,
   userOf,
 } from "../../../tests/support/session-site.ts";
+import { MemoryPressure } from "../../cache/host/pressure.ts";
 import { createCache, Embedded } from "../../index.ts";
 import { RingcacheSessionStore } from "../session.ts";
 
@@ -41,6 +42,16 @@ describe.each(libraries)("with %s", (library) => {
       expect(await exemptBytes()).toBe(0);
     },
   );
+
+  test("a visitor can log out while the disk is full", async () => {
+    const { cache, site } = await smallSite(library, { cookie: {} });
+    const { cookie } = await site(logIn);
+    const isFull = vi.spyOn(MemoryPressure.prototype, "isDiskFull").mockReturnValue(true);
+    onTestFinished(() => isFull.mockRestore());
+    await expect(cache.set("page", "x")).rejects.toMatchObject({ code: "DISK_FULL" });
+    await site(destroy, cookie);
+    expect((await cache.keys()[Symbol.asyncIterator]().next()).done).toBe(true);
+  });
 
   test("an empty session becomes exempt when its visitor returns", async () => {
     const { site, exemptBytes } = await smallSite(library, { saveUninitialized: true });

@@ -50,7 +50,7 @@ export class Sessions {
     if (entry === undefined) return undefined;
     const data = extendedTo(entry.value, entry.expiresAt);
     if (expiryOf(data) === undefined && renews?.(data)) {
-      // A conflicting write has renewed it too. Full memory must not fail the read, which a logout needs.
+      // A conflicting write has renewed it too. A full memory or disk must not fail the read, which a logout needs.
       await this.#replace(id, data, this.#ttlMs, { version: entry.version }).catch(unlessFull);
     }
     this.origins.loaded(id, data);
@@ -208,7 +208,7 @@ function lasting(ttlMs: number): EntryOptions {
 }
 
 function isFull(error: unknown): boolean {
-  return error instanceof RingcacheError && error.code === "MEMORY_FULL";
+  return error instanceof RingcacheError && (error.code === "MEMORY_FULL" || error.code === "DISK_FULL");
 }
 
 function unlessFull(error: unknown): void {
