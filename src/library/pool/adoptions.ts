@@ -32,9 +32,10 @@ export interface AdoptionsOptions {
 }
 
 export class Adoptions {
+  /** The nodes that have joined. */
+  readonly nodes = new Set<CacheNode>();
   readonly #options: AdoptionsOptions;
   readonly #running = new Set<Promise<void>>();
-  readonly #nodes = new Set<CacheNode>();
   readonly #starts = new Set<AbortController>();
   /** The worker's own node, once it has joined. */
   #worker: CacheNode | undefined;
@@ -75,10 +76,6 @@ export class Adoptions {
   stop(): void {
     if (this.#state === "open") this.#state = "stopping";
     for (const start of this.#starts) start.abort();
-  }
-
-  async evacuate(): Promise<void> {
-    await Promise.all([...this.#nodes].map((node) => node.evacuate()));
   }
 
   /** Stops the nodes. What they have not handed over stays in their folders. */
@@ -129,11 +126,11 @@ export class Adoptions {
       { event: "folder-adopted", dir, member: node.nodeId },
       `no worker has taken ${dir}: serving it from this process`,
     );
-    this.#nodes.add(node);
+    this.nodes.add(node);
     try {
       await this.#serve(node, locked);
     } finally {
-      this.#nodes.delete(node);
+      this.nodes.delete(node);
       await node.leave();
       await release();
     }

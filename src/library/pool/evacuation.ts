@@ -4,7 +4,7 @@
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { CacheNode } from "../../cache/node.ts";
-import { isStopping } from "../../ring/partition-map/disks.ts";
+import { hasDisk, isStopping } from "../../ring/partition-map/disks.ts";
 import { aboutOf, holds, livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 
 /** Leaves room for overhead, and for partitions that are larger than those of this node. */
@@ -38,18 +38,19 @@ export class Evacuation {
     });
   }
 
-  /** Whether the remaining members have room: the cache is small, or a replacement has joined. */
-  get isSafe(): boolean {
+  /** Whether the remaining members have disks, and room for these nodes' entries: the cache is small, or a replacement has joined. */
+  isSafe(nodes: readonly CacheNode[]): boolean {
     const { ring } = this.#node;
     if (!ring.isMember || !ring.hasOthers) return false;
     const staying = livingMembers(ring.map).filter(
       (member) => member.id !== ring.nodeId && !member.leaving && !isStopping(member),
     );
+    if (!staying.every(hasDisk)) return false;
     const nowMs = this.#runtime.monotonicMs();
     const isReplaced = [...this.#grownAtMs].some(
       ([size, atMs]) => staying.length >= size && nowMs - atMs < replacementMs,
     );
-    return isReplaced || fitsInOneMember(this.#node);
+    return isReplaced || nodes.every(fitsInOneMember);
   }
 }
 

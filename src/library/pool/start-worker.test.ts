@@ -1,10 +1,13 @@
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { Persistence } from "../../cache/persistence/persistence.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import { Embedded } from "../../ring/member-options.ts";
 import { Cache } from "../cache.ts";
+import { createCache } from "../create-cache.ts";
 import { Host } from "../host.ts";
 import { DirectNode } from "../node/direct-node.ts";
 import { scopeOptionsOf } from "../value-options.ts";
@@ -20,14 +23,24 @@ function poolOf(options = {}) {
     await Promise.all(caches.map((cache) => cache.close()));
     rmSync(dir, { recursive: true });
   });
-  const start = async (): Promise<Cache> => {
-    const started = await startWorker({ coordination, partitions: 8, data: { dir }, ...options });
+  const start = async (more = {}): Promise<Cache> => {
+    const started = await startWorker({ coordination, partitions: 8, data: { dir }, ...options, ...more });
     const cache = new Cache(new Host(new DirectNode(started)), scopeOptionsOf({}));
     caches.push(cache);
     await cache.node.whenReady();
     return cache;
   };
-  return { start, subfolders: () => readdirSync(dir).filter((name) => name.startsWith("worker-")) };
+  const create = async (more = {}): Promise<Cache> => {
+    caches.push(await createCache({ coordination, partitions: 8, ...options, ...more }));
+    await caches.at(-1)!.node.whenReady();
+    return caches.at(-1)!;
+  };
+  return {
+    dir,
+    create,
+    start,
+    subfolders: () => readdirSync(dir).filter((name) => name.startsWith("worker-")),
+  };
 }
 
 const count = async (cache: Cache) => new Set(await Promise.all(keys.map((key) => cache.increment(key))));
@@ -64,4 +77,40 @@ test("the adopted folders of a large cache are handed over after recoveryWaitMs"
   const [worker] = await Promise.all([start(), start()]);
   await expect.poll(() => worker.node.ring.map.members).toHaveLength(2);
   expect((await worker.getMany(many)).size).toBe(many.length);
+});
+
+test("a worker skips a spare whose ID another node has taken", async () => {
+  const { dir, create, start } = poolOf();
+  const first = await create({ data: { dir } });
+  await count(await start());
+  await first.node.evacuate();
+  await first.close();
+  expect((await create()).node.nodeId).toBe(first.node.nodeId);
+  expect(await count(await start())).toEqual(new Set([2]));
+});
+
+test("a stopping worker doesn't hand its entries to a member without a disk", async () => {
+  const { create, start } = poolOf({ backups: 0 });
+  const [worker, diskless] = [await start(), await create()];
+  const key = keys.find((one) => worker.node.ring.ownsKey(one))!;
+  await worker.set(key, "kept");
+  await worker.close();
+  await diskless.close();
+  expect(await (await start()).get(key)).toBe("kept");
+});
+
+test("a worker that stopped early doesn't restore its outdated map while the newest folder is still loading", async () => {
+  const { start } = poolOf({ maxMemory: "16mb", heartbeatMs: 250, leaseMs: 1_500 });
+  const [early, late] = [await start(), await start()];
+  await early.setMany(Array.from({ length: 1_200 }, (_, i) => [`page:${i}`, "x".repeat(10_000)]));
+  await early.close();
+  await count(late);
+  await late.close();
+  const { open } = Persistence;
+  vi.spyOn(Persistence, "open").mockImplementation(async (options) => {
+    if (options.node === late.node.nodeId) await sleep(4_000);
+    return await open(options);
+  });
+  onTestFinished(() => void vi.restoreAllMocks());
+  expect(await count(await start({ coordination: new Embedded() }))).toEqual(new Set([2]));
 });

@@ -8,12 +8,13 @@ import type { StartedNode } from "../node/direct-node.ts";
 import type { NodeOptions } from "../node/node-options.ts";
 import { type Setup, startOn, withMembership } from "../node/start-node.ts";
 import { Adoptions } from "./adoptions.ts";
-import { chooseFolder, type LockedFolder } from "./choose-folder.ts";
+import { awaitRestoredMap, chooseFolder, type LockedFolder } from "./choose-folder.ts";
 import { Evacuation } from "./evacuation.ts";
 
 /** Like `startNode`, for options that have `data` but no `node`. */
-export function startWorker(options: NodeOptions, setup: Setup = {}): Promise<StartedNode> {
-  const dir = resolve(options.data!.dir);
+export function startWorker(given: NodeOptions, setup: Setup = {}): Promise<StartedNode> {
+  const dir = resolve(given.data!.dir);
+  const options = { ...given, data: { ...given.data, dir } };
   return withMembership({ ...options, node: generateNodeId() }, setup, async (membership) => {
     const { config, coordination, log, runtime } = membership;
     const chosen = await chooseFolder(dir, membership);
@@ -42,8 +43,9 @@ function withAdoptions(started: StartedNode, adoptions: Adoptions): StartedNode 
     ...started,
     async prepareToLeave() {
       adoptions.stop();
-      if (node.ring.state === "open" && evacuation.isSafe)
-        await Promise.all([node.evacuate(), adoptions.evacuate()]);
+      const nodes = [node, ...adoptions.nodes];
+      if (node.ring.state === "open" && evacuation.isSafe(nodes))
+        await Promise.all(nodes.map((one) => one.evacuate()));
     },
     async release() {
       await Promise.all([adoptions.close(), started.release()]);
@@ -73,6 +75,7 @@ async function startOnFolder(
   setup: Setup,
 ): Promise<StartedNode> {
   const config = { ...membership.config, node: (await storedNodeOf(disk)) ?? membership.config.node };
+  await awaitRestoredMap(options.data!.dir, { ...membership, config });
   const data = { ...options.data, dir: disk.location };
   return await startOn({ ...membership, config }, { ...options, data }, setup, lock);
 }

@@ -1,9 +1,11 @@
 /** What a pool's data folders remember, and which of them a partition map needs. */
+
 import type { Runtime } from "../../base/runtime.ts";
 import { readSavedState } from "../../cache/persistence/saved-state.ts";
 import { type DiskOwner, storedNodeOf } from "../../disk/identity.ts";
 import { PoolFolder } from "../../disk/pool-folder.ts";
-import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import { hasDisk } from "../../ring/partition-map/disks.ts";
+import type { Member, PartitionMap } from "../../ring/partition-map/partition-map.ts";
 
 export interface SurveyedFolder {
   readonly folder: PoolFolder;
@@ -37,7 +39,9 @@ export function newestMapOf(
 
 /** The folders of the map's members, living or dead. The others are spares, whose nodes have left. */
 export function neededBy(map: PartitionMap, folders: readonly SurveyedFolder[]): PoolFolder[] {
-  return folders
-    .filter(({ node }) => node !== undefined && memberOf(map, node) !== undefined)
-    .map(({ folder }) => folder);
+  return foldersOf(map.members.filter(hasDisk), folders);
+}
+
+export function foldersOf(members: readonly Member[], folders: readonly SurveyedFolder[]): PoolFolder[] {
+  return folders.filter(({ node }) => members.some(({ id }) => id === node)).map(({ folder }) => folder);
 }
