@@ -186,6 +186,6 @@ async function read(disk: Disk): Promise<string | undefined> {
 function locked({ location }: Disk): RingcacheError {
   return new RingcacheError(
     "DATA_DIR_LOCKED",
-    `Another process uses ${location}. Stop it, or give each node a folder of its own. Workers can share a folder with sharedCache, if they name no node ID.`,
+    `Another process uses ${location}. Stop it, or give each node a folder of its own.`,
   );
 }
