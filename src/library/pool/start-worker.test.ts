@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { startFolderStore } from "../../../tests/support/test-store.ts";
 import { Persistence } from "../../cache/persistence/persistence.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import { Embedded } from "../../ring/member-options.ts";
@@ -23,8 +24,8 @@ function poolOf(options = {}) {
     await Promise.all(caches.map((cache) => cache.close()));
     rmSync(dir, { recursive: true });
   });
-  const start = async (more = {}): Promise<Cache> => {
-    const started = await startWorker({ coordination, partitions: 8, data: { dir }, ...options, ...more });
+  const start = async (): Promise<Cache> => {
+    const started = await startWorker({ coordination, partitions: 8, data: { dir }, ...options });
     const cache = new Cache(new Host(new DirectNode(started)), scopeOptionsOf({}));
     caches.push(cache);
     await cache.node.whenReady();
@@ -100,17 +101,21 @@ test("a stopping worker doesn't hand its entries to a member without a disk", as
 });
 
 test("a worker that stopped early doesn't restore its outdated map while the newest folder is still loading", async () => {
-  const { start } = poolOf({ maxMemory: "16mb", heartbeatMs: 250, leaseMs: 1_500 });
+  const store = await startFolderStore();
+  onTestFinished(() => store.stop());
+  const { start } = poolOf({ coordination: store.url, maxMemory: "16mb", heartbeatMs: 250, leaseMs: 1_500 });
   const [early, late] = [await start(), await start()];
   await early.setMany(Array.from({ length: 1_200 }, (_, i) => [`page:${i}`, "x".repeat(10_000)]));
   await early.close();
   await count(late);
   await late.close();
+  await store.destroy();
+  await store.restart();
   const { open } = Persistence;
   vi.spyOn(Persistence, "open").mockImplementation(async (options) => {
     if (options.node === late.node.nodeId) await sleep(4_000);
     return await open(options);
   });
   onTestFinished(() => void vi.restoreAllMocks());
-  expect(await count(await start({ coordination: new Embedded() }))).toEqual(new Set([2]));
+  expect(await count(await start())).toEqual(new Set([2]));
 });
