@@ -6,6 +6,7 @@
 
 import { Build } from "./next/build.ts";
 import { ClusterCacheHandler } from "./next/cache-handler.ts";
+import { CallsInFlight } from "./next/calls-in-flight.ts";
 import { Store } from "./next/store.ts";
 import type { CacheHandler, HandlerContext, UseCacheHandler } from "./next/types.ts";
 import { createUseCacheHandler } from "./next/use-cache-handler.ts";
@@ -37,12 +38,15 @@ export interface NextCaches {
  */
 export function nextCaches(options: AdapterOptions = {}): NextCaches {
   const store = new Store(new LazyCache(options));
+  const calls = new CallsInFlight();
   let build: Build | undefined;
   class Handler extends ClusterCacheHandler {
     constructor(context: HandlerContext = {}) {
       build ??= new Build(context);
       super(store, build);
+      // A request begins, possibly after a revalidation on another instance.
+      calls.releaseWrites();
     }
   }
-  return { CacheHandler: Handler, useCacheHandler: createUseCacheHandler(store, () => build) };
+  return { CacheHandler: Handler, useCacheHandler: createUseCacheHandler(store, calls, () => build) };
 }

@@ -198,6 +198,21 @@ describe.each(["next", "ringcache"])("a server with the caches of %s", (name) =>
   });
 });
 
+test("a function's result is not served after a revalidation while it is still being stored", async () => {
+  const server = await serve(deploy("slow"), { CACHE: "slow-writes", COORDINATION: "./.ringcache" });
+  const load = (tag: string): Promise<string> => server.get(`/load/0?tag=${tag}`);
+  const expire = (tag: string): Promise<void> => server.revalidate({ tag, profile: { expire: 0 } });
+  await onceCached(() => load("fetch-before-slow-writes"));
+
+  const [during, after] = ["function-expired-during-load", "function-expired-after-load"];
+  duringLoad.set(during, () => expire(during));
+  expect.soft([await load(during), await load(during), await load(during)]).toEqual(["1", "2", "2"]);
+  expect(await load(after)).toBe("1");
+  await expire(after);
+  expect([await load(after), await load(after)]).toEqual(["2", "2"]);
+  await server.stop();
+});
+
 test("two servers share pages, data and revalidations, and data survives a new deployment", {
   timeout: 300_000,
 }, async () => {

@@ -1,13 +1,14 @@
 /** The handler for `cacheHandlers`: the results of `'use cache'` functions. */
 import type { Build } from "./build.ts";
+import type { CallsInFlight } from "./calls-in-flight.ts";
 import type { Store } from "./store.ts";
-import type { UseCacheEntry, UseCacheHandler } from "./types.ts";
+import type { Durations, UseCacheEntry, UseCacheHandler } from "./types.ts";
 
 type Result = Omit<UseCacheEntry, "value"> & { readonly bytes: Uint8Array<ArrayBuffer> };
 
 interface Results {
   get(key: string, softTags: readonly string[]): Promise<Result | undefined>;
-  /** A `get` of the key waits for `pending`. */
+  /** A `get` of the key waits for `pending`. Never rejects. */
   set(key: string, pending: Promise<Result | undefined>): Promise<void>;
 }
 
@@ -17,22 +18,30 @@ const buildBytesMax = 50 * 1024 * 1024;
 /** `build` is known once Next.js has created a `cacheHandler`, which it does at the start of each request. */
 export function createUseCacheHandler(
   store: Store,
+  calls: CallsInFlight,
   build: () => Build | undefined,
 ): Required<UseCacheHandler> {
   const results = store.isBuild ? buildResults() : clusterResults(store, build);
+  const revalidate = (tags: readonly string[], durations: Durations = { expire: 0 }): Promise<void> => {
+    if (durations.expire === 0) calls.expire(tags);
+    return store.revalidate(tags, durations);
+  };
   return {
     get: async (key, softTags = []) => {
-      const result = await results.get(`function:${key}`, softTags);
+      const result = await calls.read(softTags, () => results.get(`function:${key}`, softTags));
       if (result === undefined) return undefined;
       const { bytes, ...entry } = result;
       return { ...entry, value: new Blob([bytes]).stream() };
     },
-    set: (key, pending) => results.set(`function:${key}`, buffered(pending)),
+    set: async (key, pending) => {
+      const result = buffered(pending);
+      await Promise.all([result, calls.write(results.set(`function:${key}`, result))]);
+    },
     refreshTags: async () => {},
     // Tells Next.js that `get` checks the soft tags.
     getExpiration: async () => Number.POSITIVE_INFINITY,
-    updateTags: (tags, durations) => store.revalidate(tags, durations),
-    expireTags: (...tags) => store.revalidate(tags),
+    updateTags: revalidate,
+    expireTags: (...tags) => revalidate(tags),
   };
 }
 
