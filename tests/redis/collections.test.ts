@@ -28,7 +28,9 @@ test("COPY and RENAME move a large collection across slots and replace the desti
   const ask = ([command, ...args]: string[]): Promise<unknown> => client.call(command!, args);
   for (const [add, read] of kinds) {
     const names = Array.from({ length: 1_300 }, (_, i) => `${i}`.padEnd(1_000));
-    await client.pipeline(names.map(add)).exec();
+    // A request's deadline includes its wait behind earlier writes of the key, so keep that queue short.
+    for (let i = 0; i < names.length; i += 50)
+      await Promise.all(names.slice(i, i + 50).map((name) => ask(add(name))));
     const members = async (key: string): Promise<string> => {
       const found = (await ask(read(key))) as string[];
       const hasOrder = read !== kinds[0]![1] && read !== kinds[1]![1];
