@@ -117,6 +117,8 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
       host: (joining) => {
         const router = new Router(joining, runtime, partitions, counters, traces, budget.sizeBytesMax / 2);
         if (persistence !== undefined) router.save = () => persistence?.flush() !== false;
+        router.internalError = (err) =>
+          log.error({ event: "defect-survived", where: "routing", err }, "a frame could not be sent");
         serveOperations(router);
         serveLegacyBatches(router);
         const wake = (partition: number): void => router.room.wake(partition);

@@ -17,7 +17,7 @@ import type { NearReader } from "./near/near-reader.ts";
 import { kindOf } from "./operations/execute.ts";
 import type { Persistence } from "./persistence/persistence.ts";
 import { defaultDiskTimeoutMs, StallGuard } from "./persistence/stall-guard.ts";
-import { type Done, DoneListener } from "./protocol/answers.ts";
+import type { Done } from "./protocol/answers.ts";
 import { ClusterView } from "./reports/cluster-view.ts";
 import { livenessOf, measuresOf } from "./reports/measures.ts";
 import type { NamespaceReport } from "./reports/namespace-report.ts";
@@ -175,12 +175,14 @@ export class CacheNode implements CacheService {
     // Waits for locks and loads have their own deadline, and probes have no key. Neither should delay a shutdown.
     const isAwaited =
       (isOptional || deadlineMs === this.#config.requestDeadlineMs) && request.keys.length > 0;
+    const partition = router.partitionOf(request);
     // The Redis server times whole commands instead.
     const timed = via === Via.redis ? done : this.#tracked(request, via, isAwaited, done);
-    const partition = router.partitionOf(request);
-    const client = new ClientAnswer(router, via, deadlineMs, isOptional);
-    client.begin(request, partition, new DoneListener(timed, nodeId), 0);
-    router.execute(request, partition, client, via === Via.library ? libraryCaller : unordered);
+    const client = new ClientAnswer(router, via, deadlineMs, isOptional).begin(request, partition, {
+      done: (_, result, node = nodeId) => timed(undefined, result, node),
+      failed: (_, error) => timed(error, null, nodeId),
+    });
+    router.execute(request, partition, client, 0, via === Via.library ? libraryCaller : unordered);
   }
 
   #tracked(request: Request, via: Via, isAwaited: boolean, done: Done): Done {

@@ -197,7 +197,7 @@ export const logEvents = {
   },
   "defect-survived": {
     level: "error",
-    fields: { where: "`http`, `redis`, `peers` or `partition`", "peer?": peer, err },
+    fields: { where: "`http`, `redis`, `peers`, `routing` or `partition`", "peer?": peer, err },
     meaning: "An internal error failed one request or link. Each kind is logged once. Please report it.",
   },
   "values-unstored": {

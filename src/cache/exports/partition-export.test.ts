@@ -21,7 +21,8 @@ function partitionOf(): OwnedPartition {
 function run(owned: OwnedPartition, request: Request): void {
   owned.submit(
     request,
-    { waits: () => 0, done: () => {}, failed: (error) => expect(error).toBeUndefined() },
+    { waits: () => 0, done: () => {}, failed: (_, error) => expect(error).toBeUndefined() },
+    0,
     0,
   );
 }

@@ -67,7 +67,7 @@ beforeEach(() => {
   host.own(0, becomes({ owner: "a", came: "empty" }));
   host.activate(0);
   const answer = { waits: () => 0, done: () => {}, failed: () => {} };
-  expect(partitions.get(0).submit(setOf(key, Buffer.from("v")), answer, 0)).toBe(true);
+  expect(partitions.get(0).submit(setOf(key, Buffer.from("v")), answer, 0, 0)).toBe(true);
   expect(entries()).toBe(1);
 });
 

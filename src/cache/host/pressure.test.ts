@@ -208,13 +208,14 @@ function submit(owned: OwnedPartition, request: Operation): unknown {
     request,
     {
       waits: () => 0,
-      done: (result) => {
+      done: (_, result) => {
         reported = plain(result);
       },
-      failed: ({ code }) => {
+      failed: (_, { code }) => {
         reported = code;
       },
     },
+    0,
     1,
   );
   return reported;

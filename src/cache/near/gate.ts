@@ -1,7 +1,7 @@
 /** Delays replies until no near cache holds an older value of the keys that they depend on. */
 import type { RingcacheError } from "../../base/errors.ts";
 import { detached, type Result } from "../keyspace/result.ts";
-import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
+import { type AwaitedReplica, beginWait, type Listener } from "../protocol/answers.ts";
 
 /** A countdown latch. It opens when each counted reader has dropped its entries or can no longer use them. */
 export class Gate {
@@ -40,41 +40,41 @@ export class Gate {
   }
 }
 
-/** Forwards a result once all gates are open. */
-export class GatedAnswer implements Answer {
-  readonly #answer: Answer;
+/** Forwards one request's result once all gates are open. */
+export class GatedListener implements Listener {
+  readonly #listener: Listener;
   readonly #gates: readonly Gate[];
   readonly #queue: { waiting: number };
   #hasWaited = false;
 
   /** `queue` counts the replies that are waiting at a gate. */
-  constructor(answer: Answer, gates: readonly Gate[], queue: { waiting: number }) {
+  constructor(listener: Listener, gates: readonly Gate[], queue: { waiting: number }) {
     this.#queue = queue;
-    this.#answer = answer;
+    this.#listener = listener;
     this.#gates = gates;
   }
 
-  waits(streams: readonly AwaitedReplica[]): number {
+  waits(number: number, streams: readonly AwaitedReplica[]): number {
     this.#hasWaited = true;
-    return this.#answer.waits(streams);
+    return beginWait(this.#listener, number, streams);
   }
 
-  done(result: Result): void {
+  done(number: number, result: Result): void {
     const gate = this.#gates.find(({ isOpen }) => !isOpen);
     if (gate === undefined) {
-      this.#answer.done(result);
+      this.#listener.done(number, result);
       return;
     }
-    if (!this.#hasWaited) this.waits([]);
+    if (!this.#hasWaited) this.waits(number, []);
     const own = detached(result);
     this.#queue.waiting++;
     gate.wait(() => {
       this.#queue.waiting--;
-      this.done(own);
+      this.done(number, own);
     });
   }
 
-  failed(error: RingcacheError): void {
-    this.#answer.failed(error);
+  failed(number: number, error: RingcacheError): void {
+    this.#listener.failed(number, error);
   }
 }

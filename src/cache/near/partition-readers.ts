@@ -9,8 +9,8 @@ import type { Effect } from "../keyspace/effects.ts";
 import { isReserved } from "../keyspace/fragments.ts";
 import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
-import type { Answer } from "../protocol/answers.ts";
-import { Gate, GatedAnswer } from "./gate.ts";
+import type { Listener } from "../protocol/answers.ts";
+import { Gate, GatedListener } from "./gate.ts";
 import { allBuckets, bucketIdOf, bucketsPerPartition } from "./near-wire.ts";
 import type { ReaderSession } from "./reader-session.ts";
 
@@ -116,20 +116,20 @@ export class PartitionReaders {
   }
 
   /**
-   * Wraps `answer` so that its result waits for the pending invalidations of the request's keys. Without a
+   * Wraps `listener` so that its result waits for the pending invalidations of the request's keys. Without a
    * request, it waits for all pending invalidations.
    */
-  gated(answer: Answer, request: Request | undefined): Answer {
-    if (!this.#wasRead || this.#gates.size === 0 || mutants.ackBeforeReaders) return answer;
+  gated(listener: Listener, request: Request | undefined): Listener {
+    if (!this.#wasRead || this.#gates.size === 0 || mutants.ackBeforeReaders) return listener;
     if (request?.code !== atomicBatchCode && request?.keys.length === 1 && this.isClean(request.keys[0]!))
-      return answer;
+      return listener;
     const keys = request === undefined ? [] : partsOf(request).flatMap((part) => part.keys);
     const buckets =
       keys.length === 0 ? [...this.#gates.keys()] : [allBuckets, ...keys.map((key) => this.#bucketOf(key))];
     const gates = [...new Set(buckets)].flatMap((bucket) => this.#gates.get(bucket) ?? []);
-    if (gates.length === 0) return answer;
+    if (gates.length === 0) return listener;
     this.#options.waits();
-    return new GatedAnswer(answer, gates, this);
+    return new GatedListener(listener, gates, this);
   }
 
   /** Whether no near cache can hold an outdated value of the key. */

@@ -5,26 +5,27 @@ import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import type { Waiter } from "../keyspace/single-flight.ts";
 import { retryResult } from "../operations/types/load-completion.ts";
-import type { Answer } from "../protocol/answers.ts";
+import { beginWait, type Listener } from "../protocol/answers.ts";
 
 export class LoadWaiters {
   readonly #space: Keyspace;
-  readonly #answer: (answer: Answer, result: Result) => void;
+  readonly #answer: (to: Listener, number: number, result: Result) => void;
 
   /** `answer` delivers a result once the writes that it depends on are committed. */
-  constructor(space: Keyspace, answer: (answer: Answer, result: Result) => void) {
+  constructor(space: Keyspace, answer: (to: Listener, number: number, result: Result) => void) {
     this.#space = space;
     this.#answer = answer;
   }
 
   /** Parks the current request until the load or key that it waits for changes. */
-  wait(request: Request, answer: Answer): void {
+  wait(request: Request, to: Listener, number: number): void {
     const { what, waitMs } = this.#space.awaited!;
     const { loads } = this.#space;
     const waiter = {
       isLate: typeof what === "object" && what.isLate,
-      untilMs: Math.min(answer.waits([]), loads.nowMs + waitMs),
-      notify: (result: Result) => this.#answer(answer, request.code === atomicBatchCode ? [result] : result),
+      untilMs: Math.min(beginWait(to, number, []), loads.nowMs + waitMs),
+      notify: (result: Result) =>
+        this.#answer(to, number, request.code === atomicBatchCode ? [result] : result),
     };
     if (typeof what === "string") loads.watch(what, waiter);
     else loads.wait(what, waiter);

@@ -8,7 +8,7 @@ test("closing a partition doesn't commit writes that its replica has not confirm
   const { owned } = served;
   const replica = served.addReplica();
   const answer = { waits: () => Number.POSITIVE_INFINITY, done() {}, failed() {} };
-  for (const key of ["a", "b"]) owned.submit(setOf(Buffer.from(key), Buffer.from("x"), 0), answer, 0);
+  for (const key of ["a", "b"]) owned.submit(setOf(Buffer.from(key), Buffer.from("x"), 0), answer, 0, 0);
   replica.confirmed(1);
   owned.close(new RingcacheError("LINK_LOST", "fenced"));
   served.close();

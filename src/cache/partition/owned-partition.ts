@@ -18,7 +18,7 @@ import { Savepoint } from "../keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
 import { execute, fits, mayAdd, mayChange, partsOf } from "../operations/execute.ts";
-import type { Answer } from "../protocol/answers.ts";
+import { beginWait, type Listener } from "../protocol/answers.ts";
 import { lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { resultOf, type WriteAnswer, writeAnswerOf } from "../protocol/wire.ts";
@@ -116,8 +116,8 @@ export class OwnedPartition implements StreamOwner {
     this.#committedLsn = data.lsn;
     this.#space = new Keyspace(data.store, data.born ?? since, since, readers);
     this.#space.host = host;
-    this.#loadWaiters = new LoadWaiters(this.#space, (answer, result) =>
-      this.#answer(answer, result, this.#committedLsn < data.lsn, undefined),
+    this.#loadWaiters = new LoadWaiters(this.#space, (to, number, result) =>
+      this.#answer(to, number, result, this.#committedLsn < data.lsn, undefined),
     );
     this.locks = new SlotLocks({
       since,
@@ -238,52 +238,61 @@ export class OwnedPartition implements StreamOwner {
    */
   submit(
     request: Request,
-    answer: Answer,
+    to: Listener,
+    number: number,
     wallMs: number,
     dedupRecord?: DedupRecord,
     isAdmitted = false,
   ): boolean {
     const { data } = this;
     if (this.sweeps?.isSleeping === true) this.sweeps.wake();
-    if (this.locks.blocks(request)) return this.#refuse(answer, "OVERLOADED");
+    if (this.locks.blocks(request)) return this.#refuse(to, number, "OVERLOADED");
     const locking = lockOperationOf(request);
     if (locking !== undefined && partsOf(request).length === 1)
-      return this.#changeLock(locking, request, answer, wallMs);
-    if (this.#followers.length > 0 && this.isCongested) return this.#refuse(answer, "OVERLOADED");
+      return this.#changeLock(locking, request, to, number, wallMs);
+    if (this.#followers.length > 0 && this.isCongested) return this.#refuse(to, number, "OVERLOADED");
     const isPlainRead = request.code === Code.get && dedupRecord === undefined;
-    if (isPlainRead && this.#readPlain(request.keys[0]!, answer, wallMs)) return true;
+    if (isPlainRead && this.#readPlain(request.keys[0]!, to, number, wallMs)) return true;
     if (dedupRecord !== undefined) {
       const before = data.dedupRecords.find(dedupRecord.origin, dedupRecord.sequence);
-      if (before === "over") return this.#refuse(answer, "DEADLINE_EXCEEDED");
+      if (before === "over") return this.#refuse(to, number, "DEADLINE_EXCEEDED");
       if (before !== "new") {
         const result = resultOf(request, before);
         if (dedupRecord.keepsResult === true)
           this.#replicateResult(dedupRecord, writeAnswerOf(request, result, true));
-        return this.#answer(answer, result, this.#committedLsn < data.lsn, undefined);
+        return this.#answer(to, number, result, this.#committedLsn < data.lsn, undefined);
       }
     }
     if (locking === undefined)
-      return this.#execute(request, answer, wallMs + data.clockOffsetMs, dedupRecord, isAdmitted, undefined);
+      return this.#execute(
+        request,
+        to,
+        number,
+        wallMs + data.clockOffsetMs,
+        dedupRecord,
+        isAdmitted,
+        undefined,
+      );
     // After deduplication: a write that survived a failover has happened, although its lock is gone.
     const options = optionsIn(locking);
     const lock = this.locks.use(locking, request, options);
-    if (typeof lock === "number") return answerNow(answer, [lock]);
+    if (typeof lock === "number") return answerNow(to, number, [lock]);
     const commitsLater =
       (options.flags & TokenFlag.commitLater) !== 0 &&
       this.streams.every(({ link }) => link.unconfirmedBytes < deferredBytesMax);
-    return this.#execute(request, answer, lock.nowMs, dedupRecord, isAdmitted, lock.undo, commitsLater);
+    return this.#execute(request, to, number, lock.nowMs, dedupRecord, isAdmitted, lock.undo, commitsLater);
   }
 
   /**
    * The fast path for a GET that changes nothing and waits for nothing. Returns false if the read doesn't
    * qualify.
    */
-  #readPlain(key: Key, answer: Answer, wallMs: number): boolean {
+  #readPlain(key: Key, to: Listener, number: number, wallMs: number): boolean {
     if (!this.#isKeyCommitted(key) || this.readers?.isClean(key) === false) return false;
     const value = this.#space.readPlain(key, wallMs + this.data.clockOffsetMs);
     if (value === undefined) return false;
     this.#sample(key);
-    answer.done(value);
+    to.done(number, value);
     return true;
   }
 
@@ -292,21 +301,21 @@ export class OwnedPartition implements StreamOwner {
   }
 
   /** Acquires, renews or releases a slot lock. */
-  #changeLock(operation: Operation, request: Request, answer: Answer, wallMs: number): boolean {
+  #changeLock(operation: Operation, request: Request, to: Listener, number: number, wallMs: number): boolean {
     const { locks, data } = this;
     if (operation.code === Code.lock)
-      return answerNow(answer, [locks.lock(operation, wallMs + data.clockOffsetMs, data.lsn)]);
+      return answerNow(to, number, [locks.lock(operation, wallMs + data.clockOffsetMs, data.lsn)]);
     if (operation.code === Code.unlock) {
       locks.unlock(operation);
-      return answerNow(answer, [1]);
+      return answerNow(to, number, [1]);
     }
     const options = optionsIn(operation);
     const lock = locks.use(operation, request, options);
-    if (typeof lock === "number") return answerNow(answer, [lock]);
+    if (typeof lock === "number") return answerNow(to, number, [lock]);
     if ((options.flags & TokenFlag.commit) !== 0 && !mutants.commitWithoutWaiting)
-      return this.#answer(answer, [1], this.#committedLsn < data.lsn, undefined);
+      return this.#answer(to, number, [1], this.#committedLsn < data.lsn, undefined);
     const readsClock = (options.flags & TokenFlag.readClock) !== 0;
-    return answerNow(answer, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
+    return answerNow(to, number, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
   }
 
   /** Stops granting slot locks, and resolves when none is held. */
@@ -321,7 +330,8 @@ export class OwnedPartition implements StreamOwner {
    */
   #execute(
     request: Request,
-    answer: Answer,
+    to: Listener,
+    number: number,
     nowMs: number,
     sent: DedupRecord | undefined,
     isAdmitted: boolean,
@@ -330,9 +340,9 @@ export class OwnedPartition implements StreamOwner {
   ): boolean {
     const { data } = this;
     const adds = mayAdd(request);
-    if (adds && this.#host.isDiskFull(this)) return this.#refuse(answer, "DISK_FULL");
-    if (adds && !isAdmitted && this.isFull()) return this.#refuse(answer, "MEMORY_FULL");
-    if (!fits(request, data.store, nowMs)) return this.#refuse(answer, "OPERATION_TOO_LARGE");
+    if (adds && this.#host.isDiskFull(this)) return this.#refuse(to, number, "DISK_FULL");
+    if (adds && !isAdmitted && this.isFull()) return this.#refuse(to, number, "MEMORY_FULL");
+    if (!fits(request, data.store, nowMs)) return this.#refuse(to, number, "OPERATION_TOO_LARGE");
     this.#sample(request.keys[0]);
     const space = this.#space;
     space.begin(nowMs, data.lsn + 1, this.#isFollowed(), this.mayPatch);
@@ -342,16 +352,16 @@ export class OwnedPartition implements StreamOwner {
       const isLimited = adds && !isAdmitted && this.mayExceedShare(request);
       result = isLimited ? this.#executeWithinShare(request) : execute(space, request);
     } catch (thrown) {
-      return this.#failed(answer, thrown);
+      return this.#failed(to, number, thrown);
     }
     if (result === undefined) {
       const { completedLoads } = space;
-      this.#refuse(answer, "EXEMPT_FULL");
+      this.#refuse(to, number, "EXEMPT_FULL");
       this.#end(completedLoads);
       return true;
     }
     if (space.awaited !== undefined) {
-      this.#loadWaiters.wait(request, answer);
+      this.#loadWaiters.wait(request, to, number);
       return false;
     }
     const hasChanged = space.changes > 0;
@@ -375,8 +385,8 @@ export class OwnedPartition implements StreamOwner {
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
     const { used, completedLoads } = space;
     const isAnswered = commitsLater
-      ? answerNow(answer, result)
-      : this.#answer(answer, result, waits && !(hasChanged && mutants.ackBeforeReplicas), request);
+      ? answerNow(to, number, result)
+      : this.#answer(to, number, result, waits && !(hasChanged && mutants.ackBeforeReplicas), request);
     // Evict only after replying: eviction moves entries, and the result may point into one.
     if (addedBytes > 0) this.#host.written(addedBytes);
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
@@ -506,8 +516,13 @@ export class OwnedPartition implements StreamOwner {
    * partition closes first.
    */
   whenVisible(callback: () => void): void {
-    const answer = { waits: () => Number.POSITIVE_INFINITY, done: callback, failed: () => {} };
-    this.#answer(answer, null, this.#committedLsn < this.data.lsn, undefined);
+    this.#answer(
+      { done: () => callback(), failed: () => {} },
+      0,
+      null,
+      this.#committedLsn < this.data.lsn,
+      undefined,
+    );
   }
 
   progressed(): void {
@@ -541,7 +556,7 @@ export class OwnedPartition implements StreamOwner {
     const waiting = this.#uncommitted.clear();
     for (const follower of this.#followers) follower.close();
     this.#setFollowers([]);
-    for (const one of waiting) one.failed(error);
+    for (const [listener, number] of waiting) listener.failed(number, error);
     this.#progress.end();
   }
 
@@ -549,28 +564,40 @@ export class OwnedPartition implements StreamOwner {
    * Returns whether the reply was delivered synchronously. Without `request`, the result is assumed to depend
    * on every key.
    */
-  #answer(answer: Answer, result: Result, waits: boolean, request: Request | undefined): boolean {
-    const gated = this.readers?.gated(answer, request) ?? answer;
+  #answer(
+    to: Listener,
+    number: number,
+    result: Result,
+    waits: boolean,
+    request: Request | undefined,
+  ): boolean {
+    const gated = this.readers?.gated(to, request) ?? to;
     if (!waits || this.#closed) {
-      gated.done(result);
-      return gated === answer;
+      gated.done(number, result);
+      return gated === to;
     }
-    this.#uncommitted.wait(this.data.lsn, gated, detached(result), gated.waits(this.streams));
+    this.#uncommitted.wait(
+      this.data.lsn,
+      gated,
+      number,
+      detached(result),
+      beginWait(gated, number, this.streams),
+    );
     return false;
   }
 
   /** Handles an internal error. Changes made before the exception stay, and are sent to all followers. */
-  #failed(answer: Answer, thrown: unknown): true {
+  #failed(to: Listener, number: number, thrown: unknown): true {
     const { changes, effects } = this.#space;
     if (changes > 0) this.#changed(effects, undefined, undefined);
     this.#host.internalError(thrown, this.partition);
     const outcome = changes > 0 ? "unknown" : "none";
-    answer.failed(new RingcacheError("INTERNAL", messageOf(thrown), { cause: thrown, outcome }));
+    to.failed(number, new RingcacheError("INTERNAL", messageOf(thrown), { cause: thrown, outcome }));
     return true;
   }
 
-  #refuse(answer: Answer, code: RefusalCode): true {
-    answer.failed(new RingcacheError(errorCodeOf(code), refusalOf(code, this.#host.nodeId)));
+  #refuse(to: Listener, number: number, code: RefusalCode): true {
+    to.failed(number, new RingcacheError(errorCodeOf(code), refusalOf(code, this.#host.nodeId)));
     return true;
   }
 
@@ -645,8 +672,8 @@ export class OwnedPartition implements StreamOwner {
   }
 }
 
-function answerNow(answer: Answer, result: Result): true {
-  answer.done(result);
+function answerNow(to: Listener, number: number, result: Result): true {
+  to.done(number, result);
   return true;
 }
 

@@ -47,10 +47,10 @@ function ask(request: Request, reported: (result: Result) => void, at = owned): 
   };
   const answer = {
     waits: () => clockMs + 60_000,
-    done: (result: Result) => reported(detached(result)),
-    failed,
+    done: (_: number, result: Result) => reported(detached(result)),
+    failed: (_: number, error: Error) => failed(error),
   };
-  at.submit(request, answer, clockMs);
+  at.submit(request, answer, 0, clockMs);
 }
 
 function now(request: Request, at = owned): Result {

@@ -39,11 +39,11 @@ beforeEach(async () => {
 });
 
 function submit(request: Request, done = (): void => {}): void {
-  const failed = (error: Error): void => {
+  const failed = (_: number, error: Error): void => {
     throw error;
   };
   const answer = { waits: () => runtime.nowMs + 60_000, done, failed };
-  owned.submit(request, answer, runtime.wallMs());
+  owned.submit(request, answer, 0, runtime.wallMs());
 }
 
 const set = (key: string, ttlMs: number): void =>

@@ -3,7 +3,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import type { Result } from "../keyspace/result.ts";
-import type { Answer } from "../protocol/answers.ts";
+import type { Listener } from "../protocol/answers.ts";
 
 /** A special key hash for a write without a key, which may affect all keys. */
 export const anyHash: number = 2 ** 33;
@@ -21,7 +21,8 @@ class QueueItem {
   lsn = 0;
   hash = noHash;
   /** Undefined if no reply is waiting. */
-  answer: Answer | undefined;
+  listener: Listener | undefined;
+  number = 0;
   result: Result = null;
   deadlineAtMs = 0;
   next: QueueItem | undefined;
@@ -75,10 +76,11 @@ export class Uncommitted {
    * Queues a reply that depends on the writes up to `lsn`, which must be the latest. `result` must not change
    * afterwards.
    */
-  wait(lsn: number, answer: Answer, result: Result, deadlineAtMs: number): void {
-    if (this.#last?.lsn !== lsn || this.#last.answer !== undefined) this.add(lsn, noHash);
+  wait(lsn: number, listener: Listener, number: number, result: Result, deadlineAtMs: number): void {
+    if (this.#last?.lsn !== lsn || this.#last.listener !== undefined) this.add(lsn, noHash);
     const last = this.#last!;
-    last.answer = answer;
+    last.listener = listener;
+    last.number = number;
     last.result = result;
     last.deadlineAtMs = deadlineAtMs;
   }
@@ -86,28 +88,28 @@ export class Uncommitted {
   /** Marks the writes up to `lsn` as committed, and delivers their waiting replies in order. */
   commit(lsn: number): void {
     for (let item = this.#first; item !== undefined && item.lsn <= lsn; item = this.#first) {
-      const { answer, result } = item;
+      const { listener, number, result } = item;
       this.#removeFirst(item);
-      answer?.done(result);
+      listener?.done(number, result);
     }
   }
 
   /** Fails the replies whose deadline has passed. Their writes stay queued until they commit. */
   expire(nowMs: number, error: () => RingcacheError): void {
-    const late: Answer[] = [];
+    const late: [Listener, number][] = [];
     for (let item = this.#first; item !== undefined; item = item.next) {
-      if (item.answer === undefined || item.deadlineAtMs > nowMs) continue;
-      late.push(item.answer);
-      item.answer = undefined;
+      if (item.listener === undefined || item.deadlineAtMs > nowMs) continue;
+      late.push([item.listener, item.number]);
+      item.listener = undefined;
     }
-    for (const answer of late) answer.failed(error());
+    for (const [listener, number] of late) listener.failed(number, error());
   }
 
   /** Empties the queue and returns the replies that were waiting. */
-  clear(): Answer[] {
-    const waiting: Answer[] = [];
+  clear(): [Listener, number][] {
+    const waiting: [Listener, number][] = [];
     for (let item = this.#first; item !== undefined; item = this.#first) {
-      if (item.answer !== undefined) waiting.push(item.answer);
+      if (item.listener !== undefined) waiting.push([item.listener, item.number]);
       this.#removeFirst(item);
     }
     return waiting;
@@ -120,7 +122,7 @@ export class Uncommitted {
       this.#index = undefined;
     }
     if (this.#index?.get(item.hash) === item.lsn) this.#index.delete(item.hash);
-    item.answer = undefined;
+    item.listener = undefined;
     item.result = null;
     item.next = undefined;
     if (spare.length < spareMax) spare.push(item);

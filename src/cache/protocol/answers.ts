@@ -1,53 +1,35 @@
-/** The callback interfaces that receive the results of requests. */
+/** How requests complete. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Result } from "../keyspace/result.ts";
 
-/** A replica that an answer may be waiting for. */
+/** A replica that a result may be waiting for. */
 export interface AwaitedReplica {
   readonly to: { readonly id: string };
   readonly required: boolean;
 }
 
-/** Receives a request's result. Exactly one of `done` and `failed` is called, once. */
-export interface Answer {
+/**
+ * Receives the results of requests from batches, the router, partitions and replicas. Whoever submits a request gives it
+ * a number, so that one listener serves a whole frame or pipeline. Each request ends with one call of `done` or `failed`.
+ */
+export interface Listener {
+  /** `result` is valid only during the call. `node` is set if another node executed the request. */
+  done(number: number, result: Result, node?: string): void;
+  failed(number: number, error: RingcacheError): void;
   /**
-   * Called when the request was executed, but its result depends on uncommitted writes. Returns the deadline
-   * for waiting, on the monotonic clock.
+   * A partition calls it if the result has to wait, usually for uncommitted writes. Returns the deadline on the monotonic
+   * clock. Default: none.
    */
-  waits(streams: readonly AwaitedReplica[]): number;
-  /** `result` is valid during the call only. */
-  done(result: Result): void;
-  failed(error: RingcacheError): void;
+  waits?(number: number, streams: readonly AwaitedReplica[]): number;
+}
+
+/** Tells the listener that a result waits, and returns its deadline. */
+export function beginWait(listener: Listener, number: number, streams: readonly AwaitedReplica[]): number {
+  return listener.waits?.(number, streams) ?? Number.POSITIVE_INFINITY;
 }
 
 /**
- * Called exactly once, in the same tick if this node owns the key and nothing has to wait. The result is
- * valid only during the call. `node` is the node that executed the request.
+ * The callback of `CacheNode.execute`. Called exactly once, in the same tick if this node owns the key and nothing has to
+ * wait. The result is valid only during the call. `node` is the node that executed the request.
  */
 export type Done = (error: RingcacheError | undefined, result: Result, node: string) => void;
-
-/** Receives the results of numbered operations. Exactly one method is called per operation. */
-export interface Listener {
-  /** `result` is valid only during the call. `node` is set if another node executed the operation. */
-  done(number: number, result: Result, node?: string): void;
-  failed(number: number, error: RingcacheError): void;
-}
-
-/** Adapts a {@link Done} callback to a listener for one operation. */
-export class DoneListener implements Listener {
-  readonly #done: Done;
-  readonly #nodeId: string;
-
-  constructor(done: Done, nodeId: string) {
-    this.#done = done;
-    this.#nodeId = nodeId;
-  }
-
-  done(_number: number, result: Result, node: string = this.#nodeId): void {
-    this.#done(undefined, result, node);
-  }
-
-  failed(_number: number, error: RingcacheError): void {
-    this.#done(error, null, this.#nodeId);
-  }
-}

@@ -48,7 +48,7 @@ const operationHeaderBytes = 8;
 const optionalBytesMax = 262;
 const none: readonly never[] = [];
 
-export type FrameRecord = Omit<SentRequest, "epoch" | "oldest">;
+export type FrameRecord = Pick<SentRequest, "request" | "partition" | "sequence" | "trace" | "origin">;
 
 /** An upper bound. */
 export function recordSizeBytes(request: Request, trace: Buffer | undefined): number {
@@ -70,15 +70,22 @@ export function putFrameHeader(bytes: Buffer, epoch: number, oldest: number): nu
   return putUint48(bytes, putUint48(bytes, 0, epoch), oldest);
 }
 
-export function putRecord(bytes: Buffer, from: number, record: FrameRecord): number {
-  const { request, after, trace, origin } = record;
+export function putRecord(
+  bytes: Buffer,
+  from: number,
+  record: FrameRecord,
+  leftMs: number,
+  after: number | undefined,
+  keepsResult: boolean,
+): number {
+  const { request, trace, origin } = record;
   bytes[from] =
     (after === undefined ? 0 : Has.after) |
-    (record.keepsResult === true ? Has.keepsResult : 0) |
+    (keepsResult ? Has.keepsResult : 0) |
     (trace === undefined ? 0 : Has.trace) |
     (origin === undefined ? 0 : Has.origin);
   let at = putUint16(bytes, from + 1, record.partition);
-  at = putUint32(bytes, at, Math.ceil(record.leftMs));
+  at = putUint32(bytes, at, leftMs);
   at = putUint48(bytes, at, record.sequence);
   if (after !== undefined) at = putUint16(bytes, at, after);
   if (trace !== undefined) at = putSpan(bytes, at, spanOf(trace));

@@ -2,6 +2,7 @@
  * The owner's side of reads at replicas: it issues read leases, announces watermarks, and learns which keys
  * were read. A watermark is the LSN up to which a replica may show writes: see `OwnedPartition.visible`.
  */
+import { invariant } from "../../base/invariant.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -61,7 +62,8 @@ export class LeaseGrantor {
       const isListed = stream?.role === "assigned" && stream.state === "streaming";
       if (!isListed || !stream.readLease.grant(leaseMs, this.#runtime.monotonicMs(), ring.map.epoch))
         continue;
-      const { data, visible } = owned!;
+      const { data, visible, committedLsn } = owned!;
+      invariant(visible <= committedLsn, "a write must be committed before replicas may show it");
       if (stream.readLease.onDirty === undefined) this.#track(owned!, stream);
       // A new lease begins with every key dirty.
       stream.readLease.dirtied(data.lsn);

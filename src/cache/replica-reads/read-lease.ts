@@ -7,6 +7,7 @@
  *   value;
  * - the entry is certainly unexpired on the owner's clock, and reading it changes nothing.
  */
+import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
@@ -16,7 +17,7 @@ import { type EntryValidity, type NearReader, Source } from "../near/near-reader
 import { allBuckets, bucketIdOf, bucketsPerPartition } from "../near/near-wire.ts";
 import { execute } from "../operations/execute.ts";
 import type { Partitions } from "../partition/partitions.ts";
-import type { Answer } from "../protocol/answers.ts";
+import type { Listener } from "../protocol/answers.ts";
 import { driftFactor } from "../protocol/leases.ts";
 import type { Replica, ReplicaReads } from "../sync/replica.ts";
 import type { PartitionLease } from "./lease-wire.ts";
@@ -50,6 +51,7 @@ export class ReadLease implements ReplicaReads {
    */
   readonly #dirtyLsns = new Float64Array(dirtyBuckets);
   #allDirtyLsn: number;
+  #lastLsn: number;
   #visible = -1;
   /** One bit for each bucket that the near cache has read. */
   #nearBuckets: Uint32Array | undefined;
@@ -71,6 +73,7 @@ export class ReadLease implements ReplicaReads {
     this.#near = near;
     this.source = new Source(0, undefined, 0);
     this.#allDirtyLsn = replica.lsn;
+    this.#lastLsn = replica.lsn;
     this.#space = new Keyspace(replica.store, replica.born, replica.since);
   }
 
@@ -91,6 +94,9 @@ export class ReadLease implements ReplicaReads {
   }
 
   written(key: Key, lsn: number, isVisible: boolean): void {
+    // An earlier LSN would make a dirty key look clean.
+    invariant(lsn >= this.#lastLsn, "a leased replica must receive writes in order");
+    this.#lastLsn = lsn;
     if (key.length === 0) {
       if (!isVisible) this.#allDirtyLsn = lsn;
       if (this.#nearBuckets !== undefined) this.#near!.drop(bucketIdOf(this.#partition, allBuckets));
@@ -126,7 +132,7 @@ export class ReadLease implements ReplicaReads {
     );
   }
 
-  submit(request: Request, answer: Answer): void {
+  submit(request: Request, listener: Listener, number: number): void {
     const space = this.#space;
     const key = request.keys[0]!;
     const { hits } = space;
@@ -134,7 +140,7 @@ export class ReadLease implements ReplicaReads {
     const isHit = space.hits > hits || result === 1;
     if (isHit) this.lessor.hints.add(this.#partition, key.hash);
     this.#partitions.readAtReplica(key, isHit);
-    answer.done(result);
+    listener.done(number, result);
     space.end();
   }
 

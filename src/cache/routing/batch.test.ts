@@ -83,7 +83,7 @@ test("a pending answer can be redirected to another listener", () => {
   const replica = partition.addReplica();
   set();
   batch.prepare();
-  batch.submit(0, listener, 0)!.redirect(listener, 7);
+  batch.submit(0, { done() {}, failed() {} }, 7)!.listener = listener;
   batch.end();
   replica.confirmed(1);
   expect(reported).toEqual([[7, "OK"]]);
@@ -105,13 +105,8 @@ test("results are withheld if the disk hasn't accepted the writes", () => {
   batch.prepare();
   batch.submit(0, listener, 0);
   expect(batch.end()).toBe(false);
-  const answer = new ClientAnswer(partition.router, Via.http, 1_000).begin(
-    ofKey(Code.get, key),
-    0,
-    listener,
-    9,
-  );
-  answer.done(null);
+  const answer = new ClientAnswer(partition.router, Via.http, 1_000).begin(ofKey(Code.get, key), 0, listener);
+  answer.done(9, null);
   expect(reported.at(-1)).toEqual([9, "DISK_FULL"]);
 });
 

@@ -85,6 +85,8 @@ export class Batch {
   #currentIndex = -1;
   /** Reused for all operations that complete synchronously. */
   #spare: ClientAnswer | undefined;
+  /** The answer of the last routed operation. */
+  #routed: ClientAnswer | undefined;
   #nowMs = 0;
   #leased = false;
 
@@ -172,6 +174,7 @@ export class Batch {
       this.#whole[i] = undefined;
     }
     this.count = 0;
+    this.#routed = undefined;
     // The spare answer would keep its last listener alive.
     this.#spare = undefined;
     this.#current.forget();
@@ -257,7 +260,7 @@ export class Batch {
 
   /**
    * Executes an operation for which {@link isHere} is true. Returns undefined if the listener was called
-   * synchronously. Otherwise returns the pending answer, which can be redirected to another listener.
+   * synchronously. Otherwise returns the pending answer, whose listener can be replaced.
    * `isAdmitted` means that {@link mayAdd} returned true.
    */
   submit(i: number, listener: Listener, number: number, isAdmitted = false): ClientAnswer | undefined {
@@ -266,8 +269,8 @@ export class Batch {
     const answer = this.#spare ?? this.#newAnswer();
     this.#spare = undefined;
     answer.isInBatch = true;
-    answer.begin(operation, owned.partition, listener, number);
-    if (!owned.submit(operation, answer, this.#nowMs, undefined, isAdmitted)) return answer;
+    answer.begin(operation, owned.partition, listener);
+    if (!owned.submit(operation, answer, number, this.#nowMs, undefined, isAdmitted)) return answer;
     this.#spare = answer;
     return undefined;
   }
@@ -276,8 +279,9 @@ export class Batch {
   route(i: number, listener: Listener, number: number, caller: Caller, isOptional = false): void {
     const operation = this.#whole[i] ?? (this.operation(i) as Current).copy();
     const partition = partitionOf(this.#slot[i]!, this.#router.ring.config.partitions);
-    const answer = this.#newAnswer(isOptional).begin(operation, partition, listener, number);
-    this.#router.execute(operation, partition, answer, caller);
+    if (this.#routed?.isOptional !== isOptional || !this.#routed.mayShare(operation, listener))
+      this.#routed = this.#newAnswer(isOptional).begin(operation, partition, listener);
+    this.#router.execute(operation, partition, this.#routed, number, caller);
   }
 
   #newAnswer(isOptional = false): ClientAnswer {

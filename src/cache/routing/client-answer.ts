@@ -1,6 +1,6 @@
 /**
- * The answer to an operation of this node's clients. It counts, times and traces the operation, then calls
- * its listener.
+ * Counts, times and traces operations of this node's clients, and passes their results on to a listener. Operations of
+ * one kind that begin together share an answer, and with it a deadline.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -8,26 +8,31 @@ import { Kind, type OperationCounters, Path, Via } from "../../telemetry/metrics
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf } from "../operations/execute.ts";
-import type { Answer, AwaitedReplica, Listener } from "../protocol/answers.ts";
+import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
+import type { DeadlineExtension } from "./deadline-extension.ts";
 import type { ClientSpan, OperationTraces } from "./traces.ts";
 
 const notSaved = "the write was applied but not synced to disk: a power failure could lose it";
 
 /** State shared by all answers of a node. */
 export interface AnswerContext {
-  readonly nodeId: string;
   readonly runtime: Runtime;
+  readonly extension: DeadlineExtension;
   /** Undefined if counting is off. Likewise, `traces` is undefined if tracing is off. */
   readonly counters: OperationCounters | undefined;
   readonly traces: OperationTraces | undefined;
   save(): boolean;
 }
 
-export class ClientAnswer implements Answer {
+export class ClientAnswer implements Listener {
   /** How long the operation may take. */
   readonly deadlineMs: number;
   /** A read that its caller can do without: it gets one attempt, and a failure isn't counted. */
   readonly isOptional: boolean;
+  /** On the monotonic clock. Set by {@link defer}. */
+  deadlineAtMs = 0;
+  /** May be replaced while the result waits. */
+  listener!: Listener;
   span: ClientSpan | undefined;
   /** It is executed in a batch, which flushes the journal once for all its operations. */
   isInBatch = false;
@@ -35,8 +40,6 @@ export class ClientAnswer implements Answer {
   /** Undefined for the node's internal requests, which are not counted as client operations. */
   readonly #via: Via | undefined;
   #kind: Kind = Kind.run;
-  #listener!: Listener;
-  #number = 0;
   #path: Path = Path.local;
   /** The start time on the monotonic clock. Negative if the operation isn't timed. */
   #fromMs = -1;
@@ -48,63 +51,68 @@ export class ClientAnswer implements Answer {
     this.isOptional = isOptional;
   }
 
-  get isRedis(): boolean {
-    return this.#via === Via.redis;
-  }
-
   /** Starts an operation. The object can be reused once its listener has been called. */
-  begin(request: Request, partition: number, listener: Listener, number: number): this {
+  begin(request: Request, partition: number, listener: Listener): this {
     const { counters, runtime, traces } = this.#context;
     const via = this.#via;
     this.#kind = kindOf(request);
     this.#path = Path.local;
-    this.redirect(listener, number);
+    this.listener = listener;
     if (via === undefined) return this;
     if (traces !== undefined) this.span = traces.begin(request, partition, via);
     this.#fromMs = counters?.takesSample() === true ? runtime.monotonicMs() : -1;
     return this;
   }
 
-  /** Replaces the listener. */
-  redirect(listener: Listener, number: number): void {
-    this.#listener = listener;
-    this.#number = number;
+  /** Whether another operation that begins now can share this answer. */
+  mayShare(request: Request, listener: Listener): boolean {
+    return listener === this.listener && kindOf(request) === this.#kind && this.#context.traces === undefined;
   }
 
-  /** The operation won't end in this tick. Returns its deadline, on the monotonic clock. */
-  defer(path: Path): number {
+  /** The operation won't end in this tick. A routed one keeps its first deadline. */
+  defer(path: Path): void {
+    if (this.#path === Path.routed) return;
     this.#path = path;
     this.#fromMs = this.#context.runtime.monotonicMs();
-    return this.#fromMs + this.deadlineMs;
+    this.deadlineAtMs = this.#fromMs + this.deadlineMs;
   }
 
-  waits(streams: readonly AwaitedReplica[]): number {
+  /** Returns false if the deadline is not extended. */
+  extendDeadline(): boolean {
+    if (this.#via !== Via.redis || this.isOptional) return false;
+    const firstAtMs = this.#fromMs + this.deadlineMs;
+    this.deadlineAtMs = this.#context.extension.of(firstAtMs);
+    return this.deadlineAtMs > Math.max(firstAtMs, this.#context.runtime.monotonicMs());
+  }
+
+  waits(_number: number, streams: readonly AwaitedReplica[]): number {
     this.span?.replicates(streams);
-    return this.defer(Path.replicated);
+    this.defer(Path.replicated);
+    return this.deadlineAtMs;
   }
 
-  /** `node` is set if another node executed the operation. */
-  done(result: Result, node?: string): void {
+  /** `nowMs`: the monotonic time, if the caller has read it. */
+  done(number: number, result: Result, node?: string, nowMs?: number): void {
     if (node === undefined && !this.isInBatch && !this.#context.save()) {
-      this.failed(new RingcacheError("DISK_FULL", notSaved, { outcome: "unknown" }));
+      this.failed(number, new RingcacheError("DISK_FULL", notSaved, { outcome: "unknown" }));
       return;
     }
     if (this.#via === Via.library) this.#context.counters?.libraryRead(this.#kind, node !== undefined);
-    this.#count(undefined);
+    this.#count(undefined, nowMs);
     this.span?.done(result, node);
-    this.#listener.done(this.#number, result, node);
+    this.listener.done(number, result, node);
   }
 
-  failed(error: RingcacheError): void {
+  failed(number: number, error: RingcacheError): void {
     if (this.isOptional) this.span?.end("abandoned");
     else {
       this.#count(error);
       this.span?.failed(error);
     }
-    this.#listener.failed(this.#number, error);
+    this.listener.failed(number, error);
   }
 
-  #count(error: RingcacheError | undefined): void {
+  #count(error: RingcacheError | undefined, nowMs?: number): void {
     const { counters } = this.#context;
     const via = this.#via;
     if (counters === undefined) return;
@@ -115,7 +123,7 @@ export class ClientAnswer implements Answer {
     if (error === undefined) counters.answered(via, this.#kind);
     else counters.failed(via, this.#kind, error.code);
     if (this.#fromMs < 0) return;
-    if (this.#path !== Path.local) counters.timed(via, this.#path, this.#fromMs);
+    if (this.#path !== Path.local) counters.timed(via, this.#path, this.#fromMs, nowMs);
     else if (error === undefined) counters.sampled(via, this.#fromMs);
   }
 }

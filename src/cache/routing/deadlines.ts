@@ -12,7 +12,7 @@ export interface Pending {
   /** Called when it is due. It must remove itself, or move {@link dueAtMs}. */
   overdue(): void;
   /** The node is closing. */
-  closing(): void;
+  close(): void;
 }
 
 export class Deadlines {
@@ -31,7 +31,9 @@ export class Deadlines {
     this.#sweepBy(operation.dueAtMs);
   }
 
+  /** Does nothing if it isn't pending. */
   remove(operation: Pending): void {
+    if (this.#pending[operation.place] !== operation) return;
     const last = this.#pending.pop()!;
     if (last === operation) return;
     this.#pending[operation.place] = last;
@@ -40,7 +42,7 @@ export class Deadlines {
 
   close(): void {
     this.#timer?.cancel();
-    for (const operation of [...this.#pending]) operation.closing();
+    for (const operation of [...this.#pending]) operation.close();
   }
 
   #sweepBy(dueAtMs: number): void {

@@ -81,9 +81,9 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     );
   }
 
-  /** Whether the operation may be sent without waiting for earlier ones. */
-  isIndependent(operation: T): boolean {
-    return this.isFirst(operation) || this.#writes[operation.queue] === 0;
+  /** Whether the operation's queue has a write, so that it must not overtake earlier operations. */
+  hasWrites(operation: T): boolean {
+    return this.#writes[operation.queue] !== 0;
   }
 
   /** Called when the operation has ended, or has been executed on this node. */

@@ -19,7 +19,7 @@ import { OperationReader } from "../protocol/frame-wire.ts";
 import { AnswerCode, encodeRefusal } from "../protocol/wire.ts";
 import { resultsBytesMax } from "./responders.ts";
 import type { Router } from "./router.ts";
-import { type Responder, serveRequests } from "./served-request.ts";
+import { type Responder, serveRequests } from "./served-requests.ts";
 
 /**
  * How long finished writes wait for the rest of their message. The sender retries the unfinished ones, which

@@ -28,7 +28,7 @@ afterEach(() => partition.close());
 
 function set(key: string, value: string): void {
   const answer = { waits: () => Number.POSITIVE_INFINITY, done: () => {}, failed: () => {} };
-  partition.owned.submit(setOf(Buffer.from(key), Buffer.from(value)), answer, 0);
+  partition.owned.submit(setOf(Buffer.from(key), Buffer.from(value)), answer, 0, 0);
 }
 
 test("a local read is synchronous for existing, missing, long and non-ASCII keys", () => {

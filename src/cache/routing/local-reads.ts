@@ -52,9 +52,9 @@ export class LocalReads implements Listener {
     if (lease === undefined && owned?.isClean(key) !== true) return notLocal;
     this.#decode = decode;
     this.#value = notLocal;
-    const answer = this.#answer.begin(this.#get, partition, this, 0);
-    if (lease === undefined) owned!.submit(this.#get, answer, runtime.wallMs());
-    else lease.submit(this.#get, answer);
+    const answer = this.#answer.begin(this.#get, partition, this);
+    if (lease === undefined) owned!.submit(this.#get, answer, 0, runtime.wallMs());
+    else lease.submit(this.#get, answer, 0);
     const value = this.#value;
     this.#decode = undefined;
     this.#value = undefined;

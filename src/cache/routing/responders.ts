@@ -1,4 +1,5 @@
 /** Sends the replies to frames and to single requests from other nodes. */
+import { invariant } from "../../base/invariant.ts";
 import { microtask } from "../../base/runtime.ts";
 import type { DirectRequest, IncomingRequest } from "../../peers/messages.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
@@ -20,7 +21,7 @@ import {
   isInScratchBuffer,
 } from "../protocol/wire.ts";
 import type { RoutingContext } from "./routing-context.ts";
-import { type Responder, serveRequests } from "./served-request.ts";
+import { type Responder, serveRequests } from "./served-requests.ts";
 
 /** Results are gathered in buffers that the link copies without allocating. A larger result is a reply of its own. */
 const replyBytes = 31 * 1024;
@@ -90,6 +91,7 @@ class FrameResponder implements Responder {
   }
 
   #added(index: number, end: number): void {
+    invariant(this.#unanswered > 0, "a request must be answered only once");
     this.#sizeBytes = end;
     this.#indexes.push(index);
     if (--this.#unanswered === 0 || end > replyBytes) this.#flush();

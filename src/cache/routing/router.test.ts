@@ -12,7 +12,7 @@ import { Kind, OperationCounters, Path, Via } from "../../telemetry/metrics/oper
 import { Code, ofKey } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { Partitions } from "../partition/partitions.ts";
-import { DoneListener } from "../protocol/answers.ts";
+import type { Listener } from "../protocol/answers.ts";
 import {
   AnswerCode,
   absentAnswer,
@@ -71,8 +71,11 @@ function setUp(): {
   const counters = new OperationCounters(runtime);
   const router = new Router(ring as unknown as Ring, runtime, new Partitions(runtime, 1), counters);
   const answers: (RingcacheError | Result)[] = [];
-  const listener = new DoneListener((error, result) => answers.push(error ?? result), a.id);
-  router.execute(remove, 0, new ClientAnswer(router, Via.redis, deadlineMs).begin(remove, 0, listener, 0), 1);
+  const listener: Listener = {
+    done: (_, result) => answers.push(result),
+    failed: (_, error) => answers.push(error),
+  };
+  router.execute(remove, 0, new ClientAnswer(router, Via.redis, deadlineMs).begin(remove, 0, listener), 0, 1);
   return { router, ring, runtime, answers, counters };
 }
 
@@ -181,11 +184,15 @@ test.each([
   const { router, ring, runtime } = setUp();
   const errors: unknown[] = [];
   const read = ofKey(Code.get, Buffer.from("other"));
-  const listener = new DoneListener((error) => errors.push(error?.code), a.id);
+  const listener: Listener = {
+    done: () => errors.push(undefined),
+    failed: (_, { code }) => errors.push(code),
+  };
   router.execute(
     read,
     0,
-    new ClientAnswer(router, via, deadlineMs, isOptional).begin(read, 0, listener, 0),
+    new ClientAnswer(router, via, deadlineMs, isOptional).begin(read, 0, listener),
+    0,
     2,
   );
   await runtime.advance(1_000);

@@ -20,7 +20,7 @@ import { mayChange } from "../operations/execute.ts";
 import { counterLevel, withPutsOfLevel } from "../operations/types/entries.ts";
 import { mayBlock } from "../operations/types/loads.ts";
 import type { Partitions } from "../partition/partitions.ts";
-import { type Done, DoneListener } from "../protocol/answers.ts";
+import type { Listener } from "../protocol/answers.ts";
 import { levelOf } from "../protocol/wire.ts";
 import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
 import { ClientAnswer } from "./client-answer.ts";
@@ -49,6 +49,8 @@ export class Router implements RoutingContext {
   readonly traces: OperationTraces | undefined;
   /** Must be called before replies are sent: see `Saver.flush`. */
   save: () => boolean = () => true;
+  /** Reports a violated invariant. */
+  internalError: (thrown: unknown) => void = () => {};
   replicas: ReplicaReader | undefined;
   /** By partition, once it has had an ordered operation routed. */
   readonly #orders: (PartitionOrder | undefined)[] = [];
@@ -101,12 +103,12 @@ export class Router implements RoutingContext {
    * Answers in this tick if this node serves the partition and no replica has to confirm anything. The request's bytes
    * must not change until it is answered. Requests of one `caller` take effect in their order on each key.
    */
-  execute(given: Request, partition: number, client: ClientAnswer, caller: Caller): void {
+  execute(given: Request, partition: number, client: ClientAnswer, number: number, caller: Caller): void {
     const { featureLevel } = this.ring;
     const request = featureLevel < counterLevel ? withPutsOfLevel(given, featureLevel) : given;
     // Refuse regardless of the current owner, because the key may move to an older node.
     if (this.#mayHaveOlderMembers && levelOf(request) > featureLevel) {
-      client.failed(new RingcacheError("UPGRADE_INCOMPLETE", notYet));
+      client.failed(number, new RingcacheError("UPGRADE_INCOMPLETE", notYet));
       return;
     }
     const key = request.keys[0];
@@ -115,31 +117,31 @@ export class Router implements RoutingContext {
     const owned = this.ring.serves(partition)
       ? this.partitions.get(partition)
       : this.partitions.stale(partition);
-    const isFirst = !isOrdered || !this.hasEarlier(partition, key, caller);
+    const mayReadReplica = caller === libraryCaller && isReplicaRead(request);
+    const mayBeLocal = owned !== undefined || mayReadReplica;
+    const isFirst = mayBeLocal && !(isOrdered && this.hasEarlier(partition, key, caller));
     if (owned !== undefined && isFirst && !owned.locks.blocks(request)) {
-      owned.submit(request, client, this.runtime.wallMs());
+      owned.submit(request, client, number, this.runtime.wallMs());
       return;
     }
-    const mayReadReplica = caller === libraryCaller && isReplicaRead(request);
     const lease =
       mayReadReplica && (isFirst || mutants.replicaReadOvertakes)
         ? this.replicas?.find(request, partition)
         : undefined;
     if (lease !== undefined) {
-      lease.submit(request, client);
+      lease.submit(request, client, number);
       return;
     }
     const order = isOrdered ? this.#orderOf(partition) : undefined;
     const hash = order && key && hashOf(key, caller);
-    new RoutedOperation(this, request, partition, client, order, hash, mayReadReplica).retry();
+    new RoutedOperation(this, request, partition, client, number, order, hash, mayReadReplica).retry();
   }
 
   /** For the node's internal requests, which are not counted as client operations. */
-  executeInternal(request: Request, deadlineMs: number, done: Done): void {
+  executeInternal(request: Request, deadlineMs: number, listener: Listener): void {
     const partition = this.partitionOf(request);
-    const listener = new DoneListener(done, this.nodeId);
-    const client = new ClientAnswer(this, undefined, deadlineMs).begin(request, partition, listener, 0);
-    this.execute(request, partition, client, unordered);
+    const client = new ClientAnswer(this, undefined, deadlineMs).begin(request, partition, listener);
+    this.execute(request, partition, client, 0, unordered);
   }
 
   /** Whether a new operation could overtake an earlier one. `key`: the key, or its `hashOf`; undefined: any of the partition. */

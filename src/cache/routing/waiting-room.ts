@@ -73,7 +73,7 @@ export class WaitingRoom {
         if (deadlineAtMs <= this.#runtime.monotonicMs()) waiter.expire();
         else waiter.retry();
       },
-      closing: () => this.#leave(entry) && waiter.close(),
+      close: () => this.#leave(entry) && waiter.close(),
     };
     this.#waiters.set(partition, (this.#waiters.get(partition) ?? new Set<WaitingEntry>()).add(entry));
     this.#deadlines.add(entry);

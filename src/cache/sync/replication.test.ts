@@ -244,10 +244,10 @@ class Owner {
     return new Promise((resolve) => {
       const answer = {
         waits: () => performance.now() + deadlineMs,
-        done: (result: Result) => resolve(plain(result)),
-        failed: resolve,
+        done: (_: number, result: Result) => resolve(plain(result)),
+        failed: (_: number, error: RingcacheError) => resolve(error),
       };
-      this.owned.submit(request, answer, Date.now(), dedupRecord);
+      this.owned.submit(request, answer, 0, Date.now(), dedupRecord);
     });
   }
 }

@@ -65,9 +65,10 @@ export class Transactions implements LockContext {
 
   send(request: AtomicBatch, timeoutMs: number = this.requestDeadlineMs): Promise<number | RingcacheError> {
     return new Promise((resolve) =>
-      this.#router.executeInternal(request, timeoutMs, (error, results) =>
-        resolve(error ?? (results as number[]).at(-1)!),
-      ),
+      this.#router.executeInternal(request, timeoutMs, {
+        done: (_, results) => resolve((results as number[]).at(-1)!),
+        failed: (_, error) => resolve(error),
+      }),
     );
   }
 

@@ -44,7 +44,7 @@ function write(key: string, value = "v"): void {
   const answer = { waits: () => runtime.nowMs + 1_000, done: () => {}, failed: () => {} };
   const request =
     value === "" ? ofKey(Code.delete, Buffer.from(key)) : setOf(Buffer.from(key), Buffer.from(value));
-  owned.submit(request, answer, runtime.wallMs());
+  owned.submit(request, answer, 0, runtime.wallMs());
 }
 
 function ask(

@@ -342,7 +342,9 @@ export class RequestBatch {
     this.#direct.reply = plainReply;
     if (waiting !== undefined) {
       const started = connection.startGroup();
-      waiting.redirect(started, started.add(reply));
+      // The first request of a group has the number 0 too.
+      started.add(reply);
+      waiting.listener = started;
     }
     return true;
   }

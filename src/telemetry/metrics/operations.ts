@@ -116,8 +116,8 @@ export class OperationCounters {
    * Records the latency of an operation that was not {@link Path.local}. `fromMs` is its start on the
    * monotonic clock.
    */
-  timed(via: Via, path: Path, fromMs: number): void {
-    this.#latency[via]![path]!.add(this.#runtime.monotonicMs() - fromMs, 1);
+  timed(via: Via, path: Path, fromMs: number, nowMs: number = this.#runtime.monotonicMs()): void {
+    this.#latency[via]![path]!.add(nowMs - fromMs, 1);
   }
 
   /** Counts an operation executed here for another node's client. */
