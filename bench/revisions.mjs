@@ -22,7 +22,9 @@ export async function run(plan) {
   const nats = await startNats();
   const folders = { subject: root, baseline: buildRevision(plan.base) };
   const results = [];
-  for (const part of [start, local, replicated, http, routed].filter(({ name }) => plan.only.test(name)))
+  for (const part of [start, local, replicated, forwarded, http, routed].filter(({ name }) =>
+    plan.only.test(name),
+  ))
     results.push(...(await part(plan, nats.url, folders)));
   return results;
 }
@@ -114,6 +116,34 @@ async function replicated(plan, nats, folders) {
     cluster(nats, folder, `copied-${name}`, 2, ["--backups", "1"]),
   );
   return redisCases(plan, nodes, named(["SET", "GET", "MSET"], [1, 16], ", two nodes with a replica"));
+}
+
+/**
+ * Three nodes with default settings. All requests go to one node, which forwards two of three keys.
+ *
+ * @type {typeof replicated}
+ */
+async function forwarded(plan, nats, folders) {
+  const nodes = await both(folders, (folder, name) => cluster(nats, folder, `forwarded-${name}`, 3, []));
+  const keys = 100_000;
+  for (const { port } of Object.values(nodes))
+    await benchmark({ port }, { test: "SET", pipeline: 16, requests: 3 * keys, keys });
+  const key = "key:__rand_int__";
+  const commands = {
+    GET: ["GET", key],
+    "MGET of 10": ["MGET", ...Array(10).fill(key)],
+    EXISTS: ["EXISTS", key],
+    SET: ["SET", key, "v".repeat(100)],
+    INCR: ["INCR", "counter:__rand_int__"],
+    HSET: ["HSET", "hash:__rand_int__", "field", "value"],
+    PUBLISH: ["PUBLISH", "channel", "message"],
+  };
+  const cases = named(Object.keys(commands), [1, 16], ", three nodes");
+  return redisCases(
+    plan,
+    nodes,
+    cases.map((one) => ({ ...one, command: commands[one.test], keys })),
+  );
 }
 
 async function http(plan, nats, folders) {
