@@ -44,15 +44,15 @@ export const refusalBytes = 9;
 const Has = { after: 1, keepsResult: 2, trace: 4, origin: 8 } as const;
 const recordHeaderBytes = 13;
 const operationHeaderBytes = 8;
-/** Room for the predecessor's index, the origin, an atomic batch's count and a trace context's length. */
-const optionalBytesMax = 262;
+/** Room for the predecessor's index, an atomic batch's count, and the lengths of a trace context and an origin. */
+const optionalBytesMax = 9;
 const none: readonly never[] = [];
 
 export type FrameRecord = Pick<SentRequest, "request" | "partition" | "sequence" | "trace" | "origin">;
 
 /** An upper bound. */
-export function recordSizeBytes(request: Request, trace: Buffer | undefined): number {
-  let sizeBytes = recordHeaderBytes + optionalBytesMax + (trace?.length ?? 0);
+export function recordSizeBytes(request: Request, trace: Buffer | undefined, origin: string): number {
+  let sizeBytes = recordHeaderBytes + optionalBytesMax + (trace?.length ?? 0) + origin.length;
   if (request.code !== atomicBatchCode) return sizeBytes + operationSizeBytes(request);
   for (const part of request.parts) sizeBytes += operationSizeBytes(part);
   return sizeBytes;

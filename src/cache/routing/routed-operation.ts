@@ -128,7 +128,9 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     const { ring, unanswered } = this.#router;
     const { previous } = this;
     const lane = this.#router.laneFor(this.partition);
-    const recordBytes = this.#isAlone ? recordBytesMax + 1 : recordSizeBytes(this.request, this.trace);
+    const recordBytes = this.#isAlone
+      ? recordBytesMax + 1
+      : recordSizeBytes(this.request, this.trace, this.#unansweredAs);
     const isChained =
       isFirst || (previous?.chainIndex !== undefined && previous.frame === lane?.frameFor(recordBytes));
     // An older owner would look for the deduplication record under the new incarnation, and execute the write twice.
