@@ -14,23 +14,29 @@ export class PendingKeys {
   readonly #counts = new Map<number, number>();
   /** The same counts for only the requests that may write. */
   readonly #writes = new Map<number, number>();
+  /** Reads of several keys. They are counted only if a write follows, because that costs as much as reading them. */
+  readonly #uncounted: Call[] = [];
 
   /** Groups track their own keys, by slot, which avoids work here for each request. */
   readonly #groups: ReplyGroup[] = [];
 
   /** Whether requests outside of groups have pending keys. The router doesn't keep those in order. */
   get hasSingles(): boolean {
-    return this.#counts.size > 0;
+    return this.#counts.size > 0 || this.#uncounted.length > 0;
   }
 
   /** Must be called in the tick in which the call began. */
   add(call: Call): void {
-    if (call.group !== undefined) {
-      this.#groups.push(call.group);
-      return;
+    const { group, spec, args } = call;
+    if (group !== undefined) this.#groups.push(group);
+    else if (spec?.order === "keys" && spec.onlyKey === 0 && isRead(spec)) this.#uncounted.push(call);
+    else {
+      const keys = keysOf(spec, args);
+      if (keys.length > 1 || (keys.length === 1 && !isExecuted(call, keys[0]!))) this.#count(call, keys);
     }
-    const keys = keysOf(call.spec, call.args);
-    if (keys.length === 0 || (keys.length === 1 && isExecuted(call, keys[0]!))) return;
+  }
+
+  #count(call: Call, keys: readonly Buffer[]): void {
     const hashes = keys.map(hashOf);
     call.pendingKeys = hashes;
     count(this.#counts, hashes, 1);
@@ -38,7 +44,8 @@ export class PendingKeys {
   }
 
   delete(call: Call): void {
-    if (call.group !== undefined) this.#forget(call.group);
+    if (call.group !== undefined) remove(this.#groups, call.group);
+    else remove(this.#uncounted, call);
     const hashes = call.pendingKeys;
     if (hashes === undefined) return;
     call.pendingKeys = undefined;
@@ -46,16 +53,10 @@ export class PendingKeys {
     if (!isRead(call.spec)) count(this.#writes, hashes, -1);
   }
 
-  #forget(group: ReplyGroup): void {
-    const groups = this.#groups;
-    const at = groups.indexOf(group);
-    if (at < 0) return;
-    groups[at] = groups[groups.length - 1]!;
-    groups.pop();
-  }
-
   /** Whether the request has to wait for a pending one. */
   has(spec: CommandSpec, args: readonly Buffer[]): boolean {
+    if (!isRead(spec))
+      for (const read of this.#uncounted.splice(0)) this.#count(read, keysOf(read.spec, read.args));
     const counts = isRead(spec) ? this.#writes : this.#counts;
     const groups = isRead(spec) ? this.#groups.filter(({ hasWrites }) => hasWrites) : this.#groups;
     if (counts.size === 0 && groups.length === 0) return false;
@@ -64,6 +65,13 @@ export class PendingKeys {
         (counts.size > 0 && counts.has(hashOf(key))) || groups.some((group) => group.mayHavePendingKey(key)),
     );
   }
+}
+
+/** Requests mostly end in order, so the search is short. */
+function remove<T>(list: T[], item: T): void {
+  const at = list.indexOf(item);
+  if (at === 0) list.shift();
+  else if (at > 0) list.splice(at, 1);
 }
 
 function isExecuted({ isMultiStep, context: { service, ring } }: Call, key: Buffer): boolean {

@@ -17,12 +17,13 @@ import { partitionOf } from "../../ring/partition-map/slots.ts";
 import { hasPrefix, storedKey } from "../../storage/databases.ts";
 import { Key } from "../../storage/span.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
+import { mgetNow } from "../commands/data/mget.ts";
 import { argumentsMax, commandOf } from "../execution/dispatch.ts";
 import type { Plan } from "../execution/plan.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
 import { planOf, writeReply } from "../execution/reply-plan.ts";
 import type { Session } from "../execution/session.ts";
-import { PlainReply, type Reply, type Target, writeFailure, writeValue } from "../execution/write-result.ts";
+import { PlainReply, type Reply, type Target, writeFailure } from "../execution/write-result.ts";
 import { BatchCounts, type CommandCounts } from "../registry/command-counts.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { keysRefusal, storedArgs } from "../registry/stored-keys.ts";
@@ -35,7 +36,7 @@ import type { Intake } from "./intake.ts";
 export const Taken = { yes: 0, no: 1, full: 2 } as const;
 export type Taken = (typeof Taken)[keyof typeof Taken];
 
-/** The limit on the values that one request reads within the batch. */
+/** The limit on the values that wait in one reply group. */
 const valuesBytesMax = 1024 * 1024;
 /**
  * The limit on replies written before any is sent. Beyond it, a connection that reads large values waits for
@@ -94,13 +95,6 @@ class DirectReply implements Listener {
   }
 }
 
-/** Immediately writes one value of an MGET. */
-class DirectValue extends DirectReply {
-  override done(_number: number, result: Result): void {
-    writeValue(this.connection.out, result);
-  }
-}
-
 /** The reply to an MSET, whose values are stored one by one. */
 class MsetReply implements Listener {
   #left: number;
@@ -138,7 +132,6 @@ export class RequestBatch {
   readonly #counts: BatchCounts;
   readonly #timer: BatchTimer;
   readonly #direct = new DirectReply();
-  readonly #value = new DirectValue();
   #count = 0;
   /** The connection whose planned requests are executing, and its deadline on the monotonic clock. */
   #paced: Requester | undefined;
@@ -375,23 +368,8 @@ export class RequestBatch {
     return true;
   }
 
-  #getEach(i: number, connection: Requester): boolean {
-    const batch = this.#batch;
-    const first = this.#first[i]!;
-    const end = this.#end[i]!;
-    if (connection.group !== undefined || !connection.isDirect) return false;
-    for (let n = first; n < end; n++) if (!batch.mayRead(n)) return false;
-    const { out } = connection;
-    const { size } = out;
-    this.#value.connection = connection;
-    out.array(end - first);
-    for (let n = first; n < end; n++) {
-      batch.submit(n, this.#value, 0);
-      if (out.size - size <= valuesBytesMax) continue;
-      out.truncate(size);
-      return false;
-    }
-    return true;
+  #getEach(i: number, { group, isDirect, out }: Requester): boolean {
+    return group === undefined && isDirect && mgetNow(this.#batch, this.#first[i]!, this.#end[i]!, out);
   }
 
   #setEach(i: number, connection: Requester): boolean {

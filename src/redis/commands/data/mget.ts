@@ -1,7 +1,4 @@
-/**
- * MGET of keys in several slots. The read need not be atomic, so it takes one message to each node that owns
- * some of the keys.
- */
+/** MGET as separate GETs of a batch, which take one message to each node that owns some of the keys. */
 import { batchOperationsMax } from "../../../cache/keyspace/limits.ts";
 import { Code } from "../../../cache/keyspace/operation.ts";
 import { detached, type Result } from "../../../cache/keyspace/result.ts";
@@ -12,85 +9,96 @@ import { Span } from "../../../storage/span.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { fitsOneOperation } from "../../execution/multi-key.ts";
 import { writeValue } from "../../execution/write-result.ts";
+import type { ReplyWriter } from "../../resp/writer.ts";
 
 /** Limits on the total size of all values, and of the values that this node owns. */
 const valuesBytesMax = 8 * 1024 * 1024;
 const localBytesMax = 1024 * 1024;
 
-/** `fallback` handles a request that exceeds the limits or has to wait. */
-export function mgetOr(fallback: Handler): Handler {
+/** `planned` executes a request that must be atomic, exceeds the limits or has to wait for a partition. */
+export function mgetOr(planned: Handler): Handler {
   return (call) => {
     const { args, context } = call;
-    const batch =
-      call.attempt !== undefined || args.length > batchOperationsMax || fitsOneOperation(args)
-        ? undefined
-        : context.reads;
-    if (batch === undefined) fallback(call);
-    else new Values(call, fallback).read(batch);
+    const needsPlan =
+      call.attempt !== undefined || args.length > batchOperationsMax || fitsOneOperation(args);
+    const batch = needsPlan ? undefined : context.reads;
+    if (batch === undefined) return planned(call);
+    for (let i = 1; i < args.length; i++) batch.add(Code.get, args[i]!, 0, args[i]!.length);
+    batch.prepare();
+    const values = new Values(call);
+    values.read(batch, 0, batch.count);
+    const isValid = batch.end();
+    values.whenRead((results) => {
+      if (results === undefined || !isValid) return planned(call);
+      const { out } = call;
+      out.array(results.length);
+      for (const result of results) writeValue(out, result);
+      call.end();
+    });
   };
 }
 
+/** Writes the reply for the GETs `[first, end)`, unless one of them would have to wait or the values are too large. */
+export function mgetNow(batch: Batch, first: number, end: number, out: ReplyWriter): boolean {
+  for (let i = first; i < end; i++) if (!batch.mayRead(i)) return false;
+  const { size } = out;
+  out.array(end - first);
+  if (new Values(undefined, out).read(batch, first, end)) return true;
+  out.truncate(size);
+  return false;
+}
+
 class Values implements Listener {
-  readonly #call: Call;
-  readonly #fallback: Handler;
+  /** The values either go straight from storage to `#out`, or are buffered on behalf of `#call`. */
+  readonly #call: Call | undefined;
+  readonly #out: ReplyWriter | undefined;
   readonly #results: Result[];
   #sizeBytes = 0;
-  /** Outstanding reads, plus one until all reads have been submitted. */
-  #left: number;
-  #needsFallback = false;
+  #left = 0;
+  #hasFailed = false;
+  #then: ((results: Result[] | undefined) => void) | undefined;
 
-  constructor(call: Call, fallback: Handler) {
+  constructor(call: Call | undefined, out?: ReplyWriter) {
     this.#call = call;
-    this.#fallback = fallback;
-    this.#results = new Array<Result>(call.args.length - 1).fill(null);
-    this.#left = call.args.length;
+    this.#out = out;
+    this.#results = new Array<Result>(call === undefined ? 0 : call.args.length - 1);
   }
 
-  read(batch: Batch): void {
-    const { args } = this.#call;
-    for (let i = 1; i < args.length; i++) batch.add(Code.get, args[i]!, 0, args[i]!.length);
-    batch.prepare();
+  /** Returns false if it has already failed. */
+  read(batch: Batch, first: number, end: number): boolean {
     let localBytes = 0;
-    for (let i = 0; i < batch.count; i++) {
-      localBytes += batch.valueBytes(i);
+    for (let i = first; i < end && !this.#hasFailed; i++) {
+      this.#left++;
+      if (batch.isHere(i)) localBytes += batch.valueBytes(i);
       if (localBytes > localBytesMax) this.failed();
-      else if (batch.isHere(i)) batch.submit(i, this, i);
-      else batch.route(i, this, i, unordered, true);
+      else if (batch.isHere(i)) batch.submit(i, this, i - first);
+      else batch.route(i, this, i - first, unordered, true);
     }
-    if (!batch.end()) this.#needsFallback = true;
-    this.#end();
+    return !this.#hasFailed;
+  }
+
+  /** `then` receives undefined if a read has failed. */
+  whenRead(then: (results: Result[] | undefined) => void): void {
+    this.#then = then;
+    if (this.#left > 0) return;
+    this.#call!.hold(-this.#sizeBytes);
+    then(this.#hasFailed ? undefined : this.#results);
   }
 
   done(number: number, result: Result): void {
     const sizeBytes = result instanceof Span ? result.length : 0;
-    if (this.#sizeBytes + sizeBytes > valuesBytesMax) this.#needsFallback = true;
-    if (!this.#needsFallback) {
+    this.#hasFailed ||= this.#sizeBytes + sizeBytes > valuesBytesMax;
+    if (this.#out !== undefined) writeValue(this.#out, result);
+    else if (!this.#hasFailed) {
       this.#results[number] = detached(result);
-      this.#hold(sizeBytes);
+      this.#sizeBytes += sizeBytes;
+      this.#call!.hold(sizeBytes);
     }
-    this.#end();
+    if (--this.#left === 0 && this.#then !== undefined) this.whenRead(this.#then);
   }
 
   failed(): void {
-    this.#needsFallback = true;
-    this.#end();
-  }
-
-  #hold(sizeBytes: number): void {
-    this.#sizeBytes += sizeBytes;
-    this.#call.hold(sizeBytes);
-  }
-
-  #end(): void {
-    if (--this.#left > 0) return;
-    this.#hold(-this.#sizeBytes);
-    if (this.#needsFallback) {
-      this.#fallback(this.#call);
-      return;
-    }
-    const { out } = this.#call;
-    out.array(this.#results.length);
-    for (const result of this.#results) writeValue(out, result);
-    this.#call.end();
+    this.#hasFailed = true;
+    this.done(0, null);
   }
 }
