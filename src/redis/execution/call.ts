@@ -80,6 +80,8 @@ export class Call {
   pendingKeys: readonly number[] | undefined;
   /** Whether the call may access its keys again in a later tick, even if they are on this node. */
   isMultiStep = false;
+  /** Its handler starts once the earlier calls of its connection have ended. */
+  isPostponed = false;
   /** Undefined if the call holds no locks. */
   attempt: Attempt | undefined;
   /** Set if the call represents several requests. */

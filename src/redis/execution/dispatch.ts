@@ -52,7 +52,13 @@ export function isAdmitted(session: Session, parser: RequestParser): boolean {
   if (parser.argc > argumentsMax) return false;
   const args = parser.args();
   const spec = commandOf(session.context.commands, args);
-  return typeof spec !== "string" && spec.hasKeys && admissionError(session, spec, args) === undefined;
+  if (typeof spec === "string" || !(spec.hasKeys || spec.order === "after")) return false;
+  return admissionError(session, spec, args) === undefined;
+}
+
+/** Whether later requests may execute before this one. A client that gets push messages would see them out of place. */
+export function mayPostpone({ subscriptions, tracking }: Session, { order }: CommandSpec): boolean {
+  return order === "after" && subscriptions === 0 && tracking === undefined;
 }
 
 /**
@@ -102,7 +108,11 @@ export function refusal(session: Session, spec: CommandSpec, args: readonly Buff
 }
 
 /** The admission check. */
-function admissionError(session: Session, spec: CommandSpec, args: readonly Buffer[]): string | undefined {
+export function admissionError(
+  session: Session,
+  spec: CommandSpec,
+  args: readonly Buffer[],
+): string | undefined {
   if (!session.authenticated && !spec.needsNoAuth) return "NOAUTH Authentication required.";
   const { user } = session;
   if (user !== undefined && user !== everybody) {

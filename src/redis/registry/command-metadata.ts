@@ -31,6 +31,8 @@ export interface CommandMetadata {
    * without naming keys, takes several steps across partitions, or changes the connection's state.
    */
   readonly runsAlone?: true;
+  /** It executes once the connection's earlier requests have ended, but later ones need not wait for it. */
+  readonly runsAfterEarlier?: true;
   /** The command executes immediately between MULTI and EXEC. */
   readonly runsInMulti?: true;
   /** The command is allowed while a RESP2 connection is subscribed. */

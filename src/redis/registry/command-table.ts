@@ -6,9 +6,10 @@ import type { CommandMetadata, KeySpec } from "./command-metadata.ts";
  * How a request is ordered relative to the unanswered requests of its connection.
  * - `free`: it touches no data and doesn't wait.
  * - `keys`: it waits for requests that share one of its keys and may not have executed yet.
+ * - `after`: it waits for all earlier requests. Later ones wait for it only if they may publish a message.
  * - `alone`: it waits for all earlier requests, and all later ones wait for it.
  */
-export type Order = "free" | "keys" | "alone";
+export type Order = "free" | "keys" | "after" | "alone";
 
 export interface CommandSpec {
   /** In lower case, with the container: `client|id`. */
@@ -149,7 +150,7 @@ function specOf(name: string, declared: Declared): MutableSpec {
     hasKeys,
     coversKeyspace: !hasKeys && (flags.has("write") || flags.has("readonly")),
     channelSpec: keys.find((spec) => spec.flags.includes("not_key")),
-    order: declared.runsAlone ? "alone" : hasKeys ? "keys" : "free",
+    order: orderOf(declared, hasKeys),
     onlyKey: onlyKeyOf(keys),
     role: roleFor(declared),
     needsAllKeys: declared.needsAllKeys === true,
@@ -178,4 +179,10 @@ function onlyKeyOf(specs: readonly KeySpec[]): number {
 
 function listed(words: string | undefined): string[] {
   return words?.split(" ") ?? [];
+}
+
+function orderOf({ runsAlone, runsAfterEarlier }: CommandMetadata, hasKeys: boolean): Order {
+  if (runsAlone) return "alone";
+  if (runsAfterEarlier) return "after";
+  return hasKeys ? "keys" : "free";
 }

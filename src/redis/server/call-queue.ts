@@ -5,6 +5,7 @@
 
 import { mayUseUndeclaredKeys } from "../commands/data/eval.ts";
 import { Call, type Caller } from "../execution/call.ts";
+import { mayPostpone } from "../execution/dispatch.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
 import type { Session } from "../execution/session.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
@@ -45,6 +46,8 @@ export class CallQueue {
   #alone: Call | undefined;
   /** The requests of closed groups, beyond the first of each. */
   #grouped = 0;
+  /** The latest call that was postponed, until it has ended. */
+  #lastPostponed: Call | undefined;
 
   constructor(session: Session, caller: Caller) {
     this.#session = session;
@@ -82,6 +85,7 @@ export class CallQueue {
 
   /** Whether the request might overtake one that is in the queue. */
   mustWait(spec: CommandSpec, args: readonly Buffer[]): boolean {
+    if (this.#lastPostponed !== undefined && spec.group === "scripting") return true;
     if (this.length === 0 || spec.order === "free") return false;
     return isAlone(this.#session, spec, args) || this.#pending.has(spec, args);
   }
@@ -124,6 +128,24 @@ export class CallQueue {
     this.sizeBytes += sizeBytes;
     this.waitingBytes += call.waitingBytes;
     this.#calls.push(call);
+  }
+
+  /** Takes the place of starting the handler of a call that has just begun. */
+  postpone(call: Call): void {
+    call.isPostponed = true;
+    this.#lastPostponed = call;
+  }
+
+  /** Starts the next postponed call. Returns false if there is none, or if an earlier call hasn't ended. */
+  startPostponed(): boolean {
+    if (this.#lastPostponed === undefined) return false;
+    let call = this.#calls[this.#head];
+    // Only a closed connection has such calls at the front.
+    while (call !== undefined && (call.ended || call.isAbandoned)) call = this.#calls[++this.#head];
+    if (call?.isPostponed !== true) return false;
+    call.isPostponed = false;
+    this.#caller.handle(call);
+    return true;
   }
 
   /** Makes a call that has just begun represent a group of requests. */
@@ -180,6 +202,7 @@ export class CallQueue {
   ended(call: Call): boolean {
     if (call === this.#current) return false;
     if (call === this.#alone) this.#alone = undefined;
+    if (call === this.#lastPostponed) this.#lastPostponed = undefined;
     this.#pending.delete(call);
     if (call !== this.#calls[this.#head]) return false;
     this.#advance();
@@ -224,7 +247,10 @@ export class CallQueue {
   }
 }
 
-function isAlone({ context }: Session, spec: CommandSpec | undefined, args: readonly Buffer[]): boolean {
+function isAlone(session: Session, spec: CommandSpec | undefined, args: readonly Buffer[]): boolean {
   if (spec?.order === "alone" || args.length > argumentsMax) return true;
-  return spec?.group === "scripting" && spec.hasKeys && mayUseUndeclaredKeys(context, spec.name, args);
+  if (spec?.order === "after") return !mayPostpone(session, spec);
+  return (
+    spec?.group === "scripting" && spec.hasKeys && mayUseUndeclaredKeys(session.context, spec.name, args)
+  );
 }

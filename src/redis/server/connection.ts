@@ -11,7 +11,14 @@ import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import type { User } from "../../users/user.ts";
 import type { Call, Caller, Handlers } from "../execution/call.ts";
 import { noteSelection } from "../execution/database.ts";
-import { closeIfHttp, commandOf, isAdmitted, isUnrestricted, refusal } from "../execution/dispatch.ts";
+import {
+  closeIfHttp,
+  commandOf,
+  isAdmitted,
+  isUnrestricted,
+  mayPostpone,
+  refusal,
+} from "../execution/dispatch.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
 import { type Queued, type RedisContext, Session, type SharedMessage } from "../execution/session.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
@@ -238,6 +245,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.#processing = true;
     try {
       this.#process();
+      this.#startPostponed();
     } finally {
       this.#processing = false;
     }
@@ -262,7 +270,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
         this.#resume();
         return;
       }
-      if (held !== undefined) this.#run(held.spec, held.args);
+      if (held !== undefined) this.run(held.spec, held.args);
       else if (found === Parsed.request) this.#request();
       else this.#unreadable(found);
     }
@@ -336,18 +344,31 @@ export class Connection extends Session implements Requester, Caller, TickTask {
       if (isQueued) this.#answer((call) => call.simple("QUEUED"));
       else this.#refuse("ERR the transaction is too large");
     } else if (this.#calls.mustWait(spec, args)) this.#held = { spec, args, sent };
-    else this.#run(spec, args);
+    else this.run(spec, args);
   }
 
-  #run(spec: CommandSpec, args: readonly Buffer[]): void {
+  run(spec: CommandSpec, args: readonly Buffer[], sizeBytes: number = this.intake.requestBytes): void {
     this.lastCommand = spec.name;
     const call = this.#begin();
     call.spec = spec;
     call.args = args;
     call.database = this.database;
     call.startedMs = this.context.runtime.monotonicMs();
-    this.handle(call);
-    this.#calls.leave(call, this.intake.requestBytes);
+    if (mayPostpone(this, spec)) this.#calls.postpone(call);
+    else this.handle(call);
+    this.#calls.leave(call, sizeBytes);
+  }
+
+  /** Also after the connection has closed, because later requests may have taken effect. */
+  #startPostponed(): void {
+    let endMs = 0;
+    while (this.#calls.startPostponed()) {
+      const nowMs = this.context.runtime.monotonicMs();
+      endMs ||= nowMs + tickMs;
+      if (nowMs < endMs) continue;
+      this.#pace.fallBehind(nowMs);
+      return;
+    }
   }
 
   handle(call: Call): void {
@@ -385,8 +406,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   callEnded(call: Call): void {
     // Requests that wait for this call resume together with the other input of this tick.
-    if (this.isClosed) return;
-    if (this.#calls.ended(call) || call.waitingBytes >= unreportedBytesMax) this.#pace.schedule();
+    if (this.isClosed) this.#pace.schedule();
+    else if (this.#calls.ended(call) || call.waitingBytes >= unreportedBytesMax) this.#pace.schedule();
   }
 
   callWaits(): void {
@@ -403,6 +424,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.#pace.begin(nowMs);
     this.activeMs = nowMs;
     this.#hasNewInput = false;
+    this.#startPostponed();
     if (this.isClosed) return;
     if (this.unanswered > 0) this.#calls.measure();
     // Nearly always, a batch has already executed all requests.
@@ -474,6 +496,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.#held = undefined;
     this.intake.abort();
     this.#calls.drop();
+    if (this.unanswered > 0) this.#pace.schedule();
     this.runCleanups();
   }
 }

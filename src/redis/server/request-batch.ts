@@ -2,7 +2,8 @@
  * Executes the common requests that all connections have sent in this tick: single-key requests that are one
  * operation, MGET and MSET. They are prepared together as a {@link Batch}, and replies are written directly
  * from storage. A request that needs more is returned to its connection, along with all later ones from that
- * connection. Commands with a fast decoder allocate nothing for their arguments.
+ * connection. Commands with a fast decoder allocate nothing for their arguments. A PUBLISH among them is only
+ * queued, so that the requests after it stay in the batch.
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
@@ -18,7 +19,7 @@ import { hasPrefix, storedKey } from "../../storage/databases.ts";
 import { Key } from "../../storage/span.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import { mgetNow } from "../commands/data/mget.ts";
-import { argumentsMax, commandOf } from "../execution/dispatch.ts";
+import { admissionError, argumentsMax, commandOf, mayPostpone } from "../execution/dispatch.ts";
 import type { Plan } from "../execution/plan.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
 import { planOf, writeReply } from "../execution/reply-plan.ts";
@@ -59,6 +60,8 @@ export interface Requester extends Session {
   /** Starts a group for a request that has to wait, and for all that follow it in this tick. */
   startGroup(): ReplyGroup;
   closeGroup(): void;
+  /** Gives an admitted request a call of its own. */
+  run(spec: CommandSpec, args: readonly Buffer[], sizeBytes: number): void;
 }
 
 const plainReply: Reply = new PlainReply("");
@@ -80,6 +83,20 @@ class Planned implements Reply {
     writeReply(to, this.#plan, result);
   }
 }
+
+/** A request that its connection executes after all earlier ones. It has no operation. */
+class Postponed extends PlainReply {
+  readonly spec: CommandSpec;
+  readonly args: readonly Buffer[];
+
+  constructor(spec: CommandSpec, args: readonly Buffer[]) {
+    super(spec.name);
+    this.spec = spec;
+    this.args = args;
+  }
+}
+
+type BatchedRequest = FastCommand | OperationCommand | Planned | Postponed;
 
 /** Writes the reply immediately. Used when no earlier request is unanswered. */
 class DirectReply implements Listener {
@@ -137,9 +154,9 @@ export class RequestBatch {
   #paced: Requester | undefined;
   #pacedUntilMs = 0;
   readonly #connections: Requester[] = [];
-  readonly #requests: (FastCommand | OperationCommand | Planned | undefined)[] = new Array<undefined>(
-    batchOperationsMax,
-  ).fill(undefined);
+  readonly #requests: (BatchedRequest | undefined)[] = new Array<undefined>(batchOperationsMax).fill(
+    undefined,
+  );
   /** The buffer that holds a decoded request, and where it begins. */
   readonly #inputs: Buffer[] = new Array<Buffer>(batchOperationsMax).fill(noBytes);
   readonly #requestAt = new Int32Array(batchOperationsMax);
@@ -159,10 +176,15 @@ export class RequestBatch {
     return this.#count === 0;
   }
 
+  get #isFull(): boolean {
+    return this.#count === batchOperationsMax || this.#batch.count === batchOperationsMax;
+  }
+
   /** Adds the parser's current request if it can be batched. */
   take(connection: Requester, parser: RequestParser): Taken {
     const { argc } = parser;
     if (parser.isInline || argc < 2 || argc > argumentsMax) return Taken.no;
+    if (this.#isFull) return Taken.full;
     const { buffer } = parser;
     const fast = fastCommandOf(buffer, parser.from(0), parser.to(0));
     if (fast instanceof OperationCommand) return this.#decode(connection, parser, fast);
@@ -192,7 +214,6 @@ export class RequestBatch {
   }
 
   #decode(connection: Requester, parser: RequestParser, command: OperationCommand): Taken {
-    if (this.#batch.count === batchOperationsMax) return Taken.full;
     const key = new Key().of(parser.buffer, parser.from(1), parser.to(1));
     const isValid =
       key.length > 0 && key.length <= keySizeBytesMax && !hasPrefix(key.bytes, key.from, key.to);
@@ -207,7 +228,7 @@ export class RequestBatch {
   /** Records a request whose operations are the last in the batch, starting at `first`. */
   #add(
     connection: Requester,
-    request: FastCommand | OperationCommand | Planned,
+    request: BatchedRequest,
     first: number,
     sizeBytes: number,
     parser?: RequestParser,
@@ -227,9 +248,12 @@ export class RequestBatch {
   plan(connection: Requester, args: readonly Buffer[]): Taken {
     const { context } = connection;
     if (!knowsAllOperations(connection)) return Taken.no;
-    if (this.#batch.count === batchOperationsMax) return Taken.full;
+    if (this.#isFull) return Taken.full;
     const spec = commandOf(context.commands, args);
     if (typeof spec === "string") return Taken.no;
+    const sizeBytes = args.reduce((sum, { length }) => sum + length, 0);
+    if (mayPostpone(connection, spec) && admissionError(connection, spec, args) === undefined)
+      return this.#add(connection, new Postponed(spec, args), this.#batch.count, sizeBytes);
     const planner = dataCommands[spec.name]?.plan;
     if (planner === undefined || keysRefusal(spec, args) !== undefined) return Taken.no;
     const plan = planOf(connection, planner, storedArgs(spec, args, connection.database));
@@ -237,7 +261,6 @@ export class RequestBatch {
     const operation = plan.operations.at(0)!;
     if (operation.keys.length !== 1 || plan.reply === "values" || plan.mayEscalate === true) return Taken.no;
     this.#batch.addOperation(operation);
-    const sizeBytes = args.reduce((sum, { length }) => sum + length, 0);
     return this.#add(connection, new Planned(spec, args, plan), this.#batch.count - 1, sizeBytes);
   }
 
@@ -262,7 +285,10 @@ export class RequestBatch {
         // limits apply.
         const mayContinue =
           !isLate && (!isFull || request instanceof FastCommand) && this.#mayExecuteFor(connection);
-        if (mayContinue && this.#execute(i, connection)) {
+        if (mayContinue && request instanceof Postponed) {
+          connection.closeGroup();
+          connection.run(request.spec, request.args, this.#sizeBytes[i]!);
+        } else if (mayContinue && this.#execute(i, connection)) {
           if (connection.group !== undefined) connection.group.requestBytes += this.#sizeBytes[i]!;
           connection.lastCommand = this.#replyOf(i).command;
           this.#counts.add(connection.lastCommand, connection.out);
@@ -408,7 +434,7 @@ export class RequestBatch {
 
   #argsOf(i: number): readonly Buffer[] {
     const request = this.#requests[i];
-    if (request instanceof Planned) return request.args;
+    if (request instanceof Planned || request instanceof Postponed) return request.args;
     return argumentsAt(this.#inputs[i]!, this.#requestAt[i]!);
   }
 }

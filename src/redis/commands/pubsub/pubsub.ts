@@ -166,7 +166,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     flags: "pubsub loading stale fast",
     categories: "pubsub fast",
     channels: "first",
-    runsAlone: true,
+    runsAfterEarlier: true,
     handle: publish(false),
   },
   spublish: {
@@ -177,7 +177,7 @@ export const pubsubCommands = defineCommands("pubsub", {
     categories: "pubsub fast",
     keys: [keyAt(1, "not_key")],
     channels: "first",
-    runsAlone: true,
+    runsAfterEarlier: true,
     handle: publish(true),
   },
 });
