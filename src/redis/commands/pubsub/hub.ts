@@ -234,9 +234,7 @@ class Hub {
     const subscribers = this[kind].get(name);
     if (subscribers?.delete(session) !== true) return;
     this.#announce(kind, name, subscribers.size + 1, subscribers.size);
-    if (subscribers.size > 0) return;
-    this[kind].delete(name);
-    if (kind === "patterns") this.#matcher.forget(name);
+    if (subscribers.size === 0) this[kind].delete(name);
   }
 
   #forget(session: Session): void {

@@ -40,13 +40,12 @@ export class RemoteNode {
     for (const [key, subscribers] of counts) {
       const [kind, name] = parseTopicKey(key);
       if (subscribers > 0) this[kind].set(name, subscribers);
-      else if (this[kind].delete(name) && kind === "patterns") this.#matcher.forget(name);
+      else this[kind].delete(name);
     }
     return true;
   }
 
   clear(): void {
-    if (this.patterns.size > 0) this.#matcher.clear();
     for (const kind of kinds) this[kind].clear();
   }
 
