@@ -36,6 +36,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "internals/thread",
     "internals/transactions",
     "internals/scripts",
+    "internals/pubsub",
     "internals/replication",
     "internals/storage",
     "internals/persistence",

@@ -130,10 +130,10 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         const isEventual = options.near === "eventual";
         const near = options.near && new NearReader({ ring: joining, runtime, isEventual, isThread, used });
         readers.local = near;
-        const watches = new Watches(joining, runtime, partitions);
+        const watches = new Watches(joining, runtime, partitions, budget);
         const host = new CacheHost({
           readers,
-          feeds: watches.feeds,
+          watches,
           ring: joining,
           runtime,
           log,

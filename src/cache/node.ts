@@ -351,7 +351,7 @@ export class CacheNode implements CacheService {
    */
   async leave(): Promise<void> {
     if (this.#closed) return;
-    const { near, persistence } = this.#parts;
+    const { near, persistence, watches } = this.#parts;
     const earlier = this.#inFlight;
     this.#inFlight = new InFlight();
     if (earlier.count > 0) await this.#waitAtMost(earlier.idle(), this.#config.requestDeadlineMs);
@@ -362,7 +362,10 @@ export class CacheNode implements CacheService {
     near?.release();
     this.#parts.router.replicas?.close();
     if (persistence?.isOn === true && this.ring.state === "open") await this.#withdraw(persistence);
-    else await this.ring.close();
+    else {
+      if (watches.handover.isNeeded) await this.ring.drain().then(() => watches.handover.flush());
+      await this.ring.close();
+    }
     await this.close();
   }
 
@@ -388,7 +391,7 @@ export class CacheNode implements CacheService {
   }
 
   async #withdraw(persistence: Persistence): Promise<void> {
-    const { host, near, partitions, router } = this.#parts;
+    const { host, near, partitions, router, watches } = this.#parts;
     // The others take over as soon as this node has resigned, and send it no more invalidations.
     near?.release();
     router.replicas?.close();
@@ -399,6 +402,7 @@ export class CacheNode implements CacheService {
         [...partitions.all()].map((owned) => owned.until(() => owned.isCommitted)),
       );
       await settledWithin(this.#runtime, committed, commitWaitMs);
+      if (watches.handover.isNeeded) await watches.handover.withdraw([...partitions.all()]);
       // Stop accepting replicated writes first, so that this node acknowledges nothing that its disk lacks.
       host.closeReplicas();
       await persistence.close();

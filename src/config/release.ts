@@ -81,6 +81,8 @@ export const knownPeersLevel = 5;
 export const removalLevel = 5;
 /** Members of this feature level may be given up when all of them have vanished. */
 export const lostMembersLevel = 5;
+/** From this feature level, nodes serve lossless watches, and the `flush` and `loss` requests of pub/sub. */
+export const losslessLevel = 5;
 
 export const thisRelease: About = { release: "0.5.0", protocols: [2, 4], level: 5 };
 

@@ -843,13 +843,18 @@ export const logEvents = {
   "tracking-ended": {
     level: "warn",
     fields: { error: "why" },
-    meaning:
-      "CLIENT TRACKING was interrupted. Clients were told to flush their caches and can read the keys again.",
+    meaning: "CLIENT TRACKING was interrupted. Its clients were disconnected.",
   },
   "notifications-ended": {
     level: "warn",
     fields: { error: "why" },
     meaning: "Keyspace notifications (`--notify`) have stopped until the next client subscribes.",
+  },
+  "subscribers-disconnected": {
+    level: "warn",
+    fields: { clients: "how many" },
+    meaning:
+      "Messages or keyspace notifications may have been lost, because a node failed or fell too far behind. Their subscribers were disconnected.",
   },
   "pubsub-dropped": {
     level: "warn",

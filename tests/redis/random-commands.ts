@@ -15,7 +15,7 @@ type Arguments = fc.Arbitrary<Argument[]>;
  * Few keys, so that commands interact. They span several slots, the `{t}` keys share one, and one key is
  * binary.
  */
-const keys: Argument[] = [
+export const keys: Argument[] = [
   "a",
   "b",
   "key:42",
@@ -640,3 +640,23 @@ const ofBothReleases = ofStrings.filter(
 /** Sequences of the commands that both releases answer identically. */
 export const stringsOfOne: fc.Arbitrary<Step[]> = sequence(ofBothReleases);
 export const stringsOfTwo: fc.Arbitrary<Step[]> = sequenceOfConnections(ofBothReleases);
+
+/** Sequences of commands on keys, each mostly for one type. */
+export const dataSequences: fc.Arbitrary<Step[]> = fc.oneof(
+  ...[strings, hashes, sets, sortedSets, lists, bitmaps, hyperLogLogs].map((table) =>
+    sequence(
+      fc.oneof(
+        {
+          weight: 3,
+          arbitrary: commandsOf(
+            Object.fromEntries(
+              Object.entries(table).filter(([name]) => /^(.?SET|.*ADD|.PUSH|SETBIT)$/.test(name)),
+            ),
+          ),
+        },
+        { weight: 7, arbitrary: commandsOf(table) },
+        { weight: 3, arbitrary: commandsOf(keyspace) },
+      ),
+    ),
+  ),
+);

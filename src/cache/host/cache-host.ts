@@ -30,7 +30,7 @@ import { dataToOwn, formerOwnerReplicaOf, type Replica, retainedReplicaOf } from
 import { Replicas } from "../sync/replicas.ts";
 import type { Saver } from "../sync/saver.ts";
 import { reserve, resume, SyncTraffic, syncReplica, type TransferOptions } from "../sync/transfer.ts";
-import type { Feeds } from "../watches/feeds.ts";
+import type { Watches } from "../watches/watches.ts";
 import { memoryWarnings } from "./memory-warnings.ts";
 import { MemoryPressure } from "./pressure.ts";
 import { ReplicaRetention } from "./replica-retention.ts";
@@ -55,7 +55,7 @@ export interface CacheHostOptions {
   /** Tracks the near caches that hold entries of this node's partitions. */
   readonly readers: Readers;
   /** The watch feeds of this node's partitions. If absent, the partitions can't be watched. */
-  readonly feeds?: Pick<Feeds, "activated">;
+  readonly watches?: Pick<Watches, "feeds" | "handover">;
   /** Retries the requests that are waiting for the partition. */
   wake(partition: number): void;
   /** See `UnansweredWrites.completed`. */
@@ -320,9 +320,9 @@ export class CacheHost implements PartitionHost {
     const owned = this.#options.partitions.get(partition);
     owned.serving = true;
     owned.tail = [];
+    this.#options.watches?.feeds.activated(owned);
     // The disk may have held more than fits in memory.
     this.#pressure.check();
-    this.#options.feeds?.activated(owned);
     this.#options.wake(partition);
   }
 
@@ -363,8 +363,12 @@ export class CacheHost implements PartitionHost {
   async seal(partition: number): Promise<void> {
     const owned = this.#options.partitions.present(partition);
     owned.serving = false;
+    const { watches } = this.#options;
+    if (watches?.handover.isNeeded === true) await watches.handover.prepare(owned);
     if (!(await owned.until(() => owned.isCommitted))) throw ownershipLostError(partition);
     if (!mutants.handBeforeReaders) await owned.readers?.dropped();
+    // The handover may have been cancelled meanwhile.
+    if (!owned.serving && owned.isCommitted) watches?.feeds.sealed(owned);
   }
 
   unseal(partition: number): void {

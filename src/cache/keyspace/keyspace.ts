@@ -104,6 +104,8 @@ export class Keyspace {
   version = 0;
   /** The operation being executed; undefined if the node itself makes the change. */
   by: Operation | undefined;
+  /** Whether the partition's changes are reported to watchers. */
+  isWatched = false;
   #isFollowed = false;
   #mayPatch = false;
   /** The result of the last {@link read}. */
@@ -448,6 +450,12 @@ export class Keyspace {
     const isFirst = access.version(access.refOf(this.hash(key), key)) !== this.version;
     this.store.touch(key.buffer, endsAtMs, Number.NEGATIVE_INFINITY, this.version);
     this.changed(EffectKind.touch, key, isFirst ? nothing : alreadyChanged, endsAtMs);
+  }
+
+  /** For a command that leaves an existing entry as it is, but for which Redis notifies subscribers and tracking clients. */
+  signal(key: Key): void {
+    const { access } = this.store;
+    if (this.isWatched) this.retime(key, access.expiresAtMs(access.refOf(this.hash(key), key)));
   }
 
   hash(key: Key): number {

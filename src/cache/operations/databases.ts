@@ -14,6 +14,11 @@ export function clearOf(database: number, featureLevel: number): Operation {
   return operation(Code.invalidate, [], { flags: Invalidation.clearDatabase, values: [Buffer.of(database)] });
 }
 
+/** The same clear, which watchers see even if the partition is empty. Needs `losslessLevel`. */
+export function reported(clear: Operation): Operation {
+  return { ...clear, values: [...clear.values, ...clearAll.values] };
+}
+
 export function sizeOf(database: number): Operation {
   return operation(Code.size, [], { values: database === 0 ? [] : [Buffer.of(database)] });
 }

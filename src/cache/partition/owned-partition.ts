@@ -8,6 +8,7 @@ import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
+import { Verdict } from "../../storage/invalidations.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
 import { deletionOf, type Effect, EffectKind } from "../keyspace/effects.ts";
 import { dropFragments } from "../keyspace/fragments.ts";
@@ -95,6 +96,8 @@ export class OwnedPartition implements StreamOwner {
   readonly #progress = new Progress();
   readonly #uncommitted = new Uncommitted();
   #followers: readonly Follower[] = [];
+  /** The follower that reports to watchers. */
+  #watched: Follower | undefined;
   #committedLsn: number;
   #closed = false;
 
@@ -178,6 +181,8 @@ export class OwnedPartition implements StreamOwner {
 
   #setFollowers(followers: readonly Follower[]): void {
     this.#followers = followers;
+    this.#watched = followers.find(({ needsExpiries }) => needsExpiries !== undefined);
+    this.#space.isWatched = this.#watched !== undefined;
     this.streams = followers.filter((follower) => follower instanceof ReplicaStream);
   }
 
@@ -344,6 +349,7 @@ export class OwnedPartition implements StreamOwner {
     if (adds && !isAdmitted && this.isFull()) return this.#refuse(to, number, "MEMORY_FULL");
     if (!fits(request, data.store, nowMs)) return this.#refuse(to, number, "OPERATION_TOO_LARGE");
     this.#sample(request.keys[0]);
+    if (this.#watched?.needsExpiries === true) this.#removeGone(request, nowMs);
     const space = this.#space;
     space.begin(nowMs, data.lsn + 1, this.#isFollowed(), this.mayPatch);
     space.undo = undo;
@@ -392,6 +398,28 @@ export class OwnedPartition implements StreamOwner {
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
     this.#end(completedLoads);
     return isAnswered;
+  }
+
+  /** Removes the entries that a write names if they are only waiting to be swept. */
+  #removeGone(request: Request, nowMs: number): void {
+    if (!mayChange(request)) return;
+    const { store } = this.data;
+    for (const { keys } of partsOf(request)) {
+      for (const key of keys) {
+        const ref = store.access.refOf(store.hash(key), key);
+        if (ref === 0 || !store.access.isGone(ref, nowMs)) continue;
+        const cause = this.isInvalidated(key) ? "tidying" : "expiry";
+        if (cause === "expiry") this.expired++;
+        this.#write(nowMs, () => this.#space.remove(key), cause);
+      }
+    }
+  }
+
+  /** Whether the key has an entry that a flush or another invalidation has deleted, and whose memory is not yet freed. */
+  isInvalidated(key: Key): boolean {
+    const { store } = this.data;
+    const ref = store.invalidations.last === 0 ? 0 : store.access.refOf(store.hash(key), key);
+    return ref !== 0 && store.access.verdict(ref) === Verdict.over;
   }
 
   /** Undefined: the request added more exempt bytes than there is room for, and was rolled back. */

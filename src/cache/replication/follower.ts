@@ -10,6 +10,8 @@ export interface Follower {
   readonly acked: number;
   /** Whether the follower is so far behind that the partition must refuse requests. */
   readonly isCongested: boolean;
+  /** Whether an entry's expiry must be a write of its own even if a request replaces the entry before it is swept. */
+  readonly needsExpiries?: boolean;
   /** Delivers write `lsn`. `committedLsn` is the committed LSN at that time. The follower copies the bytes. */
   write(partition: number, lsn: number, committedLsn: number, write: OneWrite): void;
   /** The follower receives no more writes and is no longer required. */

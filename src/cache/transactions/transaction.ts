@@ -59,6 +59,8 @@ export class Transaction {
   lastMicros = 0;
   /** A move must have its destination replicated before it changes its source, even in a long transaction. */
   movesInFlight = 0;
+  /** Runs when the attempt has ended. The locks are kept until it resolves. */
+  beforeUnlock: ((isCommitted: boolean) => Promise<void>) | undefined;
   readonly #options: TransactionOptions;
   readonly #locks: LockSet;
   readonly #partitionOf: (request: Request) => number;

@@ -84,11 +84,17 @@ export class Transactions implements LockContext {
       const transaction = new Transaction(options, attempts, locks, (request) =>
         this.#router.partitionOf(request),
       );
+      let isCommitted = false;
       try {
         await locks.acquire(options.scope, deadlineAtMs);
         await attempt(transaction);
         await transaction.finish();
+        isCommitted = transaction.error === undefined;
       } finally {
+        if (transaction.beforeUnlock !== undefined) {
+          locks.isComputing = true;
+          await transaction.beforeUnlock(isCommitted);
+        }
         locks.release(transaction.lastMicros);
       }
       if (transaction.error === undefined) return;

@@ -11,11 +11,9 @@ import { isReserved } from "../keyspace/fragments.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
-import { type Change, ChangeKind } from "./change.ts";
+import { type Change, ChangeKind, changeSizeBytes, feedsSizeBytesMax } from "./change.ts";
 import { eventsOf } from "./entry-events.ts";
-
-/** If more changes than this are waiting to be committed, they are replaced by a gap. */
-const pendingMax = 16_384;
+import type { FeedMemory } from "./feed.ts";
 
 export interface ChangeFollowerOptions {
   readonly owned: OwnedPartition;
@@ -24,6 +22,10 @@ export interface ChangeFollowerOptions {
   isWatched(name: string): boolean;
   /** The keys that are watched individually, as opposed to by prefix. */
   watchedKeys(): Iterable<Key>;
+  /** The size of all partitions' changes that are waiting to be committed. Beyond a limit, a gap replaces them. */
+  readonly memory: FeedMemory;
+  /** Whether any watcher wants changes other than keyspace events. */
+  wantsChanges(): boolean;
   /** Whether any watcher wants keyspace events. */
   wantsEvents(): boolean;
   publish(changes: readonly Change[]): void;
@@ -40,6 +42,9 @@ export class ChangeFollower implements Follower {
    */
   #ended = new Map<string, ChangeKind>();
   #pending: Change[] = [];
+  /** Earlier changes, which are published as soon as their writes are visible. */
+  #due: Change[] = [];
+  readonly #waiters = new Set<() => void>();
   #isWaiting = false;
   #isClosed = false;
 
@@ -47,35 +52,66 @@ export class ChangeFollower implements Follower {
     this.#options = options;
   }
 
+  get needsExpiries(): boolean {
+    return this.#options.wantsEvents();
+  }
+
   write(_partition: number, _lsn: number, _committedLsn: number, write: OneWrite): void {
     if (write.cause === "use" || write.cause === "tidying") return;
     const wantsEvents = this.#options.wantsEvents();
+    const wantsChanges = this.#options.wantsChanges();
     for (const effect of write.effects!) {
       if (isReserved(effect.key)) continue;
-      this.#note(effect, write.cause);
-      if (wantsEvents) this.#noteEvents(effect, write.cause);
+      if (wantsChanges) this.#note(effect, write.cause);
+      if (wantsEvents && effect.kind !== EffectKind.invalidate) this.#noteEvents(effect, write.cause);
     }
     if (this.#isWaiting || this.#pending.length === 0) return;
     this.#isWaiting = true;
     this.#options.runtime.soon(() => this.#flush());
   }
 
+  /** Only for a partition whose writes are all visible. */
+  publishAll(): void {
+    this.#options.publish([...this.#take(this.#due), ...this.#take(this.#pending)]);
+  }
+
+  /** Resolves once the changes so far have been published or dropped. */
+  async published(): Promise<void> {
+    // One round for the due changes, and one for those that are pending behind them.
+    for (let round = 0; round < 2 && this.#isWaiting; round++)
+      await new Promise<void>((resolve) => this.#waiters.add(resolve));
+  }
+
   close(): void {
-    // Pending changes can be dropped, because the next owner reports a gap.
+    // Pending changes can be dropped, because the next owner's activation is then a gap.
     this.#isClosed = true;
-    this.#pending = [];
+    this.#take(this.#due);
+    this.#take(this.#pending);
+    this.#endRound();
   }
 
   #flush(): void {
     if (this.#isClosed) return;
     const { owned, publish } = this.#options;
-    const due = this.#pending;
+    this.#due = this.#pending;
     this.#pending = [];
     owned.whenVisible(() => {
-      publish(due);
-      this.#isWaiting = this.#pending.length > 0;
-      if (this.#isWaiting) this.#flush();
+      publish(this.#take(this.#due));
+      this.#endRound();
     });
+  }
+
+  #endRound(): void {
+    for (const resolve of this.#waiters) resolve();
+    this.#waiters.clear();
+    this.#isWaiting = this.#pending.length > 0;
+    if (this.#isWaiting) this.#flush();
+  }
+
+  /** Empties the list. */
+  #take(changes: Change[]): Change[] {
+    for (const change of changes) this.#options.memory.sizeBytes -= changeSizeBytes(change);
+    return changes.splice(0);
   }
 
   #note({ kind, key, value }: Pick<Effect, "kind" | "key" | "value">, cause: OneWrite["cause"]): void {
@@ -87,7 +123,8 @@ export class ChangeFollower implements Follower {
     if (!this.#options.isWatched(name)) return;
     this.#ended.delete(name);
     if (kind === EffectKind.touch) {
-      if (this.#invalidationKindOf(key) === ChangeKind.expire) this.#add(ChangeKind.expire, name);
+      const isStale = this.#invalidationKindOf(key) === ChangeKind.expire;
+      this.#add(isStale ? ChangeKind.expire : ChangeKind.touch, name);
     } else if (kind !== EffectKind.delete) this.#add(ChangeKind.set, name);
     else if (cause === "expiry") this.#add(ChangeKind.expire, name);
     else this.#add(cause === "eviction" ? ChangeKind.evict : ChangeKind.delete, name);
@@ -98,6 +135,7 @@ export class ChangeFollower implements Follower {
     const nowMs = this.#options.runtime.wallMs() + data.clockOffsetMs;
     let events: readonly string[] = [];
     if (effect.by !== undefined) events = eventsOf(effect, effect.by, nowMs);
+    else if (cause === undefined || this.#options.owned.isInvalidated(effect.key)) return;
     else if (cause === "expiry") events = ["expired"];
     else if (cause === "eviction") events = ["evicted"];
     for (const event of events) this.#add(ChangeKind.event, effect.key.latin1, event);
@@ -138,9 +176,19 @@ export class ChangeFollower implements Follower {
   }
 
   #add(kind: ChangeKind, name: string, event?: string): void {
-    const { partition, since } = this.#options.owned;
-    if (this.#pending.length < pendingMax) this.#pending.push({ kind, name, partition, since, event });
-    else this.#pending = [{ kind: ChangeKind.gap, name: "", partition, since }];
+    if (this.#options.memory.sizeBytes < feedsSizeBytesMax) this.#push(kind, name, event);
+    else {
+      this.#take(this.#pending);
+      this.#push(ChangeKind.gap, "", undefined);
+      this.#push(ChangeKind.gap, "", "");
+    }
+  }
+
+  #push(kind: ChangeKind, name: string, event: string | undefined): void {
+    const { memory, owned } = this.#options;
+    const change = { kind, name, partition: owned.partition, since: owned.since, event };
+    memory.sizeBytes += changeSizeBytes(change);
+    this.#pending.push(change);
   }
 }
 

@@ -19,6 +19,13 @@ export const ChangeKind = {
   clear: 7,
   /** A keyspace event, only for watchers that set {@link Filter.events}: see `entry-events.ts`. */
   event: 8,
+  /** The entry has a new expiry. This and the following kinds are only for {@link Filter.isLossless}. */
+  touch: 9,
+  /** Markers, which the watcher itself consumes: see `continuity.ts`. The owner was serving when the feed began. */
+  serving: 10,
+  activated: 11,
+  /** The owner has stopped serving, and has reported every change. */
+  sealed: 12,
 } as const;
 export type ChangeKind = (typeof ChangeKind)[keyof typeof ChangeKind];
 
@@ -32,8 +39,10 @@ export interface Change {
    * know.
    */
   readonly since: number;
-  /** For kind `event`: the Redis event name. */
+  /** For kind `event`: the Redis event name. Empty for a gap in the events. */
   readonly event?: string;
+  /** For a marker: the partition's LSN. Absent if the owner doesn't continue the previous owner's data. */
+  readonly lsn?: number | undefined;
 }
 
 /**
@@ -42,6 +51,11 @@ export interface Change {
 export interface Filter {
   /** Requests keyspace events instead of the other kinds of change. Gaps are still reported. */
   readonly events?: boolean;
+  /**
+   * With the empty prefix. From `losslessLevel`, neither a burst nor a planned move causes a gap, and new expiries are
+   * reported too.
+   */
+  readonly isLossless?: boolean | undefined;
   readonly key?: string;
   readonly prefix?: string;
 }
@@ -53,12 +67,18 @@ export interface Filter {
  * - `go on` requests the changes after number `after`. The owner replies when there are any, or after
  *   {@link holdMs}.
  * - `end` closes the feed.
+ *
+ * A lossless feed begins with numbered markers instead of gaps, and has two more steps:
+ * - `prepare` comes from a partition's previous owner, and opens the feed for a later `begin`.
+ * - `mark` asks for the number that follows the changes of all acknowledged writes.
  */
 export interface FeedRequest {
   readonly id: string;
-  readonly step: "begin" | "go on" | "end";
+  readonly step: "begin" | "go on" | "end" | "prepare" | "mark";
   readonly filter: Filter;
   readonly after: number;
+  /** For a lossless feed: the incarnation of the watcher's node. */
+  readonly watcher?: string | undefined;
 }
 
 export interface FeedAnswer {
@@ -69,14 +89,15 @@ export interface FeedAnswer {
   readonly changes: readonly Change[];
 }
 
-/**
- * The limit on an owner's buffer for one watcher, and thus on one reply. Below: the limit for all watchers
- * together.
- */
+/** The limit on one reply, and on an owner's buffer for a watcher that isn't lossless. Below: the limit for all watchers together. */
 export const feedSizeBytesMax: number = 256 * 1024;
 export const feedsSizeBytesMax: number = 32 * 1024 * 1024;
 /** How long an owner holds a poll open while there are no changes. */
 export const holdMs = 5_000;
+
+export function isMarker({ kind }: Change): boolean {
+  return kind >= ChangeKind.serving;
+}
 
 export function changeSizeBytes({ name }: Change): number {
   return 32 + name.length;

@@ -1,5 +1,7 @@
 /** An owner's buffer of the changes that one watcher hasn't acknowledged yet. */
+
 import { mutants } from "../../base/mutants.ts";
+import { Queue } from "../../base/queue.ts";
 import {
   type Change,
   ChangeKind,
@@ -7,7 +9,6 @@ import {
   type FeedAnswer,
   type Filter,
   feedSizeBytesMax,
-  feedsSizeBytesMax,
 } from "./change.ts";
 
 /** The total size of all feeds of a node. */
@@ -15,12 +16,25 @@ export interface FeedMemory {
   sizeBytes: number;
 }
 
+/** A change in the feeds, which counts once however many of them hold it. */
+export interface SharedChange {
+  readonly change: Change;
+  holders: number;
+}
+
+const referenceBytes = 8;
+const sharedOverheadBytes = 64;
+
 export class Feed {
-  readonly filter: Filter;
+  filter: Filter;
+  /** See `FeedRequest.watcher`. */
+  watcher: string | undefined;
+  /** False while the feed is only prepared. */
+  hasBegun = false;
   /** The time of the last poll, on the monotonic clock. */
   polledAtMs: number;
   readonly #held: FeedMemory;
-  #changes: Change[] = [];
+  readonly #changes = new Queue<SharedChange>();
   #sizeBytes = 0;
   /** The sequence number of the first buffered change. */
   #from = 1;
@@ -30,6 +44,20 @@ export class Feed {
     this.filter = filter;
     this.polledAtMs = nowMs;
     this.#held = held;
+  }
+
+  get sizeBytes(): number {
+    return this.#sizeBytes;
+  }
+
+  /** The sequence number of the last change that the watcher has. */
+  get acknowledged(): number {
+    return this.#from - 1;
+  }
+
+  /** The sequence number of the last change. */
+  get last(): number {
+    return this.acknowledged + this.#changes.length;
   }
 
   /** Whether a poll is waiting for its reply. */
@@ -50,22 +78,23 @@ export class Feed {
     if (this.#changes.length > 0) this.answer();
   }
 
-  add(change: Change): void {
-    const sizeBytes = changeSizeBytes(change);
-    const isFull = this.#sizeBytes + sizeBytes > feedSizeBytesMax;
-    if (isFull || this.#held.sizeBytes + sizeBytes > feedsSizeBytesMax) {
-      if (mutants.dropWithoutGap) return;
-      // Replace all buffered changes with one gap.
-      this.#take(this.#changes.length);
-      this.#push({ ...change, kind: ChangeKind.gap, name: "" });
-    } else this.#push(change);
+  add(shared: SharedChange): void {
+    const isFull = this.#sizeBytes + changeSizeBytes(shared.change) > feedSizeBytesMax;
+    if (!isFull || this.filter.isLossless === true) this.#push(shared);
+    else if (!mutants.dropWithoutGap) this.overflow(shared.change);
+  }
+
+  /** Replaces all buffered changes, up to `last`, with one gap. */
+  overflow(last: Change = this.#changes.at(this.#changes.length - 1)!.change): void {
+    this.#take(this.#changes.length);
+    this.#push({ change: { ...last, kind: ChangeKind.gap, name: "" }, holders: 0 });
   }
 
   /** Replies to the waiting poll, if any, with the buffered changes. */
   answer(state: FeedAnswer["state"] = "open"): void {
     const asked = this.#pendingReply;
     this.#pendingReply = undefined;
-    asked?.({ state, from: this.#from, changes: [...this.#changes] });
+    asked?.({ state, from: this.#from, changes: this.#page() });
     if (mutants.sentIsHeard && asked !== undefined) this.#take(this.#changes.length);
   }
 
@@ -74,19 +103,31 @@ export class Feed {
     this.answer("over");
   }
 
-  #push(change: Change): void {
-    this.#changes.push(change);
-    this.#count(changeSizeBytes(change));
+  #page(): Change[] {
+    const page: Change[] = [];
+    for (let sizeBytes = 0; sizeBytes < feedSizeBytesMax && page.length < this.#changes.length; ) {
+      const { change } = this.#changes.at(page.length)!;
+      page.push(change);
+      sizeBytes += changeSizeBytes(change);
+    }
+    return page;
+  }
+
+  #push(shared: SharedChange): void {
+    this.#changes.push(shared);
+    const sizeBytes = changeSizeBytes(shared.change);
+    this.#sizeBytes += sizeBytes;
+    this.#held.sizeBytes += referenceBytes + (shared.holders++ === 0 ? sharedOverheadBytes + sizeBytes : 0);
   }
 
   /** Removes the first `count` changes. Their sequence numbers are not reused. */
   #take(count: number): void {
-    for (const change of this.#changes.splice(0, count)) this.#count(-changeSizeBytes(change));
+    for (let i = 0; i < count; i++) {
+      const shared = this.#changes.shift()!;
+      const sizeBytes = changeSizeBytes(shared.change);
+      this.#sizeBytes -= sizeBytes;
+      this.#held.sizeBytes -= referenceBytes + (--shared.holders === 0 ? sharedOverheadBytes + sizeBytes : 0);
+    }
     this.#from += count;
-  }
-
-  #count(sizeBytes: number): void {
-    this.#sizeBytes += sizeBytes;
-    this.#held.sizeBytes += sizeBytes;
   }
 }

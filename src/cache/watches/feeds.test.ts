@@ -130,3 +130,14 @@ test("an abandoned or ended feed is closed and buffers no more changes", async (
   write("k");
   expect(feeds.heldBytes).toBe(0);
 });
+
+test("lossless feeds hold a change once, and release it when their nodes have left", async () => {
+  const watchers = ["a", "b", "c"];
+  const filter = { prefix: "", isLossless: true };
+  for (const id of watchers) feeds.handle({ id, step: "begin", filter, after: 0, watcher: id }, () => {});
+  for (let i = 0; i < 100; i++) write("k".repeat(10_000));
+  await runtime.advance(0);
+  expect(Math.round(feeds.heldBytes / 100_000)).toBe(10);
+  for (let i = 0; i < 3; i++) await runtime.advance(1_000);
+  expect(feeds.heldBytes).toBe(0);
+});

@@ -20,7 +20,9 @@ import {
   type FeedAnswer,
   type FeedRequest,
   type Filter,
+  feedsSizeBytesMax,
   holdMs,
+  isMarker,
 } from "./change.ts";
 import { ChangeFollower } from "./change-follower.ts";
 import { Feed, type FeedMemory } from "./feed.ts";
@@ -32,11 +34,17 @@ const reviewEveryMs = 1_000;
  * changes.
  */
 const idleMsMax = 30_000;
+/** Shorter, because a lossless feed may hold far more memory. */
+const orphanedIdleMsMax = 2_000;
 
 export interface FeedsOptions {
   readonly ring: { readonly relay: Relay; partitionFor(key: Buffer): number };
   readonly runtime: Runtime;
   readonly partitions: Partitions;
+  /** Whether that incarnation is a living member or client. */
+  isPresent?(incarnation: string): boolean;
+  /** The node's buffer budget, of which the feeds may use half. */
+  readonly budget?: { readonly sizeBytesMax: number } | undefined;
 }
 
 /** A key that is watched individually. */
@@ -47,12 +55,16 @@ interface Watched {
 }
 
 export class Feeds {
+  /** By ID. */
+  readonly lossless: Map<string, Feed> = new Map();
   readonly #options: FeedsOptions;
   readonly #byId = new Map<string, Feed>();
   readonly #byKey = new Map<string, Watched>();
   readonly #byPrefix = new Map<string, Set<Feed>>();
   readonly #followers = new Map<OwnedPartition, ChangeFollower>();
   readonly #held: FeedMemory = { sizeBytes: 0 };
+  /** The changes that are waiting to be committed. */
+  readonly #pending: FeedMemory = { sizeBytes: 0 };
   /** The number of feeds that want keyspace events. */
   #withEvents = 0;
   #review: Timer | undefined;
@@ -64,7 +76,7 @@ export class Feeds {
   }
 
   get heldBytes(): number {
-    return this.#held.sizeBytes;
+    return this.#held.sizeBytes + this.#pending.sizeBytes;
   }
 
   /**
@@ -74,26 +86,36 @@ export class Feeds {
   activated(owned: OwnedPartition): void {
     if (this.#byId.size === 0) return;
     this.#follow(owned);
-    if (!mutants.takeOverSilently) this.#publish([gapOf(owned)]);
+    if (mutants.takeOverSilently) return;
+    this.#publish([gapOf(owned)], ({ filter }) => filter.isLossless !== true);
+    this.#publish([markerOf(ChangeKind.activated, owned)]);
+  }
+
+  /** Called when this node has stopped serving the partition, and its writes are committed and gone from near caches. */
+  sealed(owned: OwnedPartition): void {
+    if (this.lossless.size === 0 || this.#options.partitions.find(owned.partition) !== owned) return;
+    this.#followers.get(owned)?.publishAll();
+    this.#publish([markerOf(ChangeKind.sealed, owned)]);
   }
 
   /** Handles a request from a local or remote watcher. */
-  handle({ id, step, filter, after }: FeedRequest, reply: (answer: FeedAnswer) => void): void {
-    const nowMs = this.#options.runtime.monotonicMs();
-    const known = this.#byId.get(id);
-    if (step === "end") {
+  handle(request: FeedRequest, reply: (answer: FeedAnswer) => void): void {
+    const { id, step, after } = request;
+    const feed = this.#byId.get(id);
+    if ((step === "begin" || step === "prepare") && !this.#isClosed) this.#open(request, reply);
+    else if (step === "end" || feed?.hasBegun !== true) {
       this.#end(id);
       reply({ state: "over", from: 0, changes: [] });
-    } else if (step === "go on" && known !== undefined) known.poll(after, nowMs, reply);
-    else if (step === "go on" || this.#isClosed) reply({ state: "over", from: 0, changes: [] });
-    else if (known === undefined && this.#byId.size >= feedsMax)
-      reply({ state: "full", from: 0, changes: [] });
-    else {
-      if (known === undefined) this.#begin(id, new Feed(filter, nowMs, this.#held));
-      const serving = [...this.#options.partitions.all()].filter((owned) => owned.serving);
-      const gaps = serving.map(gapOf).filter((gap) => this.#covers(filter, gap.partition));
-      reply({ state: "open", from: 0, changes: gaps });
+    } else {
+      this.#update(feed, request);
+      if (step === "go on") feed.poll(after, this.#options.runtime.monotonicMs(), reply);
+      else void this.#published().then(() => reply({ state: "open", from: feed.last + 1, changes: [] }));
     }
+  }
+
+  /** Whether the feed is lossless, and its watcher's node has left the cluster or is not known here yet. */
+  isOrphaned({ watcher }: Feed): boolean {
+    return watcher !== undefined && this.#options.isPresent?.(watcher) !== true;
   }
 
   close(): void {
@@ -102,8 +124,52 @@ export class Feeds {
     for (const id of [...this.#byId.keys()]) this.#end(id);
   }
 
+  get #sizeBytesMax(): number {
+    return Math.min(feedsSizeBytesMax, (this.#options.budget?.sizeBytesMax ?? Number.POSITIVE_INFINITY) / 2);
+  }
+
   #serve(request: IncomingRequest): void {
     this.handle(decodeFeedRequest(request.payload), (answer) => request.reply(encodeFeed(answer)));
+  }
+
+  #open(request: FeedRequest, reply: (answer: FeedAnswer) => void): void {
+    const { id, step, filter } = request;
+    const nowMs = this.#options.runtime.monotonicMs();
+    if (!this.#byId.has(id) && this.#byId.size < feedsMax)
+      this.#begin(id, new Feed(filter, nowMs, this.#held));
+    const feed = this.#byId.get(id);
+    if (feed !== undefined) this.#update(feed, request);
+    if (feed === undefined || step === "prepare") {
+      reply({ state: feed === undefined ? "full" : "open", from: 0, changes: [] });
+      return;
+    }
+    feed.hasBegun = true;
+    if (this.lossless.has(id)) {
+      feed.poll(0, nowMs, reply);
+      feed.answer();
+      return;
+    }
+    const serving = [...this.#options.partitions.all()].filter((owned) => owned.serving);
+    const gaps = serving.map(gapOf).filter((gap) => this.#covers(filter, gap.partition));
+    reply({ state: "open", from: 0, changes: gaps });
+  }
+
+  /** Makes the feed lossless if that is requested: at its beginning, or when the feature level has risen. */
+  #update(feed: Feed, { id, filter, watcher }: FeedRequest): void {
+    if (filter.isLossless !== true) return;
+    feed.watcher = watcher;
+    if (this.lossless.has(id)) return;
+    feed.filter = filter;
+    this.lossless.set(id, feed);
+    const markers = [...this.#options.partitions.all()].map((owned) =>
+      markerOf(owned.serving ? ChangeKind.serving : ChangeKind.sealed, owned),
+    );
+    this.#publish(markers, (one) => one === feed);
+  }
+
+  /** Resolves once the changes of all writes so far are in the feeds. */
+  #published(): Promise<unknown> {
+    return Promise.all([...this.#followers.values()].map((follower) => follower.published()));
   }
 
   #begin(id: string, feed: Feed): void {
@@ -127,6 +193,7 @@ export class Feeds {
     const feed = this.#byId.get(id);
     if (feed === undefined) return;
     this.#byId.delete(id);
+    this.lossless.delete(id);
     if (feed.filter.events === true) this.#withEvents--;
     feed.end();
     const { key = "", prefix = "" } = feed.filter;
@@ -149,6 +216,8 @@ export class Feeds {
         [...this.#byKey.values()].flatMap(({ key, partition }) =>
           partition === owned.partition ? [key] : [],
         ),
+      memory: this.#pending,
+      wantsChanges: () => this.#byId.size > this.#withEvents,
       wantsEvents: () => this.#withEvents > 0,
       publish: (changes) => this.#publish(changes),
     });
@@ -160,21 +229,33 @@ export class Feeds {
     for (const [prefix, feeds] of this.#byPrefix) if (name.startsWith(prefix)) yield feeds;
   }
 
-  #publish(changes: readonly Change[]): void {
+  #publish(changes: readonly Change[], isFor: (feed: Feed, change: Change) => boolean = wants): void {
     const notified = new Set<Feed>();
     for (const change of changes) {
+      const shared = { change, holders: 0 };
       for (const feed of this.#feedsOf(change)) {
-        const isEvent = change.kind === ChangeKind.event;
-        if (change.kind !== ChangeKind.gap && isEvent !== (feed.filter.events === true)) continue;
-        feed.add(change);
+        if (!isFor(feed, change)) continue;
+        feed.add(shared);
         notified.add(feed);
       }
+      if (this.#held.sizeBytes > this.#sizeBytesMax) this.#shed();
     }
     for (const feed of notified) feed.answer();
   }
 
-  *#feedsOf({ kind, name, partition }: Change): Generator<Feed> {
-    if (kind === ChangeKind.gap) {
+  /** Empties the longest feeds. A lossless one has to begin again, because it loses its markers. */
+  #shed(): void {
+    for (const [id, feed] of [...this.#byId].sort(([, a], [, b]) => b.sizeBytes - a.sizeBytes)) {
+      if (this.#held.sizeBytes <= this.#sizeBytesMax) return;
+      if (this.lossless.has(id)) this.#end(id);
+      else feed.overflow();
+    }
+  }
+
+  *#feedsOf(change: Change): Generator<Feed> {
+    const { kind, name, partition } = change;
+    if (isMarker(change) || kind === ChangeKind.touch) yield* this.lossless.values();
+    else if (kind === ChangeKind.gap) {
       for (const feed of this.#byId.values()) if (this.#covers(feed.filter, partition)) yield feed;
     } else if (kind === ChangeKind.deleteTag || kind === ChangeKind.expireTag) {
       for (const feeds of this.#byPrefix.values()) yield* feeds;
@@ -196,8 +277,9 @@ export class Feeds {
     return runtime.after(reviewEveryMs, () => {
       const nowMs = runtime.monotonicMs();
       for (const [id, feed] of [...this.#byId]) {
+        const idleLimitMs = this.isOrphaned(feed) ? orphanedIdleMsMax : idleMsMax;
         if (feed.hasPendingPoll && nowMs - feed.polledAtMs >= holdMs) feed.answer();
-        else if (!feed.hasPendingPoll && nowMs - feed.polledAtMs >= idleMsMax) this.#end(id);
+        else if (!feed.hasPendingPoll && nowMs - feed.polledAtMs >= idleLimitMs) this.#end(id);
       }
       for (const owned of this.#followers.keys()) {
         if (partitions.find(owned.partition) !== owned) this.#followers.delete(owned);
@@ -209,4 +291,13 @@ export class Feeds {
 
 function gapOf({ partition, since }: OwnedPartition): Change {
   return { kind: ChangeKind.gap, name: "", partition, since };
+}
+
+function markerOf(kind: ChangeKind, owned: OwnedPartition): Change {
+  const isNewData = kind === ChangeKind.activated && owned.data.born === owned.since;
+  return { ...gapOf(owned), kind, lsn: isNewData ? undefined : owned.data.lsn };
+}
+
+function wants({ filter }: Feed, change: Change): boolean {
+  return isMarker(change) || (change.event !== undefined) === (filter.events === true);
 }

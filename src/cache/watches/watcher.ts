@@ -4,7 +4,9 @@
  * everything after each gap, and applies the other changes, therefore always catches up.
  */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
+import { Queue } from "../../base/queue.ts";
+import { type Runtime, settledWithin, sleep, type Timer } from "../../base/runtime.ts";
+import { losslessLevel } from "../../config/release.ts";
 import {
   isDifferentCluster,
   livingMembers,
@@ -22,7 +24,9 @@ import {
   type FeedRequest,
   type Filter,
   holdMs,
+  isMarker,
 } from "./change.ts";
+import { Continuity } from "./continuity.ts";
 import type { Feeds } from "./feeds.ts";
 
 /**
@@ -34,6 +38,8 @@ const retryMs = 50;
 const answerMsMax = 5_000;
 /** At most one gap is reported per interval, because many partitions may move in succession. */
 const gapEveryMs = 100;
+/** How long a new owner's changes wait for the previous owner's. Other changes than events can be made up for by rereading. */
+const earlyMsMax = { events: 10_000, others: 1_000 } as const;
 
 export interface WatcherOptions {
   readonly ring: Ring;
@@ -46,21 +52,31 @@ export interface WatcherOptions {
 
 interface Source {
   readonly member: Member;
-  id: string;
+  readonly id: string;
+  /** Whether the owner has ended an earlier feed. */
+  followsLoss?: boolean | undefined;
   /** Whether the feed is open, so that the owner reports all its changes. */
   isOpen: boolean;
   /** The sequence number of the last change received. */
   after: number;
+  /** Changes that are waiting for those of another owner. The feed isn't polled meanwhile. */
+  readonly received: Queue<Change>;
+  earlyTimer?: Timer | undefined;
 }
 
 export class Watcher {
   readonly #options: WatcherOptions;
   /** By incarnation. */
   readonly #sources = new Map<string, Source>();
-  /** The latest known ownership epoch, by partition. */
-  readonly #ownershipEpochs = new Map<number, number>();
-  #changes: Change[] = [];
-  #wake: () => void = () => {};
+  /** Feeds that have ended, until their received changes have been passed on. */
+  readonly #ending = new Set<Source>();
+  readonly #continuity = new Continuity();
+  /** A lossless watcher has the same feed ID everywhere, so that one owner can prepare the feed at the next. */
+  readonly #sharedId: string | undefined;
+  readonly #changes = new Queue<Change>();
+  /** The number of changes consumed so far. */
+  #taken = 0;
+  readonly #waiters: (() => void)[] = [];
   #hasPendingGap = true;
   #gapAtMs = Number.NEGATIVE_INFINITY;
   #gapTimer: Timer | undefined;
@@ -69,14 +85,20 @@ export class Watcher {
 
   constructor(options: WatcherOptions) {
     this.#options = options;
+    this.#sharedId = options.filter.isLossless === true ? this.#newId() : undefined;
     this.#findSources();
   }
 
   /** Must be called with every new partition map. */
   mapChanged(map: PartitionMap, previous: PartitionMap): void {
     // A different cluster has replaced the previous one, so epochs start over.
-    if (isDifferentCluster(map.history, previous.history)) this.#ownershipEpochs.clear();
+    if (isDifferentCluster(map.history, previous.history)) {
+      this.#continuity.clear();
+      this.#hasPendingGap = true;
+    }
     this.#findSources();
+    // The owners must not have to wait for the next poll to learn that the feeds are now lossless.
+    if (map.featureLevel !== previous.featureLevel) void this.catchUp(answerMsMax);
   }
 
   /** The next change, or undefined once this is closed. Throws OVERLOADED if an owner has too many watchers. */
@@ -96,8 +118,32 @@ export class Watcher {
   /** The next change, if it has arrived. */
   take(): Change | undefined {
     const change = this.#changes.shift();
-    if (this.#changes.length === waitingMax - 1) this.#wake();
+    if (change === undefined) return undefined;
+    this.#taken++;
+    if (this.#changes.length === waitingMax - 1 || this.#changes.length === 0) this.#wake();
     return change;
+  }
+
+  /** Resolves once the changes of all acknowledged writes have been consumed, or after the timeout. Needs lossless feeds. */
+  async catchUp(timeoutMs: number): Promise<void> {
+    if (!this.#isLossless) return;
+    let isLate = false;
+    const until = async (holds: () => boolean): Promise<void> => {
+      while (!holds() && !isLate && !this.#isClosed) await this.#nextWake();
+    };
+    const consume = async (source: Source): Promise<void> => {
+      await until(() => source.isOpen || !this.#isWanted(source));
+      const { from } = await this.#ask(source, "mark");
+      await until(() => source.after - source.received.length >= from - 1 || !this.#isWanted(source));
+      const total = this.#taken + this.#changes.length;
+      await until(() => this.#taken >= total);
+    };
+    await settledWithin(
+      this.#options.runtime,
+      Promise.allSettled([...this.#sources.values()].map(consume)),
+      timeoutMs,
+    );
+    isLate = true;
   }
 
   close(): void {
@@ -105,6 +151,7 @@ export class Watcher {
     this.#isClosed = true;
     this.#options.closed(this);
     this.#gapTimer?.cancel();
+    for (const { earlyTimer } of [...this.#sources.values(), ...this.#ending]) earlyTimer?.cancel();
     for (const source of this.#sources.values()) void this.#ask(source, "end").catch(() => undefined);
     this.#sources.clear();
     this.#wake();
@@ -112,14 +159,19 @@ export class Watcher {
 
   /** Resolves when changes have arrived or been consumed, or the watcher has failed or closed. */
   #nextWake(): Promise<void> {
-    return new Promise((resolve) => {
-      const before = this.#wake;
-      this.#wake = () => {
-        this.#wake = () => {};
-        before();
-        resolve();
-      };
-    });
+    return new Promise((resolve) => this.#waiters.push(resolve));
+  }
+
+  #wake(): void {
+    for (const resolve of this.#waiters.splice(0)) resolve();
+  }
+
+  get #isLossless(): boolean {
+    return this.#sharedId !== undefined && this.#options.ring.featureLevel >= losslessLevel;
+  }
+
+  #isWanted(source: Source): boolean {
+    return this.#sources.get(source.member.incarnation) === source;
   }
 
   #findSources(): void {
@@ -127,24 +179,29 @@ export class Watcher {
     const { assignments } = ring.map;
     const own = filter.key && assignments[ring.partitionFor(Buffer.from(filter.key, "latin1"))];
     const owners = new Set((own ? [own] : assignments).flatMap(({ owner, incoming }) => [owner, incoming]));
-    const members = livingMembers(ring.map).filter(({ id }) => owners.has(id));
+    // A former owner may still have changes to report, and a replica may take over at any time.
+    const members = livingMembers(ring.map).filter(({ id }) => owners.has(id) || filter.isLossless === true);
     const wanted = new Set(members.map(({ incarnation }) => incarnation));
-    for (const incarnation of this.#sources.keys()) {
-      if (!wanted.has(incarnation)) this.#sources.delete(incarnation);
+    for (const [incarnation, source] of this.#sources) {
+      if (wanted.has(incarnation)) continue;
+      this.#sources.delete(incarnation);
+      this.#ending.add(source);
     }
-    for (const member of members) {
-      if (this.#sources.has(member.incarnation)) continue;
-      const source = { member, id: this.#newId(), isOpen: false, after: 0 };
-      this.#sources.set(member.incarnation, source);
-      void this.#listen(source);
-    }
-    this.#reportGap();
+    for (const member of members)
+      if (!this.#sources.has(member.incarnation)) void this.#listen(this.#newSource(member));
+    this.#merge();
+  }
+
+  #newSource(member: Member): Source {
+    const id = this.#sharedId ?? this.#newId();
+    const source = { member, id, isOpen: false, after: 0, received: new Queue<Change>() };
+    this.#sources.set(member.incarnation, source);
+    return source;
   }
 
   async #listen(source: Source): Promise<void> {
-    const isWanted = (): boolean => this.#sources.get(source.member.incarnation) === source;
-    while (isWanted()) {
-      if (this.#changes.length >= waitingMax) {
+    while (this.#isWanted(source)) {
+      if (this.#changes.length >= waitingMax || source.received.length > 0) {
         await this.#nextWake();
         continue;
       }
@@ -154,37 +211,73 @@ export class Watcher {
       } catch {
         // Retry. If the owner is alive, it buffers the changes meanwhile.
       }
-      if (!isWanted()) return;
-      if (answer?.state === "open") this.#receive(source, answer);
+      if (!this.#isWanted(source)) return;
+      if (answer === undefined) await sleep(this.#options.runtime, retryMs);
+      else if (answer.state === "open") this.#receive(source, answer);
       else {
-        if (answer?.state === "full") this.#fail(source.member);
-        if (answer !== undefined) Object.assign(source, { id: this.#newId(), isOpen: false, after: 0 });
-        await sleep(this.#options.runtime, retryMs);
+        if (answer.state === "full") this.#fail(source.member);
+        this.#restart(source);
       }
     }
   }
 
+  #restart(source: Source): void {
+    const next = this.#newSource(source.member);
+    // A member that is leaving ends its feeds too, but then no other begins.
+    next.followsLoss = source.isOpen || source.followsLoss;
+    this.#ending.add(source);
+    this.#merge();
+    this.#options.runtime.after(retryMs, () => void this.#listen(next));
+  }
+
   #receive(source: Source, { from, changes }: FeedAnswer): void {
-    const isFirst = !source.isOpen;
-    let hasGap = isFirst;
+    // Unless a feed is lossless, it begins with gaps that have no sequence numbers.
+    const isNumbered = from > 0;
+    if (!source.isOpen && (!isNumbered || source.followsLoss === true)) this.#hasPendingGap = true;
     source.isOpen = true;
     changes.forEach((change, i) => {
-      if (!isFirst && from + i <= source.after) return;
-      const { kind, partition, since } = change;
-      // This change was in flight when a new owner took over, and that owner's changes are newer.
-      if (since < (this.#ownershipEpochs.get(partition) ?? 0)) return;
-      this.#ownershipEpochs.set(partition, since);
-      if (kind === ChangeKind.gap) hasGap = true;
-      else this.#changes.push(change);
+      if (!isNumbered || from + i > source.after) source.received.push(change);
     });
-    if (!isFirst) source.after = Math.max(source.after, from + changes.length - 1);
-    if (hasGap) this.#markGap();
+    if (isNumbered) source.after = Math.max(source.after, from + changes.length - 1);
+    this.#merge();
+  }
+
+  /** Passes received changes on, in the order of each partition's owners. */
+  #merge(): void {
+    for (let hasProgressed = true; hasProgressed; ) {
+      hasProgressed = false;
+      for (const source of [...this.#ending, ...this.#sources.values()]) {
+        while (this.#passOn(source)) hasProgressed = true;
+        if (source.received.length > 0 || !this.#ending.delete(source)) continue;
+        if (!this.#continuity.end(source) && this.#isLossless) this.#hasPendingGap = true;
+        hasProgressed = true;
+      }
+    }
+    this.#reportGap();
     this.#wake();
   }
 
-  #markGap(): void {
-    this.#hasPendingGap = true;
-    this.#reportGap();
+  /** Returns false if the source has no change that may go next. */
+  #passOn(source: Source): boolean {
+    const change = source.received.at(0);
+    if (change === undefined) return false;
+    const verdict = this.#continuity.judge(change);
+    if (verdict === "early" && !this.#hasPendingGap) {
+      const { filter, runtime } = this.#options;
+      source.earlyTimer ??= runtime.after(earlyMsMax[filter.events === true ? "events" : "others"], () => {
+        this.#hasPendingGap = true;
+        this.#merge();
+      });
+      return false;
+    }
+    source.earlyTimer?.cancel();
+    source.earlyTimer = undefined;
+    source.received.shift();
+    if (verdict === "outdated") return true;
+    this.#continuity.advance(source, change);
+    if (verdict === "gap") this.#hasPendingGap = true;
+    else if (!isMarker(change)) this.#changes.push(change);
+    return true;
   }
 
   /** Reports a pending gap once all feeds are open, so that nothing after the gap is missed. */
@@ -215,7 +308,9 @@ export class Watcher {
 
   #ask({ member, id, after }: Source, step: FeedRequest["step"]): Promise<FeedAnswer> {
     const { feeds, filter, ring } = this.#options;
-    const request = { id, step, filter, after };
+    const request = this.#isLossless
+      ? { id, step, filter, after, watcher: ring.incarnation }
+      : { id, step, filter: { ...filter, isLossless: undefined }, after };
     return new Promise((resolve, reject) => {
       if (member.id === ring.nodeId) {
         feeds.handle(request, resolve);

@@ -1,10 +1,12 @@
 /** A node's watch support: the feeds that it serves as an owner, and its own watchers. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Filter } from "./change.ts";
-import { Feeds } from "./feeds.ts";
+import { FeedHandover } from "./feed-handover.ts";
+import { Feeds, type FeedsOptions } from "./feeds.ts";
 import { Watcher } from "./watcher.ts";
 
 /** The feature level from which every owner supports watches. */
@@ -12,14 +14,18 @@ const watchLevel = 2;
 
 export class Watches {
   readonly feeds: Feeds;
+  readonly handover: FeedHandover;
   readonly #ring: Ring;
   readonly #runtime: Runtime;
   readonly #watchers = new Set<Watcher>();
 
-  constructor(ring: Ring, runtime: Runtime, partitions: Partitions) {
+  constructor(ring: Ring, runtime: Runtime, partitions: Partitions, budget: FeedsOptions["budget"]) {
     this.#ring = ring;
     this.#runtime = runtime;
-    this.feeds = new Feeds({ ring, runtime, partitions });
+    const isPresent = (incarnation: string): boolean =>
+      [...livingMembers(ring.map), ...ring.clients].some((node) => node.incarnation === incarnation);
+    this.feeds = new Feeds({ ring, runtime, partitions, budget, isPresent });
+    this.handover = new FeedHandover(ring, runtime, this.feeds);
     ring.on("map", (map, previous) => {
       for (const watcher of this.#watchers) watcher.mapChanged(map, previous);
     });

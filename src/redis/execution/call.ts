@@ -74,6 +74,12 @@ export class Call {
   ended = true;
   /** Whether the reply is discarded (CLIENT REPLY). */
   muted = false;
+  /** For a tracking client: whether the reads of this request are tracked. */
+  isTracked = false;
+  /** Called if the reply is an error. */
+  onError: (() => void) | undefined;
+  /** Whether push messages go ahead of what the call has yet to write. Only for a call that runs alone. */
+  followsPushes = false;
   /** Approximate memory that the call holds while it waits. */
   sizeBytes = 0;
   /** The hashes of the call's keys, if later requests for those keys must wait for it. */
@@ -113,6 +119,10 @@ export class Call {
 
   get context(): RedisContext {
     return this.session.context;
+  }
+
+  get isPart(): boolean {
+    return this.#parent !== undefined;
   }
 
   get isClusterAware(): boolean {
@@ -158,7 +168,10 @@ export class Call {
     invariant(!this.ended, "a call was completed twice");
     this.ended = true;
     const { out } = this;
-    if (out.errors > 0 && this.#buffer === undefined) this.context.counts.takeErrors(out, this.spec?.name);
+    if (out.errors > 0 && this.#buffer === undefined) {
+      this.context.counts.takeErrors(out, this.spec?.name);
+      this.onError?.();
+    }
     const partEnded = this.#partEnded;
     if (partEnded === undefined) {
       this.#logIfSlow();
@@ -285,6 +298,7 @@ export class Call {
     call.args = this.args;
     call.database = this.database;
     call.attempt = attempt;
+    call.isTracked = this.isTracked;
     call.ended = false;
     call.#parent = this;
     call.#buffer = buffer;
@@ -344,6 +358,8 @@ export class Call {
     this.group = undefined;
     this.#paused = undefined;
     this.isMultiStep = false;
+    this.onError = undefined;
+    this.followsPushes = false;
     this.#heldBytes = 0;
     this.sizeBytes = 0;
     this.direct = false;

@@ -47,6 +47,16 @@ export interface Tracking {
   isBroken: boolean;
 }
 
+/** What tracking needs of a `Call`. */
+export interface TrackedCall {
+  readonly session: Session;
+  readonly spec: CommandSpec | undefined;
+  readonly args: readonly Buffer[];
+  readonly isPart: boolean;
+  isTracked: boolean;
+  onError: (() => void) | undefined;
+}
+
 /** Tracks the keys that a server's clients have read. */
 export interface KeyTracking {
   /** How many clients have tracking on. */
@@ -57,8 +67,10 @@ export interface KeyTracking {
    */
   track(session: Session, tracking: Tracking): Promise<void>;
   untrack(session: Session): void;
-  /** Must be called before each request of a tracking client executes. */
-  recordRequest(session: Session, request: Queued): void;
+  /** Tells the client to flush its cache. */
+  flush(session: Session): void;
+  /** Must be called before each request of a tracking client executes, and before each command within one. */
+  recordRequest(call: TrackedCall): void;
 }
 
 /** The commands queued between MULTI and EXEC. */

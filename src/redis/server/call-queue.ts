@@ -168,7 +168,7 @@ export class CallQueue {
       this.#pushes.push(write);
       return;
     }
-    if (this.length === 0) {
+    if (this.length === 0 || this.#alone?.followsPushes === true) {
       write(this.#out);
       return;
     }

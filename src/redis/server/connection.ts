@@ -372,13 +372,13 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   handle(call: Call): void {
-    if (this.tracking !== undefined)
-      this.context.tracked.recordRequest(this, { spec: call.spec!, args: call.args });
+    if (this.tracking !== undefined) this.context.tracked.recordRequest(call);
     this.#handlers[call.spec!.name]!(call);
   }
 
   #refuse(error: string): void {
     if (this.transaction !== undefined) this.transaction.aborted = true;
+    else if (this.tracking !== undefined) this.tracking.caching = undefined;
     this.#answer((call) => {
       call.out.errorLatin1(error);
       call.end();

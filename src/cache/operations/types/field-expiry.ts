@@ -1,5 +1,5 @@
 /** Hash field expiry: setting and reading it, and changing hashes that use it. */
-import { Type } from "../../../storage/extension.ts";
+import { isTimed, Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -13,6 +13,8 @@ import type { Execute } from "./strings.ts";
 
 /** Flag of {@link hashExpire} that removes the fields' expiry. */
 export const persists = 16;
+/** Flag of {@link hashExpiry} that selects {@link nearestExpiries}. Needs `losslessLevel`. */
+export const nearest = 2;
 
 /** Per-field result codes. */
 const noField = -2;
@@ -51,7 +53,10 @@ export const hashExpire: Execute = (space, operation) => {
     else if (result === removed) after[i] = undefined;
     return result;
   });
-  if (after.every((expiry, i) => expiry === before[i])) return results;
+  if (after.every((expiry, i) => expiry === before[i])) {
+    if (results.includes(done)) space.signal(keys[0]!);
+    return results;
+  }
   const hash = new TimedHash(space.peek(keys[0]!)!.expiresAtMs);
   fields.each((all, current) => {
     const i = names.indexOf(all.bytes, all.nameFrom, all.nameTo);
@@ -81,6 +86,7 @@ function resultCodeOf(before: number | undefined, expiresAtMs: number, flags: nu
  */
 export const hashExpiry: Execute = (space, operation) => {
   const { keys, values, flags } = operation;
+  if (flags === nearest) return nearestExpiries(space, operation);
   const found = space.read(keys[0]!);
   if (found === null) return values.map(() => noField);
   if (space.type !== Type.hash) return wrongType;
@@ -93,6 +99,20 @@ export const hashExpiry: Execute = (space, operation) => {
     if (expiresAtMs === 0) return noExpiry;
     return flags === asTime ? expiresAtMs : ttlMsAt(expiresAtMs, space.nowMs);
   });
+};
+
+/** Returns the milliseconds since a field last expired, and until the next one does; each is -1 if there is none. */
+const nearestExpiries: Execute = (space, { keys }) => {
+  const { access } = space.store;
+  const ref = access.find(space.hash(keys[0]!), keys[0]!, space.nowMs);
+  if (ref === 0 || !isTimed(access.flagsOf(ref))) return [noExpiry, noExpiry];
+  let agoMs = Number.POSITIVE_INFINITY;
+  let leftMs = Number.POSITIVE_INFINITY;
+  for (const all = fieldsOf(spanOf(space.peek(keys[0]!)!.stored)); all.next(); ) {
+    if (all.isExpired(space.nowMs)) agoMs = Math.min(agoMs, Math.floor(space.nowMs - all.expiresAtMs));
+    else if (all.expiresAtMs !== 0) leftMs = Math.min(leftMs, Math.ceil(all.expiresAtMs - space.nowMs));
+  }
+  return [agoMs, leftMs].map((ms) => (Number.isFinite(ms) ? ms : noExpiry));
 };
 
 /** Each field's expiry, by name index. */

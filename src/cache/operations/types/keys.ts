@@ -293,7 +293,8 @@ export const size: Execute = (space, { values }) => space.store.count(values[0]?
 /**
  * Value: a tag, a database, or a key prefix (empty for all keys). Flags: an {@link Invalidation}. Invalidates
  * all matching entries, however many, but none that is stored later. Returns 1 if any may have matched, else
- * 0. Must not be combined with writes in an atomic batch.
+ * 0. Must not be combined with writes in an atomic batch. With a second value, which needs `losslessLevel`, watchers
+ * are told even if the partition is empty.
  */
 export const invalidate: Execute = (space, { values, flags }) => {
   const [name] = values as readonly [Span];
@@ -305,7 +306,8 @@ export const invalidate: Execute = (space, { values, flags }) => {
   if (space.changes > 0)
     return { failure: "ERR an invalidation can't follow a write in the same atomic batch" };
   const entries = isClear ? space.store.size : space.store.sizeWithFlags;
-  if (entries === 0 && space.loads.isEmpty) return 0;
+  const isReported = values.length > 1 && space.isWatched;
+  if (entries === 0 && space.loads.isEmpty && !isReported) return 0;
   if (flags === Invalidation.clearCached) return clearCached(space, name.buffer);
   const { invalidations, hasOtherDatabases } = space.store;
   const isNamespace = flags === Invalidation.clear && name.length > 0;

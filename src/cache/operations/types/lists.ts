@@ -167,6 +167,10 @@ export const listTrim: Execute = (space, { keys, numbers }) => {
   if (list === undefined) return wrongType;
   const { count } = list;
   const [first, end] = ranksIn(numbers, count);
+  if (count > 0 && end - first === count) {
+    space.signal(keys[0]!);
+    return ok;
+  }
   const others: Range[] = end > first ? [[0, first]] : [[0, count]];
   if (end > first) others.push([end, count]);
   return list.splice(others.filter(([from, to]) => to > from)) ?? ok;

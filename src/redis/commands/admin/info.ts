@@ -164,7 +164,7 @@ function statistics(context: RedisContext): Fields {
     name,
     count - (before?.[name] ?? 0),
   ]);
-  const { channels, patterns, shards } = hubOf(context);
+  const { channels, patterns, shards } = hubOf(context).subscriptions;
   return {
     ...(Object.fromEntries(counted) as Record<string, number>),
     instantaneous_ops_per_sec: context.counts.rate(context.statistics.commands),

@@ -86,7 +86,7 @@ function describe(session: Session): string {
   const nowMs = context.runtime.monotonicMs();
   const seconds = (sinceMs: number): number => Math.floor((nowMs - sinceMs) / 1000);
   const multi = session.transaction?.queued.length ?? -1;
-  const { channels, patterns, shards } = hubOf(context).subscriptionsOf(session);
+  const { channels, patterns, shards } = hubOf(context).subscriptions.of(session);
   const fields = {
     id: session.id,
     addr: formatEnd(socket.remoteAddress, socket.remotePort),

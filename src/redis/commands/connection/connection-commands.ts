@@ -9,6 +9,7 @@ import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { redisVersion } from "../../registry/version.ts";
+import { afterMessages } from "../pubsub/pubsub.ts";
 import { isClientName, wrongName } from "./client.ts";
 
 const wrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
@@ -153,10 +154,11 @@ export const connectionCommands = defineCommands("connection", {
     categories: "fast connection",
     runsInMulti: true,
     runsSubscribed: true,
-    handle(call) {
+    runsAlone: true,
+    handle: afterMessages((call) => {
       call.session.endAfterReply();
       call.ok();
-    },
+    }),
   },
   reset: {
     summary: "Puts this connection back into its initial state",
@@ -167,12 +169,12 @@ export const connectionCommands = defineCommands("connection", {
     runsAlone: true,
     runsInMulti: true,
     runsSubscribed: true,
-    handle(call) {
+    handle: afterMessages((call) => {
       call.session.reset();
       // Replies resume with this command's own reply.
       call.muted = false;
       call.simple("RESET");
-    },
+    }),
   },
   /** The admission check has validated the number. */
   select: {

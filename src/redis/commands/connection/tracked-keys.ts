@@ -6,15 +6,28 @@
  */
 
 import { messageOf } from "../../../base/errors.ts";
+import { Queue } from "../../../base/queue.ts";
+import type { Timer } from "../../../base/runtime.ts";
 import { ChangeKind } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
-import { clientKey } from "../../../storage/databases.ts";
-import type { KeyTracking, Queued, RedisContext, Session, Tracking } from "../../execution/session.ts";
+import { clientKey, databaseOf } from "../../../storage/databases.ts";
+import type {
+  KeyTracking,
+  Queued,
+  RedisContext,
+  Session,
+  TrackedCall,
+  Tracking,
+} from "../../execution/session.ts";
 import { keyPositions } from "../../registry/key-positions.ts";
+import { onFieldExpiry } from "./field-expiries.ts";
+import { TrackedPrefixes } from "./tracked-prefixes.ts";
+import { isCertainWrite, isRead, takeCaching } from "./tracked-requests.ts";
 
 /** Approximate memory overhead of a tracked key (excluding its name) and of each client that has read it. */
 const keyBytes = 224;
 const readerBytes = 24;
+const fieldExpiryBytes = 512;
 /** Beyond this, or a quarter of `--max-buffers`, the oldest tracked keys are invalidated. */
 const trackedBytesMax = 64 * 1024 * 1024;
 /** The memory limit for invalidations that have not been sent yet. */
@@ -35,52 +48,34 @@ interface PendingInvalidation {
   readonly sizeBytes: number;
 }
 
-/** Maps each BCAST prefix to the clients that track it. */
-class TrackedPrefixes {
-  readonly #clients = new Map<string, Set<Session>>();
-  /** How many prefixes there are of each length. */
-  readonly #lengths = new Map<number, number>();
+interface TrackedKey {
+  /** By the ID of each client that has read the key: the number of its own changes that NOLOOP has yet to skip. */
+  readonly readers: Map<number, number>;
+  /** By database, if the key was read as a hash. */
+  fieldExpiries?: Map<number, Timer>;
+}
 
-  get size(): number {
-    return this.#clients.size;
-  }
+function keysOf({ spec, args }: Queued): Buffer[] {
+  return (keyPositions(spec, args) ?? []).map((position) => args[position]!);
+}
 
-  /** Replaces the client's prefixes. */
-  set(client: Session, prefixes: readonly string[]): void {
-    for (const prefix of client.tracking?.prefixes ?? []) this.#remove(client, prefix);
-    for (const prefix of prefixes) {
-      const clients = this.#clients.get(prefix) ?? new Set();
-      if (clients.size === 0) this.#count(prefix, 1);
-      this.#clients.set(prefix, clients.add(client));
-    }
-  }
+/** As in Redis, keys are tracked by name, regardless of the database. */
+function nameOf(stored: Buffer): string {
+  return clientKey(stored).toString("latin1");
+}
 
-  /** Yields the set of clients for each prefix that matches `key`. */
-  *of(key: string): Generator<ReadonlySet<Session>> {
-    for (const length of this.#lengths.keys()) {
-      const clients = length <= key.length ? this.#clients.get(key.slice(0, length)) : undefined;
-      if (clients !== undefined) yield clients;
-    }
-  }
+function trackedSizeBytes(key: string, { readers, fieldExpiries }: TrackedKey): number {
+  return keyBytes + key.length + readerBytes * readers.size + fieldExpiryBytes * (fieldExpiries?.size ?? 0);
+}
 
-  #remove(client: Session, prefix: string): void {
-    const clients = this.#clients.get(prefix);
-    if (clients?.delete(client) !== true || clients.size > 0) return;
-    this.#clients.delete(prefix);
-    this.#count(prefix, -1);
-  }
-
-  #count({ length }: string, more: number): void {
-    const count = (this.#lengths.get(length) ?? 0) + more;
-    if (count === 0) this.#lengths.delete(length);
-    else this.#lengths.set(length, count);
-  }
+function cancelTimers({ fieldExpiries }: TrackedKey): void {
+  for (const timer of fieldExpiries?.values() ?? []) timer.cancel();
 }
 
 export class TrackedKeys implements KeyTracking {
   readonly #context: RedisContext;
-  /** Maps each key (as latin1) to the IDs of the clients that have read it. */
-  readonly #readers = new Map<string, Set<number>>();
+  /** By name, as latin1. */
+  readonly #keys = new Map<string, TrackedKey>();
   /**
    * Clients with reads that could not be tracked. They receive a full invalidation at the next change of any
    * key.
@@ -91,7 +86,7 @@ export class TrackedKeys implements KeyTracking {
   /** One cleanup function per client, so that repeated CLIENT TRACKING calls don't accumulate them. */
   readonly #cleanups = new WeakMap<Session, () => void>();
   #sizeBytes = 0;
-  #pending: PendingInvalidation[] = [];
+  #pending = new Queue<PendingInvalidation>();
   /** Keys changed in this tick, for BCAST clients. As in Redis, several are sent in one message. */
   #changedKeys: string[] = [];
   #pendingBytes = 0;
@@ -108,7 +103,7 @@ export class TrackedKeys implements KeyTracking {
   }
 
   get keys(): number {
-    return this.#readers.size;
+    return this.#keys.size;
   }
 
   async track(session: Session, tracking: Tracking): Promise<void> {
@@ -133,69 +128,87 @@ export class TrackedKeys implements KeyTracking {
     if (this.#clients.size > 0) return;
     this.#watch?.watcher.close();
     this.#watch = undefined;
-    this.#readers.clear();
-    this.#sizeBytes = 0;
+    this.#clearKeys();
   }
 
-  recordRequest(session: Session, request: Queued): void {
+  flush(session: Session): void {
+    this.#enqueue(undefined, [session].values());
+  }
+
+  recordRequest(call: TrackedCall): void {
+    const { session, args } = call;
+    const spec = call.spec!;
     const tracking = session.tracking!;
-    const { name } = request.spec;
-    if (name.startsWith("client|")) return;
-    const queued = name === "exec" ? (session.transaction?.queued ?? []) : [];
+    if (tracking.isBroadcast) return;
+    if (!call.isPart) {
+      call.isTracked = takeCaching(call, tracking);
+      if (tracking.noLoop && args.length <= keysPerRequestMax && isCertainWrite(call))
+        this.#skipOwnChanges(call);
+    }
+    if (!call.isTracked) return;
+    const queued = spec.name === "exec" ? (session.transaction?.queued ?? []) : [];
     let seen = 0;
-    for (const one of [request, ...queued]) {
+    for (const one of [{ spec, args }, ...queued]) {
       seen += one.args.length;
-      if (seen <= keysPerRequestMax) this.#recordKeys(session, tracking, one);
-      else if (!tracking.isBroadcast) this.#overflowedClients.add(session);
-    }
-    // CLIENT CACHING before MULTI applies to the whole transaction.
-    if (name !== "multi") tracking.caching = undefined;
-  }
-
-  #recordKeys(session: Session, tracking: Tracking, { spec, args }: Queued): void {
-    const { caching, isBroadcast, mode, noLoop } = tracking;
-    if (isBroadcast || !spec.hasKeys) return;
-    const isRead = spec.flags.has("readonly");
-    const isWanted = mode === "all" || (mode === "optin" ? caching === "yes" : caching !== "no");
-    if (isRead ? !isWanted : !noLoop) return;
-    for (const position of keyPositions(spec, args) ?? []) {
-      const key = clientKey(args[position]!).toString("latin1");
-      if (isRead) this.#add(key, session);
-      else if (this.#readers.get(key)?.delete(session.id) === true) this.#sizeBytes -= readerBytes;
+      if (seen > keysPerRequestMax) this.#overflowedClients.add(session);
+      else if (one.spec.hasKeys && isRead(one))
+        for (const key of keysOf(one)) this.#add(key, session, one.spec.group === "hash");
     }
   }
 
-  #add(key: string, session: Session): void {
+  /**
+   * A change doesn't name its client, so NOLOOP skips one change per write and keeps tracking the key. If that was another
+   * client's change, the write's own causes the invalidation.
+   */
+  #skipOwnChanges(call: TrackedCall): void {
+    const { id } = call.session;
+    const names = new Set(keysOf({ spec: call.spec!, args: call.args }).map(nameOf));
+    for (const name of names) {
+      const readers = this.#keys.get(name)?.readers;
+      if (readers?.has(id) === true) readers.set(id, readers.get(id)! + 1);
+      else names.delete(name);
+    }
+    call.onError = () => {
+      for (const name of names) this.#invalidateKey(name);
+    };
+  }
+
+  #add(stored: Buffer, session: Session, isHash: boolean): void {
     if (this.#pendingBytes > pendingBytesMax) {
       this.#overflowedClients.add(session);
       return;
     }
-    let readers = this.#readers.get(key);
-    if (readers === undefined) {
-      readers = new Set();
-      this.#readers.set(key, readers);
-      this.#sizeBytes += keyBytes + key.length;
+    const key = nameOf(stored);
+    const known = this.#keys.get(key);
+    const tracked: TrackedKey = known ?? { readers: new Map() };
+    if (known === undefined) this.#keys.set(key, tracked);
+    else this.#sizeBytes -= trackedSizeBytes(key, known);
+    if (!tracked.readers.has(session.id)) tracked.readers.set(session.id, 0);
+    if (isHash && tracked.fieldExpiries?.has(databaseOf(stored)) !== true) {
+      const timer = onFieldExpiry(this.#context, stored, () => this.#invalidateKey(key));
+      tracked.fieldExpiries = (tracked.fieldExpiries ?? new Map()).set(databaseOf(stored), timer);
     }
-    if (!readers.has(session.id)) this.#sizeBytes += readerBytes;
-    readers.add(session.id);
+    this.#sizeBytes += trackedSizeBytes(key, tracked);
     const sizeBytesMax = Math.min(trackedBytesMax, this.#context.budget.sizeBytesMax / 4);
-    while (this.#sizeBytes > sizeBytesMax) this.#invalidateKey(this.#readers.keys().next().value!);
+    while (this.#sizeBytes > sizeBytesMax) this.#invalidateKey(this.#keys.keys().next().value!);
   }
 
   #begin(): { readonly watcher: Watcher; readonly begun: Promise<void> } {
-    const watcher = this.#context.service.watchKeys({ prefix: "" });
+    const watcher = this.#context.service.watchKeys({ prefix: "", isLossless: true });
     const begun = new Promise<void>((resolve) => void this.#listen(watcher, resolve));
     return { watcher, begun };
   }
 
   async #listen(watcher: Watcher, begun: () => void): Promise<void> {
-    let isFirst = true;
+    let hasBegun = false;
     try {
       for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
-        // The first event marks the start of the watch, when no client has read anything yet.
-        if (!isFirst) this.#onChange(change.kind, change.name);
-        isFirst = false;
-        begun();
+        // The first gap marks the start of the watch, when no client has read anything yet.
+        if (hasBegun) this.#onChange(change.kind, change.name);
+        else if (change.kind === ChangeKind.gap) {
+          hasBegun = true;
+          begun();
+        }
         // Backpressure: while this waits, the owners buffer changes up to their limit.
         if (this.#pendingBytes > pendingBytesMax)
           await new Promise<void>((resolve) => (this.#onDrained = resolve));
@@ -203,15 +216,14 @@ export class TrackedKeys implements KeyTracking {
     } catch (error) {
       const { log } = this.#context;
       log.warn({ event: "tracking-ended", error: messageOf(error) }, "client tracking was interrupted");
-      // Clients can no longer trust their caches. They may enable tracking again.
-      this.#invalidateAll();
-      for (const client of [...this.#clients]) this.untrack(client);
+      // A client that stayed connected would keep caching values.
+      for (const client of [...this.#clients]) client.destroy();
     }
     begun();
   }
 
   #onChange(kind: ChangeKind, stored: string): void {
-    if (kind < ChangeKind.set || kind > ChangeKind.evict) {
+    if (kind < ChangeKind.set || (kind > ChangeKind.evict && kind !== ChangeKind.touch)) {
       this.#invalidateAll();
       return;
     }
@@ -219,9 +231,8 @@ export class TrackedKeys implements KeyTracking {
       this.#enqueue(undefined, [...this.#overflowedClients].values());
       this.#overflowedClients.clear();
     }
-    // As in Redis, keys are tracked by name, regardless of the database.
-    const name = clientKey(Buffer.from(stored, "latin1")).toString("latin1");
-    this.#invalidateKey(name);
+    const name = nameOf(Buffer.from(stored, "latin1"));
+    this.#keyChanged(name);
     if (this.#prefixes.size === 0) return;
     this.#changedKeys.push(name);
     if (this.#changedKeys.length === 1) this.#context.runtime.soon(() => this.#broadcast());
@@ -240,19 +251,46 @@ export class TrackedKeys implements KeyTracking {
       }
     }
     for (const [clients, matched] of byPrefix)
-      this.#enqueue(matched, clients.values(), keyBytes * matched.length);
+      this.#enqueue(
+        matched,
+        clients.values(),
+        matched.reduce((sum, { length }) => sum + keyBytes + length, 0),
+      );
+  }
+
+  #keyChanged(key: string): void {
+    const readers = this.#keys.get(key)?.readers;
+    if (readers === undefined) return;
+    const told: number[] = [];
+    for (const [id, skips] of readers) {
+      if (skips === 0) told.push(id);
+      else readers.set(id, skips - 1);
+    }
+    if (told.length === readers.size) this.#invalidateKey(key);
+    else if (told.length > 0) {
+      for (const id of told) readers.delete(id);
+      this.#sizeBytes -= readerBytes * told.length;
+      this.#enqueue([key], this.#sessionsOf(told), keyBytes + key.length + readerBytes * told.length);
+    }
   }
 
   #invalidateKey(key: string): void {
-    const readers = this.#readers.get(key);
-    if (readers === undefined) return;
-    this.#readers.delete(key);
-    const sizeBytes = keyBytes + key.length + readerBytes * readers.size;
+    const tracked = this.#keys.get(key);
+    if (tracked === undefined) return;
+    this.#keys.delete(key);
+    cancelTimers(tracked);
+    const sizeBytes = trackedSizeBytes(key, tracked);
     this.#sizeBytes -= sizeBytes;
-    this.#enqueue([key], this.#sessionsOf(readers), sizeBytes);
+    this.#enqueue([key], this.#sessionsOf(tracked.readers.keys()), sizeBytes);
   }
 
-  *#sessionsOf(readers: ReadonlySet<number>): Generator<Session> {
+  #clearKeys(): void {
+    for (const tracked of this.#keys.values()) cancelTimers(tracked);
+    this.#keys.clear();
+    this.#sizeBytes = 0;
+  }
+
+  *#sessionsOf(readers: Iterable<number>): Generator<Session> {
     for (const id of readers) {
       const client = this.#context.sessions.get(id);
       if (client?.tracking?.isBroadcast === false) yield client;
@@ -260,11 +298,10 @@ export class TrackedKeys implements KeyTracking {
   }
 
   #invalidateAll(): void {
-    this.#readers.clear();
+    this.#clearKeys();
     this.#overflowedClients.clear();
-    this.#sizeBytes = 0;
     // A full invalidation supersedes all pending ones.
-    this.#pending = [];
+    this.#pending = new Queue();
     this.#changedKeys = [];
     this.#pendingBytes = 0;
     this.#enqueue(undefined, this.#clients.values());
@@ -293,7 +330,7 @@ export class TrackedKeys implements KeyTracking {
 
   readonly #sendChunk = (): void => {
     for (let left = invalidationsPerChunk; left > 0 && this.#pending.length > 0; left--) {
-      const { keys, clients, sizeBytes } = this.#pending[0]!;
+      const { keys, clients, sizeBytes } = this.#pending.at(0)!;
       const { done, value: client } = clients.next();
       if (done !== true) this.#send(client, keys);
       else {

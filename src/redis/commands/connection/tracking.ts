@@ -135,7 +135,11 @@ function track(call: Call): void {
     prefixBytes: prefixes.reduce((sum, { length }) => sum + length, prefixBytes * prefixes.length),
   };
   context.tracked.track(session, tracking).then(
-    () => call.ok(),
+    () => {
+      // In a transaction this runs after the commit, so the reads that followed it were not tracked.
+      if (call.isPart) context.tracked.flush(session);
+      call.ok();
+    },
     (error: unknown) => {
       context.tracked.untrack(session);
       if (error instanceof RingcacheError) call.fail(error);
@@ -163,6 +167,7 @@ export const trackingCommands = defineCommands("connection", {
     arity: -3,
     flags: "noscript loading stale",
     categories: "slow connection",
+    runsAlone: true,
     handle: track,
   },
   "client|caching": {
@@ -187,7 +192,8 @@ export const trackingCommands = defineCommands("connection", {
         call.error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.");
       } else if (word !== "yes" && word !== "no") call.error("ERR syntax error");
       else {
-        tracking.caching = word;
+        // In a transaction this runs after the commands that it applies to.
+        if (!call.isPart) tracking.caching = word;
         call.ok();
       }
     },

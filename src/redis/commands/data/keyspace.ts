@@ -3,8 +3,9 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { detached, type Result } from "../../../cache/keyspace/result.ts";
-import { clearAll, clearOf, scanOf, sizeOf } from "../../../cache/operations/databases.ts";
+import { clearAll, clearOf, reported, scanOf, sizeOf } from "../../../cache/operations/databases.ts";
 import { collectionsLevel, databasesLevel, invalidateLevel } from "../../../cache/operations/table.ts";
+import { losslessLevel } from "../../../config/release.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";
@@ -289,12 +290,30 @@ function flush(call: Call): void {
 function flushPartitions(call: Call): void {
   const level = call.context.ring?.featureLevel ?? databasesLevel;
   const clear = call.spec!.name === "flushall" ? clearAll : clearOf(call.database, level);
+  const partitions = partitionsOf(call);
+  let wasEmpty = true;
+  const end = (): void => {
+    if (!wasEmpty || level < losslessLevel || partitions.length === 0) {
+      call.ok();
+      return;
+    }
+    // Redis tells tracking clients of every flush.
+    executeAtomicBatch(
+      call,
+      [reported(clear)],
+      (error) => (error === undefined ? call.ok() : call.fail(error)),
+      partitions[0],
+    );
+  };
   overPartitions(
     call,
-    partitionsOf(call),
+    partitions,
     (partition, ask, done) => {
       if (level >= invalidateLevel) {
-        ask(partition, clear, done);
+        ask(partition, clear, (matched) => {
+          wasEmpty &&= matched === 0;
+          done();
+        });
         return;
       }
       const from = (cursor: number): void =>
@@ -303,7 +322,7 @@ function flushPartitions(call: Call): void {
         );
       from(0);
     },
-    () => call.ok(),
+    end,
   );
 }
 

@@ -219,8 +219,10 @@ test("the queue for an unreachable node is bounded, and its subscribers get late
   const publisher = clients.connect(from.port);
   expect(await publisher.publish("news", "first:0")).toBe(1);
   await expectReceived([subscriber], ["first:0"]);
+  const loser = await clients.subscribe(to.port, "dropped");
   network.fault = () => "reset";
   for (let i = 0; i < 40; i++) await publisher.publish("news", Buffer.alloc(mib));
+  await publisher.publish("dropped", "");
   expect(from.warnings.filter((event) => event === "pubsub-dropped")).toHaveLength(1);
   // The backlog exceeds what one connection may leave unread.
   await subscriber.client.unsubscribe("news");
@@ -229,6 +231,7 @@ test("the queue for an unreachable node is bounded, and its subscribers get late
   await expect.poll(() => publisher.publish("later", "")).toBe(1);
   await publisher.publish("later", "later:0");
   await expectReceived([subscriber], ["later:0"]);
+  await expect.poll(() => loser.client.status).toBe("end");
 });
 
 test("a node with more subscriptions than it announces still gets all their messages", async () => {
@@ -281,4 +284,37 @@ test("a node that stops first sends the messages that it has accepted", async ()
   await from.server.close();
   await from.cache.close();
   await expectReceived([subscriber], numbered("m", 2));
+});
+
+test("a keyspace subscriber is disconnected if its node falls further behind than an owner buffers", async () => {
+  const [owner, to] = [await network.start("a"), await network.start("x", { role: "client" })];
+  await clients.connect(to.port).config("SET", "notify-keyspace-events", "E$");
+  const writer = clients.connect(owner.port);
+  const subscriber = await clients.subscribe(to.port, "__keyevent@0__:set");
+  network.fault = () => "reset";
+  for (let i = 0; i < 600; i++) await writer.set("k".repeat(60_000), "");
+  network.fault = () => "none";
+  await expect.poll(() => subscriber.client.status).toBe("end");
+  expect(to.warnings).toContain("subscribers-disconnected");
+  const again = await clients.subscribe(to.port, "__keyevent@0__:set");
+  await writer.set("key:0", "");
+  await expectReceived([again], ["key:0"]);
+});
+
+test("a keyspace subscription from before feature level 5 stays connected, and then misses no event", async () => {
+  const old = await network.start("old", { level: 4 });
+  const [a, b] = [await network.start("a"), await network.start("b")];
+  await old.cache.leave();
+  const writer = clients.connect(a.port);
+  await writer.config("SET", "notify-keyspace-events", "E$");
+  const subscriber = await clients.subscribe(b.port, "__keyevent@0__:set");
+  const { ring } = a.cache;
+  await expect.poll(() => ring.call(ring.coordinator, finishUpgradeMethod)).toBe(thisRelease.level);
+  await expect.poll(() => b.cache.ring.featureLevel).toBe(thisRelease.level);
+  await subscriber.client.subscribe("__keyevent@0__:append");
+  const keys = numbered("k".repeat(2_000), 1_000);
+  await writer.mset(keys.flatMap((key) => [key, ""]));
+  await a.cache.leave();
+  await subscriber.client.unsubscribe("__keyevent@0__:set");
+  expect(subscriber.messages.length).toBe(keys.length);
 });

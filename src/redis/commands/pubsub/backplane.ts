@@ -9,12 +9,14 @@
  * on the channel.
  */
 import type { Timer } from "../../../base/runtime.ts";
+import { losslessLevel } from "../../../config/release.ts";
 import type { IncomingRequest, PeerIdentity } from "../../../peers/messages.ts";
 import { meshLevel } from "../../../ring/mesh/mesh.ts";
 import type { RingView } from "../../cluster/ring-view.ts";
 import type { RedisContext } from "../../execution/session.ts";
 import type { Announcements } from "./announcements.ts";
 import { BatchReply, decodeBatch, RequestType } from "./batch.ts";
+import { type Loss, LostTopics } from "./lost-topics.ts";
 import { Outbox, stallMs } from "./outbox.ts";
 import type { PatternMatcher } from "./pattern-matcher.ts";
 import { RemoteNode } from "./remote-node.ts";
@@ -32,6 +34,10 @@ export interface BackplaneOptions {
   readonly matcher: PatternMatcher;
   /** Called with a message that another node published. Its buffers may be kept. */
   received(publication: Publication): void;
+  /** Another node has dropped messages for this one. */
+  lost(loss: Loss): void;
+  /** Calls `then` once every message that this node has counted is in the outboxes. */
+  whenSent(then: () => void): void;
   /** Answers another node's PUBSUB query. */
   answer(question: Question): Promise<Counts>;
 }
@@ -40,6 +46,9 @@ interface Peer {
   readonly identity: PeerIdentity;
   readonly node: RemoteNode;
   readonly outbox: Outbox;
+  readonly lostTopics: LostTopics;
+  /** Each function ends the wait for one unanswered request. */
+  readonly requests: Set<() => void>;
 }
 
 /** The remote receivers of a message, and the outboxes that lead to them. */
@@ -122,10 +131,10 @@ export class Backplane {
   }
 
   /** Copies the publication into the outboxes, and calls `then` once they have room for more. */
-  send(publication: Publication, { outboxes }: Audience, then: () => void): void {
+  send(publication: Publication, outboxes: readonly Outbox[], then: () => void): void {
     if (outboxes.length > 0) {
       const message = encodePublication(publication);
-      for (const outbox of outboxes) outbox.publish(message);
+      for (const outbox of outboxes) if (!outbox.publish(message)) this.#dropped(publication, outbox);
     }
     waitForAll(outboxes, (one, done) => one.whenRoom(done), then);
   }
@@ -135,25 +144,45 @@ export class Backplane {
     waitForAll(this.#outboxes, (one, done) => one.whenIdle(done), then);
   }
 
+  /** Calls `then` once this node has every message that the responding nodes have counted for it. */
+  whenOthersFlushed(then: () => void): void {
+    const peers = this.#options.ring.featureLevel < losslessLevel ? [] : [...this.#peers.values()];
+    const responding = peers.filter(({ outbox }) => !outbox.isStalled);
+    const request = Buffer.of(RequestType.flush);
+    waitForAll(responding, ({ identity }, done) => this.#request(identity, request, stallMs, done), then);
+  }
+
   /** Resolves with undefined if the node doesn't answer within {@link answerMsMax}. */
   ask(peer: PeerIdentity, question: Question): Promise<Counts | undefined> {
-    const { context, ring } = this.#options;
     const request = Buffer.concat([
       Uint8Array.of(RequestType.question),
       Buffer.from(JSON.stringify(question)),
     ]);
-    return new Promise((resolve) => {
-      const abandon = ring.mesh.send(peer, request, (reply) => {
-        timer.cancel();
-        resolve(reply.length === 0 ? undefined : (JSON.parse(reply.toString()) as Counts));
-      });
-      const timer = context.runtime.after(answerMsMax, () =>
-        context.runtime.soon(() => {
-          abandon();
-          resolve(undefined);
-        }),
-      );
-    });
+    return new Promise((resolve) =>
+      this.#request(peer, request, answerMsMax, (reply) =>
+        resolve(reply?.length ? (JSON.parse(reply.toString()) as Counts) : undefined),
+      ),
+    );
+  }
+
+  /** There is no reply after the timeout, or if the node is gone. */
+  #request(peer: PeerIdentity, request: Buffer, timeoutMs: number, then: (reply?: Buffer) => void): void {
+    const { context, ring } = this.#options;
+    const requests = this.#peers.get(peer.incarnation)?.requests ?? new Set();
+    const end = (reply?: Buffer): void => {
+      if (!requests.delete(end)) return;
+      timer.cancel();
+      abandon();
+      then(reply);
+    };
+    requests.add(end);
+    const timer = context.runtime.after(timeoutMs, () => context.runtime.soon(() => end()));
+    const abandon = ring.mesh.send(peer, request, end);
+  }
+
+  #dropped(publication: Publication, outbox: Outbox): void {
+    if (this.#options.ring.featureLevel < losslessLevel) return;
+    for (const peer of this.#peers.values()) if (peer.outbox === outbox) peer.lostTopics.add(publication);
   }
 
   get #outboxes(): Outbox[] {
@@ -209,7 +238,14 @@ export class Backplane {
           `dropping published messages for ${peer.id}: its queue is full`,
         ),
     });
-    this.#peers.set(peer.incarnation, { identity: peer, node: new RemoteNode(matcher), outbox });
+    const lostTopics = new LostTopics((request, answered) => ring.mesh.send(peer, request, answered));
+    this.#peers.set(peer.incarnation, {
+      identity: peer,
+      node: new RemoteNode(matcher),
+      outbox,
+      lostTopics,
+      requests: new Set(),
+    });
   }
 
   #remove({ incarnation }: PeerIdentity): void {
@@ -217,19 +253,26 @@ export class Backplane {
     this.#peers.delete(incarnation);
     peer?.node.clear();
     peer?.outbox.close();
+    for (const end of peer?.requests ?? []) end();
     this.#checkConnected();
   }
 
   #serve(request: IncomingRequest): void {
     const { from, payload } = request;
-    if (payload[0] === RequestType.batch) {
-      request.reply(this.#receive(from, payload));
-      return;
+    const acknowledge = (): void => request.reply(Uint8Array.of(BatchReply.ok));
+    if (payload[0] === RequestType.batch) request.reply(this.#receive(from, payload));
+    else if (payload[0] === RequestType.flush) {
+      const { outbox } = this.#peers.get(from.incarnation)!;
+      this.#options.whenSent(() => outbox.whenReceived(acknowledge));
+    } else if (payload[0] === RequestType.loss) {
+      this.#options.lost(JSON.parse(payload.toString("utf8", 1)) as Loss);
+      acknowledge();
+    } else {
+      this.#options.answer(JSON.parse(payload.toString("utf8", 1)) as Question).then(
+        (counts) => request.reply(Buffer.from(JSON.stringify(counts))),
+        () => request.reply(Buffer.alloc(0)),
+      );
     }
-    this.#options.answer(JSON.parse(payload.toString("utf8", 1)) as Question).then(
-      (counts) => request.reply(Buffer.from(JSON.stringify(counts))),
-      () => request.reply(Buffer.alloc(0)),
-    );
   }
 
   #receive(from: PeerIdentity, payload: Buffer): Uint8Array {

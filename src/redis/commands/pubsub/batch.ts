@@ -6,8 +6,16 @@
  *     messages: u32 length | encoded publication
  */
 
-/** The first byte of a request. For `question` (a PUBSUB query), the rest is JSON. */
-export const RequestType = { batch: 0, question: 1 } as const;
+/** The first byte of a request. `flush` and `loss` need `losslessLevel`. */
+export const RequestType = {
+  batch: 0,
+  /** A PUBSUB query. The rest is JSON. */
+  question: 1,
+  /** Answered once the sender has every message that the receiver has counted for it. */
+  flush: 2,
+  /** See `lost-topics.ts`. The rest is JSON. */
+  loss: 3,
+} as const;
 
 export const BatchFlag = {
   /** The counts begin a snapshot, which replaces all earlier ones. */

@@ -1,4 +1,5 @@
 /** Delivers messages in order and in chunks: one message may have thousands of subscribers and patterns to match. */
+import { Queue } from "../../../base/queue.ts";
 import type { RedisContext } from "../../execution/session.ts";
 import type { PatternMatcher } from "./pattern-matcher.ts";
 import type { Publication } from "./topics.ts";
@@ -24,18 +25,15 @@ export function queuedSizeBytes({ channel, message }: Publication): number {
 }
 
 export class DeliveryQueue {
-  readonly #context: Pick<RedisContext, "log" | "scheduler">;
+  readonly #context: Pick<RedisContext, "log" | "runtime" | "scheduler">;
   readonly #matcher: PatternMatcher;
-  readonly #deliveries: Delivery[] = [];
+  readonly #deliveries = new Queue<Delivery>();
   #queuedBytes = 0;
+  #isScheduled = false;
 
-  constructor(context: Pick<RedisContext, "log" | "scheduler">, matcher: PatternMatcher) {
+  constructor(context: Pick<RedisContext, "log" | "runtime" | "scheduler">, matcher: PatternMatcher) {
     this.#context = context;
     this.#matcher = matcher;
-  }
-
-  get length(): number {
-    return this.#deliveries.length;
   }
 
   /** Runs the steps after those of earlier messages, now or in later ticks. */
@@ -43,19 +41,31 @@ export class DeliveryQueue {
     const sizeBytes = queuedSizeBytes(publication);
     this.#deliveries.push({ steps, sizeBytes });
     this.#queuedBytes += sizeBytes;
-    if (this.#deliveries.length === 1) this.#schedule();
+    if (!this.#isScheduled) this.#schedule();
     // More is published than the scheduler's share of a tick can deliver.
     while (this.#queuedBytes > queuedBytesMax) this.#runChunk();
   }
 
-  /** Completes all deliveries in this tick. */
-  finish(): void {
-    while (this.#deliveries.length > 0) this.#runChunk();
+  /** Calls `then` after the messages so far. */
+  whenDelivered(then: () => void): void {
+    if (this.#deliveries.length === 0) then();
+    else this.#deliveries.push({ steps: { next: () => ({ done: true, value: then }) }, sizeBytes: 0 });
+  }
+
+  /** Delivers in this tick, at most until that time on the monotonic clock. Returns whether it has finished in time. */
+  finish(deadlineMs: number = Number.POSITIVE_INFINITY): boolean {
+    while (this.#context.runtime.monotonicMs() < deadlineMs) {
+      if (this.#deliveries.length === 0) return true;
+      this.#runChunk();
+    }
+    return false;
   }
 
   #schedule(): void {
     const { scheduler, log } = this.#context;
+    this.#isScheduled = true;
     const proceed = (): void => {
+      this.#isScheduled = false;
       if (this.#deliveries.length > 0) this.#schedule();
     };
     scheduler.run(
@@ -76,14 +86,14 @@ export class DeliveryQueue {
   }
 
   #runChunk(): void {
-    const delivery = this.#deliveries[0];
+    const delivery = this.#deliveries.at(0);
     if (delivery === undefined) return;
     this.#matcher.work = 0;
     for (let i = 0; i < stepsPerChunkMax && this.#matcher.work < matchingPerChunkMax; i++) {
       const { done, value: action } = delivery.steps.next();
       if (done === true) this.#removeFirst();
       action?.();
-      if (this.#deliveries[0] !== delivery) return;
+      if (this.#deliveries.at(0) !== delivery) return;
     }
   }
 

@@ -1,51 +1,43 @@
-/**
- * Tracks the subscribers of one Redis server, and delivers messages to them and to the other nodes. As in
- * Redis, messages are not stored.
- */
+/** Delivers messages to the subscribers of one Redis server and to the other nodes. As in Redis, messages are not stored. */
 
 import { keptAlive, settledWithin } from "../../../base/runtime.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
 import { Announcements } from "./announcements.ts";
 import { Backplane } from "./backplane.ts";
 import { type Action, DeliveryQueue, queuedBytesMax, queuedSizeBytes } from "./delivery-queue.ts";
-import { Notifications, permittedSubscribers } from "./notifications.ts";
-import { stallMs } from "./outbox.ts";
+import type { Loss } from "./lost-topics.ts";
+import { mayCarryEvents, Notifications, permittedSubscribers } from "./notifications.ts";
+import { type Outbox, stallMs } from "./outbox.ts";
 import { PatternMatcher } from "./pattern-matcher.ts";
 import { pusherOf } from "./push.ts";
 import { answer, type Counts, countMethod, namesBytesMax, type Question } from "./subscribers.ts";
+import { Subscriptions } from "./subscriptions.ts";
 import {
   channelBytesMax,
   decodePublication,
   encodePublication,
   type Kind,
-  kinds,
   longChannel,
   type Publication,
-  topicKey,
+  parseTopicKey,
 } from "./topics.ts";
-
-const namesPerChunk = 256;
-/** Approximate memory overhead of a subscription, excluding its name. */
-const subscriptionBytes = 320;
-
-/** The subscriptions of one connection. */
-interface Subscriptions extends Readonly<Record<Kind, Set<string>>> {
-  /** Ends all of these subscriptions. */
-  readonly forget: () => void;
-}
 
 /** How many deliveries a message causes. */
 export interface Receivers {
   readonly local: number;
   readonly remote: number;
+  /** They lead to the remote receivers. */
+  readonly outboxes: readonly Outbox[];
 }
 
-class Hub {
-  readonly channels = new Map<string, Set<Session>>();
-  readonly patterns = new Map<string, Set<Session>>();
-  readonly shards = new Map<string, Set<Session>>();
+export class Hub {
+  readonly subscriptions: Subscriptions = new Subscriptions((key, before, after) => {
+    this.#announcements.update(key, before, after);
+    this.#backplane?.announce(key);
+  });
   readonly notifications: Notifications;
-  readonly #subscriptions = new WeakMap<Session, Subscriptions>();
+  /** See {@link holdSubscriptions}. */
+  readonly #holds = new Set<Promise<void>>();
   readonly #context: RedisContext;
   readonly #announcements = new Announcements();
   readonly #matcher = new PatternMatcher();
@@ -60,9 +52,9 @@ class Hub {
     this.notifications = new Notifications(context, this);
   }
 
-  /** The number of messages not yet delivered to all subscribers. */
-  get waiting(): number {
-    return this.#deliveries.length;
+  /** See {@link DeliveryQueue.finish}. */
+  finishDeliveries(deadlineMs: number): boolean {
+    return this.#deliveries.finish(deadlineMs);
   }
 
   /** Opened on first use, so that a server without pub/sub costs nothing. Undefined without a ring. */
@@ -71,7 +63,7 @@ class Hub {
     const { ring } = context;
     if (ring === undefined || this.#backplane !== undefined) return this.#backplane;
     const answerPeer = (question: Question): Promise<Counts> =>
-      answer(this, question, context.scheduler, namesBytesMax);
+      answer(this.subscriptions, question, context.scheduler, namesBytesMax);
     ring.handle(countMethod, answerPeer);
     this.#backplane = new Backplane({
       context,
@@ -79,41 +71,51 @@ class Hub {
       announcements: this.#announcements,
       matcher: this.#matcher,
       received: (publication) => this.deliver(publication),
+      lost: (loss) => this.#lost(loss),
+      whenSent: (then) => this.#whenSent(then),
       answer: answerPeer,
     });
     return this.#backplane;
   }
 
-  subscriptionsOf(session: Session): Subscriptions {
-    let known = this.#subscriptions.get(session);
-    if (known === undefined) {
-      const none = { channels: new Set<string>(), patterns: new Set<string>(), shards: new Set<string>() };
-      known = { ...none, forget: () => this.#forget(session) };
-      this.#subscriptions.set(session, known);
-    }
-    return known;
+  /**
+   * Withdraws the subscriptions, and calls `then` once they have received every message for which a publisher has counted
+   * them, and the keyspace events of earlier writes.
+   */
+  withdraw(session: Session, topics: readonly (readonly [Kind, string])[], then: () => void): void {
+    for (const [kind, name] of topics) this.subscriptions.withdraw(session, name, kind);
+    const drain = (): void => this.#whenSent(then);
+    const catchUp = (): void =>
+      topics.some(([kind, name]) => mayCarryEvents(kind, name))
+        ? this.notifications.whenCurrent(drain)
+        : drain();
+    const { backplane } = this;
+    if (backplane === undefined) catchUp();
+    else backplane.whenAnnounced(() => backplane.whenOthersFlushed(catchUp));
   }
 
-  /** Returns the connection's subscription count, as reported in the reply. */
-  subscribe(session: Session, name: string, kind: Kind): number {
-    const own = this.subscriptionsOf(session);
-    // Always the same function, because a cleanup stays registered until the connection ends.
-    session.cleanups.add(own.forget);
-    if (!own[kind].has(name)) session.subscribedBytes += subscriptionBytes + name.length;
-    own[kind].add(name);
-    const subscribers = this[kind].get(name) ?? new Set();
-    this[kind].set(name, subscribers);
-    const before = subscribers.size;
-    this.#announce(kind, name, before, subscribers.add(session).size);
-    return subscriptionCount(session, own, kind);
+  /** For a publisher that counts now and publishes later: {@link withdraw} waits until the returned function is called. */
+  holdSubscriptions(): () => void {
+    let release = (): void => {};
+    const hold = new Promise<void>((resolve) => {
+      release = resolve;
+    });
+    this.#holds.add(hold);
+    return () => {
+      this.#holds.delete(hold);
+      release();
+    };
   }
 
-  /** Returns the same count as {@link subscribe}. */
-  unsubscribe(session: Session, name: string, kind: Kind): number {
-    const own = this.subscriptionsOf(session);
-    if (own[kind].delete(name)) session.subscribedBytes -= subscriptionBytes + name.length;
-    this.#leave(session, name, kind);
-    return subscriptionCount(session, own, kind);
+  /** Disconnects the subscribers of topics that have lost messages, as Redis does with a client that is too slow. */
+  disconnect(isAffected: (kind: Kind, name: string) => boolean): void {
+    const sessions = this.subscriptions.sessionsOf(isAffected);
+    if (sessions.size === 0) return;
+    this.#context.log.warn(
+      { event: "subscribers-disconnected", clients: sessions.size },
+      "disconnected subscribers that may have missed messages",
+    );
+    for (const session of sessions) session.destroy();
   }
 
   /** Calls `then` once the other nodes know this node's current subscriptions. */
@@ -132,7 +134,7 @@ class Hub {
 
   /** Sends the message to this node's subscribers, after earlier ones. */
   deliver(publication: Publication): void {
-    this.#deliveries.add(publication, this.#sends(publication));
+    this.#deliveries.add(publication, this.#deliverySteps(publication));
   }
 
   /** The error for a message that can't be published. */
@@ -143,15 +145,20 @@ class Hub {
 
   /**
    * Sends a message to the subscribers of all nodes. The caller must have checked it with {@link refusalOf}.
-   * Calls `then` once the publisher may continue; the buffers must not change until then.
+   * Calls `then` once the publisher may continue; the buffers must not change until then. The message also goes to the
+   * `counted` outboxes, from an earlier {@link receiversOf}.
    */
-  publish(publication: Publication, then: (receivers: Receivers) => void): void {
+  publish(
+    publication: Publication,
+    then: (receivers: Receivers) => void,
+    counted: readonly Outbox[] = [],
+  ): void {
     this.whenConnected(() => {
       const { backplane } = this;
       const channel = backplane?.channel;
       channel?.send(publication);
       const links = channel === undefined ? backplane : undefined;
-      this.#deliveries.add(publication, this.#publishSteps(publication, links, then));
+      this.#deliveries.add(publication, this.#publishSteps(publication, links, counted, then));
     });
   }
 
@@ -169,12 +176,10 @@ class Hub {
 
   /** Counts without publishing, in one tick. */
   receiversOf(publication: Publication): Receivers {
-    let local = 0;
-    for (const send of this.#sends(publication)) if (send !== undefined) local++;
+    const local = resultOf(this.#sends(publication));
     const audience = this.backplane?.audienceOf(publication);
-    let step = audience?.next();
-    while (step !== undefined && step.done !== true) step = audience?.next();
-    return { local, remote: step?.value.receivers ?? 0 };
+    const { receivers = 0, outboxes = [] } = audience === undefined ? {} : resultOf(audience);
+    return { local, remote: receivers, outboxes };
   }
 
   /** Resolves once the other nodes have what was published here, or if that takes too long. */
@@ -191,82 +196,82 @@ class Hub {
     await keptAlive(runtime, settledWithin(runtime, flushed, 2 * stallMs));
   }
 
+  /** Calls `then` once every message that this node has counted or received is with its subscribers or in an outbox. */
+  #whenSent(then: () => void): void {
+    const drain = (): void => this.#deliveries.whenDelivered(then);
+    if (this.#holds.size === 0) drain();
+    else void settledWithin(this.#context.runtime, Promise.all(this.#holds), stallMs).then(drain);
+  }
+
+  #lost(loss: Loss): void {
+    if (loss === null) this.disconnect(() => true);
+    for (const [lostKind, lostName] of (loss ?? []).map(parseTopicKey)) {
+      const channel = Buffer.from(lostName, "latin1");
+      this.disconnect((kind, name) =>
+        kind === "patterns"
+          ? lostKind === "channels" && this.#matcher.matches(name, channel)
+          : kind === lostKind && name === lostName,
+      );
+    }
+  }
+
+  *#deliverySteps(publication: Publication): Generator<Action, undefined> {
+    yield* this.#sends(publication);
+  }
+
   *#publishSteps(
     publication: Publication,
     links: Backplane | undefined,
+    counted: readonly Outbox[],
     then: (receivers: Receivers) => void,
   ): Generator<Action, Action> {
-    let local = 0;
-    for (const send of this.#sends(publication)) {
-      if (send !== undefined) local++;
-      yield send;
-    }
-    if (links === undefined) return () => then({ local, remote: 0 });
+    const local = yield* this.#sends(publication);
+    if (links === undefined) return () => then({ local, remote: 0, outboxes: [] });
     const audience = yield* links.audienceOf(publication);
-    return () => links.send(publication, audience, () => then({ local, remote: audience.receivers }));
+    const outboxes =
+      counted.length === 0 ? audience.outboxes : [...new Set([...counted, ...audience.outboxes])];
+    return () =>
+      links.send(publication, outboxes, () => then({ local, remote: audience.receivers, outboxes }));
   }
 
-  /** Yields a function that sends to the next subscriber, or undefined for a pattern that doesn't match. */
-  *#sends({ channel, message, isShard }: Publication): Generator<Action, undefined> {
+  /**
+   * Yields a function that sends to the next subscriber, or undefined for a pattern that doesn't match. Returns the number
+   * of receivers.
+   */
+  *#sends({ channel, message, isShard }: Publication): Generator<Action, number> {
     const { buffers } = this.#context;
-    const exact = (isShard ? this.shards : this.channels).get(channel.toString("latin1"));
-    const toOne = pusherOf(buffers, isShard ? "smessage" : "message", channel, message);
-    for (const session of permittedSubscribers(exact ?? [], channel, message)) yield () => toOne(session);
-    if (isShard) return;
-    for (const [pattern, subscribers] of this.patterns) {
-      if (!this.#matcher.matches(pattern, channel)) yield undefined;
-      else {
-        const toEach = pusherOf(buffers, "pmessage", Buffer.from(pattern, "latin1"), channel, message);
-        for (const session of permittedSubscribers(subscribers, channel, message))
-          yield () => toEach(session);
+    const { subscriptions } = this;
+    let count = 0;
+    const exact = subscriptions[isShard ? "shards" : "channels"].get(channel.toString("latin1"));
+    if (exact !== undefined) {
+      const toOne = pusherOf(buffers, isShard ? "smessage" : "message", channel, message);
+      for (const session of permittedSubscribers(exact, channel, message)) {
+        if (!subscriptions.hasWithdrawn(session, exact)) count++;
+        yield () => toOne(session);
       }
     }
-  }
-
-  #announce(kind: Kind, name: string, before: number, after: number): void {
-    if (before === after) return;
-    const key = topicKey(kind, name);
-    this.#announcements.update(key, before, after);
-    this.#backplane?.announce(key);
-  }
-
-  #leave(session: Session, name: string, kind: Kind): void {
-    const subscribers = this[kind].get(name);
-    if (subscribers?.delete(session) !== true) return;
-    this.#announce(kind, name, subscribers.size + 1, subscribers.size);
-    if (subscribers.size === 0) this[kind].delete(name);
-  }
-
-  #forget(session: Session): void {
-    const own = this.subscriptionsOf(session);
-    this.#subscriptions.delete(session);
-    session.subscribedBytes = 0;
-    const names = kinds.flatMap((kind) => [...own[kind]].map((key) => [kind, key] as const));
-    const leave = (count: number): void => {
-      for (const [kind, key] of names.splice(-count)) this.#leave(session, key, kind);
-    };
-    if (!session.isClosed) {
-      // The client may subscribe again at once.
-      leave(names.length);
-      return;
+    if (isShard) return count;
+    for (const [pattern, subscribers] of subscriptions.patterns) {
+      if (!this.#matcher.matches(pattern, channel)) {
+        yield undefined;
+        continue;
+      }
+      const toEach = pusherOf(buffers, "pmessage", Buffer.from(pattern, "latin1"), channel, message);
+      for (const session of permittedSubscribers(subscribers, channel, message)) {
+        if (!subscriptions.hasWithdrawn(session, subscribers)) count++;
+        yield () => toEach(session);
+      }
     }
-    const chunk = (): void => {
-      leave(namesPerChunk);
-      if (names.length > 0) this.#context.scheduler.run(session, chunk, (thrown) => session.fail(thrown));
-    };
-    chunk();
+    return count;
   }
 }
 
-/** Redis counts channels and patterns together, and sharded channels separately. */
-export function subscriptionCount(
-  session: Session,
-  { channels, patterns, shards }: Subscriptions,
-  kind: Kind,
-): number {
-  const plain = channels.size + patterns.size;
-  session.subscriptions = plain + shards.size;
-  return kind === "shards" ? shards.size : plain;
+/** Skips what the generator yields. */
+function resultOf<T>(steps: Generator<unknown, T>): T {
+  for (;;) {
+    const step = steps.next();
+    if (step.done === true) return step.value;
+  }
 }
 
 const hubs = new WeakMap<RedisContext, Hub>();

@@ -4,11 +4,14 @@
  */
 
 import { messageOf } from "../../../base/errors.ts";
-import { ChangeKind } from "../../../cache/watches/change.ts";
+import { type Change, ChangeKind } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
+import { losslessLevel } from "../../../config/release.ts";
 import { clientKey, databaseCount, databaseOf } from "../../../storage/databases.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
-import type { Publication } from "./topics.ts";
+import { stallMs } from "./outbox.ts";
+import type { Subscriptions } from "./subscriptions.ts";
+import type { Kind, Publication } from "./topics.ts";
 
 /** The supported letters of `notify-keyspace-events`, with the events that each selects. */
 const classes: Readonly<Record<string, RegExp>> = {
@@ -33,19 +36,25 @@ export function normalized(letters: string): string {
 }
 
 /**
- * Reading changes pauses while more messages than this await delivery. The owners then buffer events up to
- * their limit.
+ * The time per tick for delivering events. It exceeds the scheduler's share, because writers don't wait for subscribers and
+ * would otherwise outrun them.
  */
-const waitingMax = 1_024;
+const tickMs = 10;
 
 /** This node's subscribers. */
 interface Hub {
-  /** Keyed by name, as latin1. */
-  readonly channels: ReadonlyMap<string, unknown>;
-  readonly patterns: ReadonlyMap<string, unknown>;
-  /** The number of messages not yet delivered to all subscribers. */
-  readonly waiting: number;
+  readonly subscriptions: Subscriptions;
   deliver(publication: Publication): void;
+  finishDeliveries(deadlineMs: number): boolean;
+  disconnect(isAffected: (kind: Kind, name: string) => boolean): void;
+}
+
+/** Whether a subscription may receive keyspace notifications. A pattern is judged by what precedes its first wildcard. */
+export function mayCarryEvents(kind: Kind, name: string): boolean {
+  const wildcardAt = kind === "patterns" ? name.search(/[*?[\\]/) : -1;
+  const fits = (prefix: string): boolean =>
+    name.startsWith(prefix) || (wildcardAt >= 0 && prefix.startsWith(name.slice(0, wildcardAt)));
+  return kind !== "shards" && (fits("__keyspace@") || fits("__keyevent@"));
 }
 
 export class Notifications {
@@ -64,14 +73,20 @@ export class Notifications {
     this.#hub = hub;
   }
 
-  /** For a new subscription: calls `then` once every later event will be delivered. */
+  /** For a new subscription: calls `then` once every later event will be delivered, and earlier ones have been. */
   whenListening(then: () => void): void {
     if (!this.#hasHadSubscribers)
       this.#context.service.runtimeConfig?.onChange(async () => await this.#update());
     this.#hasHadSubscribers = true;
     const begun = this.#update();
     if (begun === undefined) then();
-    else void begun.then(then);
+    else void begun.then(() => this.whenCurrent(then));
+  }
+
+  /** Calls `then` once the events of all acknowledged writes have been delivered, or if that takes too long. */
+  whenCurrent(then: () => void): void {
+    if (this.#watcher === undefined) then();
+    else void this.#watcher.catchUp(stallMs).then(then);
   }
 
   /** Starts or stops watching, as the current setting requires. Undefined if notifications are off. */
@@ -98,22 +113,40 @@ export class Notifications {
             { event: "notifications-ended", error: messageOf(error) },
             "keyspace notifications stopped until the next subscription",
           );
+          this.#lost();
         })
         .finally(begun);
     });
   }
 
   async #listen(begun: () => void): Promise<void> {
-    const watcher = this.#context.service.watchKeys({ prefix: "", events: true });
+    const { runtime, service } = this.#context;
+    const watcher = service.watchKeys({ prefix: "", events: true, isLossless: true });
     this.#watcher = watcher;
+    let hasBegun = false;
+    const handle = ({ kind, name, event }: Change): void => {
+      if (kind !== ChangeKind.gap) this.#notify(name, event!);
+      else if (hasBegun) this.#lost();
+      else {
+        hasBegun = true;
+        begun();
+      }
+    };
     for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
-      // Gaps are not reported to clients: Redis doesn't report missed events either.
-      if (change.kind === ChangeKind.gap) begun();
-      else if (change.event !== undefined) this.#notify(change.name, change.event);
-      while (this.#hub.waiting > waitingMax) {
-        await new Promise<void>((resolve) => this.#context.runtime.soon(resolve));
+      let deadlineMs = runtime.monotonicMs() + tickMs;
+      for (; change !== undefined; change = watcher.take()) {
+        handle(change);
+        while (!this.#hub.finishDeliveries(deadlineMs)) {
+          await new Promise<void>((resolve) => runtime.soon(resolve));
+          deadlineMs = runtime.monotonicMs() + tickMs;
+        }
       }
     }
+  }
+
+  /** Older owners report a gap for every partition that moves, which is no reason to disconnect. */
+  #lost(): void {
+    if (this.#context.ring!.featureLevel >= losslessLevel) this.#hub.disconnect(mayCarryEvents);
   }
 
   #notify(key: string, event: string): void {
@@ -127,7 +160,7 @@ export class Notifications {
   }
 
   #deliver(channel: Buffer, message: Buffer): void {
-    const { channels, patterns } = this.#hub;
+    const { channels, patterns } = this.#hub.subscriptions;
     if (patterns.size === 0 && !channels.has(channel.toString("latin1"))) return;
     this.#hub.deliver({ channel, message, isShard: false });
   }

@@ -59,6 +59,8 @@ export class Outbox {
   readonly #changed = new Set<string>();
   /** Running totals of changes, among which a snapshot counts as one. */
   readonly #changes = { queued: 0, sent: 0, acknowledged: 0 };
+  /** Running totals of messages. */
+  readonly #published = { queued: 0, sent: 0, acknowledged: 0 };
   /** For the next batch only. */
   #flags = 0;
 
@@ -80,16 +82,18 @@ export class Outbox {
     this.#schedule();
   }
 
-  /** Keeps a reference to the encoded publication. */
-  publish(message: Buffer): void {
+  /** Keeps a reference to the encoded publication. Returns false if it is dropped. */
+  publish(message: Buffer): boolean {
     if (this.#queuedBytes > queuedBytesMax[this.isStalled ? "stalled" : "responsive"]) {
       if (!this.#hasDropped) this.#options.overflowed();
       this.#hasDropped = true;
-      return;
+      return false;
     }
     this.#messages.push(message);
     this.#queuedBytes += messageOverheadBytes + message.length;
+    this.#published.queued++;
     this.#schedule();
+    return true;
   }
 
   /**
@@ -111,6 +115,12 @@ export class Outbox {
   whenAnnounced(then: () => void): void {
     const { queued } = this.#changes;
     this.#wait(() => this.#changes.acknowledged >= queued, then);
+  }
+
+  /** Calls `then` once the receiver has all messages published so far. */
+  whenReceived(then: () => void): void {
+    const { queued } = this.#published;
+    this.#wait(() => this.#published.acknowledged >= queued, then);
   }
 
   whenRoom(then: () => void): void {
@@ -197,6 +207,7 @@ export class Outbox {
     this.#state = "idle";
     this.#hasDropped = false;
     this.#changes.acknowledged = changes;
+    this.#published.acknowledged = this.#published.sent;
     if (reply[0] === BatchReply.snapshotNeeded) this.#beginSnapshot();
     const hasChanges = this.#changes.sent < this.#changes.queued;
     if (hasChanges || this.#messages.length > 0 || this.#flags !== 0) this.#schedule();
@@ -238,6 +249,7 @@ export class Outbox {
     while (count < this.#messages.length && sizeBytes < batchBytesMax)
       sizeBytes += messageOverheadBytes + this.#messages[count++]!.length;
     this.#queuedBytes -= sizeBytes;
+    this.#published.sent += count;
     return this.#messages.splice(0, count);
   }
 }

@@ -48,7 +48,7 @@ class Inquiry {
   async #ask(question: Question): Promise<readonly Counts[]> {
     const { context, session } = this.#call;
     const nodes = this.#nodes ?? (session.isOnClusterPort ? [] : await otherNodes(context));
-    const own = answer(hubOf(context), question, context.scheduler);
+    const own = answer(hubOf(context).subscriptions, question, context.scheduler);
     const answers = await Promise.all(nodes.map((ask) => ask(question)));
     this.#nodes = nodes.filter((_, i) => answers[i] !== undefined);
     return [await own, ...answers.filter((counts) => counts !== undefined)];

@@ -6,31 +6,27 @@ import { defineCommands } from "../../execution/command-definition.ts";
 import { onceJoined } from "../../execution/once-joined.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { longPattern } from "../../resp/numbers.ts";
-import { hubOf, type Receivers, subscriptionCount } from "./hub.ts";
+import { hubOf, type Receivers } from "./hub.ts";
+import { mayCarryEvents } from "./notifications.ts";
 import { writePush } from "./push.ts";
-import { channelBytesMax, type Kind, longChannel } from "./topics.ts";
+import { channelBytesMax, type Kind, kinds, longChannel } from "./topics.ts";
+import { publishOnCommit } from "./transaction-messages.ts";
 
 /** A fraction of a millisecond's work. */
 const namesPerChunk = 256;
 
-/**
- * Changes the subscriptions in chunks, and confirms each chunk once the other nodes know of it. Messages that arrive meanwhile
- * are queued behind the confirmations.
- */
+/** Changes the subscriptions in chunks. `change` calls back with the count for each confirmation. */
 function changeEach(
   call: Call,
   word: string,
   names: readonly (Buffer | string)[],
-  change: (name: string) => number,
+  change: (chunk: readonly string[], confirm: (counts: readonly number[]) => void) => void,
 ): void {
   const from = (first: number): void => {
-    // A subscription made after the connection has closed would never be cleaned up.
-    if (call.session.isClosed && call.attempt === undefined) return;
-    const chunk = names.slice(first, first + namesPerChunk);
-    const counts = chunk.map((name) => change(typeof name === "string" ? name : name.toString("latin1")));
-    hubOf(call.context).whenAnnounced(() => {
+    const chunk = names.slice(first, first + namesPerChunk).map((name) => name.toString("latin1"));
+    change(chunk, (counts) => {
       for (const [i, name] of chunk.entries())
-        writePush(call.out, word, typeof name === "string" ? Buffer.from(name, "latin1") : name, counts[i]!);
+        writePush(call.out, word, Buffer.from(name, "latin1"), counts[i]!);
       const next = first + chunk.length;
       if (next === names.length) call.end();
       else call.whenRoom(() => call.work(() => from(next)));
@@ -51,8 +47,18 @@ function subscribe(word: string, kind: Kind): Handler {
     }
     // CLIENT REPLY OFF doesn't suppress confirmations, which are push messages rather than replies.
     call.muted = false;
-    const change = (): void => changeEach(call, word, names, (name) => hub.subscribe(session, name, kind));
-    hub.notifications.whenListening(change);
+    changeEach(call, word, names, (chunk, confirm) => {
+      const add = (): void => {
+        // A subscription made after the connection has closed would never be cleaned up.
+        const counts = chunk.map((name) =>
+          session.isClosed ? 0 : hub.subscriptions.add(session, name, kind),
+        );
+        // Messages that arrive meanwhile are queued behind the confirmations.
+        hub.whenAnnounced(() => confirm(counts));
+      };
+      if (chunk.some((name) => mayCarryEvents(kind, name))) hub.notifications.whenListening(add);
+      else add();
+    });
   });
 }
 
@@ -62,14 +68,37 @@ function unsubscribe(word: string, kind: Kind): Handler {
     const { session } = call;
     call.muted = false;
     const hub = hubOf(call.context);
-    const own = hub.subscriptionsOf(session);
+    const { subscriptions } = hub;
     const given = call.args.slice(1);
-    const names = given.length > 0 ? given : [...own[kind]];
-    if (names.length > 0) changeEach(call, word, names, (name) => hub.unsubscribe(session, name, kind));
-    else {
-      writePush(call.out, word, null, subscriptionCount(session, own, kind));
+    const names = given.length > 0 ? given : [...subscriptions.of(session)[kind]];
+    if (names.length === 0) {
+      writePush(call.out, word, null, subscriptions.countOf(session, kind));
       call.end();
+      return;
     }
+    call.followsPushes = true;
+    changeEach(call, word, names, (chunk, confirm) => {
+      const topics = chunk.map((name) => [kind, name] as const);
+      hub.withdraw(session, topics, () =>
+        confirm(chunk.map((name) => subscriptions.remove(session, name, kind))),
+      );
+    });
+  };
+}
+
+/** For a command that runs alone and ends all subscriptions: the messages on their way to the client precede its reply. */
+export function afterMessages(handler: Handler): Handler {
+  return (call) => {
+    const { context, session } = call;
+    if (session.subscriptions === 0) return handler(call);
+    const hub = hubOf(context);
+    const own = hub.subscriptions.of(session);
+    const topics = kinds.flatMap((kind) => [...own[kind]].map((name) => [kind, name] as const));
+    call.followsPushes = true;
+    hub.withdraw(session, topics, () => {
+      own.forget();
+      handler(call);
+    });
   };
 }
 
@@ -85,11 +114,7 @@ function publish(isShard: boolean): Handler {
     const refusal = hub.refusalOf(publication);
     if (refusal !== undefined) call.error(refusal);
     else if (attempt === undefined) hub.publish(publication, reply);
-    else {
-      // A script needs the count before it commits, but a message can't be rolled back.
-      attempt.defer((part) => hub.publish(publication, () => part.end()));
-      hub.whenConnected(() => reply(hub.receiversOf(publication)));
-    }
+    else hub.whenConnected(() => reply(publishOnCommit(hub, attempt.transaction, publication)));
   });
 }
 

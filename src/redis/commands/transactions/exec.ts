@@ -1,15 +1,16 @@
 /**
  * Executes a queued transaction: as one atomic batch if it fits in one partition, otherwise under slot locks. Commands
- * that touch no data, such as PUBLISH, run after the commit.
+ * that touch no data run after the commit. A transaction that publishes takes locks even for a batch, because they
+ * order its messages.
  */
 import { RingcacheError } from "../../../base/errors.ts";
 import { mutants } from "../../../base/mutants.ts";
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { detached, isLimitError, type Result } from "../../../cache/keyspace/result.ts";
+import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
+import { detached, isLimitError, isOverLimit, type Result } from "../../../cache/keyspace/result.ts";
 import { refusalOf } from "../../../cache/protocol/refusals.ts";
-import type { Call } from "../../execution/call.ts";
+import type { Call, Handler } from "../../execution/call.ts";
 import { upgradeIncomplete } from "../../execution/feature-level.ts";
-import { isolate, transactionsOf } from "../../execution/isolation.ts";
+import { type Isolation, isolate, transactionsOf } from "../../execution/isolation.ts";
 import { eachResult, executeAtomicBatch, isOneSlot, ofOnePartition } from "../../execution/multi-key.ts";
 import { joined, type OperationList } from "../../execution/operation-list.ts";
 import type { Plan } from "../../execution/plan.ts";
@@ -17,6 +18,7 @@ import { planOf } from "../../execution/reply-plan.ts";
 import { PlanWriter } from "../../execution/reply-plan-writer.ts";
 import type { Queued } from "../../execution/session.ts";
 import type { CommandSpec } from "../../registry/command-table.ts";
+import { isPublish } from "../../scripting/environment.ts";
 import { dataCommands } from "../data/data-commands.ts";
 import type { WatchedKeys } from "./watched-keys.ts";
 
@@ -37,12 +39,20 @@ export class Exec {
   readonly #plans: (Plan | string | undefined)[] = [];
   /** Whether all members support slot locks. The feature level is checked only once per EXEC. */
   readonly #hasLocks: boolean;
+  /** Not if the transaction also changes subscriptions: that happens after the commit, and messages keep their place. */
+  readonly #publishesUnderLocks: boolean;
+  /** Shared by all attempts. */
+  #lockedSteps: Step[] | undefined;
 
   constructor(call: Call, queued: readonly Queued[], watched: WatchedKeys) {
     this.#call = call;
     this.#queued = queued;
     this.#watched = watched;
     this.#hasLocks = transactionsOf(call.context) !== undefined;
+    this.#publishesUnderLocks =
+      this.#hasLocks &&
+      queued.some(({ spec }) => isPublish(spec)) &&
+      !queued.some(({ spec }) => spec.name.endsWith("subscribe"));
   }
 
   /** Plans the requests in chunks, then executes them. */
@@ -80,30 +90,59 @@ export class Exec {
     const markers = this.#hasLocks ? [atomic] : [];
     const first = markers.length + guards.length;
     if (isTruncated) tooLarge();
-    else if (operations.length === 0) this.#replyWith([]);
-    else {
+    else if (operations.length === 0) this.#replyWith(call, []);
+    else if (this.#publishesUnderLocks) {
+      if (this.#plans.some((plan) => typeof plan === "object" && isLua(plan))) this.#underLocks();
+      else this.#asLockedBatch(operations, guards.length);
+    } else {
       executeAtomicBatch(call, [...markers, ...operations], (error, results) => {
         if (error?.code === "OPERATION_TOO_LARGE" || (this.#hasLocks && results[0] === 0)) tooLarge();
         else if (error !== undefined) call.fail(error);
         else if (results.slice(0, first).some((result) => result !== 1)) abort(call);
-        else this.#replyWith(results.slice(first));
+        else this.#replyWith(call, results.slice(first));
       });
     }
   }
 
-  #replyWith(results: readonly Result[]): void {
+  /** The writes remain one batch, which a failure can't split. */
+  #asLockedBatch(operations: readonly Operation[], guards: number): void {
+    let isTooLarge = false;
+    this.#isolate((call) => {
+      if (isTooLarge) return this.#stepByStep(call);
+      executeAtomicBatch(call, operations, (error, results) => {
+        isTooLarge = error?.code === "OPERATION_TOO_LARGE" || results.some(isOverLimit);
+        if (isTooLarge) {
+          call.attempt!.transaction.rerun("the transaction does not fit in one batch");
+          call.end();
+        } else if (error !== undefined) call.fail(error);
+        else if (results.slice(0, guards).some((result) => result !== 1)) abort(call);
+        else this.#replyWith(call, results.slice(guards));
+      });
+    }, "strict");
+  }
+
+  #replyWith(call: Call, results: readonly Result[]): void {
     const steps = this.#steps(() => true);
     const stable = steps.length > 1 ? results.map(detached) : results;
     let next = 0;
-    this.#run(this.#call, steps, (_part, { length }, replies) => {
+    this.#run(call, steps, (_part, { length }, replies) => {
       for (let i = 0; i < length; i++) replies.next(stable[next++]!);
       replies.end(undefined);
     });
   }
 
   #underLocks(): void {
-    const watched = this.#watched;
-    const steps = this.#steps((plan) => plan.mayEscalate !== true && !isLua(plan));
+    if (mutants.execWithoutLocks) this.#stepByStep(this.#call);
+    else this.#isolate((call) => this.#stepByStep(call), this.#watched.size > 0 ? "strict" : "bulk");
+  }
+
+  #isolate(handler: Handler, isolation: Isolation): void {
+    isolate(this.#call, { isolation, requests: this.#queued, watched: this.#watched.keys(), handler });
+  }
+
+  #stepByStep(call: Call): void {
+    this.#lockedSteps ??= this.#steps((plan) => plan.mayEscalate !== true && !isLua(plan));
+    const steps = this.#lockedSteps;
     const execute: Feed = (part, operations, replies) =>
       eachResult(
         part,
@@ -111,11 +150,7 @@ export class Exec {
         (result) => replies.next(result),
         (error) => replies.end(error),
       );
-    const handler = (call: Call): void =>
-      watched.check(call, (isUnchanged) => (isUnchanged ? this.#run(call, steps, execute) : abort(call)));
-    const isolation = watched.size > 0 ? "strict" : "bulk";
-    if (mutants.execWithoutLocks) handler(this.#call);
-    else isolate(this.#call, { isolation, requests: this.#queued, watched: watched.keys(), handler });
+    this.#watched.check(call, (isUnchanged) => (isUnchanged ? this.#run(call, steps, execute) : abort(call)));
   }
 
   /**
@@ -147,6 +182,7 @@ export class Exec {
     call.inSteps(steps, (part, step) => {
       if (Array.isArray(step)) feed(part, operationsOf(step), new PlanWriter(part, step, "items"));
       else if (part.attempt === undefined || !isDeferred(step.spec)) part.handle(step);
+      else if (this.#publishesUnderLocks && isPublish(step.spec)) part.handle(step);
       else {
         part.attempt.defer((later) => later.handle(step));
         part.end();

@@ -1,0 +1,35 @@
+/** Finds out when a tracked hash loses a field. That is not a write, so no owner reports it. */
+import type { Timer } from "../../../base/runtime.ts";
+import { Code, operation } from "../../../cache/keyspace/operation.ts";
+import { nearest } from "../../../cache/operations/types/field-expiry.ts";
+import { losslessLevel } from "../../../config/release.ts";
+import type { RedisContext } from "../../execution/session.ts";
+
+/** Timers can't be much longer. A hash whose fields expire later is invalidated early. */
+const delayMsMax = 2 ** 30;
+/** Allows for rounding, so that a client doesn't read the field again. */
+const marginMs = 2;
+
+/** Calls `expired` in a later tick, once a field that exists now has expired, or if the owner can't be asked. */
+export function onFieldExpiry(context: RedisContext, key: Buffer, expired: () => void): Timer {
+  const { ring, runtime, service } = context;
+  const askedAtMs = runtime.monotonicMs();
+  let isCancelled = false;
+  let timer: Timer | undefined;
+  if ((ring?.featureLevel ?? 0) >= losslessLevel) {
+    service.execute(operation(Code.hashExpiry, [Buffer.from(key)], { flags: nearest }), (error, result) => {
+      if (isCancelled) return;
+      const [agoMs = 0, leftMs = 0] =
+        error === undefined && Array.isArray(result) ? (result as number[]) : [];
+      // The client's read may have been executed before this operation.
+      if (agoMs >= 0 && agoMs <= runtime.monotonicMs() - askedAtMs + 1) timer = runtime.after(0, expired);
+      else if (leftMs >= 0) timer = runtime.after(Math.min(leftMs + marginMs, delayMsMax), expired);
+    });
+  }
+  return {
+    cancel() {
+      isCancelled = true;
+      timer?.cancel();
+    },
+  };
+}
