@@ -135,6 +135,29 @@ describe("compared with Valkey", () => {
     },
   );
 
+  test("NOLOOP keeps tracking a key after a long write to it has failed", async (context) => {
+    for (const port of [await startValkey(context), ports[0]]) {
+      const writer = await open(port, "SET k 1");
+      const reader = await open(port, "CLIENT TRACKING ON NOLOOP", "GET k");
+      expect((await reader.ask(["RPUSH", "k", ...numbered("v".repeat(17_000), 1_000)])).text).toMatch(
+        /^WRONGTYPE/,
+      );
+      await writer.run("SET k 2");
+      await reader.until(() => reader.invalidated.length > 0);
+      expect(reader.invalidated).not.toEqual([]);
+    }
+  });
+
+  test("a script's message keeps its place in a transaction that unsubscribes", async (context) => {
+    for (const port of [await startValkey(context), ports[0]]) {
+      const subscriber = await open(port, "SUBSCRIBE place");
+      const script = "EVAL redis.call('publish','place','2') 0";
+      await open(port, "MULTI", "PUBLISH place 1", script, "PUBLISH place 3", "UNSUBSCRIBE other", "EXEC");
+      await subscriber.until(() => subscriber.messages.length === 3);
+      expect(subscriber.messages.map(([, message]) => message)).toEqual(["1", "2", "3"]);
+    }
+  });
+
   test("the expiry of a field invalidates its hash", async (context) => {
     for (const port of [await startValkey(context), ports[0]]) {
       const reader = await open(
@@ -211,6 +234,14 @@ describe("keyspace events and invalidations", () => {
 });
 
 describe("messages", () => {
+  test("a watched transaction that publishes and reads a long list commits", async () => {
+    const client = await open(ports[0], "SET {long}n 1");
+    for (let i = 0; i < 27; i++) await client.ask(["RPUSH", "{long}list", ...Array(10_000).fill("")]);
+    const commands = ["INCR {long}n", "LRANGE {long}list 0 -1", "PUBLISH long x"];
+    const replies = await client.run("WATCH {long}n", "MULTI", ...commands, "EXEC");
+    expect(replies.at(-1)!.elements?.[0]?.text).toBe("2");
+  });
+
   test.for(["", "S"])("%sPUBLISH in scripts and transactions on one key keeps their order", async (s) => {
     const subscribers = await Promise.all(ports.map((port) => open(port, `${s}SUBSCRIBE ordered`)));
     const script = `local n = redis.call('incr', KEYS[1]) redis.call('${s}publish', 'ordered', ARGV[1]) return n`;

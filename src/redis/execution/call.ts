@@ -45,6 +45,8 @@ export interface Caller {
 /** One attempt to execute a call under slot locks: see `isolation.ts`. */
 export interface Attempt {
   readonly transaction: Transaction;
+  /** Messages are published through {@link defer}, and not before the locks are released. */
+  defersMessages?: boolean;
   /** Accounts for the reply so far, and aborts the transaction if that is too large or has a limit error. */
   checkReply(): void;
   /** Runs the handler after the commit. Its reply, if any, goes at the current position. */
@@ -299,6 +301,7 @@ export class Call {
     call.database = this.database;
     call.attempt = attempt;
     call.isTracked = this.isTracked;
+    call.onError = this.onError;
     call.ended = false;
     call.#parent = this;
     call.#buffer = buffer;
@@ -323,17 +326,6 @@ export class Call {
       else run(this.part(ended), steps[i]!);
     };
     next(0);
-  }
-
-  /** For an effect that can't be rolled back, such as a published message. */
-  afterCommit(effect: () => void): void {
-    if (this.attempt === undefined) effect();
-    else {
-      this.attempt.defer((part) => {
-        effect();
-        part.end();
-      });
-    }
   }
 
   /** Makes the call represent several requests. */

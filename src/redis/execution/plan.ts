@@ -16,6 +16,6 @@ export interface Plan {
    * handler takes over. Later requests for its keys wait for it.
    */
   readonly mayEscalate?: true;
-  /** A side effect that runs after the reply is written. It receives no results if the reply is `values`. */
+  /** A side effect that runs after the reply is written, which may be before the commit. It receives no results if the reply is `values`. */
   readonly after?: (call: Call, results: readonly Result[]) => void;
 }

@@ -1,7 +1,7 @@
 /** Writes the replies of requests as the results of their operations arrive. */
 
 import type { RingcacheError } from "../../base/errors.ts";
-import { detached, type Result } from "../../cache/keyspace/result.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
 import { errorText } from "../resp/error-text.ts";
 import type { Call } from "./call.ts";
 import type { Plan } from "./plan.ts";
@@ -67,10 +67,7 @@ export class PlanWriter {
   #finish(): void {
     const { reply, after } = this.#plans[this.#at] as Plan;
     if (reply !== "values") writeWhole(this.#call, (out) => reply(out, this.#results));
-    if (after !== undefined) {
-      const results = this.#results.map(detached);
-      this.#call.afterCommit(() => after(this.#call, results));
-    }
+    after?.(this.#call, this.#results);
     this.#at++;
     this.#count = 0;
     this.#results = [];

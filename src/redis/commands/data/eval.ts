@@ -20,6 +20,7 @@ import { type Evaluation, writeScriptReply } from "../../scripting/evaluation.ts
 import { shaOf } from "../../scripting/script-cache.ts";
 import { type Scripting, scriptingOf } from "../../scripting/scripting.ts";
 import { hubOf } from "../pubsub/hub.ts";
+import { publishOnCommit } from "../pubsub/transaction-messages.ts";
 
 const noScript = "NOSCRIPT No matching script. Please use EVAL.";
 const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot";
@@ -190,9 +191,12 @@ function nativePlan(
   const command = publishing.get(sha);
   if (command === undefined || keys[1] === undefined || args[0] === undefined) return plan;
   const [channel, message] = [clientKey(keys[1]), args[0]];
-  const after: Plan["after"] = ({ session }, [result]) => {
-    if (result === 1 && session.user?.mayUseChannel(channel) === true)
-      hubOf(context).publishDetached({ channel, message, isShard: wordOf(args[command]) === "SPUBLISH" });
+  const publication = { channel, message, isShard: wordOf(args[command]) === "SPUBLISH" };
+  const after: Plan["after"] = ({ session, attempt }, [result]) => {
+    if (result !== 1 || session.user?.mayUseChannel(channel) !== true) return;
+    const hub = hubOf(context);
+    if (attempt === undefined) hub.publishDetached(publication);
+    else if (hub.refusalOf(publication) === undefined) publishOnCommit(hub, attempt, publication);
   };
   return { ...plan, after };
 }

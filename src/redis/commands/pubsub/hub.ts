@@ -182,6 +182,14 @@ export class Hub {
     return { local, remote: receivers, outboxes };
   }
 
+  /** For a publisher that holds locks. It gives up on a hung node before the requests for its keys would time out. */
+  async whenReceived(outboxes: readonly Outbox[]): Promise<void> {
+    if (outboxes.length === 0) return;
+    const { runtime, service } = this.#context;
+    const received = outboxes.map((outbox) => new Promise<void>((resolve) => outbox.whenReceived(resolve)));
+    await settledWithin(runtime, Promise.all(received), service.transactions!.requestDeadlineMs / 2);
+  }
+
   /** Resolves once the other nodes have what was published here, or if that takes too long. */
   async flush(): Promise<void> {
     const backplane = this.#backplane;

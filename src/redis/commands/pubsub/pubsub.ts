@@ -114,7 +114,7 @@ function publish(isShard: boolean): Handler {
     const refusal = hub.refusalOf(publication);
     if (refusal !== undefined) call.error(refusal);
     else if (attempt === undefined) hub.publish(publication, reply);
-    else hub.whenConnected(() => reply(publishOnCommit(hub, attempt.transaction, publication)));
+    else hub.whenConnected(() => reply(publishOnCommit(hub, attempt, publication)));
   });
 }
 

@@ -3,6 +3,7 @@
  * publish, wait until every receiving node has them, unlock. The next transaction on the same keys can't overtake them.
  */
 import type { Transaction } from "../../../cache/transactions/transaction.ts";
+import type { Attempt } from "../../execution/call.ts";
 import type { Hub, Receivers } from "./hub.ts";
 import type { Outbox } from "./outbox.ts";
 import type { Publication } from "./topics.ts";
@@ -10,7 +11,12 @@ import type { Publication } from "./topics.ts";
 const byTransaction = new WeakMap<Transaction, TransactionMessages>();
 
 /** Returns the message's receivers. Its buffers must not change until the transaction has ended. */
-export function publishOnCommit(hub: Hub, transaction: Transaction, publication: Publication): Receivers {
+export function publishOnCommit(hub: Hub, attempt: Attempt, publication: Publication): Receivers {
+  const { transaction } = attempt;
+  if (attempt.defersMessages === true) {
+    attempt.defer((part) => hub.publish(publication, () => part.end()));
+    return hub.receiversOf(publication);
+  }
   const messages = byTransaction.get(transaction) ?? new TransactionMessages(hub, transaction);
   byTransaction.set(transaction, messages);
   return messages.add(publication);
@@ -44,8 +50,6 @@ class TransactionMessages {
       );
       for (const outbox of sent.outboxes) used.add(outbox);
     }
-    await Promise.all(
-      [...used].map((outbox) => new Promise<void>((resolve) => outbox.whenReceived(resolve))),
-    );
+    await this.#hub.whenReceived([...used]);
   }
 }

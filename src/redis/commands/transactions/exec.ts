@@ -39,7 +39,8 @@ export class Exec {
   readonly #plans: (Plan | string | undefined)[] = [];
   /** Whether all members support slot locks. The feature level is checked only once per EXEC. */
   readonly #hasLocks: boolean;
-  /** Not if the transaction also changes subscriptions: that happens after the commit, and messages keep their place. */
+  /** That happens after the commit, so its messages are deferred too, to keep their place. */
+  readonly #changesSubscriptions: boolean;
   readonly #publishesUnderLocks: boolean;
   /** Shared by all attempts. */
   #lockedSteps: Step[] | undefined;
@@ -49,10 +50,9 @@ export class Exec {
     this.#queued = queued;
     this.#watched = watched;
     this.#hasLocks = transactionsOf(call.context) !== undefined;
+    this.#changesSubscriptions = queued.some(({ spec }) => spec.name.endsWith("subscribe"));
     this.#publishesUnderLocks =
-      this.#hasLocks &&
-      queued.some(({ spec }) => isPublish(spec)) &&
-      !queued.some(({ spec }) => spec.name.endsWith("subscribe"));
+      this.#hasLocks && !this.#changesSubscriptions && queued.some(({ spec }) => isPublish(spec));
   }
 
   /** Plans the requests in chunks, then executes them. */
@@ -92,7 +92,7 @@ export class Exec {
     if (isTruncated) tooLarge();
     else if (operations.length === 0) this.#replyWith(call, []);
     else if (this.#publishesUnderLocks) {
-      if (this.#plans.some((plan) => typeof plan === "object" && isLua(plan))) this.#underLocks();
+      if (this.#plans.some((plan) => typeof plan === "object" && !isFinal(plan))) this.#underLocks();
       else this.#asLockedBatch(operations, guards.length);
     } else {
       executeAtomicBatch(call, [...markers, ...operations], (error, results) => {
@@ -141,7 +141,8 @@ export class Exec {
   }
 
   #stepByStep(call: Call): void {
-    this.#lockedSteps ??= this.#steps((plan) => plan.mayEscalate !== true && !isLua(plan));
+    if (call.attempt !== undefined) call.attempt.defersMessages = this.#changesSubscriptions;
+    this.#lockedSteps ??= this.#steps(isFinal);
     const steps = this.#lockedSteps;
     const execute: Feed = (part, operations, replies) =>
       eachResult(
@@ -213,4 +214,9 @@ function operationsOf(plans: readonly (Plan | string | undefined)[]): OperationL
 function abort(call: Call): void {
   call.out.nullArray();
   call.end();
+}
+
+/** Whether the plan's operations do all the work, so that no handler may have to take over. */
+function isFinal(plan: Plan): boolean {
+  return plan.mayEscalate !== true && !isLua(plan);
 }
