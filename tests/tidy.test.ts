@@ -63,6 +63,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/coordination": "folder|nats|postgres .",
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
+  "src/peers": ". framing",
   "src/library": ". thread lifecycle|pool node near options|encoding",
   "src/net": "tls .",
   "src/redis": "server commands scripting lua|execution cluster registry resp",

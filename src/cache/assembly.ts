@@ -1,9 +1,12 @@
 /** Builds a cache node: creates its components and connects them to each other and to the ring. */
 
 import { type NearConsistency, thisRelease } from "../config/release.ts";
+import { mediumBytesMax } from "../net/admission.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
+import { flowControlLevel } from "../peers/framing/flow-control.ts";
 import { Ring } from "../ring/ring.ts";
 import type { RingOptions } from "../ring/ring-options.ts";
+import { PeerKind } from "../ring/rpc/calls.ts";
 import { precheckStart } from "../ring/start-gate.ts";
 import { Startup } from "../ring/startup.ts";
 import type { StoreMemory } from "../storage/memory.ts";
@@ -176,13 +179,11 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         joining.on("lost", (lost) =>
           partitions.lost(lost.filter((p) => joining.nodeForPartition(p) === config.node)),
         );
+        limitPeerLinks(router, budget);
         budget.include({
           get heldBytes() {
-            const { queuedBytes, receivingBytes } = joining.peers.stats();
             return (
               router.room.sizeBytes +
-              queuedBytes +
-              receivingBytes +
               stores.answers.sizeBytes +
               stores.undo.sizeBytes +
               watches.feeds.heldBytes
@@ -254,4 +255,20 @@ function markUsed(partitions: Partitions, ring: Ring, keys: readonly Buffer[]): 
     const ref = store?.access.refOf(store.hash(key), key) ?? 0;
     if (ref !== 0) store!.access.use(ref);
   }
+}
+
+function limitPeerLinks({ ring, room, extension }: Router, budget: BufferBudget): void {
+  budget.includeTransit(() => {
+    const { queuedBytes, receivingBytes } = ring.peers.stats();
+    return queuedBytes + receivingBytes;
+  });
+  ring.peers.controlFlow({
+    isEnabled: () => ring.featureLevel >= flowControlLevel,
+    requestKinds: [PeerKind.command],
+    replyKinds: [PeerKind.command, PeerKind.operations],
+    requests: budget.peers,
+    replies: budget.clients,
+    isBlocked: () => room.sizeBytes > mediumBytesMax,
+    delayed: () => extension.renew(),
+  });
 }

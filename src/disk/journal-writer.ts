@@ -1,4 +1,5 @@
 /** Appends frames to the journal in order. When the disk is full, it frees the reserve or waits for space. */
+import { freeBuffer } from "../base/free-buffer.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
 import { isFullError } from "./disk.ts";
 import { type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
@@ -48,7 +49,7 @@ export class JournalWriter {
     }
   }
 
-  /** `content` is a slab of frames, or writes that are too long for one frame. */
+  /** `content` is a slab of frames, or writes that are too long for one frame, whose buffer is then freed. */
   async write(content: FrameSlab | Buffer): Promise<void> {
     if (content instanceof FrameSlab) {
       await this.#writeSlab(content);
@@ -56,6 +57,7 @@ export class JournalWriter {
     }
     const slab = new FrameSlab();
     await putBody(slab, FrameKind.writes, content, () => this.#writeSlab(slab));
+    freeBuffer(content);
     await this.#writeSlab(slab);
   }
 

@@ -10,8 +10,10 @@
  *   second. If syncing falls two seconds behind, new writes wait for it.
  * - `never`: passed to the kernel.
  */
+
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
+import { transitBuffer } from "../base/transit-buffer.ts";
 import { bodyBytesMax, FrameKind, FrameSlab, frameBytesMax, frameBytesOf } from "./frames.ts";
 import type { JournalFiles } from "./journal-files.ts";
 import type { JournalEnd } from "./journal-reader.ts";
@@ -105,7 +107,7 @@ export class Journal {
     if (slab.kind === FrameKind.writes && slab.end + sizeBytes <= frameBytesMax) return slab.end;
     if (sizeBytes <= bodyBytesMax) return this.#open(FrameKind.writes, sizeBytes);
     this.#rotate();
-    this.#large = Buffer.allocUnsafeSlow(sizeBytes);
+    this.#large = transitBuffer(sizeBytes);
     this.bytes = this.#large;
     this.frame = this.#position;
     return 0;

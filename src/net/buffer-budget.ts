@@ -1,11 +1,14 @@
 /**
  * One limit for a node's memory other than entries: partly received requests, unsent replies and queues.
- * Large holders report their usage. Above the limit, the clients that hold the most are disconnected, as with
+ * Large transfers wait for an {@link Admission}, which keeps clients that make progress within the limit.
+ *
+ * Large holders also report their usage. Above the limit, the clients that hold the most are disconnected, as with
  * Redis's `maxmemory-clients`. Among clients of similar size, the longest-stalled one goes first.
  */
 
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
+import { Admission } from "./admission.ts";
 
 /** A client connection or internal queue that holds memory. */
 export interface BufferHolder {
@@ -21,6 +24,8 @@ export interface BufferHolder {
 
 /** Holders below this size needn't report, and don't count against the budget. */
 export const unreportedBytesMax: number = 16 * 1024;
+/** A larger budget admits no more transfers at once: they would only queue on the peer links, where they can time out. */
+const admittedBudgetBytesMax = 128 * 1024 * 1024;
 const logEveryMs = 10_000;
 
 /** Enough for the largest request and the largest reply. */
@@ -51,6 +56,10 @@ export interface BufferBudgetOptions {
 
 export class BufferBudget {
   readonly sizeBytesMax: number;
+  /** Admits the requests and replies of this node's clients. */
+  readonly clients: Admission;
+  /** Admits the requests that other nodes route here. */
+  readonly peers: Admission;
   /** Counts of clients closed, and of requests refused, because the budget was exhausted. */
   closed = 0;
   refused = 0;
@@ -63,12 +72,18 @@ export class BufferBudget {
   readonly #log: Log;
   readonly #reports = new Map<BufferHolder, Report>();
   readonly #queues = new Set<BufferHolder>();
+  #transitBytes: () => number = () => 0;
   #sumBytes = 0;
   #loggedAtMs = Number.NEGATIVE_INFINITY;
   #unlogged = 0;
 
   constructor({ sizeBytesMax, runtime, log }: BufferBudgetOptions) {
     this.sizeBytesMax = sizeBytesMax;
+    // The default budget admits one of the largest values from clients, and one from peers. The rest is for their copies
+    // on the peer links, and for input that is read ahead.
+    const bytes = Math.min(sizeBytesMax, admittedBudgetBytesMax);
+    this.clients = new Admission(runtime, bytes / 8, bytes / 5);
+    this.peers = new Admission(runtime, bytes / 16, bytes / 8);
     this.#runtime = runtime;
     this.#log = log;
   }
@@ -78,16 +93,25 @@ export class BufferBudget {
     this.#queues.add(queue);
   }
 
-  /** Measures all holders and returns their total. */
+  /** Registers the data on the peer links. Flow control limits it and closing a client wouldn't free it, so it closes none. */
+  includeTransit(sizeBytes: () => number): void {
+    this.#transitBytes = sizeBytes;
+  }
+
+  /** Measures all buffers and returns their total. */
   get heldBytes(): number {
+    return this.#measureAll() + this.#transitBytes();
+  }
+
+  #measureAll(): number {
     this.#measureQueues();
     for (const holder of this.#reports.keys()) this.#measure(holder);
     return this.#sumBytes;
   }
 
   /** Cheap, because it uses the last reported sizes. */
-  get isHalfUsed(): boolean {
-    return 2 * this.#sumBytes >= this.sizeBytesMax;
+  get usedFraction(): number {
+    return this.#sumBytes / this.sizeBytesMax;
   }
 
   /**
@@ -98,7 +122,7 @@ export class BufferBudget {
     this.#measure(holder);
     this.#measureQueues();
     while (this.#sumBytes > this.sizeBytesMax) {
-      if (this.heldBytes <= this.sizeBytesMax) return;
+      if (this.#measureAll() <= this.sizeBytesMax) return;
       const largest = this.#largest();
       if (largest === undefined) return;
       this.#close(largest);
@@ -117,7 +141,7 @@ export class BufferBudget {
    */
   hasRoomFor(bytes: number): boolean {
     this.#measureQueues();
-    while (this.#sumBytes + bytes > this.sizeBytesMax && this.heldBytes + bytes > this.sizeBytesMax) {
+    while (this.#sumBytes + bytes > this.sizeBytesMax && this.#measureAll() + bytes > this.sizeBytesMax) {
       const largest = this.#largest();
       if (
         bytes > this.sizeBytesMax ||

@@ -1,5 +1,5 @@
 /** A FIFO queue of calls that are waiting for their link to open. */
-import { partSizeBytes } from "./frames.ts";
+import { partSizeBytes } from "./framing/frames.ts";
 
 export interface QueuedCall {
   readonly callId: number;

@@ -9,7 +9,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { FrameType, Refusal, unknownRequest } from "./frames.ts";
+import { FrameType, Refusal, unknownRequest } from "./framing/frames.ts";
 import type { CallHandler, PeerIdentity } from "./messages.ts";
 import type { PendingCalls } from "./pending.ts";
 

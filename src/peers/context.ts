@@ -4,6 +4,7 @@ import type { Runtime } from "../base/runtime.ts";
 import type { Protocols } from "../config/release.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Carrier } from "./carrier.ts";
+import type { FlowControl } from "./framing/flow-control.ts";
 import type {
   DirectRequest,
   LinkEvent,
@@ -40,6 +41,8 @@ export interface LinkContext extends LinkSecrets {
   /** Requests of these kinds arrive in the order in which they were made, large ones too. */
   readonly orderedKinds: readonly number[];
   readonly transientKinds: readonly number[];
+  /** Absent on a ring without a cache. */
+  flowControl?: FlowControl;
   /** Redials a link that has pending calls but has received nothing for too long. */
   readonly silence: SilenceWatch;
   /** Covers both connecting and the handshake. */

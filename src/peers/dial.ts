@@ -16,7 +16,7 @@ import {
   frameSizeBytesMaxOf,
   handshakeFrameSizeBytesMax,
   isAnswer,
-} from "./frames.ts";
+} from "./framing/frames.ts";
 import {
   commonVersion,
   decodeWelcome,
@@ -136,6 +136,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   }
 
   frame(type: FrameType, kind: number, callId: number, payload: Buffer): void {
+    this.#requests.flow?.received(type, kind, callId, payload);
     if (this.#open) {
       if (isAnswer(type)) this.#owner.answer(type, callId, payload);
       else if (type === FrameType.request) this.#requests.request(kind, callId, payload);

@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { systemRuntime } from "../base/runtime.ts";
 import { FrameWriter } from "./frame-writer.ts";
-import { FrameDecoder, FrameType } from "./frames.ts";
+import { FrameDecoder, FrameType } from "./framing/frames.ts";
 import type { ByteStream } from "./transport.ts";
 
 interface Frame {

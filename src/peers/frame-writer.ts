@@ -2,6 +2,8 @@
  * Writes frames to one stream. Small frames are batched until the end of the tick, or sent early if there are
  * many. Large payloads are split into parts, which are interleaved with the small frames.
  */
+
+import { freeBuffer, ownsItsMemory } from "../base/free-buffer.ts";
 import type { Runtime } from "../base/runtime.ts";
 import {
   encodeAnnouncement,
@@ -9,10 +11,12 @@ import {
   type FrameType,
   frameSizeBytes,
   frameSizeBytesMax,
+  isAnswer,
   partSizeBytes,
   FrameType as Type,
   writeHeader,
-} from "./frames.ts";
+} from "./framing/frames.ts";
+import type { Offers } from "./framing/offers.ts";
 import type { ByteStream } from "./transport.ts";
 
 /** Small frames are gathered in slabs of this size. */
@@ -57,6 +61,8 @@ export class FrameWriter {
    * Called at the end of a tick that has something to send. Frames that it writes join the same socket write.
    */
   beforeSend: (() => void) | undefined;
+  /** Holds large payloads until the peer has memory for them. Undefined without flow control. */
+  offers: { readonly requests: Offers; readonly replies: Offers } | undefined;
   readonly #runtime: Runtime;
   readonly #stream: ByteStream;
   /** Requests of these kinds arrive in the order in which they were written. */
@@ -119,7 +125,8 @@ export class FrameWriter {
 
   /** Bytes that were written and have not yet been handed to the network. */
   get queuedBytes(): number {
-    return this.#largeBytes + this.#batchBytes + this.#stream.queuedBytes;
+    const offeredBytes = (this.offers?.requests.heldBytes ?? 0) + (this.offers?.replies.heldBytes ?? 0);
+    return offeredBytes + this.#largeBytes + this.#batchBytes + this.#stream.queuedBytes;
   }
 
   /**
@@ -150,6 +157,17 @@ export class FrameWriter {
   write(type: FrameType, kind: number, callId: number, payload: Uint8Array, isImmutable = false): void {
     if (this.#closed) return;
     this.#framesWritten++;
+    const offers = this.#offersOf(type);
+    if (offers === undefined) this.enqueue(type, kind, callId, payload, isImmutable);
+    else offers.write(type, kind, callId, payload, isImmutable);
+  }
+
+  #offersOf(type: FrameType): Offers | undefined {
+    return isAnswer(type) ? this.offers?.replies : this.offers?.requests;
+  }
+
+  /** The part of {@link write} that follows flow control. */
+  enqueue(type: FrameType, kind: number, callId: number, payload: Uint8Array, isImmutable: boolean): void {
     this.#schedule();
     if (payload.length > partSizeBytes || (this.#large.length > 0 && this.#mustQueue(type, kind, callId))) {
       const isKept = isImmutable && payload.length > partSizeBytes;
@@ -228,6 +246,8 @@ export class FrameWriter {
 
   /** Writes everything to the stream, ignoring backpressure. Call it only after the last frame. */
   finish(): void {
+    this.offers?.requests.finish();
+    this.offers?.replies.finish();
     this.flush();
     while (this.#large.length > 0 && !this.#closed) this.#sendPart();
   }
@@ -270,7 +290,12 @@ export class FrameWriter {
       if (this.#isOrdered(type, kind)) this.#orderedLarge--;
     }
     this.#messages++;
-    this.#stream.write(parts, this.#written);
+    const isSpent =
+      large.sentBytes === payload.length && this.#offersOf(type)?.covers(kind, payload.length) === true;
+    this.#stream.write(parts, () => {
+      if (isSpent && ownsItsMemory(payload)) freeBuffer(payload);
+      this.#written();
+    });
   }
 
   #schedule(): void {
@@ -295,6 +320,8 @@ export class FrameWriter {
   /** Drops what has not been flushed; it is never sent. */
   close(): void {
     this.#closed = true;
+    this.offers?.requests.clear();
+    this.offers?.replies.clear();
     this.#slab = noSlab;
     this.#filled = [];
     this.#batchBytes = 0;

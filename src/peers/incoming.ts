@@ -16,7 +16,7 @@ import {
   frameSizeBytesMaxOf,
   handshakeFrameSizeBytesMax,
   isAnswer,
-} from "./frames.ts";
+} from "./framing/frames.ts";
 import {
   commonVersion,
   decodeHello,
@@ -123,6 +123,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
   }
 
   frame(type: FrameType, kind: number, callId: number, payload: Buffer): void {
+    this.#requests?.flow?.received(type, kind, callId, payload);
     if (this.#gate !== undefined) {
       if (type === FrameType.request) this.#gate.request(kind, callId, payload);
       else if (type === FrameType.notice) this.#gate.notice(kind, payload);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import { encodeFrame, FrameDecoder, FrameType } from "./frames.ts";
+import { encodeFrame, FrameDecoder, FrameType } from "./framing/frames.ts";
 import { Intake } from "./intake.ts";
 
 test.each([

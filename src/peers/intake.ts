@@ -3,7 +3,7 @@
  * would otherwise block the event loop.
  */
 import type { Runtime } from "../base/runtime.ts";
-import { type FrameDecoder, FrameType } from "./frames.ts";
+import { type FrameDecoder, FrameType } from "./framing/frames.ts";
 import type { ByteStream } from "./transport.ts";
 
 /**

@@ -11,12 +11,17 @@ import { type Carrier, type CarrierUser, deliverAnswer, failSoon, unexpectedFram
 import type { LinkContext } from "./context.ts";
 import { Dial, type DialEnd, type DialOwner } from "./dial.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { FrameType, unsendableError } from "./frames.ts";
+import { FrameType, unsendableError } from "./framing/frames.ts";
 import type { CallHandler, PeerAddress } from "./messages.ts";
 import { type EndedCall, notWritten, PendingCalls } from "./pending.ts";
 
 /** Calls end within this time after their deadline. */
 const sweepMs = 10;
+/**
+ * Added to the timeout of a request that may wait for a grant, because a retry would only queue a second copy. Its operation
+ * has a deadline of its own.
+ */
+const grantWaitMsMax = 60_000;
 const backoffMsMin = 50;
 const backoffMsMax = 500;
 
@@ -131,7 +136,12 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     const { runtime, queuedBytesMax } = this.#context;
     const writer = this.#holding === undefined ? this.#writer : undefined;
     if (this.#failIfUnsendable(kind, payload, handler)) return;
-    if (!(writer ?? this.#queue).hasRoom(payload.length, queuedBytesMax)) {
+    const offers = writer?.offers?.requests;
+    const isOffered = offers?.covers(kind, payload.length) === true;
+    if (
+      (isOffered && offers.heldBytes >= queuedBytesMax) ||
+      !(writer ?? this.#queue).hasRoom(payload.length, queuedBytesMax)
+    ) {
       this.#overloaded(handler, `${this.queuedBytes} bytes are queued for sending`);
       return;
     }
@@ -140,7 +150,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
       this.#tickBatch = writer?.batches ?? -1;
       this.#context.silence.beforeCalls();
     }
-    const deadlineMs = this.#tickMs + timeoutMs;
+    const deadlineMs = this.#tickMs + timeoutMs + (isOffered ? grantWaitMsMax : 0);
     const frame = writer === undefined ? notWritten : writer.framesWritten + 1;
     const callId = this.#pending.add(handler, deadlineMs, frame);
     if (callId < 0) {

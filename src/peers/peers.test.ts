@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { silentLog } from "../telemetry/log.ts";
-import { encodeFrame, FrameType, payloadSizeBytesMax } from "./frames.ts";
+import { encodeFrame, FrameType, payloadSizeBytesMax } from "./framing/frames.ts";
 import { encodeHello } from "./handshake.ts";
 import { MemoryTransport } from "./memory-transport.ts";
 import type { IncomingRequest, LinkEvent, PeerAddress, PeerIdentity } from "./messages.ts";

@@ -3,6 +3,7 @@
  * and that connection verifies which node is at the address. When two nodes dial each other, their calls
  * share one of the two connections (`carrier.ts`).
  */
+
 import { createHmac, createSecretKey, type KeyObject } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
 import { descriptorsMax } from "../base/machine.ts";
@@ -14,6 +15,7 @@ import type { PeerReading } from "../telemetry/metrics/snapshot.ts";
 import { type Carrier, failSoon, usesPeerConnection } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { Dial } from "./dial.ts";
+import type { FlowControl } from "./framing/flow-control.ts";
 import { sameIdentity } from "./handshake.ts";
 import { IncomingLink, type IncomingOwner } from "./incoming.ts";
 import type {
@@ -160,6 +162,11 @@ export class Peers implements IncomingOwner {
   /** The identity under which this node's calls are sent, as of this tick. */
   get self(): PeerIdentity {
     return this.#context.self;
+  }
+
+  /** Call it before any link opens. */
+  controlFlow(control: FlowControl): void {
+    this.#context.flowControl = control;
   }
 
   /** Accepts connections from other nodes. Port 0 selects any free port. Throws PORT_UNUSABLE. */

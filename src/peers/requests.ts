@@ -2,10 +2,12 @@
  * Serves the peer's requests on one connection: dispatches each to the handler of its kind and sends the
  * reply.
  */
+
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { LinkContext } from "./context.ts";
 import type { FrameWriter } from "./frame-writer.ts";
-import { FrameType, partSizeBytes, payloadSizeBytesMax, Refusal, unknownRequest } from "./frames.ts";
+import { FrameType, partSizeBytes, payloadSizeBytesMax, Refusal, unknownRequest } from "./framing/frames.ts";
+import { LinkFlow } from "./link-flow.ts";
 import type { DirectRequest, PeerIdentity } from "./messages.ts";
 
 /**
@@ -27,6 +29,8 @@ class Request implements DirectRequest {
   readonly #kind: number;
   readonly #callId: number;
   #answered = false;
+  /** When there was first no room for the reply, on the monotonic clock. */
+  #delayedAtMs: number | undefined;
 
   constructor(requests: Requests, kind: number, callId: number, payload: Buffer) {
     this.#requests = requests;
@@ -40,10 +44,17 @@ class Request implements DirectRequest {
   }
 
   hasRoom(sizeBytes: number): boolean {
-    return this.#requests.hasRoom(sizeBytes);
+    // The estimate of an operation includes what it writes, which is not sent back.
+    const writtenBytes = this.payload.length > partSizeBytes ? this.payload.length : 0;
+    const replyBytes = Math.max(sizeBytes - writtenBytes, 0);
+    const fits = this.#requests.hasRoom(replyBytes);
+    if (this.#requests.flow?.mayReply(this, replyBytes, fits) ?? fits) return true;
+    this.#delayedAtMs = this.#requests.flow?.reportDelay(this.#delayedAtMs);
+    return false;
   }
 
   reply(payload: Uint8Array, isImmutable?: boolean): void {
+    if (this.#delayedAtMs !== undefined) this.#requests.flow?.endTurn(this);
     if (this.#answered) return;
     this.#answered = true;
     this.#requests.reply(this.#kind, this.#callId, payload, isImmutable);
@@ -64,6 +75,8 @@ class Request implements DirectRequest {
 export class Requests {
   /** The authenticated sender of the requests. */
   readonly from: PeerIdentity;
+  /** Undefined before {@link start}, or without flow control. */
+  flow: LinkFlow | undefined;
   readonly #context: LinkContext;
   readonly #owner: RequestsOwner;
   #inFlight = 0;
@@ -78,6 +91,8 @@ export class Requests {
   /** The link is authenticated: notices may be sent from now on. */
   start(): void {
     const { writer } = this.#owner;
+    const { runtime, flowControl } = this.#context;
+    this.flow = flowControl && new LinkFlow(runtime, flowControl, writer);
     writer.beforeSend = () => {
       for (const { kind, take } of this.#context.noticeSources) {
         const payload = take(this.from);
@@ -123,7 +138,7 @@ export class Requests {
     const { writer } = this.#owner;
     const refusal = this.#refusalOf(payload.length);
     const isEnd = refusal !== undefined || type === FrameType.reply;
-    if (isEnd) this.#inFlight--;
+    if (isEnd) this.#ended(callId);
     if (refusal === undefined) writer.write(type, kind, callId, payload, isImmutable);
     else writer.write(FrameType.refusal, kind, callId, Buffer.of(refusal));
     // This node's calls may share the connection, but are rejected at the limit. Anything beyond it is small
@@ -154,10 +169,16 @@ export class Requests {
   /** Discards all further replies. */
   stop(): void {
     this.#over = true;
+    this.flow?.close();
+  }
+
+  #ended(callId: number): void {
+    this.#inFlight--;
+    this.flow?.answered(callId);
   }
 
   #refuse(kind: number, callId: number): void {
-    this.#inFlight--;
+    this.#ended(callId);
     this.#owner.writer.write(FrameType.refusal, kind, callId, Buffer.of(Refusal.unknown));
   }
 }

@@ -6,7 +6,7 @@ import { RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
 import { type Carrier, type CarrierUser, failSoon } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
-import { FrameType, unsendableError } from "./frames.ts";
+import { FrameType, unsendableError } from "./framing/frames.ts";
 import type { CallHandler, PeerAddress, PeerIdentity } from "./messages.ts";
 import type { EndedCall } from "./pending.ts";
 

@@ -4,6 +4,7 @@
  * records that the evictor skips. A replaced, deleted or moved record is marked dead in place, and a fully
  * dead segment is freed immediately.
  */
+import { transitBuffer } from "../base/transit-buffer.ts";
 import { blockBytes, blockBytesMax, blockObjectBytes, type StoreMemory } from "./memory.ts";
 import {
   expiresAtMsAt,
@@ -435,7 +436,7 @@ export class Segments {
 
   /** A copy of a large entry's bytes `[from, to)`; the key comes first. */
   #gather(bytes: Buffer, at: number, from: number, to: number): Buffer {
-    const gathered = Buffer.allocUnsafeSlow(to - from);
+    const gathered = transitBuffer(to - from);
     const count = ownSegmentsAt(bytes, at);
     for (let i = 0, start = 0; i < count && start < to; i++) {
       const segment = this.#segments[ownSegmentAt(bytes, at, i)]!;

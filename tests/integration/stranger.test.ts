@@ -5,7 +5,7 @@
 import { createSecretKey } from "node:crypto";
 import { connect } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { encodeFrame, FrameType, frameSizeBytesMax } from "../../src/peers/frames.ts";
+import { encodeFrame, FrameType, frameSizeBytesMax } from "../../src/peers/framing/frames.ts";
 import { encodeHello } from "../../src/peers/handshake.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, settled } from "../support/node-process.ts";

@@ -2,6 +2,7 @@
  * Effects are the changes that a request makes to entries. The effects and result of an atomic batch are
  * encoded as one write, so a replica receives all of them or none. All integers are big-endian.
  */
+import { transitBuffer } from "../../base/transit-buffer.ts";
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import type { Operation } from "./operation.ts";
 
@@ -99,7 +100,7 @@ const headerBytes = 17;
 export function encodeEffects(answer: Buffer, effects: readonly Effect[]): Buffer {
   let sizeBytes = 4 + answer.length;
   for (const { key, value } of effects) sizeBytes += headerBytes + key.length + value.length;
-  const bytes = Buffer.allocUnsafe(sizeBytes);
+  const bytes = transitBuffer(sizeBytes, Buffer.allocUnsafe);
   let at = bytes.writeUInt32BE(answer.length, 0);
   bytes.set(answer, at);
   at += answer.length;

@@ -1,5 +1,5 @@
 /** The wire encoding of an atomic batch's operations. All integers are big-endian. */
-import { unknownRequest } from "../../peers/frames.ts";
+import { unknownRequest } from "../../peers/framing/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";
 import { operationTable } from "./table.ts";

@@ -4,7 +4,7 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { payloadSizeBytesMax } from "../../peers/frames.ts";
+import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";

@@ -5,6 +5,7 @@
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
@@ -23,7 +24,7 @@ import { beginWait, type Listener } from "../protocol/answers.ts";
 import { lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { resultOf, type WriteAnswer, writeAnswerOf } from "../protocol/wire.ts";
-import type { Cause, DedupRecord, OneWrite } from "../protocol/write-wire.ts";
+import { atomicBatchKind, type Cause, type DedupRecord, type OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
 import { oneWrite, onlyReplica, resultOnly } from "../replication/one-write.ts";
 import { ReplicaStream, type StreamOwner } from "../replication/replica-stream.ts";
@@ -691,6 +692,8 @@ export class OwnedPartition implements StreamOwner {
       follower.write(this.partition, lsn, this.#committedLsn, write);
       mustWait ||= follower.required && follower.acked < lsn;
     }
+    // The effects were encoded only for the followers, which have copied them.
+    if (write.kind === atomicBatchKind && ownsItsMemory(write.value.buffer)) freeBuffer(write.value.buffer);
     if (!mustWait) this.#committedLsn = lsn;
     else {
       for (const { key } of write.effects!) {

@@ -1,8 +1,9 @@
 /** The wire format of single requests and replies between nodes. All integers are big-endian. */
 
+import { ownsItsMemory } from "../../base/free-buffer.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 import { firstReleases } from "../../config/release.ts";
-import { unknownRequest } from "../../peers/frames.ts";
-import { ownsItsMemory } from "../../storage/free-buffer.ts";
+import { unknownRequest } from "../../peers/framing/frames.ts";
 import { clearCachedLevel, Invalidation } from "../../storage/invalidations.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
@@ -33,7 +34,7 @@ let lastScratch = scratch;
  * Returns a buffer for one message, valid until the next call. The link copies it before its `call` returns.
  */
 function frameOf(sizeBytes: number): Buffer {
-  if (sizeBytes > scratchBytes) return Buffer.allocUnsafe(sizeBytes);
+  if (sizeBytes > scratchBytes) return transitBuffer(sizeBytes);
   if (lastScratch.length !== sizeBytes) lastScratch = scratch.subarray(0, sizeBytes);
   return lastScratch;
 }

@@ -7,7 +7,9 @@
  * connections.
  */
 
+import { freeBuffer } from "../../base/free-buffer.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 import type { CallHandler, PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
@@ -17,8 +19,11 @@ import { SyncWindow } from "./sync-window.ts";
 const batchBytes = 64 * 1024;
 /** The number of standard-size buffers kept for reuse. */
 const spareMax = 16;
-/** The limit on unacknowledged bytes. Beyond it, partitions with a replica on that node refuse requests. */
-export const unconfirmedBytesMax = 48 * 1024 * 1024;
+/**
+ * The limit on unacknowledged bytes. Beyond it, partitions with a replica on that node refuse requests.
+ * It exceeds what a node admits at once, so only a replica that lags reaches it.
+ */
+export const unconfirmedBytesMax = 128 * 1024 * 1024;
 /**
  * The limit on bytes in flight. The rest is queued here, so that a slow replica isn't sent the same writes
  * twice.
@@ -67,6 +72,7 @@ interface Batch {
   confirmed: boolean;
   /** The send attempt that the batch belongs to. Replies to earlier attempts are ignored. */
   attempt: number;
+  sends: number;
 }
 
 /** Handles the reply to one attempt to send a batch. */
@@ -146,7 +152,7 @@ export class ReplicaLink {
     }
     if (batch === undefined) {
       const bytes = this.#buffer(sizeBytes);
-      batch = { bytes, sizeBytes: 0, origin: "", last: new Map(), confirmed: false, attempt: 0 };
+      batch = { bytes, sizeBytes: 0, origin: "", last: new Map(), confirmed: false, attempt: 0, sends: 0 };
       this.#open = batch;
     }
     const place = { session: stream.session, partition, lsn, committedLsn };
@@ -233,6 +239,7 @@ export class ReplicaLink {
       this.#sent++;
       if (batch.confirmed) continue;
       batch.attempt = this.#attempt;
+      batch.sends++;
       this.#inFlightBytes += batch.sizeBytes;
       const bytes = batch.bytes.subarray(0, batch.sizeBytes);
       // A larger buffer is never reused, so the link needn't copy it.
@@ -246,9 +253,11 @@ export class ReplicaLink {
     this.#unconfirmedBytes -= batch.sizeBytes;
     this.#inFlightBytes -= batch.sizeBytes;
     while (this.#batches[0]?.confirmed === true) {
-      const { bytes } = this.#batches.shift()!;
+      const { bytes, sends } = this.#batches.shift()!;
       this.#sent--;
       if (bytes.length === batchBytes && this.#spare.length < spareMax) this.#spare.push(bytes);
+      // An earlier attempt may still be queued on the peer link.
+      else if (sends === 1) freeBuffer(bytes);
     }
     this.#pump();
   }
@@ -268,7 +277,7 @@ export class ReplicaLink {
   }
 
   #buffer(sizeBytes: number): Buffer {
-    if (sizeBytes > batchBytes) return Buffer.allocUnsafeSlow(sizeBytes);
+    if (sizeBytes > batchBytes) return transitBuffer(sizeBytes);
     return this.#spare.pop() ?? Buffer.allocUnsafeSlow(batchBytes);
   }
 }

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { a, b } from "../../../tests/support/owner.ts";
 import { RingcacheError } from "../../base/errors.ts";
-import { unknownRequest } from "../../peers/frames.ts";
+import { unknownRequest } from "../../peers/framing/frames.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import { emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";

@@ -609,8 +609,8 @@ export const options = {
     env: "RINGCACHE_MAX_BUFFERS",
     commands: nodes,
     description:
-      "Memory limit for requests, pending replies and queues. At the limit, the client that " +
-      "uses the most is disconnected. `auto` is a quarter of --max-memory, at least 64mb.",
+      "Memory limit for requests, pending replies and queues. Large transfers wait for it. Beyond it, the " +
+      "client that uses the most is disconnected. `auto` is a quarter of --max-memory, at least 64mb.",
   }),
   eviction: option({
     kind: oneOf(...evictionPolicies),

@@ -102,7 +102,7 @@ export async function start(
   void running.ready.then(notifySupervisor);
   started();
   fixHeapGrowth();
-  limitGarbage(runtime, config, running.memoryLimitBytes);
+  limitGarbage(runtime, running.budget, running.memoryLimitBytes);
   const by = await stop.requested;
   const isDiskFailure = by === diskFailed;
   log.info({ event: "stopping", by }, "leaving the ring; a second signal stops at once");
@@ -125,6 +125,7 @@ interface Running {
   readonly store: { readonly coordination: string; readonly nats?: string };
   /** See {@link CacheNode.whenReady}. */
   readonly ready: Promise<void>;
+  readonly budget: BufferBudget;
   /** CONFIG SET may change it. */
   memoryLimitBytes(): number;
   /** With `isPermanent`, the node leaves permanently and also hands over the data that it holds on disk. */
@@ -231,6 +232,7 @@ async function startNode(
       redis,
       store: { coordination: location, ...(store.address.kind === "nats" && { nats: location }) },
       ready: joined.whenReady(),
+      budget,
       memoryLimitBytes: () => joined.runtimeConfig.memoryLimitBytes,
       async stop(isPermanent) {
         // The servers stay open while the node drains, and forward requests to the new owners.

@@ -6,11 +6,15 @@ const megabyte = 1024 * 1024;
 
 function watched(residentMb: number, sizeMbMax = () => 405) {
   const runtime = new ManualRuntime();
-  const state = { bufferMb: 20, started: 0 };
+  const state = { bufferMb: 20, started: 0, run: 0 };
   const collector = {
     residentBytes: () => residentMb * megabyte,
     bufferBytes: () => state.bufferMb * megabyte,
     start: () => void state.started++,
+    run: () => {
+      state.started++;
+      state.run++;
+    },
   };
   new BufferGarbage(runtime, collector, () => sizeMbMax() * megabyte).collected();
   const startedAt = async (bufferMb: number): Promise<number> => {
@@ -18,7 +22,7 @@ function watched(residentMb: number, sizeMbMax = () => 405) {
     await runtime.advance(10);
     return state.started;
   };
-  return { runtime, startedAt };
+  return { runtime, state, startedAt };
 }
 
 test("close to the container size, a collection starts whenever buffers have grown by 16 MB", async () => {
@@ -29,6 +33,16 @@ test("close to the container size, a collection starts whenever buffers have gro
   expect(await startedAt(5)).toBe(1);
   expect(await startedAt(30)).toBe(1);
   expect(await startedAt(35)).toBe(2);
+});
+
+test.each([
+  ["runs at once very close to the container size", 370, 35, 1],
+  ["runs at once after a very large allocation", 330, 20, 1],
+  ["is otherwise incremental", 330, 35, 0],
+])("a collection %s", async (_, residentMb, beforeMb, run) => {
+  const { state, startedAt } = watched(residentMb);
+  await startedAt(beforeMb);
+  expect([await startedAt(40), state.run]).toEqual([1, run]);
 });
 
 test("far from the container size, collections are left to V8", async () => {

@@ -1,13 +1,17 @@
 /**
  * Keeps discarded buffers from taking a server beyond the container size in `docs/memory.md`. A large value passes through
  * several buffers outside the heap. V8 starts a collection only after 64 MB of them, and about as much again accumulates
- * before it ends. Close to that size, the collection is therefore started earlier.
+ * before it ends. Close to that size, the collection is therefore started earlier, and very close to it, run at once.
  */
 import type { Runtime } from "../../base/runtime.ts";
 
 const megabyte = 1024 * 1024;
 /** Further from the container size, V8's own schedule is safe, and cheaper. */
 const marginBytes = 120 * megabyte;
+/** This close, there is no room for what accumulates during an incremental collection. */
+const urgentMarginBytes = 70 * megabyte;
+/** Nor is there after this much growth between two polls: one very large value can be copied three times in a tick. */
+const jumpBytes = 12 * megabyte;
 /** A collection starts when buffers have grown by this much since the last one, but not below the minimum. */
 const growthBytes = 16 * megabyte;
 const buffersBytesMin = 32 * megabyte;
@@ -20,6 +24,8 @@ export interface Collector {
   /** The total size of all buffers, live or discarded, excluding entry memory. */
   bufferBytes(): number;
   start(): void;
+  /** Stops the process until a whole collection has run. */
+  run(): void;
 }
 
 export class BufferGarbage {
@@ -28,6 +34,7 @@ export class BufferGarbage {
   readonly #sizeBytesMax: () => number;
   /** The lowest buffer usage since this class last started a collection. */
   #lowBytes = Number.POSITIVE_INFINITY;
+  #lastBytes = 0;
   #pollUntilMs = 0;
   #isPolling = false;
 
@@ -44,15 +51,28 @@ export class BufferGarbage {
     if (!this.#isPolling) this.#poll();
   }
 
+  /**
+   * Call this when a large transfer has ended. If its buffers were collected only after the next ones have been allocated,
+   * the allocator would keep the memory of both.
+   */
+  discarded(sizeBytes: number): void {
+    if (sizeBytes < jumpBytes) return;
+    if (this.#sizeBytesMax() - this.#collector.residentBytes() < marginBytes)
+      this.#runtime.soon(() => this.#collector.run());
+  }
+
   #poll(): void {
     const collector = this.#collector;
     const bytes = collector.bufferBytes();
     this.#lowBytes = Math.min(this.#lowBytes, bytes);
     const hasGrown = bytes > Math.max(this.#lowBytes + growthBytes, buffersBytesMin);
-    if (hasGrown && collector.residentBytes() > this.#sizeBytesMax() - marginBytes) {
-      collector.start();
+    const leftBytes = hasGrown ? this.#sizeBytesMax() - collector.residentBytes() : marginBytes;
+    if (leftBytes < marginBytes) {
+      if (leftBytes < urgentMarginBytes || bytes - this.#lastBytes >= jumpBytes) collector.run();
+      else collector.start();
       this.#lowBytes = collector.bufferBytes();
-    }
+      this.#lastBytes = this.#lowBytes;
+    } else this.#lastBytes = bytes;
     this.#isPolling = this.#runtime.monotonicMs() < this.#pollUntilMs;
     if (this.#isPolling) this.#runtime.after(pollMs, () => this.#poll());
   }

@@ -1,9 +1,11 @@
 /** How a server tunes V8's garbage collector. The library leaves its host's settings alone. */
+
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { residentBytes } from "../../base/machine.ts";
 import { afterCollections, type Runtime } from "../../base/runtime.ts";
-import type { NodeConfig } from "../../config/config.ts";
-import { buffersBytesOf } from "../../net/buffer-budget.ts";
+import { padTransitBuffers } from "../../base/transit-buffer.ts";
+import type { BufferBudget } from "../../net/buffer-budget.ts";
 import { BufferGarbage, type Collector } from "./buffer-garbage.ts";
 
 const megabyte = 1024 * 1024;
@@ -17,13 +19,31 @@ const semiSpaceBytesMax = 14 * megabyte;
 /** New buffers of this size make V8 start a collection (`kExternalAllocationSoftLimit`). */
 const pressureBytes = 64 * megabyte;
 
+let collect: (() => void) | undefined;
+
 const v8Collector: Collector = {
   residentBytes,
   bufferBytes: () => getHeapStatistics().external_memory,
   // Pages that are never written take no memory, but V8 counts them and starts marking incrementally. A forced
   // collection would stop the node for several times as long.
   start: () => void Buffer.allocUnsafeSlow(pressureBytes),
+  run() {
+    collect ??= fullCollection();
+    collect();
+  },
 };
+
+/** `--expose-gc` takes effect in contexts that are created afterwards. */
+function fullCollection(): () => void {
+  if (maySet(/--(no.)?expose.gc/)) setFlagsFromString("--expose-gc");
+  const gc = runInNewContext("globalThis.gc") as ((options?: { type: "minor" }) => void) | undefined;
+  if (gc === undefined) return v8Collector.start;
+  return () => {
+    gc();
+    // Buffers are freed by a background thread, for which only the next collection waits.
+    gc({ type: "minor" });
+  };
+}
 
 /**
  * V8 counts socket buffers against the old generation's headroom, which shrinks to 8 MB when little is promoted. A busy
@@ -37,17 +57,15 @@ export function fixHeapGrowth(): void {
 }
 
 /** Keeps garbage within the container size that `docs/memory.md` gives, for the rest of the process's life. */
-export function limitGarbage(
-  runtime: Runtime,
-  { maxMemoryBytes, maxBuffersBytes }: NodeConfig,
-  memoryLimitBytes: () => number,
-): void {
-  const buffersBytes = buffersBytesOf(maxBuffersBytes, maxMemoryBytes);
+export function limitGarbage(runtime: Runtime, budget: BufferBudget, memoryLimitBytes: () => number): void {
+  padTransitBuffers();
   const buffers = new BufferGarbage(
     runtime,
     v8Collector,
-    () => 1.1 * memoryLimitBytes() + buffersBytes + 200 * megabyte,
+    () => 1.1 * memoryLimitBytes() + budget.sizeBytesMax + 200 * megabyte,
   );
+  for (const admission of [budget.clients, budget.peers])
+    admission.onFreed = (sizeBytes) => buffers.discarded(sizeBytes);
   const limitYoung =
     v8Version >= largeSemiSpaceV8Min && maySet(/--[\w-]*semi.space/) ? youngLimiter() : undefined;
   afterCollections(() => {

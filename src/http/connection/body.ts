@@ -1,4 +1,5 @@
 /** Receives and decompresses request bodies, enforcing the size limits and the buffer budget. */
+
 import { AsyncResource } from "node:async_hooks";
 import type { IncomingMessage } from "node:http";
 import type { Readable } from "node:stream";
@@ -6,6 +7,7 @@ import { createUnzip, type Unzip } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { mediumBytesMax, unclaimedBytesMax } from "../../net/admission.ts";
 import { type BufferBudget, unreportedBytesMax } from "../../net/buffer-budget.ts";
 import { codingOf, hasTransferCoding } from "./content-coding.ts";
 import { connectionOf } from "./http-connection.ts";
@@ -23,6 +25,8 @@ export interface BodySink {
  * chunk.
  */
 const chunksAtOnce = 1_000;
+/** Of a JSON body, little more than a key and a value is kept. */
+const keptBytesMax = valueSizeBytesMax + keySizeBytesMax;
 
 export interface BodyReaderOptions {
   readonly runtime: Runtime;
@@ -60,9 +64,9 @@ export class BodyReader {
     const length = Number(req.headers["content-length"] ?? 0);
     const tooLarge = this.#tooLarge(req, length);
     if (tooLarge !== undefined || length < unreportedBytesMax) return tooLarge;
-    // Of a JSON body, little more than a key and a value is kept.
-    const keptBytes = Math.min(length, valueSizeBytesMax + keySizeBytesMax);
-    return this.#options.budget.hasRoomFor(keptBytes) ? undefined : bufferBudgetError();
+    const { budget } = this.#options;
+    const mayWait = length > unclaimedBytesMax && budget.clients.isFull;
+    return mayWait || budget.hasRoomFor(Math.min(length, keptBytesMax)) ? undefined : bufferBudgetError();
   }
 
   /**
@@ -82,11 +86,14 @@ export class BodyReader {
     let chunks = 0;
     let sizeBytes = 0;
     let reportedBytes = 0;
+    let claimedBytes = unclaimedBytesMax;
     let settled = false;
     const settle = (error: RingcacheError | undefined): void => {
       if (settled) return;
       settled = true;
       connection.body = undefined;
+      // An idle connection keeps its last request, whose listeners would keep the whole body in memory.
+      if (error === undefined && sizeBytes > unclaimedBytesMax) body.off("data", onData).off("end", onEnd);
       if (decoder !== undefined) {
         req.unpipe(decoder).resume();
         decoder.destroy();
@@ -96,8 +103,11 @@ export class BodyReader {
     const decoder = codingOf(req) === "zlib" ? this.#decode(req, settle) : undefined;
     const body: Readable = decoder ?? req;
     connection.body = { sink, refuse: () => settle(bufferBudgetError()) };
-    body.on("data", (chunk: Buffer) => {
-      if (++chunks % chunksAtOnce === 0) {
+    const onData = (chunk: Buffer): void => {
+      if (!settled && Math.min(sizeBytes + chunk.length, keptBytesMax) > claimedBytes) {
+        claimedBytes = expectedBytesOf(req, sizeBytes + chunk.length);
+        pauseUntilAdmitted(req, body, claimedBytes);
+      } else if (++chunks % chunksAtOnce === 0) {
         body.pause();
         runtime.soon(() => body.resume());
       }
@@ -110,8 +120,9 @@ export class BodyReader {
         reportedBytes = sink.heldBytes;
         budget.grown(connection);
       }
-    });
-    body.on("end", () => settle(undefined));
+    };
+    const onEnd = (): void => settle(undefined);
+    body.on("data", onData).on("end", onEnd);
   }
 
   /** The size limit applies to the encoded bytes too, which may decode to nothing. */
@@ -144,6 +155,21 @@ export class BodyReader {
     if (sizeBytes <= bodySizeBytesMax) return undefined;
     return new RingcacheError("BODY_TOO_LARGE", `The request body is larger than ${bodySizeBytesMax} bytes.`);
   }
+}
+
+/** The memory to claim for a body of which `sizeBytes` have been decoded. */
+function expectedBytesOf(req: IncomingMessage, sizeBytes: number): number {
+  const length = codingOf(req) === undefined ? req.headers["content-length"] : undefined;
+  if (length !== undefined) return Math.min(Number(length), keptBytesMax);
+  return sizeBytes < mediumBytesMax / 8 ? mediumBytesMax / 8 : keptBytesMax;
+}
+
+function pauseUntilAdmitted(req: IncomingMessage, body: Readable, sizeBytes: number): void {
+  const connection = connectionOf(req.socket);
+  const res = connection.responseTo(req);
+  if (res === undefined || connection.shareOf(res).claim("body", sizeBytes, () => body.resume())) return;
+  connection.holdLaterRequests(res);
+  body.pause();
 }
 
 /** The error for a request or response that doesn't fit in the buffer budget. */

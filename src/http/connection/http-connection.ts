@@ -3,6 +3,7 @@
  * socket read at once, which can be about two thousand. They are queued here while many are in progress or a
  * large response is being sent.
  */
+
 import { type IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Runtime } from "../../base/runtime.ts";
@@ -11,6 +12,7 @@ import { type BufferBudget, type BufferHolder, unreportedBytesMax } from "../../
 import { type Caller, unrestrictedCaller } from "./caller.ts";
 import { codingOf } from "./content-coding.ts";
 import { isConditional } from "./preconditions.ts";
+import { ResponseShare } from "./response-share.ts";
 
 /** The maximum number of concurrent requests per connection. */
 const inProgressMax = 64;
@@ -33,7 +35,10 @@ export class HttpResponse<R extends IncomingMessage = IncomingMessage> extends S
 
   holdValue(sizeBytes: number): void {
     this.#valueBytes = sizeBytes;
-    if (sizeBytes > 0) connectionOf(this.req.socket).onResponseGrown();
+    if (sizeBytes === 0) return;
+    const connection = connectionOf(this.req.socket);
+    connection.shareOf(this).resize(sizeBytes);
+    connection.onResponseGrown();
   }
 
   override end(...args: unknown[]): this {
@@ -49,6 +54,8 @@ export interface IncomingBody {
   /** Responds with OVERLOADED and frees the received data. */
   refuse(): void;
 }
+
+const isUnfinished = (res: HttpResponse): boolean => !res.writableEnded;
 
 const connections = new WeakMap<Socket, HttpConnection>();
 
@@ -66,13 +73,16 @@ export class HttpConnection implements BufferHolder {
   readonly isLocal: boolean;
   /** The last `Host` header that passed validation. */
   knownHost: string | undefined;
+  /** The size of the last value that was read for this client. */
+  lastValueBytes = 0;
+  readonly #shares = new Map<HttpResponse, ResponseShare>();
   readonly #runtime: Runtime;
   readonly #budget: BufferBudget;
   readonly #handle: (res: HttpResponse) => void;
   /** Whether a response buffers a lot of data. Later requests wait until it has been sent. */
   #hasLargeResponse = false;
-  /** A request that takes several steps, which pipelined requests must not overtake. */
-  #barrier: HttpResponse | undefined;
+  /** Requests that take several steps or wait for memory, which pipelined requests must not overtake. */
+  readonly #barriers: HttpResponse[] = [];
   /** The value of {@link Socket.bytesWritten} when queued requests were last started. */
   #sentBefore = 0;
   /** The responses in progress, in request order. The first ones may already have been sent. */
@@ -87,7 +97,11 @@ export class HttpConnection implements BufferHolder {
     this.#budget = budget;
     this.#handle = handle;
     connections.set(socket, this);
-    socket.on("close", () => budget.gone(this));
+    socket.on("close", () => {
+      budget.gone(this);
+      // Pipelined responses emit no `close`.
+      for (const share of this.#shares.values()) share.release();
+    });
     this.#deferHalfClose();
   }
 
@@ -110,6 +124,36 @@ export class HttpConnection implements BufferHolder {
   onResponseGrown(): void {
     this.#hasLargeResponse = true;
     this.#budget.grown(this);
+  }
+
+  shareOf(res: HttpResponse): ResponseShare {
+    const known = this.#shares.get(res);
+    if (known !== undefined) return known;
+    const share = new ResponseShare(this.#budget.clients, res);
+    this.#shares.set(res, share);
+    if (this.socket.destroyed) share.release();
+    res.once("close", () => {
+      this.#shares.delete(res);
+      share.release();
+    });
+    return share;
+  }
+
+  /** The response to a request in progress. */
+  responseTo(req: IncomingMessage): HttpResponse | undefined {
+    return this.#responses.find((res) => res.req === req);
+  }
+
+  /** Starts no further request until this one has been answered. */
+  holdLaterRequests(res: HttpResponse): void {
+    this.#barriers.push(res);
+  }
+
+  /** Whether the request can be executed again without seeing a later write of this connection. */
+  hasOnlyReadsAfter(res: HttpResponse): boolean {
+    for (let i = this.#responses.length - 1; i >= 0 && this.#responses[i] !== res; i--)
+      if (this.#responses[i]!.req.method !== "GET") return false;
+    return true;
   }
 
   /** The oldest response that has not been fully sent. */
@@ -138,7 +182,7 @@ export class HttpConnection implements BufferHolder {
   }
 
   #hasRoom(): boolean {
-    if (this.#barrier?.writableEnded === false) return false;
+    if (this.#barriers.some(isUnfinished)) return false;
     const isFree = !this.isEnding && !this.#hasLargeResponse && !this.#shouldYield();
     return isFree && !this.#budget.isFreeing && this.#responses.length < inProgressMax;
   }
@@ -153,7 +197,8 @@ export class HttpConnection implements BufferHolder {
 
   #begin(res: HttpResponse): void {
     this.#responses.push(res);
-    this.#barrier = isConditional(res.req) || codingOf(res.req) !== undefined ? res : undefined;
+    if (this.#barriers.length > 0) this.#barriers.length = 0;
+    if (isConditional(res.req) || codingOf(res.req) !== undefined) this.holdLaterRequests(res);
     this.#handle(res);
   }
 

@@ -3,7 +3,9 @@
  * client reads.
  */
 
+import { freeBuffer } from "../../base/free-buffer.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
 import { bufferBudgetError } from "./body.ts";
 import type { HttpResponse } from "./http-connection.ts";
@@ -84,7 +86,9 @@ function sendChunks(
     sendError(res, bufferBudgetError(), true);
     return;
   }
-  const chunks = chunksOf(Buffer.from(value));
+  const copy = transitBuffer(value.length);
+  copy.set(value);
+  const chunks = chunksOf(copy);
   res.writeHead(200, headers);
   res.holdValue(value.length);
   const next = (): void => {
@@ -92,7 +96,7 @@ function sendChunks(
     const chunk = chunks.next();
     if (chunk.done) {
       res.holdValue(0);
-      res.end();
+      res.end(() => freeBuffer(copy));
     } else if (res.write(chunk.value)) runtime.soon(next);
     else res.once("drain", () => runtime.soon(next));
   };

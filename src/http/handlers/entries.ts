@@ -2,8 +2,10 @@
  * Handlers for entries: `/get`, `/set` and `/delete`, which use JSON, and `/entries/KEY`, which transfers raw
  * bytes.
  */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
+import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
 import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../../cache/keyspace/operation.ts";
@@ -28,6 +30,7 @@ import { sendDeleted, sendError, sendNotAllowed, sendStored } from "../connectio
 import { entryOptionsOf, keyOfPath, newSetBody, type SetRequest, setOfBody } from "../connection/request.ts";
 import { sendNotModified, sendText, sendValue, type ValueContext } from "../connection/value-reply.ts";
 import { BoundedBytes } from "../json/bounded-bytes.ts";
+import { readValue } from "./read-value.ts";
 import { writeVersioned } from "./versioned-write.ts";
 
 export interface EntryContext extends ValueContext {
@@ -51,7 +54,7 @@ const allow = "GET, HEAD, PUT, DELETE";
 
 export function get(context: EntryContext, res: HttpResponse, key: Buffer): void {
   res.caller.requireKeyAccess(key);
-  context.service.execute(ofKey(Code.get, key), (error, value, node) => {
+  readValue(context.service, res, ofKey(Code.get, key), (error, value, node) => {
     if (error !== undefined) sendError(res, error, true);
     else if (isFailure(value)) sendError(res, wrongTypeError());
     else sendText(context, res, (value as Span | null)?.buffer, node);
@@ -120,7 +123,7 @@ function getBytes(context: EntryContext, res: HttpResponse, key: Buffer): void {
   res.caller.requireKeyAccess(key);
   const preconditions = preconditionsOf(res.req);
   const read = atomicBatchOf([ofKey(Code.version, key), ofKey(Code.get, key), ofKey(Code.expiry, key)]);
-  context.service.execute({ ...read, kind: Kind.get }, (error, results, node) => {
+  readValue(context.service, res, { ...read, kind: Kind.get }, (error, results, node) => {
     try {
       if (error !== undefined) throw error;
       const [version, value, ttlMs] = results as readonly [Result, Result, number];
@@ -170,6 +173,7 @@ function storeVersioned(
     writeOf(request, condition),
   ).then(
     ({ etag, node }) => {
+      if (ownsItsMemory(request.value)) freeBuffer(request.value);
       // RFC 9110, section 9.3.4: no validator if the content was transformed.
       if (etag !== undefined && codingOf(res.req) === undefined) res.setHeader("ETag", etag);
       sendStored(context.outbox, res, node);

@@ -1,4 +1,7 @@
 /** Accumulates chunks in one growing buffer, so that a million one-byte chunks take only a megabyte. */
+
+import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
 
 export class BoundedBytes {
@@ -51,15 +54,16 @@ export class BoundedBytes {
     else for (let i = 0; i < count; i++) this.#buffer[at + i] = source[start + i]!;
   }
 
-  /** A view of the kept bytes. */
+  /** A view of the kept bytes, valid until more are added. */
   bytes(): Buffer {
     return this.#buffer.subarray(0, this.#keptBytes);
   }
 
   #grow(usedBytes: number, neededBytes: number): void {
     const doubledBytes = Math.min(2 * this.#buffer.length, this.#sizeBytesMax);
-    const grown = Buffer.allocUnsafe(Math.max(neededBytes, doubledBytes));
+    const grown = transitBuffer(Math.max(neededBytes, doubledBytes), Buffer.allocUnsafe);
     if (usedBytes > 0) this.#buffer.copy(grown, 0, 0, usedBytes);
+    if (ownsItsMemory(this.#buffer)) freeBuffer(this.#buffer);
     this.#buffer = grown;
   }
 }

@@ -40,6 +40,8 @@ export interface Caller {
   callEnded(call: Call): void;
   /** Called when a call waits for {@link Call.resume}, or buffers a lot of data behind earlier replies. */
   callWaits(): void;
+  /** Whether there is memory for the next part of the reply. If not, {@link Call.resume} follows. */
+  mayContinue?(call: Call): boolean;
 }
 
 /** One attempt to execute a call under slot locks: see `isolation.ts`. */
@@ -208,7 +210,8 @@ export class Call {
     const isUnseen = this.muted || session.isClosed;
     if (this.muted) out.reset();
     const waitingBytes = this.direct ? session.unsentBytes : out.size;
-    if (isUnseen || waitingBytes < this.context.limits.unsentBytesMax) then();
+    const hasRoom = waitingBytes < this.context.limits.unsentBytesMax;
+    if (isUnseen || (hasRoom && this.caller.mayContinue?.(this) !== false)) then();
     else {
       this.#paused = then;
       this.caller.callWaits();
@@ -240,8 +243,9 @@ export class Call {
   /** Called by the connection when its output has room again. */
   resume(): void {
     const then = this.#paused;
+    if (then === undefined || this.caller.mayContinue?.(this) === false) return;
     this.#paused = undefined;
-    then?.();
+    then();
   }
 
   ok(): void {

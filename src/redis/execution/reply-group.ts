@@ -128,6 +128,8 @@ export class ReplyGroup implements Listener {
     }
     this.#write(result, false);
     this.#advance();
+    if (!this.#isOpen && result instanceof Span && result.length >= unreportedBytesMax)
+      this.#call.caller.callWaits();
   }
 
   #kept(result: Result): Result {

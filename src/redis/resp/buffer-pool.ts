@@ -3,7 +3,8 @@
  * holds none.
  */
 
-import { freeBuffer } from "../../storage/free-buffer.ts";
+import { freeBuffer } from "../../base/free-buffer.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 
 /** The smallest size class. Each further class doubles the size. */
 const sizeBytesMin = 256;
@@ -19,7 +20,7 @@ export class BufferPool {
 
   /** Returns an uninitialized buffer of at least `sizeBytes`. */
   take(sizeBytes: number): Buffer {
-    if (sizeBytes > keptSizeBytesMax) return Buffer.allocUnsafeSlow(sizeBytes);
+    if (sizeBytes > keptSizeBytesMax) return transitBuffer(sizeBytes);
     const sizeClass = classOf(sizeBytes);
     const free = this.#free[sizeClass]?.pop();
     if (free === undefined) return Buffer.allocUnsafeSlow(sizeBytesMin * 2 ** sizeClass);

@@ -7,8 +7,9 @@
  *     request = "*" count CRLF { "$" length CRLF payload CRLF } | inline-command LF
  */
 
+import { freeBuffer } from "../../base/free-buffer.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
-import { freeBuffer } from "../../storage/free-buffer.ts";
 import { argumentBytes, type RedisLimits } from "./limits.ts";
 import { arrayHeader, bulkHeader, type Header, wrongMarker } from "./request-headers.ts";
 import { splitLine } from "./split-line.ts";
@@ -16,9 +17,9 @@ import { splitLine } from "./split-line.ts";
 /**
  * The result of {@link RequestParser.next}. `refused`: a complete request that is too large, whose arguments
  * were discarded. `more`: an empty request was skipped and more input may follow; returning here keeps a
- * flood of empty requests from making one call slow.
+ * flood of empty requests from making one call slow. `waiting`: the request needs memory that isn't free yet.
  */
-export const Parsed = { nothing: 0, request: 1, refused: 2, broken: 3, more: 4 } as const;
+export const Parsed = { nothing: 0, request: 1, refused: 2, broken: 3, more: 4, waiting: 5 } as const;
 export type Parsed = (typeof Parsed)[keyof typeof Parsed];
 
 /** A request's arguments in the input buffer. */
@@ -37,6 +38,8 @@ const noBytes = Buffer.alloc(0);
  * the initial allocation.
  */
 const announcedBytesMax = 1024 * 1024;
+/** The rest of the read that completes a large argument. */
+const tailBytes = 64 * 1024;
 /** Smaller buffers come from Node's pool, which costs much less. */
 const pooledBytesMax = 2 * 1024;
 /** Redis's limits for unauthenticated clients. */
@@ -67,6 +70,8 @@ export class RequestParser {
   refusal = "";
   /** How many arguments the request has, its name included. */
   argc = 0;
+  /** Asked before a large request grows to about `sizeBytes`. If it returns false, {@link next} asks again. */
+  mayReceive: (sizeBytes: number) => boolean = () => true;
   readonly #limits: ParserLimits;
   readonly #hasRoomFor: (sizeBytes: number) => boolean;
   readonly #budgetBytes: number;
@@ -119,6 +124,12 @@ export class RequestParser {
    */
   releaseBuffer(): void {
     this.#adopt(noBytes, 0, 0);
+  }
+
+  /** Moves to a new buffer if the current one mostly holds earlier requests, which a waiting connection would keep alive. */
+  #dropParsed(): void {
+    const keep = this.#at;
+    if (keep > Math.max(2 * tailBytes, this.#end - keep)) this.#enlarge(0, keep);
   }
 
   /** Buffered bytes that are unparsed or belong to an incomplete request. */
@@ -214,9 +225,15 @@ export class RequestParser {
     const grown = Math.max(2 * held, announcedBytesMax);
     // Double the size on repeated growth, or a request would be copied once for each of its chunks.
     const room = this.#own ? held : 0;
-    const sizeBytes = Math.max(held + more + room, Math.min(announced, grown));
-    const larger =
-      sizeBytes < pooledBytesMax ? Buffer.allocUnsafe(sizeBytes) : Buffer.allocUnsafeSlow(sizeBytes);
+    // Room beyond a large argument would keep it in memory until the requests after it have ended.
+    const isLarge =
+      this.#bulk >= announcedBytesMax &&
+      held >= announcedBytesMax / 2 &&
+      (this.#left <= 4 || announced >= 2 * held);
+    const sizeBytes = isLarge
+      ? Math.max(held + more, announced + tailBytes)
+      : Math.max(held + more + room, Math.min(announced, grown));
+    const larger = sizeBytes < pooledBytesMax ? Buffer.allocUnsafe(sizeBytes) : transitBuffer(sizeBytes);
     larger.set(this.#buffer.subarray(keep, this.#end));
     // No request has been parsed from the old buffer, so there are no views of it.
     if (this.#own && keep === 0) freeBuffer(this.#buffer);
@@ -244,6 +261,7 @@ export class RequestParser {
   }
 
   #beginRequest(): Parsed | undefined {
+    if (this.#own) this.#dropParsed();
     this.#from = this.#at;
     this.#inline = undefined;
     if (this.#buffer[this.#at] !== arrayHeader.marker) return this.#line();
@@ -251,6 +269,7 @@ export class RequestParser {
     if (count === undefined) return Parsed.nothing;
     if (!this.authenticated && count > unauthenticatedArguments)
       return this.#break(arrayHeader.unauthenticated);
+    if (this.#mustWait(count * argumentBytes, this.#from)) return Parsed.waiting;
     this.argc = 0;
     this.#left = count;
     this.#refused = count * argumentBytes >= unreportedBytesMax && !this.#isRoomFor(count * argumentBytes);
@@ -281,6 +300,7 @@ export class RequestParser {
 
   #beginArgument(): Parsed | undefined {
     const limits = this.#limits;
+    const headerAt = this.#at;
     const size = this.#header(bulkHeader, limits.protocolBulkBytesMax);
     if (size === undefined) return Parsed.nothing;
     const totalBytes = this.requestBytes + size;
@@ -288,13 +308,25 @@ export class RequestParser {
     if (!this.authenticated && Math.max(size, totalBytes - lineBytes) > unauthenticatedBulkBytes) {
       return this.#break(bulkHeader.unauthenticated);
     }
+    const isTooLarge = size > limits.bulkBytesMax || totalBytes > limits.requestBytesMax;
+    const neededBytes = totalBytes + (this.argc + this.#left) * argumentBytes;
+    if (!isTooLarge && !this.#refused && this.#mustWait(neededBytes, headerAt)) return Parsed.waiting;
     this.#bulk = size;
-    if (size > limits.bulkBytesMax || totalBytes > limits.requestBytesMax) {
+    if (isTooLarge) {
       this.#refused = true;
       this.refusal = `the request or a value in it is too large: at most ${limits.bulkBytesMax} bytes`;
     } else if (size >= unreportedBytesMax && !this.#refused)
       this.#refused = !this.#isRoomFor(size, totalBytes);
     return undefined;
+  }
+
+  /** If the request must wait, the header at `headerAt` will be parsed again. One that can never fit is refused instead. */
+  #mustWait(sizeBytes: number, headerAt: number): boolean {
+    if (sizeBytes < unreportedBytesMax || sizeBytes > this.#budgetBytes || this.mayReceive(sizeBytes))
+      return false;
+    this.#at = headerAt;
+    this.#scanned = headerAt;
+    return true;
   }
 
   #payload(): Parsed | undefined {

@@ -3,14 +3,15 @@
  * what Node has read is still delivered, replies are discarded, and `close` follows only once the server has ended its
  * side too. What is still in the kernel is lost, which is why connections read ahead.
  */
-import type { Socket } from "node:net";
-import type { ClientSocket } from "./client-socket.ts";
 
-type Written = (error?: Error | null) => void;
+import type { Socket } from "node:net";
+import { ChunkedOutput, type Written } from "./chunked-output.ts";
+import type { ClientSocket } from "./client-socket.ts";
 
 export class ResetTolerantSocket implements ClientSocket {
   readonly encrypted: boolean;
   readonly #socket: Socket;
+  readonly #output: ChunkedOutput;
   readonly #listeners = {
     data: [] as ((chunk: Buffer) => void)[],
     end: [] as (() => void)[],
@@ -22,6 +23,7 @@ export class ResetTolerantSocket implements ClientSocket {
 
   constructor(socket: Socket) {
     this.#socket = socket;
+    this.#output = new ChunkedOutput(socket);
     this.encrypted = "encrypted" in socket;
     socket.on("data", (chunk: Buffer) => this.#deliver(chunk));
     socket.on("end", () => this.#endInput());
@@ -39,11 +41,11 @@ export class ResetTolerantSocket implements ClientSocket {
   }
 
   get bytesWritten(): number {
-    return this.#socket.bytesWritten;
+    return this.#socket.bytesWritten + this.#output.queuedBytes;
   }
 
   get writableLength(): number {
-    return this.#isDisconnected ? 0 : this.#socket.writableLength;
+    return this.#isDisconnected ? 0 : this.#socket.writableLength + this.#output.queuedBytes;
   }
 
   get remoteAddress(): string | undefined {
@@ -79,7 +81,7 @@ export class ResetTolerantSocket implements ClientSocket {
   }
 
   write(bytes: Uint8Array, written?: Written): void {
-    if (!this.hasLeft) this.#socket.write(bytes, written);
+    if (!this.hasLeft) this.#output.write(bytes, written);
     else if (written !== undefined) queueMicrotask(written);
   }
 
@@ -94,7 +96,7 @@ export class ResetTolerantSocket implements ClientSocket {
   end(): void {
     this.#isEndedByServer = true;
     if (this.hasLeft) this.destroy();
-    else this.#socket.end();
+    else this.#output.end();
   }
 
   destroy(): void {

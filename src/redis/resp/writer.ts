@@ -3,7 +3,7 @@
  * RESP2 clients, RESP3 types are converted as in Redis. Source: the Redis serialization protocol
  * specification.
  */
-import { freeBuffer } from "../../storage/free-buffer.ts";
+import { freeBuffer } from "../../base/free-buffer.ts";
 import { copyBytes } from "../../storage/span.ts";
 import type { BufferPool } from "./buffer-pool.ts";
 import { doubleText } from "./numbers.ts";

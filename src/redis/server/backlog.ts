@@ -14,6 +14,7 @@ export class Backlog implements BufferHolder {
   readonly #calls: CallQueue;
   /** The shared messages being sent, in order. */
   readonly #messages: SharedMessage[] = [];
+  #isReported = false;
 
   constructor(session: Client, calls: CallQueue) {
     this.#session = session;
@@ -52,7 +53,10 @@ export class Backlog implements BufferHolder {
 
   /** Reports a large backlog to the buffer budget. Call it once per tick. */
   reportUsage(): void {
-    if (this.heldBytes > unreportedBytesMax) this.#session.context.budget.grown(this);
+    const isLarge = this.heldBytes > unreportedBytesMax;
+    if (isLarge) this.#session.context.budget.grown(this);
+    else if (this.#isReported) this.#session.context.budget.gone(this);
+    this.#isReported = isLarge;
   }
 
   /** Sends the message without copying it, after earlier writes to the socket. */

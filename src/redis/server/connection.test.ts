@@ -353,7 +353,7 @@ describe("connection limits", () => {
     const one = new Client(port);
     const value = "x".repeat(10_000);
     one.socket.pause().end(request("ECHO", value).repeat(4_000));
-    while (!budget.isHalfUsed) await roundTrips(port);
+    while (budget.usedFraction < 1 / 2) await roundTrips(port);
     await roundTrips(port);
     expect(budget.heldBytes).toBeLessThan(4_500_000);
     one.socket.resume();

@@ -2,11 +2,12 @@
  * One client connection. It reads requests and writes their replies in request order, although they may
  * finish out of order. A request that finishes synchronously, with none unanswered before it, writes straight
  * to the connection's output; all others are queued. Memory is bounded: execution pauses while too many
- * requests are unanswered or too much output is unsent.
+ * requests are unanswered, too much output is unsent, or the node is short of buffer memory.
  */
 
 import { messageOf } from "../../base/errors.ts";
 import type { Timer } from "../../base/runtime.ts";
+import { unclaimedBytesMax } from "../../net/admission.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import type { User } from "../../users/user.ts";
 import type { Call, Caller, Handlers } from "../execution/call.ts";
@@ -24,12 +25,13 @@ import { type Queued, type RedisContext, Session, type SharedMessage } from "../
 import type { CommandSpec } from "../registry/command-table.ts";
 import { storedArgs } from "../registry/stored-keys.ts";
 import type { ClientSocket } from "../resp/client-socket.ts";
-import { Parsed } from "../resp/parser.ts";
+import { Parsed, type RequestParser } from "../resp/parser.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import { Backlog } from "./backlog.ts";
 import { CallQueue } from "./call-queue.ts";
-import { Intake, readSizeBytesMax } from "./intake.ts";
+import { Intake, readSizeBytesMax, sizeOfArgs } from "./intake.ts";
 import { type RequestBatch, type Requester, Taken } from "./request-batch.ts";
+import { Throttle } from "./throttle.ts";
 import { Pace, type Ticks, type TickTask } from "./ticks.ts";
 
 /**
@@ -39,6 +41,7 @@ import { Pace, type Ticks, type TickTask } from "./ticks.ts";
 const tickMs = 1;
 /** How far a paused connection reads ahead while its client keeps reading replies. */
 const aheadBytesMax = 1024 * 1024;
+const recheckMs = 100;
 const heldBytesMax = 16 * 1024;
 
 export interface ConnectionOptions {
@@ -64,6 +67,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   readonly #ended: () => void;
   readonly #calls: CallQueue;
   readonly #backlog: Backlog;
+  readonly #throttle: Throttle;
   /** While a {@link RequestBatch} executes, the group to which this connection's next requests belong. */
   group: ReplyGroup | undefined;
   /**
@@ -71,9 +75,9 @@ export class Connection extends Session implements Requester, Caller, TickTask {
    * called from within the write.
    */
   readonly #written = (): void => {
-    if (this.#paused || this.unanswered > 0) this.#pace.schedule();
+    if (this.#paused || this.unanswered > 0 || this.#throttle.hasShare) this.#pace.schedule();
   };
-  /** A request that waits for earlier ones. `sent` has its arguments before database prefixes were added. */
+  /** A request that waits for earlier ones, or for memory. `sent` has its arguments before database prefixes were added. */
   #held: (Queued & { readonly sent: readonly Buffer[] }) | undefined;
   /** Whether all earlier requests had been answered and sent when this tick began. */
   #wasIdle = false;
@@ -85,6 +89,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   #inputEnded = false;
   isClosed = false;
   #linger: Timer | undefined;
+  #recheck: Timer | undefined;
 
   constructor(
     id: number,
@@ -95,7 +100,9 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     super(context, isOnClusterPort);
     this.id = id;
     this.socket = socket;
-    this.intake = new Intake(socket, context.limits, context.budget);
+    this.intake = new Intake(socket, context.limits, context.budget, (sizeBytes) =>
+      this.#throttle.mayReceive(sizeBytes),
+    );
     this.intake.authenticated = this.authenticated;
     this.intake.onReceived = (count) => this.#received(count);
     this.#pace = new Pace(ticks, this);
@@ -103,6 +110,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.#ended = ended;
     this.#calls = new CallQueue(this, this);
     this.#backlog = new Backlog(this, this.#calls);
+    this.#throttle = new Throttle(this, this.#calls, () => this.#pace.schedule());
     this.connectedMs = context.runtime.monotonicMs();
     this.activeMs = this.connectedMs;
     socket.on("end", () => {
@@ -152,6 +160,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     // No further requests are executed, and no further push messages are sent.
     this.#held = undefined;
     this.intake.abort();
+    this.#throttle.close();
     this.releaseResources();
     this.#refuse(error);
     this.endAfterReply();
@@ -195,11 +204,11 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.#wasIdle = this.#calls.length === 0 && this.out.size === 0;
     if (this.#processing || this.#ending || !this.isPlain || !this.mayBatch) return false;
     // The held request may join the batch, because the router keeps it behind earlier requests on its key.
-    if (this.#held !== undefined && batch.plan(this, this.#held.sent) !== Taken.yes) return false;
+    if (this.#held !== undefined && this.#plan(batch, this.#held.sent) !== Taken.yes) return false;
     this.#held = undefined;
     // Outside a batch, each of these would wait a round trip for the one before it on its key.
     for (let args = intake.nextReturned; args !== undefined; args = intake.nextReturned) {
-      const taken = batch.plan(this, args);
+      const taken = this.#plan(batch, args);
       if (taken !== Taken.yes) return taken === Taken.full;
       intake.consume();
       context.statistics.commands++;
@@ -209,12 +218,25 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     for (let parser = intake.peek(); parser !== undefined; parser = intake.peek()) {
       if (needsCheck && !isAdmitted(this, parser)) return false;
       if (hasLeft && isReadOnly(context.commands.find(parser.arg(0)))) return false;
-      const taken = batch.take(this, parser);
+      const taken = this.#take(batch, parser);
       if (taken !== Taken.yes) return taken === Taken.full;
       intake.consume();
       context.statistics.commands++;
     }
     return false;
+  }
+
+  #plan(batch: RequestBatch, args: readonly Buffer[]): Taken {
+    const sizeBytes = sizeOfArgs(args);
+    const taken = this.#throttle.mayBatch(args, sizeBytes) ? batch.plan(this, args) : Taken.no;
+    if (taken === Taken.yes) this.#throttle.started(sizeBytes);
+    return taken;
+  }
+
+  #take(batch: RequestBatch, parser: RequestParser): Taken {
+    const taken = this.#throttle.mayBatch(parser, parser.requestBytes) ? batch.take(this, parser) : Taken.no;
+    if (taken === Taken.yes) this.#throttle.started(parser.requestBytes);
+    return taken;
   }
 
   startGroup(): ReplyGroup {
@@ -254,26 +276,40 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   #process(): void {
     const { runtime } = this.context;
+    this.#throttle.settle();
     const endMs = runtime.monotonicMs() + tickMs;
     while (!this.#ending && !this.isClosed) {
       const held = this.#held;
       const isLate = runtime.monotonicMs() >= endMs;
       if (isLate) this.#fallBehind();
-      if (isLate || !this.#mayContinue() || (held && this.#calls.mustWait(held.spec, held.args))) {
+      if (isLate || !this.#mayExecute() || (held && this.#mustWait(held.spec, held.args))) {
         this.#pause();
         return;
       }
       this.#held = undefined;
       const found = held === undefined ? this.intake.next() : Parsed.request;
       if (found === Parsed.more) continue;
-      if (found === Parsed.nothing) {
-        this.#resume();
+      if (found === Parsed.nothing || found === Parsed.waiting) {
+        if (found === Parsed.nothing) this.#resume();
+        else this.#pause();
         return;
       }
       if (held !== undefined) this.run(held.spec, held.args);
       else if (found === Parsed.request) this.#request();
       else this.#unreadable(found);
     }
+  }
+
+  /** If it returns false, the request must be executed. */
+  #mustWait(spec: CommandSpec, args: readonly Buffer[]): boolean {
+    return (
+      this.#calls.mustWait(spec, args) || !this.#throttle.mayExecute(spec, args, this.intake.requestBytes)
+    );
+  }
+
+  mayContinue({ spec, args, direct }: Call): boolean {
+    if (this.isClosed || spec === undefined) return true;
+    return direct ? this.#throttle.mayContinue(spec, args) : !this.context.budget.clients.isFull;
   }
 
   /** Whether the unanswered requests allow another one. */
@@ -286,7 +322,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   /** Whether another request may execute. Flushes the output if it has reached its limit. */
-  #mayContinue(): boolean {
+  #mayExecute(): boolean {
     const { limits } = this.context;
     if (!this.#hasRoom()) return false;
     if (this.unsentBytes < limits.unsentBytesMax) return true;
@@ -309,9 +345,19 @@ export class Connection extends Session implements Requester, Caller, TickTask {
    */
   #readAhead(): void {
     const { budget, limits } = this.context;
-    const isWanted = this.intake.aheadBytes < aheadBytesMax || this.unsentBytes >= limits.unsentBytesMax;
-    if (isWanted && !budget.isHalfUsed) this.socket.resume();
-    else this.socket.pause();
+    const isUnread = this.unsentBytes >= limits.unsentBytesMax;
+    const isWanted = isUnread || (this.intake.aheadBytes < aheadBytesMax && !budget.clients.isFull);
+    if (isWanted && budget.usedFraction < (isUnread ? 1 / 2 : 1 / 8)) {
+      this.socket.resume();
+      return;
+    }
+    this.socket.pause();
+    if (!isUnread) return;
+    // Nothing else would wake the connection of a blocking client when others free their memory.
+    this.#recheck ??= this.context.runtime.after(recheckMs, () => {
+      this.#recheck = undefined;
+      if (this.#paused) this.#readAhead();
+    });
   }
 
   #resume(): void {
@@ -343,7 +389,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
       const isQueued = this.queue(this.transaction, { spec, args, database }, this.intake.requestBytes);
       if (isQueued) this.#answer((call) => call.simple("QUEUED"));
       else this.#refuse("ERR the transaction is too large");
-    } else if (this.#calls.mustWait(spec, args)) this.#held = { spec, args, sent };
+    } else if (this.#mustWait(spec, args)) this.#held = { spec, args, sent };
     else this.run(spec, args);
   }
 
@@ -389,6 +435,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     const call = this.#begin();
     write(call);
     this.#calls.leave(call, this.intake.requestBytes);
+    this.#throttle.skipped();
   }
 
   #unreadable(found: Parsed): void {
@@ -407,11 +454,14 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   callEnded(call: Call): void {
     // Requests that wait for this call resume together with the other input of this tick.
     if (this.isClosed) this.#pace.schedule();
-    else if (this.#calls.ended(call) || call.waitingBytes >= unreportedBytesMax) this.#pace.schedule();
+    else if (this.#calls.ended(call) || call.waitingBytes >= unreportedBytesMax) this.callWaits();
   }
 
   callWaits(): void {
-    if (!this.isClosed) this.#pace.schedule();
+    if (this.isClosed) return;
+    this.#pace.schedule();
+    // A large reply must count before its memory is granted to anyone else.
+    if (this.out.size > unclaimedBytesMax) this.#throttle.grown();
   }
 
   /** The connection has used up its time slice, so it continues at low priority. */
@@ -442,6 +492,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (!mayHold) this.flush();
     this.#backlog.reportUsage();
     if (this.unsentBytes < this.context.limits.unsentBytesMax) this.#calls.resume();
+    this.#throttle.settle();
     if (this.#paused) this.#readAhead();
     if (this.unanswered > 0 || this.#hasUnprocessed()) return;
     if (this.intake.isEmpty) this.intake.releaseBuffers();
@@ -452,6 +503,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     const { out } = this;
     if (out.size === 0 || this.isClosed) return;
     this.context.statistics.bytesOut += out.size;
+    this.#throttle.flushed(out.size);
     out.sendTo(this.socket, this.#written);
     if (this.unsentBytes > this.context.limits.outputBytesMax) this.#backlog.overflow();
   }
@@ -493,8 +545,10 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (this.isClosed) return;
     this.isClosed = true;
     this.#linger?.cancel();
+    this.#recheck?.cancel();
     this.#held = undefined;
     this.intake.abort();
+    this.#throttle.close();
     this.#calls.drop();
     if (this.unanswered > 0) this.#pace.schedule();
     this.runCleanups();

@@ -17,11 +17,20 @@ export const readSizeBytesMax: number = 64 * 1024;
 const chunkBytes = 512;
 const noArgs: readonly Buffer[] = [];
 
+/** The memory used by a request. */
+export function sizeOfArgs(args: readonly Buffer[]): number {
+  let sizeBytes = args.length * argumentBytes;
+  for (const { length } of args) sizeBytes += length;
+  return sizeBytes;
+}
+
 export class Intake {
   /** The arguments of the request that {@link next} has found. */
   args: readonly Buffer[] = noArgs;
   /** The memory used by that request. */
   requestBytes = 0;
+  /** The number of requests that batches have returned so far. */
+  returns = 0;
   /** If true, further input is discarded. */
   isDiscarding = false;
   /** Called with the number of bytes received. */
@@ -39,12 +48,18 @@ export class Intake {
   #ahead: Buffer[] | undefined;
   #aheadBytes = 0;
 
-  constructor(socket: ClientSocket, limits: RedisLimits, budget: BufferBudget) {
+  constructor(
+    socket: ClientSocket,
+    limits: RedisLimits,
+    budget: BufferBudget,
+    mayReceive: (sizeBytes: number) => boolean,
+  ) {
     this.#parser = new RequestParser(
       limits,
       (sizeBytes) => budget.hasRoomFor(sizeBytes),
       budget.sizeBytesMax,
     );
+    this.#parser.mayReceive = mayReceive;
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
   }
 
@@ -112,6 +127,13 @@ export class Intake {
     return this.#returnedStack.at(-1);
   }
 
+  /** The size of the arguments of all such requests. */
+  get returnedBytes(): number {
+    let sizeBytes = 0;
+    for (const args of this.#returnedStack) for (const { length } of args) sizeBytes += length;
+    return sizeBytes;
+  }
+
   #receive(chunk: Buffer): void {
     if (this.isDiscarding) return;
     if (this.#ahead === undefined) this.#parser.feed(chunk);
@@ -155,8 +177,7 @@ export class Intake {
   next(): Parsed {
     if (this.#returnedStack.length > 0) {
       this.args = this.#returnedStack.pop()!;
-      this.requestBytes = this.args.length * argumentBytes;
-      for (const { length } of this.args) this.requestBytes += length;
+      this.requestBytes = sizeOfArgs(this.args);
       return Parsed.request;
     }
     const found = this.#found === Parsed.nothing ? this.#parser.next() : this.#found;
@@ -188,7 +209,7 @@ export class Intake {
    */
   peek(): RequestParser | undefined {
     if (this.#found === Parsed.nothing) this.#found = this.#parser.next();
-    if (this.#found === Parsed.more) this.#found = Parsed.nothing;
+    if (this.#found === Parsed.more || this.#found === Parsed.waiting) this.#found = Parsed.nothing;
     return this.#found === Parsed.request ? this.#parser : undefined;
   }
 
@@ -198,6 +219,7 @@ export class Intake {
   }
 
   giveBack(args: readonly Buffer[]): void {
+    this.returns++;
     this.#returned.push(args);
   }
 

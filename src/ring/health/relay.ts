@@ -4,7 +4,7 @@
  * sender, so a write that is retried over a different route is still deduplicated.
  */
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
-import { unknownRequest } from "../../peers/frames.ts";
+import { unknownRequest } from "../../peers/framing/frames.ts";
 import type { CallHandler, IncomingRequest, PeerIdentity, RequestHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Reach } from "../membership/member-record.ts";

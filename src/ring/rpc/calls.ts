@@ -40,8 +40,8 @@ export const PeerKind = {
 
 /** Replica syncs and replicated writes must arrive in the order in which they were sent. */
 export const orderedKinds: readonly number[] = [PeerKind.handoff, PeerKind.replica];
-/** Replica sync payloads are copied into storage immediately, so their receive buffer can be reused. */
-export const transientKinds: readonly number[] = [PeerKind.handoff];
+/** These payloads are copied into storage immediately, so their receive buffer can be reused. */
+export const transientKinds: readonly number[] = [PeerKind.handoff, PeerKind.replica];
 
 /** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
 const retryMs = 10;

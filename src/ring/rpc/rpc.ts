@@ -4,7 +4,7 @@
  * the new one.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { payloadSizeBytesMax } from "../../peers/frames.ts";
+import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 
 export interface CallContext {

@@ -2,6 +2,7 @@
  * Frees large buffers immediately. If left to the garbage collector, unused buffers pile up beyond any budget
  * and trigger repeated collections that each free only a few.
  */
+import { unpaddedBytesOf } from "./transit-buffer.ts";
 
 /**
  * Transferring a buffer to a closed port frees it (HTML standard, message ports). Node 20 lacks
@@ -26,5 +27,5 @@ export function freeBuffer(bytes: Buffer): void {
  * bytes.
  */
 export function ownsItsMemory(bytes: Buffer): boolean {
-  return bytes.length >= freedBytesMin && bytes.buffer.byteLength - bytes.length <= 16;
+  return bytes.length >= freedBytesMin && unpaddedBytesOf(bytes.buffer) - bytes.length <= 16;
 }

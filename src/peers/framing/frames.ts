@@ -7,7 +7,10 @@
  * large payload is split into parts so that it doesn't block small frames: a `large` frame announces it (u8
  * type, u32 payload size), and `part` frames carry the data. A stream carries one large payload at a time.
  */
-import { RingcacheError } from "../base/errors.ts";
+
+import { RingcacheError } from "../../base/errors.ts";
+import { freeBuffer } from "../../base/free-buffer.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 
 export const FrameType = {
   hello: 1,
@@ -180,7 +183,7 @@ export class FrameDecoder {
 
   /**
    * `transientKinds` are the request kinds whose payload isn't used after the handler returns, so their buffer
-   * can be reused.
+   * can be reused or freed.
    */
   constructor(
     handler: FrameHandler,
@@ -304,7 +307,7 @@ export class FrameDecoder {
     if (this.#large !== undefined || !isKnown || size === 0 || size > sizeBytesMax) {
       this.#refuse(`a payload of ${size} bytes is unexpected or too large`);
     }
-    this.#large = { type: type as FrameType, kind, callId, payload: Buffer.allocUnsafeSlow(size), have: 0 };
+    this.#large = { type: type as FrameType, kind, callId, payload: transitBuffer(size), have: 0 };
   }
 
   #beginPart(frameBytes: number): void {
@@ -324,6 +327,8 @@ export class FrameDecoder {
     if (large.have === large.payload.length) {
       this.#large = undefined;
       this.#emit(large.type, large.kind, large.callId, large.payload);
+      if (large.type === FrameType.request && this.#transientKinds.includes(large.kind))
+        freeBuffer(large.payload);
     }
     return at + taken;
   }
