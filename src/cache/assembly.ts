@@ -269,6 +269,6 @@ function limitPeerLinks({ ring, room, extension }: Router, budget: BufferBudget)
     requests: budget.peers,
     replies: budget.clients,
     isBlocked: () => room.sizeBytes > mediumBytesMax,
-    delayed: () => extension.renew(),
+    delayed: () => extension.renewForMemory(),
   });
 }

@@ -79,9 +79,9 @@ export class ClientAnswer implements Listener {
 
   /** Returns false if the deadline is not extended. */
   extendDeadline(): boolean {
-    if (this.#via !== Via.redis || this.isOptional) return false;
+    if (this.#via === undefined || this.isOptional) return false;
     const firstAtMs = this.#fromMs + this.deadlineMs;
-    this.deadlineAtMs = this.#context.extension.of(firstAtMs);
+    this.deadlineAtMs = this.#context.extension.of(firstAtMs, this.#via);
     return this.deadlineAtMs > Math.max(firstAtMs, this.#context.runtime.monotonicMs());
   }
 

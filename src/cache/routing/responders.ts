@@ -1,6 +1,7 @@
 /** Sends the replies to frames and to single requests from other nodes. */
 import { invariant } from "../../base/invariant.ts";
 import { microtask } from "../../base/runtime.ts";
+import { transitBuffer } from "../../base/transit-buffer.ts";
 import type { DirectRequest, IncomingRequest } from "../../peers/messages.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { noBytes } from "../keyspace/limits.ts";
@@ -87,7 +88,7 @@ class FrameResponder implements Responder {
     if (this.#sizeBytes + sizeBytes <= this.#bytes.length) return;
     this.#flush();
     const spare = sizeBytes <= replyBytes ? this.#spare.pop() : undefined;
-    this.#bytes = spare ?? Buffer.allocUnsafeSlow(Math.max(sizeBytes, replyBytes));
+    this.#bytes = spare ?? transitBuffer(Math.max(sizeBytes, replyBytes));
   }
 
   #added(index: number, end: number): void {

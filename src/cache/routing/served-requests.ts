@@ -1,12 +1,14 @@
 /** Executes the requests that other nodes' routers send, in whichever kind of message they came. */
 
 import type { RingcacheError } from "../../base/errors.ts";
+import { freeBuffer } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
+import { Span } from "../../storage/span.ts";
 import { WarmUp } from "../../storage/warm-up.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
-import { Code, type Request } from "../keyspace/operation.ts";
+import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { atomicBatchSizeBytesMax, costOf, kindOf, partsOf } from "../operations/execute.ts";
 import { exemptLevel } from "../operations/types/entries.ts";
@@ -141,7 +143,9 @@ class ServedRequests implements Listener {
 
   done(i: number, result: Result): void {
     this.#spans?.[i]?.done(result);
-    this.#responder.found(i, result, this.#sent[i]!.request);
+    const { request } = this.#sent[i]!;
+    this.#responder.found(i, result, request);
+    freeValues(request, result);
   }
 
   failed(i: number, error: RingcacheError): void {
@@ -154,6 +158,14 @@ class ServedRequests implements Listener {
     this.#spans?.[i]?.refused(code);
     this.#responder.refused(i, code, this.#router.ring.map.epoch);
   }
+}
+
+/** Frees the large values that GETs have gathered from storage, once the reply has copied them. */
+function freeValues(request: Request, result: Result | undefined): void {
+  if (request.code === Code.get && result instanceof Span && result.isOwn) freeBuffer(result.buffer);
+  if (request.code !== atomicBatchCode || !Array.isArray(result)) return;
+  const parts = partsOf(request);
+  for (let i = 0; i < parts.length; i++) freeValues(parts[i]!, result[i]);
 }
 
 /** The reply codes for errors that occur before anything is executed. */
