@@ -31,7 +31,7 @@ export interface Claimant {
   readonly expectedBytes: number;
   /** A claim that had to wait has been granted. */
   admitted(): void;
-  /** Called about twice a second while a claim waits. */
+  /** Called about twice a second while its claim, or any other, waits. */
   stillWaiting?(): void;
 }
 
@@ -179,7 +179,6 @@ export class Admission {
     if (queue !== share.queue) {
       share.queue?.delete(share);
       queue?.add(share);
-      share.waitedMs = 0;
     }
     share.bytes = bytes;
     share.queue = queue;
@@ -233,11 +232,9 @@ export class Admission {
   /** Counts checks instead of elapsed time, because a busy node has not read what arrived meanwhile. */
   #check(share: Share): void {
     const { claimant } = share;
-    if (share.queue !== undefined) {
-      share.waitedMs += checkMs;
-      if (share.waitedMs % reminderMs === 0) claimant.stillWaiting?.();
-      return;
-    }
+    share.waitedMs += checkMs;
+    if (share.waitedMs % reminderMs === 0 && !share.isStalled) claimant.stillWaiting?.();
+    if (share.queue !== undefined) return;
     const { movedBytes, isExecuting } = claimant;
     if (movedBytes - share.movedBytes >= progressBytes) {
       share.movedBytes = movedBytes;

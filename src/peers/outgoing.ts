@@ -18,8 +18,8 @@ import { type EndedCall, notWritten, PendingCalls } from "./pending.ts";
 /** Calls end within this time after their deadline. */
 const sweepMs = 10;
 /**
- * Added to the timeout of a request that may wait for a grant, because a retry would only queue a second copy. Its operation
- * has a deadline of its own.
+ * Added to the timeout of a call that may wait for a grant, because a retry would transfer its value a second time. Its
+ * operations have deadlines of their own.
  */
 const grantWaitMsMax = 60_000;
 const backoffMsMin = 50;
@@ -133,7 +133,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     handler: CallHandler,
     isImmutable?: boolean,
   ): void {
-    const { runtime, queuedBytesMax } = this.#context;
+    const { runtime, queuedBytesMax, flowControl } = this.#context;
     const writer = this.#holding === undefined ? this.#writer : undefined;
     if (this.#failIfUnsendable(kind, payload, handler)) return;
     const offers = writer?.offers?.requests;
@@ -150,7 +150,8 @@ export class OutgoingLink implements DialOwner, CarrierUser {
       this.#tickBatch = writer?.batches ?? -1;
       this.#context.silence.beforeCalls();
     }
-    const deadlineMs = this.#tickMs + timeoutMs + (isOffered ? grantWaitMsMax : 0);
+    const mayWait = flowControl?.replyKinds.includes(kind) === true && flowControl.isEnabled();
+    const deadlineMs = this.#tickMs + timeoutMs + (mayWait ? grantWaitMsMax : 0);
     const frame = writer === undefined ? notWritten : writer.framesWritten + 1;
     const callId = this.#pending.add(handler, deadlineMs, frame);
     if (callId < 0) {
