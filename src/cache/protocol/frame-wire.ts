@@ -20,7 +20,7 @@ import { batchOperationsMax } from "../keyspace/limits.ts";
 import {
   atomicBatchCode,
   atomicBatchOf,
-  type Code,
+  Code,
   type Operation,
   type Request,
 } from "../keyspace/operation.ts";
@@ -118,29 +118,46 @@ function putSpan(bytes: Buffer, at: number, span: Span): number {
   return at + 2 + span.length;
 }
 
+export class ReceivedRecord implements SentRequest {
+  request!: Request;
+  partition = 0;
+  epoch = 0;
+  leftMs = 0;
+  sequence = 0;
+  oldest = 0;
+  trace: Buffer | undefined;
+  origin: string | undefined;
+  after: number | undefined;
+  keepsResult = false;
+}
+
 /**
- * Keys and values are views of `frame`. Throws a RangeError if it is malformed, and METHOD_UNKNOWN for an
- * operation of a later release.
+ * Keys and values are views of `frame`. The result is the beginning of `records`, whose objects are overwritten. Throws a
+ * RangeError if the frame is malformed, and METHOD_UNKNOWN for an operation of a later release.
  */
-export function decodeFrame(frame: Buffer): SentRequest[] {
+export function decodeFrame(frame: Buffer, records: ReceivedRecord[]): SentRequest[] {
   const reader = new OperationReader(frame);
   const epoch = uint48At(frame, reader.skip(frameHeaderBytes));
   const oldest = uint48At(frame, 6);
-  const records: SentRequest[] = [];
-  while (reader.at < frame.length) {
-    if (records.length === batchOperationsMax) throw new RangeError("too many records in a frame");
+  let count = 0;
+  for (; reader.at < frame.length; count++) {
+    if (count === batchOperationsMax) throw new RangeError("too many records in a frame");
+    if (count === records.length) records.push(new ReceivedRecord());
+    const record = records[count]!;
     const at = reader.skip(recordHeaderBytes);
     const has = frame[at]!;
-    const partition = uint16At(frame, at + 1);
-    const after = (has & Has.after) === 0 ? undefined : reader.uint16();
-    const trace = (has & Has.trace) === 0 ? undefined : reader.span(new Span()).buffer;
-    const origin = (has & Has.origin) === 0 ? undefined : reader.span(new Span()).latin1;
-    const request = reader.request(partition);
-    const [leftMs, sequence] = [uint32At(frame, at + 3), uint48At(frame, at + 7)];
-    const keepsResult = (has & Has.keepsResult) !== 0;
-    records.push({ request, partition, epoch, leftMs, sequence, oldest, trace, origin, after, keepsResult });
+    record.epoch = epoch;
+    record.oldest = oldest;
+    record.partition = uint16At(frame, at + 1);
+    record.leftMs = uint32At(frame, at + 3);
+    record.sequence = uint48At(frame, at + 7);
+    record.keepsResult = (has & Has.keepsResult) !== 0;
+    record.after = (has & Has.after) === 0 ? undefined : reader.uint16();
+    record.trace = (has & Has.trace) === 0 ? undefined : reader.span(new Span()).buffer;
+    record.origin = (has & Has.origin) === 0 ? undefined : reader.span(new Span()).latin1;
+    record.request = reader.request(record.partition, record.request);
   }
-  return records;
+  return records.slice(0, count);
 }
 
 export class OperationReader {
@@ -166,7 +183,13 @@ export class OperationReader {
     return span.of(this.#bytes, this.skip(this.uint16()), this.at);
   }
 
-  request(partition: number): Request {
+  /** If both this request and `spare` are a GET, `spare` is given the new key. */
+  request(partition: number, spare?: Request): Request {
+    if (spare?.code === Code.get && this.#bytes[this.at] === Code.get) {
+      this.skip(operationHeaderBytes);
+      this.span(spare.keys[0]!);
+      return spare;
+    }
     if (this.#bytes[this.at] !== atomicBatchCode) return this.#operation();
     this.skip(1);
     return atomicBatchOf(

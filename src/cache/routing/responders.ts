@@ -11,6 +11,7 @@ import {
   decodeFrame,
   putFound,
   putRefusal,
+  type ReceivedRecord,
   refusalBytes,
   resultHeaderBytes,
 } from "../protocol/frame-wire.ts";
@@ -32,11 +33,15 @@ export const resultsBytesMax: number = 1024 * 1024;
 
 export function serveOperations(router: RoutingContext): void {
   const spare: Buffer[] = [];
+  let spareRecords: ReceivedRecord[] = [];
   router.ring.peers.handleInParts(PeerKind.operations, (message) => {
-    const requests = decodeFrame(message.payload);
+    const records = spareRecords;
+    spareRecords = [];
+    const requests = decodeFrame(message.payload, records);
     const responder = new FrameResponder(router, message, requests.length, spare);
     serveRequests(router, requests, responder);
     responder.send();
+    if (responder.unanswered === 0) spareRecords = records;
   });
   router.ring.relay.handle(PeerKind.command, (message) =>
     serveRequests(router, [decodeRequest(message.payload)], new CommandResponder(router, message)),
@@ -48,7 +53,7 @@ class FrameResponder implements Responder {
   readonly message: DirectRequest;
   readonly #router: RoutingContext;
   readonly #spare: Buffer[];
-  #unanswered: number;
+  unanswered: number;
   #resultsBytes = 0;
   /** The results that haven't been sent, and the indexes of their requests. */
   #bytes = noBytes;
@@ -60,7 +65,7 @@ class FrameResponder implements Responder {
   constructor(router: RoutingContext, message: DirectRequest, count: number, spare: Buffer[]) {
     this.#router = router;
     this.message = message;
-    this.#unanswered = count;
+    this.unanswered = count;
     this.#spare = spare;
   }
 
@@ -92,10 +97,10 @@ class FrameResponder implements Responder {
   }
 
   #added(index: number, end: number): void {
-    invariant(this.#unanswered > 0, "a request must be answered only once");
+    invariant(this.unanswered > 0, "a request must be answered only once");
     this.#sizeBytes = end;
     this.#indexes.push(index);
-    if (--this.#unanswered === 0 || end > replyBytes) this.#flush();
+    if (--this.unanswered === 0 || end > replyBytes) this.#flush();
     else if (!this.#isScheduled) {
       this.#isScheduled = true;
       microtask(() => this.send());
@@ -110,7 +115,7 @@ class FrameResponder implements Responder {
     this.#bytes = noBytes;
     this.#sizeBytes = 0;
     this.#indexes = [];
-    if (this.#unanswered === 0) this.message.reply(payload, isLarge);
+    if (this.unanswered === 0) this.message.reply(payload, isLarge);
     else this.message.replyPartly(payload, isLarge);
     if (!isLarge && this.#spare.length < spareMax) this.#spare.push(bytes);
   }
