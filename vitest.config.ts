@@ -12,8 +12,12 @@ const withOptionalPrograms = [
   "src/{cli/main,cli/run,http/handlers/entries,peers/tls,net/tls/certificates}.test.ts",
   "tests/integration/walkthrough.test.ts",
 ];
-/** Run one at a time: PM2 keeps its default timeouts of about a second, and fifty nodes need a whole core. */
-const exclusive = ["tests/applications/deployments.test.ts", "tests/browser/many-nodes.test.ts"];
+/** Run one at a time: PM2 keeps its default timeouts of about a second, and fifty nodes or an overload need the cores. */
+const exclusive = [
+  "tests/integration/overload.test.ts",
+  "tests/applications/deployments.test.ts",
+  "tests/browser/many-nodes.test.ts",
+];
 /** Unit tests that run long scripts or move many megabytes through a cluster, and are left to the full tier. */
 const slowUnits = [
   "src/adapters/session/{lifetimes,memory}.test.ts",

@@ -135,6 +135,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         readers.local = near;
         const watches = new Watches(joining, runtime, partitions, budget);
         const host = new CacheHost({
+          buffersBytes: budget.sizeBytesMax,
           readers,
           watches,
           ring: joining,
@@ -258,12 +259,19 @@ function markUsed(partitions: Partitions, ring: Ring, keys: readonly Buffer[]): 
 }
 
 function limitPeerLinks({ ring, room, extension }: Router, budget: BufferBudget): void {
-  budget.includeTransit(() => {
+  const isEnabled = (): boolean => ring.featureLevel >= flowControlLevel;
+  const transitBytes = (): number => {
     const { queuedBytes, receivingBytes } = ring.peers.stats();
     return queuedBytes + receivingBytes;
+  };
+  budget.includeTransit(() => (isEnabled() ? transitBytes() : 0));
+  budget.include({
+    get heldBytes() {
+      return isEnabled() ? 0 : transitBytes();
+    },
   });
   ring.peers.controlFlow({
-    isEnabled: () => ring.featureLevel >= flowControlLevel,
+    isEnabled,
     requestKinds: [PeerKind.command],
     replyKinds: [PeerKind.command, PeerKind.operations],
     requests: budget.peers,

@@ -57,6 +57,8 @@ test("a claim waits for a slow client, but not for one that has stopped", async 
     expect(await admittedAfter(1_000, others)).toEqual([false]);
   }
   expect(await admittedAfter(2_000, others)).toEqual([true]);
+  admission.release(others[0]!.share);
+  await runtime.advance(50);
   expect(runtime.timers).toBe(0);
 });
 
@@ -74,4 +76,11 @@ test("another node's reply waits only for a share that is draining", async () =>
   expect(await admittedAfter(0, replies)).toEqual([true, false]);
   admission.release(holder!.share);
   expect(await admittedAfter(0, replies)).toEqual([true, true]);
+});
+
+test("an idle holder stops counting although no claim waits", async () => {
+  claims(16);
+  expect(admission.isFull).toBe(true);
+  await runtime.advance(3_000);
+  expect(admission.isFull).toBe(false);
 });

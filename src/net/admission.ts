@@ -120,7 +120,6 @@ export class Admission {
       return true;
     }
     this.#update(share, share.bytes, queue);
-    this.#scheduleCheck();
     return false;
   }
 
@@ -186,6 +185,7 @@ export class Admission {
     this.#count(share, 1);
     if (bytes > 0 || queue !== undefined) this.#shares.add(share);
     else this.#shares.delete(share);
+    this.#scheduleCheck();
     if (this.#isGrantScheduled || !this.#hasWaiters) return;
     this.#isGrantScheduled = true;
     this.#runtime.soon(this.#grantWaiting);
@@ -219,7 +219,7 @@ export class Admission {
   }
 
   #scheduleCheck(): void {
-    if (this.#isCheckScheduled || !this.#hasWaiters) return;
+    if (this.#isCheckScheduled || !this.isFull) return;
     this.#isCheckScheduled = true;
     this.#runtime.after(checkMs, () => {
       this.#isCheckScheduled = false;
@@ -233,7 +233,7 @@ export class Admission {
   #check(share: Share): void {
     const { claimant } = share;
     share.waitedMs += checkMs;
-    if (share.waitedMs % reminderMs === 0 && !share.isStalled) claimant.stillWaiting?.();
+    if (share.waitedMs % reminderMs === 0 && !share.isStalled && this.#hasWaiters) claimant.stillWaiting?.();
     if (share.queue !== undefined) return;
     const { movedBytes, isExecuting } = claimant;
     if (movedBytes - share.movedBytes >= progressBytes) {

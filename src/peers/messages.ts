@@ -74,6 +74,8 @@ export interface CallHandler {
    * ends.
    */
   partial?(payload: Buffer): void;
+  /** Called when a request that waited for a grant is about to be sent. A result is sent in its place. */
+  replacement?(): Uint8Array | undefined;
   /**
    * - PEER_REFUSED, PEER_UNREACHABLE, OVERLOADED, CLOSED: the request was never sent, outcome `none`.
    * - METHOD_UNKNOWN: the peer's release doesn't support the request, outcome `none`.

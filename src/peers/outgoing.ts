@@ -161,6 +161,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     if (deadlineMs + sweepMs < this.#sweepAtMs) this.#armSweep(deadlineMs);
     if (writer !== undefined) {
       writer.write(FrameType.request, kind, callId, payload, isImmutable);
+      offers?.calledBy(callId, handler);
       return;
     }
     this.#queue.add(callId, kind, payload);

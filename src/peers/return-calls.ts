@@ -99,6 +99,7 @@ class ReturnLink implements CarrierUser {
     }
     if (deadlineMs + sweepMs < this.#sweepAtMs) this.#armSweep(deadlineMs);
     writer.write(FrameType.request, kind, callId, payload);
+    writer.offers?.requests.calledBy(callId, handler);
   }
 
   carrierLost(): void {

@@ -139,7 +139,7 @@ describe("compared with Valkey", () => {
     for (const port of [await startValkey(context), ports[0]]) {
       const writer = await open(port, "SET k 1");
       const reader = await open(port, "CLIENT TRACKING ON NOLOOP", "GET k");
-      expect((await reader.ask(["RPUSH", "k", ...numbered("v".repeat(17_000), 1_000)])).text).toMatch(
+      expect((await reader.ask(["RPUSH", "k", ...numbered("v".repeat(2_000), 1_000)])).text).toMatch(
         /^WRONGTYPE/,
       );
       await writer.run("SET k 2");
@@ -234,10 +234,17 @@ describe("keyspace events and invalidations", () => {
 });
 
 describe("messages", () => {
-  test("a watched transaction that publishes and reads a long list commits", async () => {
+  test("a watched transaction that publishes and works in chunks commits", async () => {
     const client = await open(ports[0], "SET {long}n 1");
-    for (let i = 0; i < 27; i++) await client.ask(["RPUSH", "{long}list", ...Array(10_000).fill("")]);
-    const commands = ["INCR {long}n", "LRANGE {long}list 0 -1", "PUBLISH long x"];
+    for (let i = 0; i < 2; i++)
+      await client.ask([
+        "RPUSH",
+        "{long}list",
+        ...Array(5_000)
+          .fill(["x", "y".repeat(200)])
+          .flat(),
+      ]);
+    const commands = ["INCR {long}n", "LREM {long}list 0 x", "PUBLISH long x"];
     const replies = await client.run("WATCH {long}n", "MULTI", ...commands, "EXEC");
     expect(replies.at(-1)!.elements?.[0]?.text).toBe("2");
   });

@@ -56,6 +56,8 @@ export interface CacheHostOptions {
   readonly readers: Readers;
   /** The watch feeds of this node's partitions. If absent, the partitions can't be watched. */
   readonly watches?: Pick<Watches, "feeds" | "handover">;
+  /** See `ReplicaLinkOptions`. */
+  readonly buffersBytes?: number;
   /** Retries the requests that are waiting for the partition. */
   wake(partition: number): void;
   /** See `UnansweredWrites.completed`. */
@@ -480,6 +482,7 @@ export class CacheHost implements PartitionHost {
         peers: ring.peers,
         runtime,
         to,
+        buffersBytes: this.#options.buffersBytes,
         isPersisted: saver && (() => saver.isPersisted()),
       });
       this.#links.set(to.incarnation, link);

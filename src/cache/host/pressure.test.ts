@@ -268,7 +268,10 @@ describe("eviction from a node's own partitions", () => {
     a.fill(sealed, 400_000);
     a.fill(congested, 300_000);
     sealed.serving = false;
-    network.link(a, b).unconfirmedBytes = unconfirmedBytesMax;
+    Object.assign(network.link(a, b), {
+      unconfirmedBytes: unconfirmedBytesMax,
+      congestedBytes: unconfirmedBytesMax,
+    });
     for (let i = 0; i < 500; i++) a.add(small);
     expect([sealed.evicted, congested.evicted]).toEqual([0, 0]);
     expect(small.evicted).toBeGreaterThan(0);

@@ -17,13 +17,7 @@ import { unknownRequest } from "../../peers/framing/frames.ts";
 import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
-import {
-  atomicBatchCode,
-  atomicBatchOf,
-  Code,
-  type Operation,
-  type Request,
-} from "../keyspace/operation.ts";
+import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { putResult, type Result, ResultReader } from "../keyspace/result.ts";
 import { operationTable } from "../operations/table.ts";
 import { AnswerCode, type SentRequest } from "./wire.ts";

@@ -19,10 +19,8 @@ import { SyncWindow } from "./sync-window.ts";
 const batchBytes = 64 * 1024;
 /** The number of standard-size buffers kept for reuse. */
 const spareMax = 16;
-/**
- * The limit on unacknowledged bytes. Beyond it, partitions with a replica on that node refuse requests.
- * It exceeds what a node admits at once, so only a replica that lags reaches it.
- */
+/** The range of {@link ReplicaLink.congestedBytes}. */
+const unconfirmedBytesMin = 64 * 1024 * 1024;
 export const unconfirmedBytesMax = 128 * 1024 * 1024;
 /**
  * The limit on bytes in flight. The rest is queued here, so that a slow replica isn't sent the same writes
@@ -55,6 +53,8 @@ export interface ReplicaLinkOptions {
   readonly peers: Peers;
   readonly runtime: Runtime;
   readonly to: PeerAddress;
+  /** The node's buffer budget. It exceeds what the node admits at once, so only a replica that lags is that far behind. */
+  readonly buffersBytes?: number | undefined;
   /**
    * See {@link Saver.isPersisted}. Checked before sending, because the replica may reply to clients as soon as it
    * receives a write.
@@ -119,8 +119,11 @@ export class ReplicaLink {
   #failures = 0;
   #resend: Timer | undefined;
   #closed = false;
+  /** From this many unacknowledged bytes, partitions with a replica on that node refuse requests. */
+  readonly congestedBytes: number;
 
-  constructor({ peers, runtime, to, isPersisted = () => true }: ReplicaLinkOptions) {
+  constructor({ peers, runtime, to, buffersBytes = 0, isPersisted = () => true }: ReplicaLinkOptions) {
+    this.congestedBytes = Math.min(Math.max(buffersBytes, unconfirmedBytesMin), unconfirmedBytesMax);
     this.#isPersisted = isPersisted;
     this.#peers = peers;
     this.#runtime = runtime;

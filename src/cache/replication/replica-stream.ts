@@ -14,7 +14,7 @@ import type { Member } from "../../ring/partition-map/partition-map.ts";
 import type { OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "./follower.ts";
 import { GrantedReadLease } from "./granted-read-lease.ts";
-import { type ReplicaLink, unconfirmedBytesMax, type WriteStream } from "./replica-link.ts";
+import type { ReplicaLink, WriteStream } from "./replica-link.ts";
 
 export type StreamState =
   /** The replica's position is unknown, so no writes are sent. */
@@ -83,7 +83,7 @@ export class ReplicaStream implements WriteStream, Follower {
   }
 
   get isCongested(): boolean {
-    return this.required && this.link.unconfirmedBytes >= unconfirmedBytesMax;
+    return this.required && this.link.unconfirmedBytes >= this.link.congestedBytes;
   }
 
   /** Starts sending the writes after `lsn`. The caller transfers the state up to it. */

@@ -10,6 +10,7 @@ import { PeerKind } from "../../ring/rpc/calls.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
 import { atomicBatchOf, Code } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
+import { sizeOf } from "../operations/databases.ts";
 import * as wire from "../protocol/frame-wire.ts";
 import {
   AnswerCode,
@@ -155,17 +156,25 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
     const { epoch } = ring.map;
     const leftMs = leftMsOf(operation, runtime.monotonicMs());
     const oldest = sequence === 0 ? 0 : unanswered.oldest;
-    const message = encodeRequest(request, { partition, epoch, leftMs, sequence, oldest, trace, origin });
+    const header = { partition, epoch, leftMs, sequence, oldest, trace, origin };
+    const message = encodeRequest(request, header);
     const reply = (answer: Buffer): void => {
       const code = answer[0]!;
       this.#answered();
-      if (code === AnswerCode.found || code === AnswerCode.absent || code === AnswerCode.wrongType) {
+      const hasResult =
+        code === AnswerCode.found || code === AnswerCode.absent || code === AnswerCode.wrongType;
+      if (hasResult && operation.frame === this) {
         const result = decodeAnswer(request, answer);
         this.found(0, isWrapped ? (result as readonly Result[])[0]! : result);
       } else this.refused(0, code, epochOfRefusal(answer));
       this.#watchDeadlines();
     };
-    const handler: CallHandler = { reply, failed: (error) => this.failed(error) };
+    // A write that timed out before it was sent must not overwrite a later one. A read takes its place and ends the call.
+    const replacement = (): Buffer | undefined =>
+      operation.frame === this
+        ? undefined
+        : Buffer.from(encodeRequest(atomicBatchOf([sizeOf(0)], partition), { ...header, sequence: 0 }));
+    const handler: CallHandler = { reply, replacement, failed: (error) => this.failed(error) };
     const isOwn = !isInScratchBuffer(message);
     ring.relay.call(this.owner, PeerKind.command, message, leftMs + callGraceMs, handler, isOwn);
   }

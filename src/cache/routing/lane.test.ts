@@ -8,6 +8,7 @@ import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
+import { Offers } from "../../peers/framing/offers.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { storedKey } from "../../storage/databases.ts";
 import { Span } from "../../storage/span.ts";
@@ -18,6 +19,7 @@ import { atomicBatchCode, Code, type Operation, ofKey, operation, setOf } from "
 import { ok } from "../keyspace/result.ts";
 import { operationTable } from "../operations/table.ts";
 import { decodeRequest } from "../protocol/wire.ts";
+import { PartitionOrder } from "./key-order.ts";
 
 let cluster: MemoryCluster;
 
@@ -314,4 +316,30 @@ test("getMany adds one listener to its signal, however many keys are remote", as
   const reading = cluster.cache().getMany(keysOf("signal").map(String), { signal });
   const listeners = getEventListeners(signal, "abort").length;
   expect([listeners, (await reading).errors.size]).toEqual([1, 0]);
+});
+
+test("a write that times out while it waits for a grant doesn't overwrite a later one", async () => {
+  const [first, second] = [cluster.nodes[0]!, cluster.nodes[1]!];
+  const key = keysOf("grant").find((one) => first.ring.nodeFor(one) === "node-2")!;
+  const { spy: calls } = spyOnCalls();
+  const granted = vi.spyOn(Offers.prototype, "granted").mockImplementationOnce(() => {});
+  onTestFinished(() => granted.mockRestore());
+  await expect(ask(first, setOf(key, Buffer.alloc(3_000_000)), 50)).rejects.toMatchObject({
+    outcome: "unknown",
+  });
+  await ask(second, setOf(key, Buffer.from("later")));
+  const reply = vi.spyOn(calls.mock.calls.find(([, kind]) => kind === PeerKind.command)![4], "reply");
+  await expect.poll(() => granted.mock.calls.length, { timeout: 10_000 }).toBe(1);
+  (granted.mock.contexts[0] as Offers).granted(...granted.mock.calls[0]!);
+  await expect.poll(() => reply.mock.calls.length, { timeout: 10_000 }).toBe(1);
+  expect(await ask(second, ofKey(Code.length, key))).toBe("later".length);
+});
+
+test("a frame that would break the order of a key fails instead of being sent", async () => {
+  const key = keysOf("broken").find((one) => cluster.nodes[0]!.ring.nodeFor(one) === "node-2")!;
+  const spy = vi.spyOn(PartitionOrder.prototype, "hasWrites").mockReturnValue(false);
+  const writes = [execute(setOf(key, Buffer.alloc(40_000))), execute(setOf(key, Buffer.from("overtakes")))];
+  spy.mockRestore();
+  expect(await Promise.all(writes)).toMatchObject([ok, { code: "INTERNAL", outcome: "none" }]);
+  expect(await execute(ofKey(Code.length, key))).toBe(40_000);
 });

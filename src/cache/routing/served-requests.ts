@@ -5,6 +5,7 @@ import { freeBuffer } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
 import { WarmUp } from "../../storage/warm-up.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
@@ -108,7 +109,7 @@ class ServedRequests implements Listener {
     } else if (message.hasRoom(atomicBatchSizeBytesMax) && message.hasRoom(0)) this.#submit(i, wallMs);
     else {
       // Large replies are queued on the link, so the request may have to wait before it reads anything.
-      const costBytes = knownBytes || costOf(partsOf(request), owned.data.store, wallMs);
+      const costBytes = knownBytes || replyBytesOf(request, owned.data.store, wallMs);
       if (message.hasRoom(costBytes)) this.#submit(i, wallMs);
       else this.#wait(i, costBytes, roomMs);
     }
@@ -158,6 +159,13 @@ class ServedRequests implements Listener {
     this.#spans?.[i]?.refused(code);
     this.#responder.refused(i, code, this.#router.ring.map.epoch);
   }
+}
+
+/** An upper bound. The `limit` of an atomic batch may be far above what it reads. */
+function replyBytesOf(request: Request, store: PartitionStore, wallMs: number): number {
+  const parts = partsOf(request);
+  const unlimited = parts.filter(({ code }) => code !== Code.limit);
+  return Math.min(costOf(parts, store, wallMs), costOf(unlimited, store, wallMs));
 }
 
 /** Frees the large values that GETs have gathered from storage, once the reply has copied them. */

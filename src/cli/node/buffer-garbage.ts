@@ -37,6 +37,7 @@ export class BufferGarbage {
   #lastBytes = 0;
   #pollUntilMs = 0;
   #isPolling = false;
+  #isRunScheduled = false;
 
   /** `sizeBytesMax` returns the limit for resident memory. */
   constructor(runtime: Runtime, collector: Collector, sizeBytesMax: () => number) {
@@ -56,9 +57,15 @@ export class BufferGarbage {
    * the allocator would keep the memory of both.
    */
   discarded(sizeBytes: number): void {
-    if (sizeBytes < jumpBytes) return;
-    if (this.#sizeBytesMax() - this.#collector.residentBytes() < marginBytes)
-      this.#runtime.soon(() => this.#collector.run());
+    const collector = this.#collector;
+    if (sizeBytes < jumpBytes || this.#isRunScheduled) return;
+    if (this.#sizeBytesMax() - collector.residentBytes() >= marginBytes) return;
+    this.#isRunScheduled = true;
+    this.#runtime.soon(() => {
+      this.#isRunScheduled = false;
+      // A transfer may have reserved more than it allocated.
+      if (collector.bufferBytes() >= buffersBytesMin) collector.run();
+    });
   }
 
   #poll(): void {

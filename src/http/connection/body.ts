@@ -161,7 +161,7 @@ export class BodyReader {
 function expectedBytesOf(req: IncomingMessage, sizeBytes: number): number {
   const length = codingOf(req) === undefined ? req.headers["content-length"] : undefined;
   if (length !== undefined) return Math.min(Number(length), keptBytesMax);
-  return sizeBytes < mediumBytesMax / 8 ? mediumBytesMax / 8 : keptBytesMax;
+  return sizeBytes <= mediumBytesMax ? Math.min(2 * sizeBytes, mediumBytesMax) : keptBytesMax;
 }
 
 function pauseUntilAdmitted(req: IncomingMessage, body: Readable, sizeBytes: number): void {

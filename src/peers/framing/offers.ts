@@ -21,6 +21,12 @@ interface HeldFrame {
   type: FrameType;
   readonly kind: number;
   readonly payload: Uint8Array;
+  caller?: Caller;
+}
+
+/** See `CallHandler`. */
+interface Caller {
+  replacement?(): Uint8Array | undefined;
 }
 
 export class Offers {
@@ -62,12 +68,18 @@ export class Offers {
     } else this.#send(type, kind, callId, payload, isImmutable);
   }
 
+  /** Lets the caller replace the request that it has just written, if that is held. */
+  calledBy(callId: number, caller: Caller): void {
+    const frame = this.heldBytes === 0 ? undefined : this.#held.get(callId)?.[0];
+    if (frame !== undefined) frame.caller = caller;
+  }
+
   granted(callId: number): void {
     const frames = this.#held.get(callId);
     if (frames === undefined) return;
-    const { type, kind, payload } = frames.shift()!;
+    const { type, kind, payload, caller } = frames.shift()!;
     this.#count(payload, -1);
-    this.#send(type, kind, callId, payload, true);
+    this.#send(type, kind, callId, caller?.replacement?.() ?? payload, true);
     if (frames.length > 0) this.#offer(callId, frames[0]!);
     else this.#held.delete(callId);
     // Credit with every grant would multiply what the receiver has agreed to.
@@ -77,7 +89,8 @@ export class Offers {
   /** Sends everything without a grant, because the connection is about to close. */
   finish(): void {
     for (const [callId, frames] of this.#held)
-      for (const { type, kind, payload } of frames) this.#send(type, kind, callId, payload, true);
+      for (const { type, kind, payload, caller } of frames)
+        this.#send(type, kind, callId, caller?.replacement?.() ?? payload, true);
     this.clear();
   }
 

@@ -23,6 +23,8 @@ import type { Intake } from "./intake.ts";
 const estimatedBytesMin = 1024;
 /** The factor by which each smaller reply lowers the estimate. */
 const decay = 0.75;
+/** How long an idle connection keeps its estimate. */
+const estimateMsMax = 5_000;
 /** The commands whose reply is as large as the strings that they name. */
 const valueCommands = new Set(["get", "mget", "getex", "getdel", "getset", "dump"]);
 
@@ -42,6 +44,7 @@ export class Throttle implements Claimant {
   /** The size of a claim that had to wait, until it is repeated successfully. */
   #wantedBytes = 0;
   #replyBytes = 0;
+  #estimatedAtMs = 0;
   /** The number of replies, and their total size, when the estimate was last updated. */
   #answered = 0;
   #answeredBytes = 0;
@@ -131,14 +134,14 @@ export class Throttle implements Claimant {
 
   /** Adjusts the share to what the connection holds now. Not for use while its requests are in a batch. */
   settle(): void {
-    const { transaction, subscribedBytes, unsentBytes, isClosed } = this.#client;
+    const { transaction, subscribedBytes, unsentBytes, isClosed, authenticated } = this.#client;
     if (isClosed) return;
     const calls = this.#calls;
     const share = this.#share;
     if (share.bytes > 0)
       this.#arrivingBytes = Math.max(this.#arrivingBytes, this.#client.intake.returnedBytes);
-    // Messages have a limit of their own, and a slow subscriber must not delay publishers.
-    const outputBytes = subscribedBytes > 0 ? 0 : unsentBytes + calls.waitingBytes;
+    // Messages have a limit of their own, and a slow subscriber must not delay publishers. Nor may a stranger delay anyone.
+    const outputBytes = subscribedBytes > 0 || !authenticated ? 0 : unsentBytes + calls.waitingBytes;
     const heldBytes = calls.sizeBytes + outputBytes + (transaction?.sizeBytes ?? 0);
     this.#estimate();
     this.#usedBytes = Math.max(heldBytes, calls.requests * this.#replyBytes);
@@ -184,19 +187,24 @@ export class Throttle implements Claimant {
   }
 
   #estimate(): void {
-    const { intake, out, subscribedBytes } = this.#client;
+    const { intake, out, subscribedBytes, tracking, activeMs } = this.#client;
     const count = this.#started - intake.returns - this.#calls.requests - this.#answered;
     if (count <= 0) return;
     const sizeBytes = this.#flushedBytes + out.size - this.#answeredBytes;
     this.#answered += count;
     this.#answeredBytes += sizeBytes;
     const mean = Math.max(sizeBytes / count, this.#replyBytes === 0 ? 0 : this.#replyBytes * decay ** count);
-    const isKept = mean >= estimatedBytesMin && subscribedBytes === 0;
+    this.#estimatedAtMs = activeMs;
+    // Push messages would count as replies.
+    const isKept = mean >= estimatedBytesMin && subscribedBytes === 0 && tracking === undefined;
     this.#replyBytes = isKept ? Math.min(Math.ceil(mean), valueSizeBytesMax) : 0;
   }
 
   #replyBytesOf(spec: CommandSpec, args: readonly Buffer[]): number {
     if (!spec.hasKeys && spec.name !== "exec") return 0;
+    if (spec.flags.has("denyoom") && !valueCommands.has(spec.name)) return 0;
+    const wasIdle = this.#wantedBytes === 0 && this.#calls.length === 0 && !this.hasShare;
+    if (wasIdle && this.#client.activeMs - this.#estimatedAtMs > estimateMsMax) this.#replyBytes = 0;
     return Math.max(this.#replyBytes, this.#admission.isFull ? this.#storedBytes(spec, args) : 0);
   }
 
