@@ -14,6 +14,8 @@ import { publishOnCommit } from "./transaction-messages.ts";
 
 /** A fraction of a millisecond's work. */
 const namesPerChunk = 256;
+/** How much of its connection's time slice a PUBLISH may spend on delivery. */
+const deliveryMs = 0.5;
 
 /** Changes the subscriptions in chunks. `change` calls back with the count for each confirmation. */
 function changeEach(
@@ -113,8 +115,11 @@ function publish(isShard: boolean): Handler {
       call.integer(session.isOnClusterPort ? local : local + remote);
     const refusal = hub.refusalOf(publication);
     if (refusal !== undefined) call.error(refusal);
-    else if (attempt === undefined) hub.publish(publication, reply);
-    else hub.whenConnected(() => reply(publishOnCommit(hub, attempt, publication)));
+    else if (attempt === undefined) {
+      hub.publish(publication, reply);
+      // If each message of a pipeline waited for the scheduler, each reply would take a socket write.
+      if (!call.ended) hub.finishDeliveries(call.context.runtime.monotonicMs() + deliveryMs);
+    } else hub.whenConnected(() => reply(publishOnCommit(hub, attempt, publication)));
   });
 }
 
