@@ -59,14 +59,17 @@ const minifyOptions = { compress: { target: "node20", keepNames }, mangle: { kee
 
 /**
  * Minifies the chunks that are nearly all third-party code, and the program of a node's thread, whose text stays in
- * memory. Functions and classes keep their names for stack traces.
+ * memory. The chunks of the CommonJS build, a second copy of the library for old loaders, are minified too but keep their
+ * lines. Functions and classes keep their names for stack traces.
  */
 const compactLibraries = {
   name: "compact-libraries",
   generateBundle(_, bundle) {
     for (const file of Object.values(bundle)) {
-      if (!/^(nats|postgres|migrate|prom-client|pino-pretty|program)$/.test(file.name)) continue;
-      const { code, errors } = minifySync(file.fileName, file.code, minifyOptions);
+      const removeWhitespace = /^(nats|postgres|migrate|prom-client|pino-pretty|program)$/.test(file.name);
+      if (!removeWhitespace && !file.fileName.startsWith("commonjs/")) continue;
+      const options = { ...minifyOptions, codegen: { removeWhitespace } };
+      const { code, errors } = minifySync(file.fileName, file.code, options);
       if (errors.length > 0) this.error(errors[0].message);
       file.code = code;
     }
