@@ -216,8 +216,10 @@ describe.each(entryPoints)("$name", (entryPoint) => {
 
   test("a caller's abort or timeout does not cancel the factory", async () => {
     const made = held("v");
-    const signal = AbortSignal.timeout(5);
-    const first = a().getOrSet("wait", () => made.factory(), { signal });
+    const caller = new AbortController();
+    const first = a().getOrSet("wait", () => made.factory(), { signal: caller.signal });
+    await until(() => made.count > 0);
+    caller.abort();
     await expect(first).rejects.toMatchObject({ code: "ABORTED" });
     const late = a().getOrSet("wait", () => "another", { timeout: "5ms", whenUnavailable: "throw" });
     await expect(late).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
