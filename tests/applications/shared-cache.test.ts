@@ -107,6 +107,34 @@ test("when only the node's thread dies, the near cache is never stale, writes in
   expect(await victim.run("return seen.warnings")).toEqual([expect.stringContaining("thread has died")]);
 });
 
+test.each([
+  ["before the application has noticed", "block(200); stop()"],
+  ["before the next thread starts", "process.once('warning', stop)"],
+  ["while the next thread joins", "process.once('worker', stop)"],
+])("a signal listener can use the cache if the node's thread has died: signal %s", async (_, when) => {
+  const store = await storeOf(folder);
+  const [victim, other] = await Promise.all([spawn(store, { node: "victim" }).ready(), spawn(store).ready()]);
+  await settled(other, 2);
+  await other.fill(entries);
+  const results = await victim.run(`
+    const signalled = new Promise((resolve) => process.once("SIGTERM", resolve));
+    await null;
+    const stop = () => process.emit("SIGTERM", "SIGTERM");
+    void seen.threads[0].terminate();
+    block(50);
+    const pending = cache.get("key:100");
+    ${when};
+    await Promise.all([pending, signalled]);
+    await cache.set("last", "written");
+    return [await pending, await cache.get("key:101")];`);
+  expect(results).toEqual([100, 101]);
+  await victim.kill();
+  expect([await other.run("return cache.get('last')"), await other.count(entries)]).toEqual([
+    "written",
+    entries,
+  ]);
+});
+
 test("a process that takes over the data folder of a dead thread makes no near cache stale", async () => {
   const store = await storeOf(folder);
   const dir = mkdtempSync(join(tmpdir(), "ringcache-data-"));

@@ -52,7 +52,7 @@ export interface NodeHandle {
   tryRead(request: Request, done: Done, waitMs: number): void;
   /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
   poll(): void;
-  /** Hands over the node's partitions but keeps executing operations. A node that is still joining is stopped. */
+  /** Hands over the node's partitions but keeps executing operations. A cache that has never joined stops joining. */
   drain(): Promise<void>;
   /** Leaves the ring and releases the node's resources. Later calls fail with CLOSED. */
   leave(): Promise<void>;

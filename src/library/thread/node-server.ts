@@ -116,9 +116,10 @@ export class NodeServer {
       this.#watchers.get(watch)?.close();
       this.#watchers.delete(watch);
     },
-    drain: async () => {
+    drain: async (hasJoined) => {
       void this.#whenStalled();
-      // Draining stops a join, which would fail the writes that wait for it.
+      // Draining stops a join, which would fail the calls that wait for it and all later ones.
+      if (hasJoined) await this.#handle.joining?.joinedOrStuck();
       if (this.#handle.joining !== undefined) await this.#finishWrites();
       await this.#handle.drain();
     },

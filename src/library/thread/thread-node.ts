@@ -140,8 +140,14 @@ export class ThreadNode implements NodeHandle {
   }
 
   async drain(): Promise<void> {
-    this.#stopRestarting();
-    await this.#link.call("drain").catch(unlessClosed);
+    const hasJoined = this.joining === undefined;
+    // A cache that has joined must work during the application's shutdown, so a dead thread is still replaced.
+    if (!hasJoined) this.#stopRestarting();
+    try {
+      await this.#link.call("drain", hasJoined).catch(unlessClosed);
+    } finally {
+      this.#stopRestarting();
+    }
   }
 
   async leave(): Promise<void> {
