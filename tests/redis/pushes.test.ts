@@ -172,6 +172,22 @@ describe("compared with Valkey", () => {
       expect(reader.invalidated).toEqual(["fields"]);
     }
   });
+
+  test.for(["HLEN bcast:h", "MULTI; HLEN bcast:h; EXEC"])(
+    "BCAST reports the expiry of a field after %s",
+    async (reads, context) => {
+      for (const port of [await startValkey(context), ports[0]]) {
+        const reader = await open(port, "HSET bcast:h a 1 b 2", "HPEXPIRE bcast:h 500 FIELDS 1 a");
+        await reader.run("CLIENT TRACKING ON BCAST PREFIX bcast:");
+        const reply = (await reader.run(...reads.split("; "))).at(-1)!;
+        // On a slow machine, the field may be gone already.
+        if ((reply.elements?.[0] ?? reply).text === "1") continue;
+        await reader.until(() => reader.invalidated.length > 0);
+        expect(new Set(reader.invalidated)).toEqual(new Set(["bcast:h"]));
+        await reader.run("CLIENT TRACKING OFF");
+      }
+    },
+  );
 });
 
 describe("keyspace events and invalidations", () => {

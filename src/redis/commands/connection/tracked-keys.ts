@@ -139,20 +139,32 @@ export class TrackedKeys implements KeyTracking {
     const { session, args } = call;
     const spec = call.spec!;
     const tracking = session.tracking!;
-    if (tracking.isBroadcast) return;
+    const queued = spec.name === "exec" ? (session.transaction?.queued ?? []) : [];
+    if (tracking.isBroadcast) {
+      for (const one of [{ spec, args }, ...queued]) this.#recordHashRead(one, session);
+      return;
+    }
     if (!call.isPart) {
       call.isTracked = takeCaching(call, tracking);
       if (tracking.noLoop && args.length <= keysPerRequestMax && isCertainWrite(call))
         this.#skipOwnChanges(call);
     }
     if (!call.isTracked) return;
-    const queued = spec.name === "exec" ? (session.transaction?.queued ?? []) : [];
     let seen = 0;
     for (const one of [{ spec, args }, ...queued]) {
       seen += one.args.length;
       if (seen > keysPerRequestMax) this.#overflowedClients.add(session);
       else if (one.spec.hasKeys && isRead(one))
         for (const key of keysOf(one)) this.#add(key, session, one.spec.group === "hash");
+    }
+  }
+
+  /** The expiry of a field is not among the changes that are broadcast, so it is tracked for BCAST clients too. */
+  #recordHashRead(request: Queued, session: Session): void {
+    if (request.spec.group !== "hash" || !isRead(request)) return;
+    for (const key of keysOf(request)) {
+      const name = nameOf(key);
+      if (session.tracking!.prefixes.some((prefix) => name.startsWith(prefix))) this.#add(key, session, true);
     }
   }
 
@@ -266,22 +278,23 @@ export class TrackedKeys implements KeyTracking {
       if (skips === 0) told.push(id);
       else readers.set(id, skips - 1);
     }
-    if (told.length === readers.size) this.#invalidateKey(key);
+    if (told.length === readers.size) this.#invalidateKey(key, true);
     else if (told.length > 0) {
       for (const id of told) readers.delete(id);
       this.#sizeBytes -= readerBytes * told.length;
-      this.#enqueue([key], this.#sessionsOf(told), keyBytes + key.length + readerBytes * told.length);
+      this.#enqueue([key], this.#sessionsOf(told, true), keyBytes + key.length + readerBytes * told.length);
     }
   }
 
-  #invalidateKey(key: string): void {
+  /** `isBroadcast`: the cause is a change, of which BCAST clients are told anyway. */
+  #invalidateKey(key: string, isBroadcast = false): void {
     const tracked = this.#keys.get(key);
     if (tracked === undefined) return;
     this.#keys.delete(key);
     cancelTimers(tracked);
     const sizeBytes = trackedSizeBytes(key, tracked);
     this.#sizeBytes -= sizeBytes;
-    this.#enqueue([key], this.#sessionsOf(tracked.readers.keys()), sizeBytes);
+    this.#enqueue([key], this.#sessionsOf(tracked.readers.keys(), isBroadcast), sizeBytes);
   }
 
   #clearKeys(): void {
@@ -290,10 +303,10 @@ export class TrackedKeys implements KeyTracking {
     this.#sizeBytes = 0;
   }
 
-  *#sessionsOf(readers: Iterable<number>): Generator<Session> {
+  *#sessionsOf(readers: Iterable<number>, isBroadcast: boolean): Generator<Session> {
     for (const id of readers) {
       const client = this.#context.sessions.get(id);
-      if (client?.tracking?.isBroadcast === false) yield client;
+      if (client?.tracking !== undefined && !(isBroadcast && client.tracking.isBroadcast)) yield client;
     }
   }
 
