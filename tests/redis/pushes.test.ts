@@ -191,6 +191,13 @@ describe("compared with Valkey", () => {
 });
 
 describe("keyspace events and invalidations", () => {
+  test("a BCAST client whose transaction reads too many hashes to track is flushed at the next change", async () => {
+    const reads = numbered("hashes", 1_100).map((key) => `HLEN ${key}`);
+    const reader = await open(ports[0], "CLIENT TRACKING ON BCAST PREFIX hashes", "MULTI", ...reads, "EXEC");
+    await open(ports[1], "SET unrelated 1");
+    await expect.poll(() => reader.invalidated).toContain(null);
+  });
+
   test.for([
     ["many keys", numbered("burst", 30_000)],
     ["one slot", numbered("{burst}", 17_000)],

@@ -141,7 +141,7 @@ export class TrackedKeys implements KeyTracking {
     const tracking = session.tracking!;
     const queued = spec.name === "exec" ? (session.transaction?.queued ?? []) : [];
     if (tracking.isBroadcast) {
-      for (const one of [{ spec, args }, ...queued]) this.#recordHashRead(one, session);
+      this.#recordHashReads([{ spec, args }, ...queued], session);
       return;
     }
     if (!call.isPart) {
@@ -160,9 +160,10 @@ export class TrackedKeys implements KeyTracking {
   }
 
   /** The expiry of a field is not among the changes that are broadcast, so it is tracked for BCAST clients too. */
-  #recordHashRead(request: Queued, session: Session): void {
-    if (request.spec.group !== "hash" || !isRead(request)) return;
-    for (const key of keysOf(request)) {
+  #recordHashReads(requests: readonly Queued[], session: Session): void {
+    const reads = requests.filter((one) => one.spec.group === "hash" && isRead(one));
+    if (reads.length > keysPerRequestMax) this.#overflowedClients.add(session);
+    for (const key of reads.slice(0, keysPerRequestMax).flatMap(keysOf)) {
       const name = nameOf(key);
       if (session.tracking!.prefixes.some((prefix) => name.startsWith(prefix))) this.#add(key, session, true);
     }
