@@ -5,14 +5,12 @@
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
-import { deflateSync } from "node:zlib";
 import { defineConfig } from "rolldown";
 import { declarations } from "./scripts/bundle/declarations.mjs";
+import { embeddedLua, embeddedThread } from "./scripts/bundle/embedded-scripting.mjs";
 import { commonJsScope, functionScope } from "./scripts/bundle/function-scope.mjs";
-import { luaBinary } from "./scripts/bundle/lua-binary.mjs";
-import { buildNodeProgram } from "./scripts/bundle/node-program.mjs";
+import { buildPrograms } from "./scripts/bundle/node-program.mjs";
 import { commonPlugins, onlyWhatIsUsed, startupPlugins } from "./scripts/bundle/plugins.mjs";
-import { threadProgram } from "./scripts/bundle/script-thread.mjs";
 import { thirdParty } from "./scripts/bundle/third-party.mjs";
 
 const manifest = JSON.parse(readFileSync(new URL("package.json", import.meta.url), "utf8"));
@@ -33,33 +31,16 @@ const redisClientOnly = {
   },
 };
 
-/** Embedded rather than read from a file, because the first script needs it synchronously, even without free descriptors. */
-const embeddedLua = {
-  name: "embedded-lua",
-  load: {
-    filter: { id: /lua-binary\.mjs$/ },
-    handler: () => `export const luaBinary = () => process.getBuiltinModule("node:zlib")
-      .inflateSync(Buffer.from("${deflateSync(luaBinary()).toString("base64")}", "base64"));`,
-  },
-};
-
-const embeddedThread = {
-  name: "embedded-thread",
-  load: {
-    filter: { id: /script-thread\.mjs$/ },
-    handler: async () => `export const threadProgram = async () => ${JSON.stringify(await threadProgram())};`,
-  },
-};
-
-/** @type {Promise<string> | undefined} */
-let nodeProgram;
+/** @type {ReturnType<typeof buildPrograms> | undefined} */
+let programs;
 const embeddedNode = {
   name: "embedded-node",
   load: {
-    filter: { id: /node-program\.mjs$/ },
-    async handler() {
-      nodeProgram ??= buildNodeProgram(10);
-      return `export const nodeProgram = () => ${JSON.stringify(await nodeProgram)};`;
+    filter: { id: /(node|redis)-program\.mjs$/ },
+    async handler(id) {
+      programs ??= buildPrograms(10);
+      const name = basename(id, "-program.mjs");
+      return `export const ${name}Program = () => ${JSON.stringify((await programs)[name])};`;
     },
   },
 };

@@ -54,7 +54,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
  * `.` stands for the folder's own files.
  */
 const layers: Readonly<Record<string, string>> = {
-  src: ".|cli|adapters http|redis|dashboard|library users cache ring peers|coordination|disk|storage net config input telemetry base",
+  src: ".|cli|adapters http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next|session shared",
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
@@ -113,6 +113,16 @@ test("imports point downwards, between nested folders too", () => {
       .map((target) => `${source.path} imports ${target}`),
   );
   expect(upwards).toEqual([]);
+});
+
+test("only the library's Redis endpoint imports the Redis server from outside the command", () => {
+  const importers = shipped
+    .filter(({ path }) => !/^src\/(cli|redis)\//.test(path))
+    .filter((source) => importsOf(source).some((target) => target.startsWith("src/redis/")));
+  expect(importers.map(({ path }) => path).sort()).toEqual([
+    "src/library/thread/redis-endpoint.ts",
+    "src/library/thread/redis-port.ts",
+  ]);
 });
 
 /** The strongly connected components of the import graph, by Tarjan's algorithm. */

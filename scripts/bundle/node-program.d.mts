@@ -1,2 +1,2 @@
-/** `src/library/thread/program.ts` with its imports, as the text of a CommonJS script. */
+/** The text of a function that returns the exports of `src/library/thread/program.ts`. It may be given `#redis-program`. */
 export function nodeProgram(): string;

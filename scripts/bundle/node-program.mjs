@@ -3,25 +3,38 @@
  * Bundles the program of a node's thread into one script. A file next to the package's code would be missing from an
  * application's bundle.
  *
- * The sources import this module as `#node-program`. The bundle contains only its result.
+ * The sources import this module as `#node-program`. The bundle contains only its result. The Redis server's chunk is
+ * kept apart, as `#redis-program`, so that only applications that use it load it.
  */
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { brotliCompressSync, constants } from "node:zlib";
+import { embeddedLua, embeddedThread } from "./embedded-scripting.mjs";
 import { commonJsScope } from "./function-scope.mjs";
 import { commonPlugins, startupPlugins } from "./plugins.mjs";
 
 const thisFile = fileURLToPath(import.meta.url);
 const entry = "program.cjs";
+const redisChunk = "redis-endpoint.cjs";
 
-/** @type {string | undefined} */
-let program;
+/** @typedef {{ node: string, redis: string }} Programs */
 
-/** For the unbundled sources. It must be synchronous, and the bundler isn't. */
-export function nodeProgram() {
-  program ??= execFileSync(process.execPath, [thisFile], { encoding: "utf8", maxBuffer: 2 ** 26 });
-  return program;
+/** @type {Programs | undefined} */
+let programs;
+
+/**
+ * For the unbundled sources. It must be synchronous, and the bundler isn't.
+ *
+ * @returns {Programs}
+ */
+export function builtPrograms() {
+  programs ??= JSON.parse(
+    execFileSync(process.execPath, [thisFile], { encoding: "utf8", maxBuffer: 2 ** 26 }),
+  );
+  return /** @type {Programs} */ (programs);
 }
+
+export const nodeProgram = () => builtPrograms().node;
 
 /**
  * Runs in the thread. The chunks are compressed, because every process that imports the package would otherwise scan a
@@ -47,11 +60,14 @@ function load(chunks, main) {
     }
     return modules.get(name).exports;
   };
-  requireChunk(main);
+  return requireChunk(main);
 }
 
-/** @param {number} quality Of Brotli: 11 takes seconds. */
-export async function buildNodeProgram(quality) {
+/**
+ * @param {number} quality Of Brotli: 11 takes seconds.
+ * @returns {Promise<Programs>}
+ */
+export async function buildPrograms(quality) {
   const { build } = await import("rolldown");
   const { output } = await build({
     input: fileURLToPath(new URL("../../src/library/thread/program.ts", import.meta.url)),
@@ -62,7 +78,7 @@ export async function buildNodeProgram(quality) {
     preserveEntrySignatures: "allow-extension",
     // The tracer is on the application's thread.
     external: "@opentelemetry/api",
-    plugins: [...commonPlugins, ...startupPlugins, commonJsScope],
+    plugins: [...commonPlugins, ...startupPlugins, embeddedLua, embeddedThread, commonJsScope],
     output: { format: "esm", comments: false, entryFileNames: entry, chunkFileNames: "[name].cjs" },
   });
   const params = { [constants.BROTLI_PARAM_QUALITY]: quality };
@@ -70,7 +86,11 @@ export async function buildNodeProgram(quality) {
     chunk.fileName,
     brotliCompressSync(chunk.code, { params }).toString("base64"),
   ]);
-  return `(${load})(${JSON.stringify(Object.fromEntries(chunks))}, "${entry}");`;
+  const { [redisChunk]: redis, ...others } = Object.fromEntries(chunks);
+  return {
+    node: `(more) => (${load})({ ...${JSON.stringify(others)}, ...more }, "${entry}")`,
+    redis: JSON.stringify({ [redisChunk]: redis }),
+  };
 }
 
-if (process.argv[1] === thisFile) process.stdout.write(await buildNodeProgram(1));
+if (process.argv[1] === thisFile) process.stdout.write(JSON.stringify(await buildPrograms(1)));

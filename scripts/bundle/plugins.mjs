@@ -59,16 +59,22 @@ const minifyOptions = { compress: { target: "node20", keepNames }, mangle: { kee
 
 /**
  * Minifies the chunks that are nearly all third-party code, and the program of a node's thread, whose text stays in
- * memory. The chunks of the CommonJS build, a second copy of the library for old loaders, are minified too but keep their
- * lines. Functions and classes keep their names for stack traces.
+ * memory. Second copies of the code are minified too, but keep their lines: the CommonJS build of the library, and the
+ * command's node and Redis server, in which only local names change. Functions and classes keep their names for stack traces.
  */
 const compactLibraries = {
   name: "compact-libraries",
   generateBundle(_, bundle) {
     for (const file of Object.values(bundle)) {
-      const removeWhitespace = /^(nats|postgres|migrate|prom-client|pino-pretty|program)$/.test(file.name);
-      if (!removeWhitespace && !file.fileName.startsWith("commonjs/")) continue;
-      const options = { ...minifyOptions, codegen: { removeWhitespace } };
+      const removeWhitespace =
+        /^(nats|postgres|migrate|prom-client|pino-pretty|program|redis-endpoint)$/.test(file.name);
+      const isServer = /^cli\/(node|redis-server)\./.test(file.fileName);
+      if (!removeWhitespace && !isServer && !file.fileName.startsWith("commonjs/")) continue;
+      const options = {
+        ...minifyOptions,
+        ...(isServer && { compress: false }),
+        codegen: { removeWhitespace },
+      };
       const { code, errors } = minifySync(file.fileName, file.code, options);
       if (errors.length > 0) this.error(errors[0].message);
       file.code = code;

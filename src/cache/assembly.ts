@@ -15,6 +15,7 @@ import type { LogControl } from "../telemetry/log.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
 import type { OperationSpans } from "../telemetry/tracing.ts";
+import type { ScriptSetup } from "./cache-service.ts";
 import { CacheHost } from "./host/cache-host.ts";
 import { NearReader } from "./near/near-reader.ts";
 import { Readers } from "./near/readers.ts";
@@ -57,6 +58,8 @@ export interface CacheNodeOptions extends Omit<RingOptions, "host" | "closed"> {
   readonly near?: NearConsistency | undefined;
   /** The node runs on a thread of its own, and its near cache is on the application's. Default: false. */
   readonly isThread?: boolean;
+  /** From a Redis server that has started first. The node then runs scripts as soon as it is a member, and advertises that. */
+  readonly scripts?: ScriptSetup | undefined;
   /** Counters that the library began to use before the node started. Default: new counters. */
   readonly namespaces?: Namespaces;
   /** The budget for the buffers of the node and its servers, excluding entries. Default: a new budget. */
@@ -115,6 +118,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         ...(options.about ?? thisRelease),
         ...(options.near && { near: options.near }),
         ...(options.near && isThread && { lingersMs: Math.ceil(readLeaseMs * driftFactor) }),
+        ...(options.scripts && { runsScripts: true }),
         ...(config.role === "member" && { memory: stores.memory.limitBytes }),
       },
       host: (joining) => {
@@ -213,6 +217,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         return host;
       },
     });
+    if (options.scripts !== undefined) parts.current!.host.serveScripts(options.scripts(ring));
     await persistence?.commit(ring.map);
     return { ring, parts: parts.current! };
   } catch (error) {
@@ -227,6 +232,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
     parts.current?.near?.close();
     parts.current?.watches.close();
     partitions.close();
+    budget.excludeQueues();
     await parts.current?.router.ring.stop();
     await closed;
     throw error;

@@ -56,7 +56,7 @@ export interface CacheService {
    * available (yet). For `via`, see {@link execute}.
    */
   batch(via?: Via): Batch | undefined;
-  /** Lets the node run Lua on its partitions. `setup` is called once it has joined. */
+  /** Lets the node run Lua on its partitions. `setup` is called once the node has a ring. */
   serveScripts?(setup: ScriptSetup): void;
   owner(key: Buffer): OwnerReport;
   stats(): StatsReport;
@@ -105,4 +105,4 @@ export interface CacheService {
 
 export type LookedUp = (error: RingcacheError | undefined, report: LookUpReport | undefined) => void;
 
-export type ScriptSetup = (ring: Pick<Ring, "handle">) => ScriptRunner;
+export type ScriptSetup = (ring: Ring) => ScriptRunner;

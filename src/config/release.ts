@@ -70,6 +70,8 @@ export interface About {
   readonly refused?: readonly number[];
   /** Present if the member has `--members-lost wait`. Releases before {@link lostMembersLevel} always wait. */
   readonly membersLost?: "wait";
+  /** The member executes Lua scripts on its partitions. Absent before 0.5.0. Earlier releases ignore it. */
+  readonly runsScripts?: true;
 }
 
 /** From this feature level, a crash is proven only after `About.lingersMs`, and a reader can release its lease. */

@@ -98,6 +98,15 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
+   * The URL at which this process's Redis clients reach the cluster. It needs `sharedCache({ redis: true })`, contains a
+   * password, and is valid until the cache closes. Resolves when the node has joined, or in an outage when
+   * `bindToProcess` would. Throws OPTION_INVALID, PORT_UNUSABLE and CLOSED.
+   */
+  redisUrl(): Promise<string> {
+    return this.#keptAlive(this.#scope.host.redisUrl());
+  }
+
+  /**
    * Returns the value, or undefined if the key doesn't exist. A key is 1 to 65,536 bytes of UTF-8. All operations can
    * throw KEY_MISSING, KEY_INVALID, KEY_TOO_LONG, DEADLINE_EXCEEDED, OVERLOADED, LINK_LOST, ABORTED and CLOSED; the
    * error's `outcome` says whether the operation may have been executed. Here and in `has` and `delete`, a number as

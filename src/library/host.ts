@@ -54,6 +54,16 @@ export class Host {
     return await ask(this.handle);
   }
 
+  /** See `Cache.redisUrl`. */
+  async redisUrl(): Promise<string> {
+    if (this.isClosing) throw new RingcacheError("CLOSED", "the cache was closed");
+    if (this.handle.redisUrl !== undefined) return await this.handle.redisUrl();
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      "redisUrl() needs the option redis: true in this process's first sharedCache call for the cluster",
+    );
+  }
+
   get isCompressing(): boolean {
     return this.#compressing.size > 0;
   }

@@ -4,6 +4,7 @@
  */
 
 import { defaultNodeConfig } from "../config/config.ts";
+import { requireBoolean } from "../config/options.ts";
 import { Embedded, storeOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
 import { builtInNameOf } from "./encoding/serializers.ts";
@@ -11,7 +12,8 @@ import {
   checkedConfigOf,
   checkedNodeOptions,
   type NodeOptions,
-  nodeOptionNames,
+  type SharedNodeOptions,
+  sharedNodeOptionNames,
 } from "./node/node-options.ts";
 import { SharedNode } from "./shared-node.ts";
 import type { ValueOptions } from "./value-options.ts";
@@ -29,13 +31,15 @@ const registryName = Symbol.for("ringcache.shared-nodes");
  * `keepsIdentity`, a node with another ID, role or data folder doesn't count. Throws OPTION_INVALID.
  */
 export function openShared<V>(
-  given: NodeOptions & ValueOptions<V>,
+  given: SharedNodeOptions & ValueOptions<V>,
   keepsIdentity = false,
 ): { cache: Cache<V>; node: SharedNode } {
-  const set = Object.entries(checkedNodeOptions(given)).filter(
-    ([name, value]) => nodeOptionNames.includes(name) && value !== undefined,
+  const { redis = false } = given;
+  requireBoolean(redis, "redis");
+  const set = Object.entries({ ...checkedNodeOptions(given), redis }).filter(
+    ([name, value]) => sharedNodeOptionNames.includes(name) && value !== undefined,
   );
-  const options: NodeOptions = Object.fromEntries(set);
+  const options: SharedNodeOptions = Object.fromEntries(set);
   if (options.coordination !== undefined && !(options.coordination instanceof Embedded))
     Object.assign(options, { coordination: String(options.coordination) });
   checkedConfigOf(options);

@@ -4,7 +4,12 @@ import { canHoldOptions, notOptions } from "../config/options.ts";
 import { type Embedded, memberOptionsOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
 import type { NamespaceOptions } from "./namespaces.ts";
-import { type NearOptions, type NodeOptions, nodeOptionNames } from "./node/node-options.ts";
+import {
+  type NearOptions,
+  type NodeOptions,
+  type SharedNodeOptions,
+  sharedNodeOptionNames,
+} from "./node/node-options.ts";
 import { openShared } from "./node-registry.ts";
 import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 
@@ -12,10 +17,12 @@ import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 const aliases = ["nats", "maxMemoryBytes", "advertiseRedis"] as const;
 const hooks = ["onOwn", "onRelease"] as const;
 const excluded: readonly string[] = [...aliases, ...hooks];
-const optionNames = [...nodeOptionNames, ...valueOptionNames].filter((name) => !excluded.includes(name));
+const optionNames = [...sharedNodeOptionNames, ...valueOptionNames].filter(
+  (name) => !excluded.includes(name),
+);
 
 export interface SharedCacheOptions<V>
-  extends Omit<NodeOptions, (typeof aliases | typeof hooks)[number]>,
+  extends Omit<SharedNodeOptions, (typeof aliases | typeof hooks)[number]>,
     ValueOptions<V> {
   /**
    * Where the processes find each other: a `postgres://` URL, a `nats://` URL, or a folder such as `"./.ringcache"` for

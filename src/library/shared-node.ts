@@ -11,8 +11,9 @@ import { Host } from "./host.ts";
 import { onFirstServer } from "./lifecycle/first-server.ts";
 import { onProcessExit } from "./lifecycle/process-exit.ts";
 import { DirectNode } from "./node/direct-node.ts";
-import { checkedConfigOf, type NodeOptions, nearOf } from "./node/node-options.ts";
+import { checkedConfigOf, type NodeOptions, nearOf, type SharedNodeOptions } from "./node/node-options.ts";
 import { unstartedNode } from "./node/start-node.ts";
+import { newRedisAddress } from "./thread/redis-address.ts";
 import { ThreadNode } from "./thread/thread-node.ts";
 import { startThread } from "./thread/worker.ts";
 import { scopeOptionsOf, type ValueOptions } from "./value-options.ts";
@@ -21,18 +22,20 @@ const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, consistency: "linearizable
 
 /** Other copies of this package call it through the registry, so its public members must stay compatible. */
 export class SharedNode {
-  readonly #options: NodeOptions;
+  readonly #options: SharedNodeOptions;
   readonly #host: Host;
   #caches = 0;
   #awaitsServer = false;
 
   /** Throws OPTION_INVALID. */
-  constructor(options: NodeOptions) {
+  constructor(options: SharedNodeOptions) {
     this.#options = options;
     const { onOwn, onRelease } = options;
     // Neither an in-memory store nor a function can be passed to another thread.
-    const isDirect = storeOf(options) instanceof Embedded || onOwn !== undefined || onRelease !== undefined;
-    this.#host = new Host(isDirect ? this.#directNode() : this.#threadNode(), true);
+    const staysHere = storeOf(options) instanceof Embedded || onOwn !== undefined || onRelease !== undefined;
+    // Only the thread's program has a Redis server, but it can run on this thread too.
+    const isDirect = staysHere && options.redis !== true;
+    this.#host = new Host(isDirect ? this.#directNode() : this.#threadNode(staysHere), true);
   }
 
   get isClosing(): boolean {
@@ -62,7 +65,7 @@ export class SharedNode {
   }
 
   /** Returns a new cache on this node. The last one to close closes the node. Throws OPTION_INVALID. */
-  open<V>(options: NodeOptions, values: ValueOptions<V>): Cache<V> {
+  open<V>(options: SharedNodeOptions, values: ValueOptions<V>): Cache<V> {
     const scopeOptions = scopeOptionsOf(values);
     this.#warnOfChanges(options);
     let isOpen = true;
@@ -74,12 +77,12 @@ export class SharedNode {
     });
   }
 
-  #warnOfChanges(options: NodeOptions): void {
+  #warnOfChanges(options: SharedNodeOptions): void {
     const first = this.#options;
     // A hot reload creates a new logger. The store is the same, although an adapter may name it as `nats`.
     const names = Object.keys({ ...first, ...options }).filter(
       (name) => !["log", "coordination", "nats"].includes(name),
-    ) as (keyof NodeOptions)[];
+    ) as (keyof SharedNodeOptions)[];
     const changed = names.filter((name) => !isDeepStrictEqual(first[name], options[name])).join(", ");
     if (changed === "") return;
     warnOnce(
@@ -98,25 +101,26 @@ export class SharedNode {
     });
   }
 
-  #threadNode(): ThreadNode {
-    const { log: _, near: nearOptions, ...options } = this.#options;
+  #threadNode(staysHere: boolean): ThreadNode {
+    const { log: _, near: nearOptions, redis: hasRedis, ...options } = this.#options;
     const config = checkedConfigOf(named(this.#options));
     const log = loggerOf(this.#options);
-    const near = nearOptions === undefined ? defaultNear : nearOf(nearOptions);
+    const near = nearOptions === undefined && !staysHere ? defaultNear : nearOf(nearOptions);
+    const redis = hasRedis === true ? newRedisAddress(systemRuntime) : undefined;
     const isLogged = this.#options.log !== undefined;
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
     const handle: ThreadNode = new ThreadNode({
-      ...{ runtime: systemRuntime, log, config },
+      ...{ runtime: systemRuntime, log, config, redis },
       near: near && { sizeBytesMax: near.sizeBytesMax, sharesValues: nearOptions !== undefined },
       startThread: (listener, isFallback) => {
-        const setup = { options: named(options), near: near?.consistency, isLogged, isTraced: hasTracer() };
-        return startThread(setup, listener, isFallback);
+        const setup = { options: named(options), near: near?.consistency, redis, isLogged };
+        return startThread({ ...setup, isTraced: hasTracer() }, listener, isFallback || staysHere);
       },
       starting: () => {
         // The tracer may have been registered since the cache was created.
         if (handle.spans === undefined) trace();
         this.#host.closeOnSignals();
-        void this.closed.then(onProcessExit((timeoutMs) => this.#exit(handle, timeoutMs)));
+        if (!staysHere) void this.closed.then(onProcessExit((timeoutMs) => this.#exit(handle, timeoutMs)));
       },
     });
     trace();

@@ -93,6 +93,12 @@ export class BufferBudget {
     this.#queues.add(queue);
   }
 
+  /** Releases the queues of a node that failed to start. Its servers keep this budget for the next attempt. */
+  excludeQueues(): void {
+    for (const queue of this.#queues) this.gone(queue);
+    this.#queues.clear();
+  }
+
   /** Registers the data on the peer links. Flow control limits it and closing a client wouldn't free it, so it closes none. */
   includeTransit(sizeBytes: () => number): void {
     this.#transitBytes = sizeBytes;

@@ -133,6 +133,12 @@ export const logEvents = {
     fields: { error: "cause of the failure" },
     meaning: "`sharedCache` could not start a thread, so its node runs on the application's event loop.",
   },
+  "redis-port-failed": {
+    level: "warn",
+    fields: { error: "cause of the failure" },
+    meaning:
+      "`sharedCache` could not open the port of `redisUrl()`. The cache works, and the port is retried.",
+  },
   "id-waits": {
     level: "warn",
     fields: { address: "address of the other process" },

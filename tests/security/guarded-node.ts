@@ -7,7 +7,7 @@ import type { Operation, Request } from "../../src/cache/keyspace/operation.ts";
 import { CacheNode } from "../../src/cache/node.ts";
 import type { Done } from "../../src/cache/protocol/answers.ts";
 import type { Batch } from "../../src/cache/routing/batch.ts";
-import { ServiceSlot } from "../../src/cli/node/service-slot.ts";
+import { ServiceSlot } from "../../src/cache/service-slot.ts";
 import { defaultNodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
 import { type HttpApi, startHttp } from "../../src/http/server.ts";

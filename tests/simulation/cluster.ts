@@ -7,7 +7,7 @@ import { RingcacheError } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/runtime.ts";
 import { fragmentation } from "../../src/cache/keyspace/fragments.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import { slotsOf } from "../../src/cli/node/service-slot.ts";
+import { slotsOf } from "../../src/cache/service-slot.ts";
 import {
   defaultNodeConfig,
   type EvictionPolicy,
@@ -269,6 +269,7 @@ export class Cluster {
         const config = this.#config(node);
         node.memory = new StoreMemory(config.maxMemoryBytes);
         node.cache = await CacheNode.start({
+          scripts: services.redis.scripts,
           spareBytes: () =>
             (this.#options.containerBytes ?? Number.POSITIVE_INFINITY) - node.memory!.costBytes,
           ...{ config, memory: node.memory, coordination, runtime, log },

@@ -3,7 +3,7 @@
 import { Redis } from "ioredis";
 import { systemRuntime as runtime } from "../../src/base/runtime.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import { ServiceSlot } from "../../src/cli/node/service-slot.ts";
+import { ServiceSlot } from "../../src/cache/service-slot.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../src/config/config.ts";
 import { type About, thisRelease } from "../../src/config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";

@@ -5,6 +5,7 @@
 import type { Cache } from "../../library/cache.ts";
 import { type CreateCacheOptions, createCacheOptionNames } from "../../library/create-cache.ts";
 import { onFirstServer } from "../../library/lifecycle/first-server.ts";
+import type { SharedNodeOptions } from "../../library/node/node-options.ts";
 import { openShared } from "../../library/node-registry.ts";
 import { memberOptionsOf } from "../../ring/member-options.ts";
 
@@ -12,14 +13,14 @@ import { memberOptionsOf } from "../../ring/member-options.ts";
  * Either `cache`, or options with which the adapter opens a cache as `sharedCache` does. With `onOwn` or `onRelease`,
  * the node runs on the application's thread.
  */
-export interface AdapterOptions extends CreateCacheOptions<unknown> {
+export interface AdapterOptions extends CreateCacheOptions<unknown>, Pick<SharedNodeOptions, "redis"> {
   /** The application's cache, which the application closes. */
   readonly cache?: Cache<never> | Cache;
 }
 
 export class LazyCache {
   readonly #given: Cache | undefined;
-  readonly #options: CreateCacheOptions<unknown>;
+  readonly #options: Omit<AdapterOptions, "cache">;
   #opened: Cache | undefined;
   #stopWaiting: (() => void) | undefined;
   #isUsed = false;
@@ -67,7 +68,7 @@ export class LazyCache {
   #join(): Cache {
     if (this.#opened !== undefined) return this.#opened;
     this.#stopWaiting?.();
-    const options = memberOptionsOf(this.#options, createCacheOptionNames, "an adapter");
+    const options = memberOptionsOf(this.#options, [...createCacheOptionNames, "redis"], "an adapter");
     // Mounts with different data folders, for example, each need a node to find their entries.
     const { cache, node } = openShared(options, true);
     node.start();

@@ -1,5 +1,6 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
+import { type ServiceSlots, slotsOf } from "../../cache/service-slot.ts";
 import { defaultNodeConfig, maxMemoryBytesMin } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
@@ -27,7 +28,6 @@ import { allowsRemoteClients, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
 import { type FileContext, openRedisPassword } from "../node/secret-files.ts";
-import { type ServiceSlots, slotsOf } from "../node/service-slot.ts";
 import { openUsers } from "../node/users-file.ts";
 import { LogSink } from "../terminal/log-sink.ts";
 
@@ -212,6 +212,7 @@ async function startNodes(
       transport: new TlsTransport({ protection: "plain", certificates: tls?.certificates }),
       spans,
       budget,
+      scripts: slots.redis.scripts,
       log: nodeLog,
       logControl: log.control,
       data: dataOf(values, slots.http.nodeId, log, (look) => explainLoading(slots, look)),

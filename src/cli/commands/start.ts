@@ -1,6 +1,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
 import type { DataOptions } from "../../cache/persistence/persistence.ts";
+import { slotsOf } from "../../cache/service-slot.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
@@ -26,7 +27,6 @@ import { allowsRemoteClients, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
 import { type FileContext, followStoreUrl, openRedisPassword } from "../node/secret-files.ts";
-import { slotsOf } from "../node/service-slot.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 import { openUsers } from "../node/users-file.ts";
 import { LogSink } from "../terminal/log-sink.ts";
@@ -220,6 +220,7 @@ async function startNode(
       fileWarnings: () => reloads.flatMap((file) => file.warnings()),
       log,
       logControl: context.logControl,
+      scripts: services.redis.scripts,
       spans,
       startup,
       data: dataOf(values, "", log, loading, () => leave(diskFailed)),

@@ -4,9 +4,9 @@
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { describeLoading, type LoadProgress } from "../../cache/persistence/loading.ts";
+import type { ServiceSlots } from "../../cache/service-slot.ts";
 import type { LogSink } from "../terminal/log-sink.ts";
 import { isTerminal, Progress } from "../terminal/progress.ts";
-import type { ServiceSlots } from "./service-slot.ts";
 
 const pollMs = 200;
 const mib = 1024 ** 2;

@@ -1,6 +1,7 @@
 /** Starts the Redis server of a node that runs from the command line. */
 
 import type { Runtime } from "../../base/runtime.ts";
+import type { ServiceSlot } from "../../cache/service-slot.ts";
 import type { Address } from "../../net/addresses.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
@@ -11,7 +12,6 @@ import type { Log } from "../../telemetry/log.ts";
 import type { Users } from "../../users/users.ts";
 import type { Values } from "../args/options.ts";
 import { allowsRemoteClients } from "./protected.ts";
-import type { ServiceSlot } from "./service-slot.ts";
 
 export interface SharedResources {
   readonly clientsMax: number;

@@ -4,6 +4,7 @@
  */
 import { settledWithin } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
+import { slotsOf } from "../../cache/service-slot.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../config/config.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { startHttp } from "../../http/server.ts";
@@ -25,7 +26,6 @@ import { openTls } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { clientsPerPort } from "../node/node-config.ts";
 import { openRedis } from "../node/redis-server.ts";
-import { slotsOf } from "../node/service-slot.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 import { catchInterruption } from "./interruption.ts";
 import { reachMember } from "./reach-member.ts";

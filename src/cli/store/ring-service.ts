@@ -1,8 +1,8 @@
 import type { OwnerReport, StatusReport } from "../../cache/reports/report.ts";
 import { statusReport } from "../../cache/reports/status-report.ts";
+import { ServiceSlot } from "../../cache/service-slot.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
-import { ServiceSlot } from "../node/service-slot.ts";
 
 /** The reports of a `joinRing` cluster. It has no entries and no samples, so all other requests fail. */
 export class RingService extends ServiceSlot {

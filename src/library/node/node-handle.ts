@@ -56,6 +56,8 @@ export interface NodeHandle {
   drain(): Promise<void>;
   /** Leaves the ring and releases the node's resources. Later calls fail with CLOSED. */
   leave(): Promise<void>;
+  /** See `Cache.redisUrl`. Absent if the node has no Redis server. */
+  readonly redisUrl?: (() => Promise<string>) | undefined;
 
   // The remaining members need a node that has joined.
 

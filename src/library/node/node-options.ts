@@ -116,6 +116,17 @@ export const nodeOptionNames: readonly string[] = [
   "near",
 ];
 
+/** The options that configure the node of `sharedCache` or an adapter. */
+export interface SharedNodeOptions extends NodeOptions {
+  /**
+   * Serves the cluster to this process's Redis clients, on a loopback port with a random password. See
+   * `cache.redisUrl()`. Default: false.
+   */
+  readonly redis?: boolean;
+}
+
+export const sharedNodeOptionNames: readonly string[] = [...nodeOptionNames, "redis"];
+
 const embeddedShare = 1 / 10;
 const nearBytesMin = 1024 * 1024;
 /** The default memory limit is low, because the cache shares the process with the application. */

@@ -18,8 +18,8 @@ import type { JoinAttempt } from "./background-join.ts";
 import type { StartedNode, UnstartedNode } from "./direct-node.ts";
 import { checkedConfigOf, dataOf, type NodeOptions, nearOf, storageOf } from "./node-options.ts";
 
-/** For a node on its own thread, whose near cache and tracer are on the application's. */
-type ThreadSetup = Pick<CacheNodeOptions, "near" | "spans">;
+/** For a node on its own thread, which may have a Redis server. Its near cache and tracer are on the application's. */
+export type ThreadSetup = Pick<CacheNodeOptions, "near" | "spans" | "budget" | "scripts">;
 
 export interface Setup {
   readonly namespaces?: Namespaces;

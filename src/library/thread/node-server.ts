@@ -5,11 +5,13 @@ import type { Watcher } from "../../cache/watches/watcher.ts";
 import type { DirectNode } from "../node/direct-node.ts";
 import { Flag, type FromNode, type NodeCalls, sentErrorOf, type ToNode } from "./messages.ts";
 import { messageBytesMax } from "./outbox.ts";
+import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { RequestServer } from "./request-server.ts";
 import type { SpanRecorder } from "./span-records.ts";
 
 const changesPerReplyMax = 256;
 const stalledCheckMs = 100;
+const callsWithoutNode: readonly (keyof NodeCalls)[] = ["redisPort", "drain", "leave"];
 
 export interface NodeServerOptions {
   readonly handle: DirectNode;
@@ -17,6 +19,7 @@ export interface NodeServerOptions {
   readonly flags: Int32Array;
   /** Absent: nothing is traced. */
   readonly spans?: SpanRecorder | undefined;
+  readonly redis?: Pick<RedisEndpoint, "port" | "close"> | undefined;
   post(message: FromNode): void;
 }
 
@@ -25,6 +28,7 @@ export class NodeServer {
   readonly #runtime: Runtime;
   readonly #flags: Int32Array;
   readonly #requests: RequestServer;
+  readonly #redis: NodeServerOptions["redis"];
   readonly #watchers = new Map<number, Watcher>();
   /** Messages that wait for the next tick, so that a burst of requests doesn't delay heartbeats. */
   #backlog: ToNode[] | undefined;
@@ -32,7 +36,8 @@ export class NodeServer {
   #stalled: Promise<void> | undefined;
 
   /** Starts the node, unless it has joined already. */
-  constructor({ handle, flags, spans, post }: NodeServerOptions) {
+  constructor({ handle, flags, spans, redis, post }: NodeServerOptions) {
+    this.#redis = redis;
     this.#handle = handle;
     this.#runtime = handle.runtime;
     this.#flags = flags;
@@ -94,7 +99,7 @@ export class NodeServer {
   async #call(id: number, method: keyof NodeCalls, args: unknown[]): Promise<void> {
     try {
       // A call that needs the node arrives before the join only if it is being repeated on a new thread.
-      if (this.#handle.joining !== undefined && method !== "drain" && method !== "leave")
+      if (this.#handle.joining !== undefined && !callsWithoutNode.includes(method))
         await this.#handle.joining.joined(
           method === "status" || method === "metrics" ? this.#handle.requestDeadlineMs : undefined,
         );
@@ -116,6 +121,7 @@ export class NodeServer {
       this.#watchers.get(watch)?.close();
       this.#watchers.delete(watch);
     },
+    redisPort: () => this.#redis!.port(),
     drain: async (hasJoined) => {
       void this.#whenStalled();
       // Draining stops a join, which would fail the calls that wait for it and all later ones.
@@ -138,8 +144,17 @@ export class NodeServer {
 
   #leave(): Promise<void> {
     void this.#whenStalled();
-    this.#left ??= this.#finishWrites().then(() => this.#handle.leave());
+    this.#left ??= this.#finishWrites()
+      .then(() => this.#closeRedis())
+      .then(() => this.#handle.leave());
     return this.#left;
+  }
+
+  /** Redis clients are served until the handover has ended, and their last requests need the node. */
+  async #closeRedis(): Promise<void> {
+    if (this.#redis === undefined) return;
+    if (this.#handle.joining === undefined) await this.#handle.drain();
+    await this.#redis.close();
   }
 
   /** A script may end before its node has joined, or without awaiting its writes. */

@@ -21,6 +21,7 @@ import { errorOf } from "./messages.ts";
 import { deliver } from "./notices.ts";
 import { patientRuntime } from "./patient-runtime.ts";
 import { PendingRequests } from "./pending-requests.ts";
+import { type RedisAddress, redisUrlOf } from "./redis-address.ts";
 import type { StartThread, Thread } from "./thread.ts";
 import { closedError, type NodeEvent, ThreadLink, unlessClosed } from "./thread-link.ts";
 import { ThreadTracker } from "./thread-tracker.ts";
@@ -36,6 +37,8 @@ export interface ThreadNodeOptions {
   readonly config: Pick<NodeConfig, "node" | "platform" | "partitions" | "requestDeadlineMs">;
   /** Undefined disables the near cache. See `NearCacheOptions`. */
   readonly near: { readonly sizeBytesMax: number; readonly sharesValues: boolean } | undefined;
+  /** Undefined without a Redis server. */
+  readonly redis?: RedisAddress | undefined;
   readonly startThread: StartThread;
   /** Called before the first thread starts. */
   starting?(): void;
@@ -48,6 +51,7 @@ export class ThreadNode implements NodeHandle {
   readonly namespaces: Namespaces = new Namespaces();
   readonly ownReads: undefined;
   readonly near: NearCache | undefined;
+  readonly redisUrl: (() => Promise<string>) | undefined;
   /** Stays undefined if the thread is replaced later. The new thread holds operations until it has joined. */
   joining: Joining | undefined;
   /** Taken from the options until the node has joined. */
@@ -64,7 +68,7 @@ export class ThreadNode implements NodeHandle {
   #hasNewUsage = false;
   #lastWatch = 0;
 
-  constructor({ runtime: given, log, config, near, startThread, starting }: ThreadNodeOptions) {
+  constructor({ runtime: given, log, config, near, redis, startThread, starting }: ThreadNodeOptions) {
     const runtime = patientRuntime(given);
     this.runtime = runtime;
     this.log = log;
@@ -95,6 +99,7 @@ export class ThreadNode implements NodeHandle {
       received: (event, thread) => this.#receive(event, thread),
       died: (error) => this.#died(error),
     });
+    this.redisUrl = redis && (() => this.#redisUrlOf(redis));
     this.joining = new Joining(runtime, () => {
       starting?.();
       this.#link.start();
@@ -165,6 +170,12 @@ export class ThreadNode implements NodeHandle {
   /** See `ThreadLink.exit`. */
   exit(timeoutMs: number): void {
     this.#link.exit(timeoutMs);
+  }
+
+  async #redisUrlOf(address: RedisAddress): Promise<string> {
+    await this.joining?.joinedOrStuck();
+    address.port ||= await this.#link.call("redisPort");
+    return redisUrlOf(address);
   }
 
   #stopRestarting(): void {

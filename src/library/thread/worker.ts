@@ -1,8 +1,10 @@
 /** Runs a node in a worker thread. */
+import { runInThisContext } from "node:vm";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
 import { nodeProgram } from "#node-program";
+import { keptAlive, systemRuntime } from "../../base/runtime.ts";
 import { Flag, type FromNode, newFlags } from "./messages.ts";
-import { type NodeSetup, type PortSetup, postTo, servePort } from "./serve-port.ts";
+import { type NodeSetup, type PortSetup, postTo } from "./port.ts";
 import type { Thread, ThreadListener } from "./thread.ts";
 
 /** V8's default lets the young generation grow to 48 MB, although the node keeps its entries outside the heap. */
@@ -13,14 +15,21 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   const { port1: port, port2 } = new MessageChannel();
   const flags = newFlags();
   let isClosed = false;
-  if (isFallback) {
-    servePort({ ...setup, port: port2, flags });
-    port2.unref();
-  } else {
-    startWorker({ ...setup, port: port2, flags }, (error) => {
-      if (!isClosed) listener.died(error);
-    });
-  }
+  let isStarted = false;
+  const died = (error: unknown): void => {
+    if (!isClosed) listener.died(error);
+  };
+  const start = (redisProgram?: string): void => {
+    if (isStarted || isClosed) return;
+    isStarted = true;
+    const redis = redisProgram === undefined ? undefined : setup.redis;
+    const program = `(${nodeProgram()})(${redisProgram ?? ""})`;
+    if (isFallback) serveHere(program, { ...setup, redis, port: port2, flags });
+    else startWorker(program, { ...setup, redis, port: port2, flags }, died);
+  };
+  // Messages wait in the port while the Redis server's code is loaded.
+  if (setup.redis === undefined) start();
+  else void keptAlive(systemRuntime, importRedisProgram().then(start)).catch(died);
   port.on("message", listener.received);
   port.unref();
   return {
@@ -28,7 +37,10 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
     post: (message) => postTo(port, message),
     receive: () => (isClosed ? undefined : nextOf(port)),
     waitUntilLeft: (timeoutMs) => {
-      if (!isFallback) Atomics.wait(flags, Flag.hasLeft, 0, timeoutMs);
+      if (isFallback) return;
+      // An import can no longer finish, and the last writes need no Redis server.
+      start();
+      Atomics.wait(flags, Flag.hasLeft, 0, timeoutMs);
     },
     close: () => {
       isClosed = true;
@@ -39,14 +51,23 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   };
 }
 
+async function importRedisProgram(): Promise<string> {
+  return (await import("#redis-program")).redisProgram();
+}
+
+function serveHere(program: string, setup: PortSetup): void {
+  const { servePort } = runInThisContext(program) as typeof import("./program.ts");
+  void servePort(setup).then(() => setup.port.unref());
+}
+
 function nextOf(port: MessagePort): FromNode | undefined {
   return receiveMessageOnPort(port)?.message;
 }
 
-function startWorker(setup: PortSetup, died: (error: unknown) => void): void {
+function startWorker(program: string, setup: PortSetup, died: (error: unknown) => void): void {
   // The application's flags and preloaded modules are not for this thread, and its warnings are forwarded.
   const { NODE_OPTIONS: _, ...env } = process.env;
-  const worker = new Worker(nodeProgram(), {
+  const worker = new Worker(`${program}.runWorker()`, {
     eval: true,
     name: "ringcache",
     workerData: setup,

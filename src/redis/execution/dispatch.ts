@@ -2,7 +2,9 @@
  * Resolves a request to its command and runs the admission checks, in Redis's order and with Redis's error
  * messages.
  */
+
 import { everybody } from "../../users/user.ts";
+import { bullMqAdvice, isBullMqCommand } from "../registry/bullmq.ts";
 import type { CommandCounts } from "../registry/command-counts.ts";
 import type { CommandSpec, CommandTable } from "../registry/command-table.ts";
 import { keyPositions, positionsOf } from "../registry/key-positions.ts";
@@ -86,11 +88,13 @@ function withArity(spec: CommandSpec, args: readonly Buffer[], counts?: CommandC
 }
 
 function unknownCommand(args: readonly Buffer[]): string {
+  const command = `ERR unknown command '${quoted(args[0]!, quotedMax)}'`;
+  if (isBullMqCommand(args)) return `${command}: ${bullMqAdvice}`;
   let list = "";
   for (let i = 1; i < args.length && list.length < quotedMax; i++) {
     list += `'${quoted(args[i]!, quotedMax - list.length)}' `;
   }
-  return `ERR unknown command '${quoted(args[0]!, quotedMax)}', with args beginning with: ${list}`;
+  return `${command}, with args beginning with: ${list}`;
 }
 
 /** Stops at the first NUL byte, as Redis's C formatting does. */

@@ -17,6 +17,7 @@ const patterns: readonly (readonly [RefusalKind, RegExp])[] = [
   ["database", /^ERR (SWAPDB is not supported)/],
   ["database", /^ERR [\w ]+ is (not allowed in cluster mode)/],
   ["script", /^ERR (only built-in scripts are supported|this script needs a key)/],
+  ["script", /^ERR (BullMQ needs streams)/],
   ["script", /^ERR OPERATION_TOO_LARGE (the script exceeded its (?:step|time|memory|stack) limit)/],
   ["script", /^ERR OPERATION_TOO_LARGE (the script exceeded its (?:reply )?size limit)/],
   ["script", /^ERR OPERATION_TOO_LARGE (the script changed too many keys|the script does not fit)/],

@@ -99,6 +99,12 @@ export class ResetTolerantSocket implements ClientSocket {
     else this.#output.end();
   }
 
+  /** Presents a half-close now. Requests that have been delivered are still answered, and later input is discarded. */
+  cutInput(): void {
+    this.#listeners.data = [];
+    this.#endInput();
+  }
+
   destroy(): void {
     this.#isEndedByServer = true;
     if (this.#isDisconnected) queueMicrotask(() => this.#close());

@@ -7,7 +7,12 @@ import type { CreateServer } from "./client-socket.ts";
 import { ResetTolerantSocket } from "./reset-tolerant-socket.ts";
 
 /** Connections may be half-open, so that a client that has finished sending still gets its replies. */
-const tcpOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 };
+export const tcpOptions = {
+  allowHalfOpen: true,
+  noDelay: true,
+  keepAlive: true,
+  keepAliveInitialDelay: 60_000,
+} as const;
 
 export const tcpServer: CreateServer = (accept) =>
   new Server(tcpOptions, (socket) => accept(new ResetTolerantSocket(socket)));

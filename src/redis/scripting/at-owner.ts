@@ -21,6 +21,7 @@ import { execute, fits, mayChange } from "../../cache/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";
+import type { RingView } from "../cluster/ring-view.ts";
 import type { Plan } from "../execution/plan.ts";
 import { writeValue } from "../execution/write-result.ts";
 import { errorReply } from "../lua/conversions.ts";
@@ -86,23 +87,26 @@ const threadsLevel = 4;
 
 export class OwnerRunner implements ScriptRunner {
   readonly #environment: Environment;
+  /** The node may own partitions before the Redis server has its ring. */
+  readonly #ring: RingView;
   readonly #engine = new Engine({ module: luaModule });
   readonly #out: ReplyWriter;
   readonly #commandOut: ReplyWriter;
 
-  constructor(environment: Environment) {
+  constructor(environment: Environment, ring: RingView) {
+    this.#ring = ring;
     this.#environment = environment;
     this.#out = new ReplyWriter(environment.context.buffers, 2, 0);
     this.#commandOut = new ReplyWriter(environment.context.buffers, 2, 0);
   }
 
   get #allHaveThreads(): boolean {
-    return (this.#environment.context.ring?.featureLevel ?? 0) >= threadsLevel;
+    return this.#ring.featureLevel >= threadsLevel;
   }
 
   run(space: Keyspace, operation: Operation): Result {
     const { keys, values, flags } = operation;
-    const host = new OwnerHost(this.#environment, space, operation, this.#commandOut);
+    const host = new OwnerHost(this.#environment, this.#ring, space, operation, this.#commandOut);
     const seed = this.#environment.context.runtime.random();
     const run = new Run(
       {
@@ -153,6 +157,7 @@ class OwnerHost implements ScriptHost {
   failure = needsLocks;
   commands = 0;
   readonly #environment: Environment;
+  readonly #ring: RingView;
   readonly #space: Keyspace;
   readonly #operation: Operation;
   readonly #out: ReplyWriter;
@@ -160,7 +165,14 @@ class OwnerHost implements ScriptHost {
   #declared: Set<string> | undefined;
   #time: Buffer | undefined;
 
-  constructor(environment: Environment, space: Keyspace, operation: Operation, out: ReplyWriter) {
+  constructor(
+    environment: Environment,
+    ring: RingView,
+    space: Keyspace,
+    operation: Operation,
+    out: ReplyWriter,
+  ) {
+    this.#ring = ring;
     this.#environment = environment;
     this.#space = space;
     this.#operation = operation;
@@ -172,7 +184,7 @@ class OwnerHost implements ScriptHost {
     if (need === Need.permission) return undefined;
     this.commands++;
     const environment = this.#environment;
-    const { ring, runtime, counts } = environment.context;
+    const { runtime, counts } = environment.context;
     const { keys, flags } = this.#operation;
     const { nowMs } = this.#space;
     if ((flags & Flag.mayEscalate) !== 0 && this.#isLate(runtime.monotonicMs()))
@@ -182,12 +194,11 @@ class OwnerHost implements ScriptHost {
     // Under a lock, only the transaction knows the times that its other scripts have seen.
     if (spec.name === "time") return (flags & Flag.underLock) === 0 ? this.#readClock() : undefined;
     const planner = environment.definitions[spec.name]!.plan;
-    if (planner === undefined || ring === undefined || spec.role === "admin" || spec.needsAllKeys)
-      return undefined;
+    if (planner === undefined || spec.role === "admin" || spec.needsAllKeys) return undefined;
     const { bytes, from, to } = keys[0]!;
     const plan =
       keysRefusal(spec, args) ??
-      planner(storedArgs(spec, args, databaseOf(bytes, from, to)), nowMs, ring, runtime);
+      planner(storedArgs(spec, args, databaseOf(bytes, from, to)), nowMs, this.#ring, runtime);
     counts.of(spec.name).calls++;
     if (typeof plan === "string") return isLimitError(plan) ? this.#stop(plan) : errorReply(plan);
     return plan === undefined || plan.after !== undefined ? undefined : this.#execute(plan, protocol);

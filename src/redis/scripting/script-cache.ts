@@ -4,6 +4,7 @@ import { isKnownScript } from "../../cache/operations/scripts/scripts.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import { type Engine, limitError } from "../lua/engine.ts";
+import { bullMqAdvice, isBullMqScript } from "../registry/bullmq.ts";
 import { type Analysis, analyze } from "./analysis.ts";
 import type { ThreadReason } from "./runners/coroutine-runner.ts";
 import { parseShebang } from "./shebang.ts";
@@ -70,6 +71,7 @@ export class ScriptCache {
 
   #parse(sha: string, text: Buffer, isValid: boolean): Script | string {
     if (text.length > scriptBytesMax) return limitError("size");
+    if (isBullMqScript(text)) return `ERR ${bullMqAdvice}`;
     const parsed = parseShebang(text);
     if (typeof parsed === "string") return parsed;
     // Copies that don't keep the request's buffer or a shared pool alive.

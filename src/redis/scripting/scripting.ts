@@ -1,6 +1,6 @@
 /** A Redis server's scripts: its cache, and the places where they run. See `docs/internals/scripts.md`. */
 import { keptAlive, sleep } from "../../base/runtime.ts";
-import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import { aboutOf, type Member, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Call } from "../execution/call.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import type { RedisContext } from "../execution/session.ts";
@@ -39,6 +39,11 @@ export function scriptingOf(context: RedisContext): Scripting | undefined {
   return byContext.get(context);
 }
 
+/** Before 0.5.0, only a Redis Cluster address shows that a member has a Redis server. */
+function runsScripts(member: Member): boolean {
+  return aboutOf(member).runsScripts ?? member.redisCluster !== undefined;
+}
+
 export class Scripting {
   readonly cache: ScriptCache;
   readonly #environment: Environment;
@@ -59,14 +64,13 @@ export class Scripting {
       ring.handle<string | null, null>(cacheMethod, (payload) => this.#receive(payload));
       ring.handle<null, null>(slowMethod, () => this.#extendDeadlines());
       ring.handle<Buffer, Buffer | undefined>(forwardMethod, (payload) => this.#serve(payload));
-      return new OwnerRunner(environment);
+      return new OwnerRunner(environment, ring);
     });
   }
 
-  /** Whether every member has a Redis server, and so can run scripts on its partitions. */
+  /** Whether every member can run scripts on its partitions. */
   runsEverywhere(map: PartitionMap): boolean {
-    if (map !== this.#map)
-      this.#runsEverywhere = map.members.every(({ redisCluster }) => redisCluster !== undefined);
+    if (map !== this.#map) this.#runsEverywhere = map.members.every(runsScripts);
     this.#map = map;
     return this.#runsEverywhere;
   }
@@ -109,7 +113,7 @@ export class Scripting {
   }
 
   async #serve(payload: Buffer): Promise<Buffer | undefined> {
-    if (this.#isClosing) return undefined;
+    if (this.#isClosing || this.#environment.context.ring === undefined) return undefined;
     const { client, evaluation, isProbe } = decodeForwarded(payload);
     let isStopped = false;
     const onWrite = (): void => {

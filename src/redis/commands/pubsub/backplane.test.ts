@@ -3,7 +3,7 @@ import { afterEach, expect, test, vi } from "vitest";
 import { expectReceived, numbered, PubSubClients } from "../../../../tests/support/pubsub.ts";
 import { systemRuntime as runtime, sleep } from "../../../base/runtime.ts";
 import { CacheNode } from "../../../cache/node.ts";
-import { ServiceSlot } from "../../../cli/node/service-slot.ts";
+import { ServiceSlot } from "../../../cache/service-slot.ts";
 import { defaultNodeConfig, type Role } from "../../../config/config.ts";
 import { thisRelease } from "../../../config/release.ts";
 import type { Coordination } from "../../../coordination/coordination.ts";
@@ -63,6 +63,7 @@ class Network {
     await beforeJoin?.(server.port);
     const config = { node: id, role, partitions: 16, peerHost: id, advertiseHost: id, leaseMs: 120_000 };
     cache = await CacheNode.start({
+      scripts: service.scripts,
       config: { ...defaultNodeConfig, ...config },
       about: { ...thisRelease, level },
       coordination: this.#coordination(channelDelayMs),

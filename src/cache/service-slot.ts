@@ -1,21 +1,21 @@
-import { RingcacheError } from "../../base/errors.ts";
-import type { CacheService, LookedUp, ScriptSetup } from "../../cache/cache-service.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
-import type { NamespaceReport } from "../../cache/reports/namespace-report.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { Via } from "../telemetry/metrics/operations.ts";
+import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
+import type { Request } from "./keyspace/operation.ts";
+import type { Done } from "./protocol/answers.ts";
+import type { NamespaceReport } from "./reports/namespace-report.ts";
 import type {
   ClusterReport,
   ClusterWatcher,
   OwnerReport,
   StatsReport,
   StatusReport,
-} from "../../cache/reports/report.ts";
-import type { SlowLogReport } from "../../cache/reports/slow-log-report.ts";
-import type { StorageState } from "../../cache/reports/storage-state.ts";
-import type { Batch } from "../../cache/routing/batch.ts";
-import type { Filter } from "../../cache/watches/change.ts";
-import type { Watcher } from "../../cache/watches/watcher.ts";
-import { Via } from "../../telemetry/metrics/operations.ts";
+} from "./reports/report.ts";
+import type { SlowLogReport } from "./reports/slow-log-report.ts";
+import type { StorageState } from "./reports/storage-state.ts";
+import type { Batch } from "./routing/batch.ts";
+import type { Filter } from "./watches/change.ts";
+import type { Watcher } from "./watches/watcher.ts";
 
 /**
  * A placeholder service for an HTTP or Redis server that starts before its node. Ports are bound first, so
@@ -26,9 +26,10 @@ export class ServiceSlot implements CacheService {
   readonly nodeId: string;
   /** Reported in the status, where `ringcache import` and `export` look for it. */
   redisPort: number | undefined;
+  /** For `CacheNodeOptions.scripts`. Undefined unless a Redis server with scripting uses this slot. */
+  scripts: ScriptSetup | undefined;
   readonly #via: Via;
   #service: CacheService | undefined;
-  #scriptSetup: ScriptSetup | undefined;
   /** Describes the node's current startup step. Returns undefined if no long step is running. */
   #describeStartup: () => string | undefined = () => undefined;
   readonly #awaited: () => string;
@@ -42,7 +43,6 @@ export class ServiceSlot implements CacheService {
 
   attach(service: CacheService): void {
     this.#service = service;
-    if (this.#scriptSetup !== undefined) service.serveScripts?.(this.#scriptSetup);
   }
 
   /** Sets the source of the startup description that NOT_READY errors give until {@link attach} is called. */
@@ -84,7 +84,7 @@ export class ServiceSlot implements CacheService {
   }
 
   serveScripts(setup: ScriptSetup): void {
-    this.#scriptSetup = setup;
+    this.scripts = setup;
     this.#service?.serveScripts?.(setup);
   }
 

@@ -1,0 +1,29 @@
+/** The message port between an application and its node, and the setup that accompanies it. */
+import type { MessagePort } from "node:worker_threads";
+import type { NearConsistency } from "../../config/release.ts";
+import type { NodeOptions } from "../node/node-options.ts";
+import type { FromNode, ToNode } from "./messages.ts";
+import { messageBytesMax } from "./outbox.ts";
+import type { RedisAddress } from "./redis-address.ts";
+
+/** All that a node's thread needs to know. For a worker, it must survive structured cloning. */
+export interface NodeSetup {
+  readonly options: Omit<NodeOptions, "log" | "near">;
+  /** Undefined if the application has no near cache. */
+  readonly near: NearConsistency | undefined;
+  /** Undefined without a Redis server. */
+  readonly redis: RedisAddress | undefined;
+  readonly isLogged: boolean;
+  readonly isTraced: boolean;
+}
+
+export interface PortSetup extends NodeSetup {
+  readonly port: MessagePort;
+  readonly flags: Int32Array;
+}
+
+/** Copying a small buffer is faster than transferring it. */
+export function postTo(port: MessagePort, message: FromNode | ToNode): void {
+  if ("byteLength" in message && message.byteLength > messageBytesMax) port.postMessage(message, [message]);
+  else port.postMessage(message);
+}
