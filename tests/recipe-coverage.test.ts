@@ -3,7 +3,12 @@ import { expect, test } from "vitest";
 import { recipes } from "./support/recipes.ts";
 
 test("every code block of the recipes is used by an application test", () => {
-  const tests = ["applications/recipes", "applications/deployments", "next/next"]
+  const tests = [
+    "applications/recipes",
+    "applications/redis-libraries",
+    "applications/deployments",
+    "next/next",
+  ]
     .map((name) => readFileSync(new URL(`${name}.test.ts`, import.meta.url), "utf8"))
     .join();
   const calls = recipes.map(({ heading, index }) => `recipe("${heading}"${index === 0 ? "" : `, ${index}`})`);

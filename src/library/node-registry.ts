@@ -3,8 +3,8 @@
  * application's modules again, and a bundler may include this package several times.
  */
 
+import { RingcacheError } from "../base/errors.ts";
 import { defaultNodeConfig } from "../config/config.ts";
-import { requireBoolean } from "../config/options.ts";
 import { Embedded, storeOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
 import { builtInNameOf } from "./encoding/serializers.ts";
@@ -35,7 +35,12 @@ export function openShared<V>(
   keepsIdentity = false,
 ): { cache: Cache<V>; node: SharedNode } {
   const { redis = false } = given;
-  requireBoolean(redis, "redis");
+  // The message omits the value, which may be a URL with a password.
+  if (typeof redis !== "boolean")
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      "redis must be true or false: it starts a Redis server inside this process, whose URL cache.redisUrl() returns",
+    );
   const set = Object.entries({ ...checkedNodeOptions(given), redis }).filter(
     ([name, value]) => sharedNodeOptionNames.includes(name) && value !== undefined,
   );

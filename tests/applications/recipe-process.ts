@@ -15,25 +15,33 @@ const driver = `
 });`;
 
 export class RecipeProcess {
-  readonly #program: Program;
+  readonly program: Program;
   #evaluations = 0;
 
-  constructor(project: string) {
-    this.#program = new Program([], join(project, "app.mjs"), ["sh", "-c", 'cd "$0" && exec "$@"', project]);
-    onTestFinished(async () => void (await this.#program.kill()));
+  /** `env`: assignments such as `NAME=value`. */
+  constructor(project: string, env: readonly string[] = []) {
+    this.program = new Program([], join(project, "app.mjs"), [
+      "env",
+      ...env,
+      "sh",
+      "-c",
+      'cd "$0" && exec "$@"',
+      project,
+    ]);
+    onTestFinished(async () => void (await this.program.kill()));
   }
 
   /** What the recipe itself has printed, once it has run to its end. */
   async output(): Promise<string> {
     await this.evaluate("0");
-    return this.#program.stdout.replace(/^result .*\n/gm, "");
+    return this.program.stdout.replace(/^result .*\n/gm, "");
   }
 
   async evaluate<T>(expression: string): Promise<T> {
     const id = this.#evaluations++;
-    this.#program.send(JSON.stringify([id, expression]));
-    const find = () => new RegExp(`^result ${id} (.*)\n`, "m").exec(this.#program.stdout)?.[1];
-    return JSON.parse(await this.#program.until(find, expression, 90_000)).value;
+    this.program.send(JSON.stringify([id, expression]));
+    const find = () => new RegExp(`^result ${id} (.*)\n`, "m").exec(this.program.stdout)?.[1];
+    return JSON.parse(await this.program.until(find, expression, 90_000)).value;
   }
 
   /** Serves the recipe's Express or Fastify `app`, and returns its origin. */

@@ -25,7 +25,7 @@ async function expectTtl(app: RecipeProcess, write: string, key: string, minMs: 
 test("the query recipe shares loaded values, serves stale ones and invalidates everywhere", async () => {
   const [one, other] = await twoProcesses(recipe("Caching queries and API calls"));
   expect(await one.output()).toMatch(/^user 1\n.*'2' => 'user 2'.*'3' => 'user 3'/s);
-  expect(await one.evaluate('names.has("1")')).toBe(false);
+  expect(await one.evaluate('Promise.all([names.has("1"), names.has("2")])')).toEqual([false, false]);
   await expectTtl(
     one,
     'names.getOrSet("4", () => selectName("4"), { tags: ["org:7"] })',
@@ -129,8 +129,8 @@ test("the lock recipe releases its lock, gets rising tokens, and skips the work 
   const project = projectOf(recipe("Locks"));
   const holder = new RecipeProcess(project);
   const token = /^UPDATE .* (\S+)\n$/.exec(await holder.output())![1];
-  expect(await holder.evaluate("String(lease.token)")).toBe(token);
-  expect(await holder.evaluate('(await cache.lock("invoices", { ttl: "1h" })).token > lease.token')).toBe(
+  expect(await holder.evaluate("String(lock.token)")).toBe(token);
+  expect(await holder.evaluate('(await cache.lock("invoices", { ttl: "1h" })).token > lock.token')).toBe(
     true,
   );
   expect(await new RecipeProcess(project).output()).toBe("");

@@ -9,13 +9,16 @@ import { sharedCache } from "ringcache";
 const AsyncFunction = (async () => {}).constructor;
 const say = (message) => writeSync(1, `${JSON.stringify(message)}\n`);
 
-/** The events of the log, the process warnings, and the threads that have been started. */
-const seen = { events: [], warnings: [], threads: [] };
-const note = ({ event }) => seen.events.push(event);
+/** The events and lines of the log, the process warnings, and the threads that have been started. */
+const seen = { events: [], lines: [], warnings: [], threads: [] };
+function note(fields, message) {
+  seen.events.push(fields.event);
+  seen.lines.push([fields, message]);
+}
 process.on("warning", ({ message }) => seen.warnings.push(message));
 process.on("worker", (thread) => seen.threads.push(thread));
 
-const log = { debug() {}, info: note, warn: note, error: note };
+const log = { debug: (...line) => seen.lines.push(line), info: note, warn: note, error: note };
 const cache = sharedCache({ ...JSON.parse(process.argv[2]), log });
 /** Blocks the event loop without using the CPU. */
 const block = (ms) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);

@@ -20,7 +20,7 @@ export interface NodeCalls {
   /** Opens the watch if it is new. Resolves with at least one change, or with none once the watch is closed. */
   nextChanges(watch: number, filter: Filter): Promise<readonly Change[]>;
   closeWatch(watch: number): Promise<void>;
-  /** Resolves when the Redis server listens, even before the node has joined. */
+  /** Resolves when the Redis server listens, which it also does if the join is stuck. */
   redisPort(): Promise<number>;
   /** `hasJoined`: the cache has joined, perhaps on an earlier thread, so a running join is finished first. */
   drain(hasJoined: boolean): Promise<void>;

@@ -19,7 +19,7 @@ export interface NodeServerOptions {
   readonly flags: Int32Array;
   /** Absent: nothing is traced. */
   readonly spans?: SpanRecorder | undefined;
-  readonly redis?: Pick<RedisEndpoint, "port" | "close"> | undefined;
+  readonly redis?: Pick<RedisEndpoint, "open" | "close"> | undefined;
   post(message: FromNode): void;
 }
 
@@ -46,6 +46,8 @@ export class NodeServer {
     handle.onJoinChange = () => this.#reportJoin();
     if (handle.joining === undefined) this.#reportJoin();
     else handle.joining.start();
+    // The clients of a dead thread are already trying to connect. The endpoint reports its own failure.
+    if (redis !== undefined) this.#openRedis().catch(() => {});
   }
 
   receive(message: ToNode): void {
@@ -121,7 +123,7 @@ export class NodeServer {
       this.#watchers.get(watch)?.close();
       this.#watchers.delete(watch);
     },
-    redisPort: () => this.#redis!.port(),
+    redisPort: () => this.#openRedis(),
     drain: async (hasJoined) => {
       void this.#whenStalled();
       // Draining stops a join, which would fail the calls that wait for it and all later ones.
@@ -148,6 +150,12 @@ export class NodeServer {
       .then(() => this.#closeRedis())
       .then(() => this.#handle.leave());
     return this.#left;
+  }
+
+  /** Clients queue their commands while the port is closed, whereas those that have connected get LOADING errors. */
+  async #openRedis(): Promise<number> {
+    await this.#handle.joining?.joinedOrStuck();
+    return await this.#redis!.open();
   }
 
   /** Redis clients are served until the handover has ended, and their last requests need the node. */

@@ -1,5 +1,5 @@
-/** The Redis server of `sharedCache({ redis: true })`. It runs beside the node, and opens before the node has joined. */
-import { settledWithin, systemRuntime } from "../../base/runtime.ts";
+/** The Redis server of `sharedCache({ redis: true })`. It runs beside the node, and answers LOADING until that has joined. */
+import { systemRuntime } from "../../base/runtime.ts";
 import type { CacheNodeOptions } from "../../cache/assembly.ts";
 import type { CacheNode } from "../../cache/node.ts";
 import { ServiceSlot } from "../../cache/service-slot.ts";
@@ -17,7 +17,6 @@ import { RedisPort } from "./redis-port.ts";
 export class RedisEndpoint {
   /** What the node shares with this server. */
   readonly nodeOptions: Pick<CacheNodeOptions, "budget" | "scripts">;
-  readonly #deadlineMs: number;
   readonly #service: ServiceSlot;
   readonly #port: RedisPort;
   readonly #server: Promise<RedisServer>;
@@ -28,7 +27,6 @@ export class RedisEndpoint {
     const [runtime, log] = [systemRuntime, loggerOf(options)];
     const sizeBytesMax = buffersBytesOf(maxBuffersBytes, maxMemoryBytes);
     const budget = new BufferBudget({ sizeBytesMax, runtime, log });
-    this.#deadlineMs = requestDeadlineMs;
     this.#service = new ServiceSlot(options.node ?? "this node", Via.redis);
     this.#port = new RedisPort(runtime, log);
     this.#server = startRedis({
@@ -49,20 +47,15 @@ export class RedisEndpoint {
     this.#service.attach(node);
   }
 
-  /** Until then connections wait, so that clients that reconnect to a new thread get no LOADING errors while it joins. */
-  acceptClients(): void {
-    this.#port.release();
-  }
-
-  /** Throws PORT_UNUSABLE. */
-  async port(): Promise<number> {
-    await settledWithin(systemRuntime, this.#server, this.#deadlineMs);
-    if (this.#port.failure !== undefined) throw this.#port.failure;
+  /** Starts to listen, if it hasn't yet, and resolves with the port. Throws PORT_UNUSABLE and CLOSED. */
+  async open(): Promise<number> {
+    const error = await this.#port.open();
+    if (error !== undefined) throw error;
     return (await this.#server).port;
   }
 
   /** Answers the requests that have arrived. The node must keep executing operations until this resolves. */
   async close(): Promise<void> {
-    if (await this.#port.stopRetrying()) await (await this.#server).close();
+    if (await this.#port.stopOpening()) await (await this.#server).close();
   }
 }

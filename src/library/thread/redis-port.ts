@@ -1,6 +1,6 @@
 /** The loopback port of the library's Redis server. */
 import { type AddressInfo, type ListenOptions, Server, type Socket } from "node:net";
-import type { RingcacheError } from "../../base/errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { listenOn, type PortServer } from "../../net/listening.ts";
 import type { ClientSocket } from "../../redis/resp/client-socket.ts";
@@ -13,22 +13,21 @@ const retryMs = 250;
 const lastInputMs = 250;
 
 /**
- * Listening never fails, but is retried: another program may take the port while a dead thread is being replaced, and the
- * clients know no other one.
+ * It opens on demand, and retries if that fails: another program may take the port while a dead thread is being replaced,
+ * and the clients know no other one.
  */
 export class RedisPort implements PortServer {
-  /** Why the latest attempt to listen has failed. */
-  failure: RingcacheError | undefined;
   readonly #runtime: Runtime;
   readonly #log: Log;
   /** Only the clients' ends keep the process alive. */
   readonly #server = new Server(tcpOptions, (socket) => this.#connected(socket.unref())).unref();
-  readonly #accepted = new Set<ResetTolerantSocket>();
-  /** Connections that wait for {@link release}. Undefined afterwards. */
-  #held: Socket[] | undefined = [];
+  readonly #sockets = new Set<ResetTolerantSocket>();
   #accept!: (socket: ClientSocket) => void;
-  #attempt: Promise<void> | undefined;
+  #request!: { readonly options: ListenOptions; listening(): void };
+  /** The latest attempt to listen. Resolves with its error. */
+  #attempt: Promise<RingcacheError | undefined> | undefined;
   #retry: Timer | undefined;
+  #isStopped = false;
 
   constructor(runtime: Runtime, log: Log) {
     this.#runtime = runtime;
@@ -41,28 +40,21 @@ export class RedisPort implements PortServer {
     return this;
   }
 
-  release(): void {
-    const held = this.#held ?? [];
-    this.#held = undefined;
-    for (const socket of held) if (!socket.destroyed) this.#connected(socket);
+  /** Takes effect with {@link open}. */
+  listen(options: ListenOptions, listening: () => void): void {
+    this.#request = { options, listening };
   }
 
-  listen(options: ListenOptions, listening: () => void): void {
-    this.#attempt = listenOn(this.#server, "Redis", options.host!, options.port!).then(
-      () => {
-        this.failure = undefined;
-        listening();
-      },
-      (error: RingcacheError) => {
-        if (this.failure === undefined) this.#warn(error);
-        this.failure = error;
-        this.#retry = this.#runtime.after(retryMs, () => this.listen(options, listening));
-      },
-    );
+  /** Starts to listen, unless it has started or stopped before. Resolves with the error of the latest attempt. */
+  async open(): Promise<RingcacheError | undefined> {
+    if (this.#isStopped) return new RingcacheError("CLOSED", "the cache was closed");
+    this.#attempt ??= this.#tryToListen(true);
+    return await this.#attempt;
   }
 
   /** Resolves with whether the port is open. */
-  async stopRetrying(): Promise<boolean> {
+  async stopOpening(): Promise<boolean> {
+    this.#isStopped = true;
     await this.#attempt;
     this.#retry?.cancel();
     return this.#server.listening;
@@ -73,9 +65,8 @@ export class RedisPort implements PortServer {
   }
 
   close(closed: () => void): void {
-    for (const socket of this.#held ?? []) socket.destroy();
     this.#runtime.after(lastInputMs, () => {
-      for (const socket of this.#accepted) socket.cutInput();
+      for (const socket of this.#sockets) socket.cutInput();
     });
     this.#server.close(closed);
   }
@@ -88,15 +79,26 @@ export class RedisPort implements PortServer {
   once(): void {}
   off(): void {}
 
-  #connected(socket: Socket): void {
-    if (this.#held !== undefined) {
-      this.#held.push(socket.on("error", () => {}));
-      return;
+  async #tryToListen(isFirst: boolean): Promise<RingcacheError | undefined> {
+    const { options, listening } = this.#request;
+    try {
+      await listenOn(this.#server, "Redis", options.host!, options.port!);
+    } catch (error) {
+      if (isFirst) this.#warn(error as RingcacheError);
+      this.#retry = this.#runtime.after(retryMs, () => {
+        this.#attempt = this.#tryToListen(false);
+      });
+      return error as RingcacheError;
     }
-    const accepted = new ResetTolerantSocket(socket);
-    this.#accepted.add(accepted);
-    accepted.on("close", () => this.#accepted.delete(accepted));
-    this.#accept(accepted);
+    listening();
+    return undefined;
+  }
+
+  #connected(plain: Socket): void {
+    const socket = new ResetTolerantSocket(plain);
+    this.#sockets.add(socket);
+    socket.on("close", () => this.#sockets.delete(socket));
+    this.#accept(socket);
   }
 
   #warn({ code, message }: RingcacheError): void {

@@ -30,7 +30,6 @@ export async function servePort(setup: PortSetup): Promise<NoticeSender> {
   const redis = setup.redis && (await redisEndpointOf(setup.redis, options));
   const handle = nodeOf(options, { near, spans, ...redis?.nodeOptions }, redis);
   const server = new NodeServer({ handle, flags, spans, redis, post });
-  void handle.joining!.joinedOrStuck().then(() => redis?.acceptClients());
   port.on("message", (message: ToNode) => server.receive(message));
   return notices;
 }

@@ -173,7 +173,7 @@ export class ThreadNode implements NodeHandle {
   }
 
   async #redisUrlOf(address: RedisAddress): Promise<string> {
-    await this.joining?.joinedOrStuck();
+    this.joining?.start();
     address.port ||= await this.#link.call("redisPort");
     return redisUrlOf(address);
   }
