@@ -17,6 +17,7 @@ import { printJson, printTable } from "./support/report.mjs";
 const benches = {
   cluster: "three nodes with one replica, three applications and one node, against Redis and Valkey",
   fleet: "sharedCache in 3 to 16 application processes, with idle and busy event loops, against Redis",
+  libraries: "socket.io and a rate limiter on redisUrl() in 8 application processes, against Redis",
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   start: "startup time, idle cost and package size",
   application: "library calls, against cache-manager, bentocache and lru-cache",
@@ -54,7 +55,7 @@ function usage() {
     "  --json       one line of JSON per comparison",
     "  --rounds N   number of interleaved rounds, 1 to 100 (default 5)",
     "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2)",
-    "  --only RE    cluster, fleet, coordination, moves, pubsub, revisions: run only the cases whose names match",
+    "  --only RE    cluster, fleet, libraries, coordination, moves, pubsub, revisions: run only the cases whose names match",
     "  --base R     revisions: the commit, branch or tag to compare with",
     "  --minutes M  full-memory: duration after all nodes are full, 0.5 to 600 (default 3)",
     "  --entries N  storage: entry count, 1,000 to 16,000,000; repeatable (default 1000000 and 10000000)",

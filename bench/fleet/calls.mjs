@@ -192,7 +192,7 @@ function cpuBreakdown(rounds) {
  *
  * @type {<T>(title: string, fleet: Fleet, during: () => Promise<T>) => Promise<T>}
  */
-async function profiled(title, { applications }, during) {
+export async function profiled(title, { applications }, during) {
   if (profileFolder === undefined) return during();
   await applications.at(-1).call("startProfiles", join(profileFolder, title.replace(/\W+/g, "-")));
   const result = await during();

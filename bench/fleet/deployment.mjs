@@ -32,8 +32,9 @@ async function startServers(subject) {
  *
  * @param {Subject} subject
  * @param {number} count
+ * @param {string} program The applications' file in `../workers`.
  */
-export async function startFleet(subject, count) {
+export async function startFleet(subject, count, program = "fleet-application.mjs") {
   const { address, processes: servers, stop: stopServers } = await startServers(subject);
   /** @type {Application[]} Oldest first. */
   const applications = [];
@@ -45,7 +46,7 @@ export async function startFleet(subject, count) {
     callAll: (method, ...args) => Promise.all(applications.map((one) => one.call(method, ...args))),
     /** Starts a process, which has yet to {@link join}. */
     async spawn() {
-      const application = startWorker(`${subject} application ${++started}`, "fleet-application.mjs");
+      const application = startWorker(`${subject} application ${++started}`, program);
       application.stdout.resume();
       // Any call is answered only after the modules have loaded.
       await application.rssBytes();

@@ -6,6 +6,8 @@ import { GCProfiler, getHeapStatistics } from "node:v8";
 
 const collections = new GCProfiler();
 let heapBytesAtStart = 0;
+/** @type {() => Promise<void>} */
+let saveProfiles;
 
 /** Event-loop delays as [start in Unix milliseconds, duration]. Undefined while not recording. */
 let delays;
@@ -49,6 +51,12 @@ const methods = {
     delays = undefined;
     return taken;
   },
+  /** @param {string} prefix */
+  async startProfiles(prefix) {
+    const { profileThreads } = await import("./thread-profiles.mjs");
+    saveProfiles = await profileThreads(prefix);
+  },
+  saveProfiles: () => saveProfiles(),
   /** Exits normally, so that the CPU profile is written. */
   exit() {
     setTimeout(() => process.exit(0), 10);

@@ -10,6 +10,7 @@ import {
   takeMisses,
   valueFor,
 } from "../support/application-stores.mjs";
+import { blockRepeatedly } from "../support/busy-loop.mjs";
 import { closedLoop } from "../support/closed-loop.mjs";
 import { threadMicrosOf } from "../support/cpu.mjs";
 import { zipfKeys } from "../support/eviction-workloads.mjs";
@@ -35,8 +36,6 @@ const inFlight = 32;
 const warmUpCalls = 10_000;
 const warmUpSeconds = 3;
 const warmUpRateFactor = 4;
-const blockMs = 20;
-const blockedShare = 0.3;
 const retryMs = 5;
 
 /** @type {Store} */
@@ -45,8 +44,6 @@ let store;
 let status;
 /** @type {() => number} */
 let nextKey;
-/** @type {() => Promise<void>} */
-let saveProfiles;
 
 /** @satisfies {Record<string, (address: Address) => Store | Promise<Store>>} */
 const subjects = {
@@ -79,20 +76,6 @@ async function repeat(count, call) {
 /** @type {(workload: Workload, key: string) => Promise<unknown>} */
 function readOrWrite({ read, writes }, key) {
   return store[Math.random() < writes ? "set" : read](key, value, ttl);
-}
-
-/** Blocks the event loop at random times until the returned function is called. */
-function blockRepeatedly() {
-  const cell = new Int32Array(new SharedArrayBuffer(4));
-  const meanPauseMs = blockMs / blockedShare - blockMs;
-  // Without a minimum pause, the calls that fell due during one block would often wait for the next one too.
-  const schedule = () => setTimeout(block, Math.round(meanPauseMs * (0.5 + Math.random())));
-  const block = () => {
-    Atomics.wait(cell, 0, 0, blockMs);
-    timer = schedule();
-  };
-  let timer = schedule();
-  return () => clearTimeout(timer);
 }
 
 /** @type {(workload: Workload, seconds: number) => Promise<Latencies>} */
@@ -162,10 +145,4 @@ serve({
     await Promise.all(chosen.map(write));
   },
   mainThreadMicros: () => threadMicrosOf(process.pid, process.pid),
-  /** @param {string} prefix */
-  async startProfiles(prefix) {
-    const { profileThreads } = await import("../support/thread-profiles.mjs");
-    saveProfiles = await profileThreads(prefix);
-  },
-  saveProfiles: () => saveProfiles(),
 });
