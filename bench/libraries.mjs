@@ -21,7 +21,8 @@ import { say } from "./support/progress.mjs";
  */
 
 const count = 8;
-const warmUpSeconds = 8;
+/** Sixteen threads on few cores take this long to compile their code. */
+const warmUpSeconds = 30;
 const cpu = { name: "CPU per call", field: "netCpuMicros", isBusy: false, target: 0.5 };
 const figures = [
   cpu,
@@ -31,65 +32,75 @@ const figures = [
   { name: "p99, busy", field: "p99Micros", isBusy: true, target: 0.5 },
 ];
 
-/** @type {Record<string, Workload>} */
-const scenarios = {
-  "rate limiter, 200 a second": { call: "consume", perSecond: 200 },
-  "rate limiter, 32 in flight": { call: "consume" },
-  "broadcast, 25 a second": { call: "broadcast", perSecond: 25 },
-  "broadcast, 32 in flight": { call: "broadcast" },
-  "cache.rateLimit, 200 a second": { call: "rateLimit", perSecond: 200 },
-};
+/**
+ * Each process's calls per second. Undefined: 32 in flight, as fast as possible.
+ *
+ * @type {{ name: string, call: Workload["call"], rates: (number | undefined)[] }[]}
+ */
+const scenarios = [
+  { name: "rate limiter", call: "consume", rates: [undefined, 100, 50] },
+  { name: "broadcast", call: "broadcast", rates: [undefined, 25, 10] },
+  { name: "cache.rateLimit against the rate limiter", call: "rateLimit", rates: [50] },
+];
 
 /** @param {Plan} plan */
 export async function run(plan) {
   const results = [];
-  for (const [title, workload] of Object.entries(scenarios)) {
-    const chosen = (workload.perSecond === undefined ? [cpu] : figures).filter(({ name }) =>
-      plan.only.test(`${title}: ${name}`),
-    );
-    if (chosen.length === 0) continue;
-    say(title);
-    const measured = await measureScenario(title, workload, chosen, plan);
-    for (const { name, field, isBusy, target } of chosen) {
-      const [subject, baseline] = ["sharedCache", "Redis"].map((which) => measured[runName(which, isBusy)]);
-      results.push(
-        compare({ name: `${title}: ${name}`, unit: "µs", field, subject, baseline, target, inverse: true }),
+  for (const { name, call, rates } of scenarios) {
+    /** @type {Record<string, Fleet> | undefined} */
+    let fleets;
+    for (const perSecond of rates) {
+      const title = `${name}, ${perSecond === undefined ? "32 in flight" : `${perSecond} a second`}`;
+      const chosen = (perSecond === undefined ? [cpu] : figures).filter((figure) =>
+        plan.only.test(`${title}: ${figure.name}`),
       );
+      if (chosen.length === 0) continue;
+      say(title);
+      fleets ??= await startWarmFleets(call);
+      results.push(...(await measureLoad(title, fleets, { call, perSecond }, chosen, plan)));
     }
+    for (const fleet of Object.values(fleets ?? {})) await fleet.stop();
   }
   return results;
+}
+
+/** @param {Workload["call"]} call */
+async function startWarmFleets(call) {
+  /** @type {Record<string, Fleet>} */
+  const fleets = {};
+  for (const which of ["no cache", "Redis", "sharedCache"]) {
+    fleets[which] = await startFleet(which, count, "library-application.mjs");
+    if (which !== "no cache") await runOf(fleets[which], { call }, false).run(warmUpSeconds);
+  }
+  return fleets;
 }
 
 /** @type {(which: string, isBusy: boolean) => string} */
 const runName = (which, isBusy) => (isBusy ? `${which}, busy` : which);
 
-/** @type {(title: string, workload: Workload, chosen: typeof figures, plan: Plan) => ReturnType<typeof measure>} */
-async function measureScenario(title, workload, chosen, plan) {
-  /** @type {Record<string, Fleet>} */
-  const fleets = {};
-  /** @type {Record<string, object>} */
-  const runs = {};
-  for (const which of ["no cache", "Redis", "sharedCache"]) {
-    const fleet = await startFleet(which, count, "library-application.mjs");
-    fleets[which] = fleet;
-    if (which === "no cache") {
-      runs[which] = runOf(fleet, { ...workload, call: "nothing" }, false);
-      continue;
-    }
-    // Batched calls first, and then the code that runs once per message.
-    await runOf(fleet, { call: workload.call }, false).run(warmUpSeconds);
-    await runOf(fleet, { ...workload, perSecond: workload.perSecond && 2 * workload.perSecond }, false).run(
-      warmUpSeconds,
-    );
-    for (const { isBusy } of chosen) runs[runName(which, isBusy)] = runOf(fleet, workload, isBusy);
-  }
+/** @type {(title: string, fleets: Record<string, Fleet>, workload: Workload, chosen: typeof figures, plan: Plan) => Promise<object[]>} */
+async function measureLoad(title, fleets, workload, chosen, plan) {
+  const subjects = ["sharedCache", "Redis"];
+  const runs = { "no cache": runOf(fleets["no cache"], { ...workload, call: "nothing" }, false) };
+  for (const { isBusy } of chosen)
+    for (const which of subjects) runs[runName(which, isBusy)] = runOf(fleets[which], workload, isBusy);
   const measured = await profiled(title, fleets.sharedCache, () => measure(runs, plan));
-  for (const fleet of Object.values(fleets)) await fleet.stop();
-  for (const which of ["sharedCache", "Redis"]) {
+  for (const which of subjects) {
     for (const [i, round] of (measured[which] ?? []).entries())
       round.netCpuMicros = round.cpuMicros - measured["no cache"][i].cpuMicros;
   }
-  return measured;
+  return chosen.map(({ name, field, isBusy, target }) => {
+    const [subject, baseline] = subjects.map((which) => measured[runName(which, isBusy)]);
+    return compare({
+      name: `${title}: ${name}`,
+      unit: "µs",
+      field,
+      subject,
+      baseline,
+      target,
+      inverse: true,
+    });
+  });
 }
 
 /** @type {(fleet: Fleet, workload: Workload, isBusy: boolean) => object} */

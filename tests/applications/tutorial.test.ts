@@ -177,5 +177,6 @@ test("the tutorial's application keeps its entries through a crash and a deploym
   await useSeveralMachines(tutorial, postgres.url);
   await tutorial.runNext();
   expect(JSON.parse(await tutorial.shell.succeed("pm2 jlist"))).toEqual([]);
-  expect(tutorial.blocks).toEqual([]);
+  // `tests/browser/shop.test.ts` runs the last block.
+  expect(tutorial.blocks).toEqual(["npm run example -- examples/shop/main.mjs"]);
 });

@@ -12,7 +12,7 @@ import { Cluster, Program, settled } from "../support/node-process.ts";
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 // Inside the package, so that importing `ringcache` resolves to the build.
 const folder = join(root, ".artefacts", "documentation");
-const pages = ["README.md", "docs/library.md", "docs/recipes.md"];
+const pages = ["README.md", "docs/library.md", "docs/recipes.md", "docs/ring.md"];
 
 interface Block {
   readonly name: string;
