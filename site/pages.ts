@@ -9,7 +9,10 @@ const docs = (...names: string[]): string[] => names.map((name) => `docs/${name}
 
 /** The menu: files of the repository, by group. */
 export const menu: Readonly<Record<string, readonly string[]>> = {
-  Usage: ["README.md", ...docs("tutorial", "concepts", "library", "recipes", "redis", "migrating", "http", "ring")],
+  Usage: [
+    "README.md",
+    ...docs("tutorial", "concepts", "library", "recipes", "redis", "migrating", "http", "ring"),
+  ],
   Operations: docs(
     "deployment",
     "coordination",

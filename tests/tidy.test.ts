@@ -250,9 +250,12 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   ).toEqual([]);
   // A dynamic import fails if file descriptors have run out, and Node doesn't retry it.
   const importing = linesThatMatch(elsewhere, /\bawait import\(|[^.\w]import\([^)]*\)\.then/);
+  // The first handles the failure, and the second imports a chunk that is already in memory.
+  const redisImports = /^src\/library\/thread\/(worker|serve-port)\.ts:.*redis-(program|endpoint)/;
   expect(
     importing.filter(
       (line) =>
+        !redisImports.test(line) &&
         !/^src\/(cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
           line,
         ),

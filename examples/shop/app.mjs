@@ -14,7 +14,12 @@ import { Server } from "socket.io";
 const { COORDINATION = "./.ringcache", PORT = "3000", SESSION_SECRET } = process.env;
 const page = readFileSync(new URL("page.html", import.meta.url), "utf8");
 
-const cache = sharedCache({ coordination: COORDINATION, platform: "shop", redis: true, noEvict: ["limit:*"] });
+const cache = sharedCache({
+  coordination: COORDINATION,
+  platform: "shop",
+  redis: true,
+  noEvict: ["limit:*"],
+});
 await cache.bindToProcess();
 // For the libraries that were written for Redis.
 const redis = new Redis(await cache.redisUrl());
@@ -41,7 +46,10 @@ await app.register(fastifySession, {
 await app.register(rateLimit, { redis, nameSpace: "limit:", global: false });
 
 // HTTP polling would need sticky sessions.
-const io = new Server(app.server, { adapter: createAdapter(redis, redis.duplicate()), transports: ["websocket"] });
+const io = new Server(app.server, {
+  adapter: createAdapter(redis, redis.duplicate()),
+  transports: ["websocket"],
+});
 io.on("connection", (socket) => {
   socket.join("customers");
   socket.emit("welcome", process.pid);
@@ -49,7 +57,11 @@ io.on("connection", (socket) => {
 
 /** The schema of a JSON body with one text field. */
 const bodyWith = (field, maxLength) => ({
-  body: { type: "object", required: [field], properties: { [field]: { type: "string", minLength: 1, maxLength } } },
+  body: {
+    type: "object",
+    required: [field],
+    properties: { [field]: { type: "string", minLength: 1, maxLength } },
+  },
 });
 
 app.get("/", (_, reply) => reply.type("text/html; charset=utf-8").send(page));
@@ -66,11 +78,15 @@ app.post("/session", { schema: bodyWith("user", 40) }, async (request) => {
 });
 
 const fiveIn10Minutes = { rateLimit: { max: 5, timeWindow: "10 minutes" } };
-app.post("/messages", { schema: bodyWith("text", 200), config: fiveIn10Minutes }, async ({ session, body }, reply) => {
-  if (session.user === undefined) return reply.code(401).send({ message: "Log in first" });
-  io.to("customers").emit("message", { user: session.user, text: body.text });
-  return {};
-});
+app.post(
+  "/messages",
+  { schema: bodyWith("text", 200), config: fiveIn10Minutes },
+  async ({ session, body }, reply) => {
+    if (session.user === undefined) return reply.code(401).send({ message: "Log in first" });
+    io.to("customers").emit("message", { user: session.user, text: body.text });
+    return {};
+  },
+);
 
 // The cache has handed its entries over by the time this runs.
 async function stop() {

@@ -1,6 +1,6 @@
 /** `sharedCache({ redis: true })` in real processes. `redis-libraries.test.ts` runs other libraries on it. */
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,14 +12,14 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { StatusReport } from "../../src/index.ts";
 import { Program } from "../support/node-process.ts";
 import { SharedProcess } from "../support/shared-process.ts";
-import { folder, type TestStore } from "../support/test-store.ts";
+import { folder, nats, type TestStore } from "../support/test-store.ts";
 import { root } from "../support/upstream.ts";
 
 const keys = Array.from({ length: 32 }, (_, i) => `key:${i}`);
 const increment = "return redis.call('INCRBY', KEYS[1], 1)";
 
-async function newStore(): Promise<TestStore> {
-  const store = await folder.start();
+async function newStore(backend = folder): Promise<TestStore> {
+  const store = await backend.start();
   onTestFinished(() => store.stop());
   return store;
 }
@@ -303,6 +303,31 @@ describe("a script", () => {
   ])("%s runs Lua, and ends without close once its client has quit", async (_, coordination, options) => {
     const { stdout, stderr } = await run(useRedis(coordination), options);
     expect([stdout, stderr]).toEqual(["2 2\n", ""]);
+  });
+
+  test("that may not start threads serves Redis clients on its own event loop", async () => {
+    const flag = process.allowedNodeEnvironmentFlags.has("--permission")
+      ? "--permission"
+      : "--experimental-permission";
+    const network = process.allowedNodeEnvironmentFlags.has("--allow-net") ? "--allow-net" : "";
+    const store = await newStore(nats);
+    const code = `${useRedis("coordination").replace("for i = 1, 3e6 do end", "")} await cache.close();`;
+    const { stdout, stderr } = await run(code, {
+      coordination: store.url,
+      flags: `${flag} --allow-fs-read=* ${network}`,
+    });
+    expect([stdout, stderr.match(/could not start a thread/g)?.length]).toEqual(["2 2\n", 1]);
+  });
+
+  test("whose package lacks the Redis server's file has a working cache, a warning and an error from redisUrl", async () => {
+    const copy = mkdtempSync(join(tmpdir(), "ringcache-copy-"));
+    onTestFinished(() => rmSync(copy, { recursive: true }));
+    cpSync(join(root, "dist"), copy, { recursive: true, filter: (path) => !path.includes("redis-program") });
+    const { stdout, stderr } = await run(`
+      const cache = (await import("${join(copy, "index.cjs")}")).sharedCache({ coordination, redis: true });
+      console.log(await cache.redisUrl().catch(({ code }) => code), await cache.increment("count"));`);
+    expect(stdout).toBe("PORT_UNUSABLE 1\n");
+    expect(stderr).toContain("could not load its Redis server");
   });
 
   test("that exits in its first tick still stores its write", async () => {

@@ -37,7 +37,11 @@ async function settled(coordination: string): Promise<void> {
   await using observer = await createCache({ coordination, platform: "shop", role: "client" });
   const state = () => {
     const { members, unsettled_partitions, under_replicated_partitions } = observer.node.status();
-    return [members.filter(({ partitions }) => partitions > 0).length, unsettled_partitions, under_replicated_partitions];
+    return [
+      members.filter(({ partitions }) => partitions > 0).length,
+      unsettled_partitions,
+      under_replicated_partitions,
+    ];
   };
   await expect.poll(state).toEqual([3, 0, 0]);
 }

@@ -60,7 +60,7 @@ test.each(["NATS", "a folder"])(
         .replace(/((?:shared|create)Cache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
       writeFileSync(join(folder, `${name}.ts`), here);
     }
-    runBlocks(blocks);
+    expect(runBlocks(blocks)).toMatch(/^5 from /m);
   },
 );
 
@@ -99,11 +99,10 @@ test("the README's examples run in order, on the cluster that it starts", { time
     // Only the server's address and the folder's place differ from the page.
     const here = text
       .replace("nats://localhost:4222", server.url)
-      .replace("./.ringcache", join(folder, "readme"))
-      .replace("joinRing({", `$& nats: ${JSON.stringify(server.url)},`);
+      .replace("./.ringcache", join(folder, "readme"));
     writeFileSync(join(folder, `${name}.ts`), here);
   }
-  expect(runBlocks(examples)).toMatch(/Alice.*\b1\n.*Bob.*hello Alice from worker-1/s);
+  expect(runBlocks(examples)).toBe("{ name: 'Alice' }\n{ name: 'Bob' }\n");
   await settled(nodes);
   expect(cli("get", "user:1").output).toContain('{"name":"Bob"}');
 });

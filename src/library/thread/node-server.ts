@@ -1,4 +1,5 @@
 /** The node's side of the thread boundary. It serves the application's messages in the order in which they were sent. */
+import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, settledWithin } from "../../base/runtime.ts";
 import type { Change, Filter } from "../../cache/watches/change.ts";
 import type { Watcher } from "../../cache/watches/watcher.ts";
@@ -154,8 +155,13 @@ export class NodeServer {
 
   /** Clients queue their commands while the port is closed, whereas those that have connected get LOADING errors. */
   async #openRedis(): Promise<number> {
+    if (this.#redis === undefined)
+      throw new RingcacheError(
+        "PORT_UNUSABLE",
+        "the Redis server could not be loaded: see the process's warnings",
+      );
     await this.#handle.joining?.joinedOrStuck();
-    return await this.#redis!.open();
+    return await this.#redis.open();
   }
 
   /** Redis clients are served until the handover has ended, and their last requests need the node. */

@@ -2,6 +2,7 @@
 import { runInThisContext } from "node:vm";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
 import { nodeProgram } from "#node-program";
+import { messageOf } from "../../base/errors.ts";
 import { keptAlive, systemRuntime } from "../../base/runtime.ts";
 import { Flag, type FromNode, newFlags } from "./messages.ts";
 import { type NodeSetup, type PortSetup, postTo } from "./port.ts";
@@ -29,7 +30,11 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   };
   // Messages wait in the port while the Redis server's code is loaded.
   if (setup.redis === undefined) start();
-  else void keptAlive(systemRuntime, importRedisProgram().then(start)).catch(died);
+  else {
+    const started = keptAlive(systemRuntime, importRedisProgram().then(start));
+    // A worker that can't be created is replaced by the fallback, and nothing replaces that.
+    if (!isFallback) started.catch(died);
+  }
   port.on("message", listener.received);
   port.unref();
   return {
@@ -51,8 +56,15 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   };
 }
 
-async function importRedisProgram(): Promise<string> {
-  return (await import("#redis-program")).redisProgram();
+/** Undefined if it can't be loaded. The cache then works without it. */
+async function importRedisProgram(): Promise<string | undefined> {
+  try {
+    return (await import("#redis-program")).redisProgram();
+  } catch (error) {
+    const message = `ringcache could not load its Redis server: ${messageOf(error)}`;
+    process.emitWarning(message, { type: "RingcacheWarning", code: "RINGCACHE_THREAD" });
+    return undefined;
+  }
 }
 
 function serveHere(program: string, setup: PortSetup): void {

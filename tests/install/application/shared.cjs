@@ -32,6 +32,19 @@ test("under real timers", async () => {
   expect([...(await structured.get("map"))]).toEqual([[1, 2]]);
 }, 60_000);
 
+test("with a Redis URL, on its thread and embedded", async () => {
+  const { Embedded } = require("ringcache");
+  for (const coordination of [options.coordination, new Embedded()]) {
+    const cache = sharedCache({ ...options, coordination, platform: "jest-redis", redis: true });
+    await expectToWork(cache, "redis");
+    const { port, password } = new URL(await cache.redisUrl());
+    const socket = require("node:net").connect(Number(port), "127.0.0.1");
+    socket.end(`AUTH ${password}\r\nEVAL "return 1 + 1" 0\r\n`);
+    expect((await socket.toArray()).join("")).toBe("+OK\r\n:2\r\n");
+    await cache.close();
+  }
+}, 60_000);
+
 test("with a package that was loaded under fake timers", async () => {
   jest.useFakeTimers();
   jest.resetModules();
