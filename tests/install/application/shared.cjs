@@ -36,7 +36,7 @@ test("with a Redis URL, on its thread and embedded", async () => {
   const { Embedded } = require("ringcache");
   for (const coordination of [options.coordination, new Embedded()]) {
     const cache = sharedCache({ ...options, coordination, platform: "jest-redis", redis: true });
-    await expectToWork(cache, "redis");
+    expect(await cache.getOrSet("key", () => [1])).toStrictEqual([1]);
     const { port, password } = new URL(await cache.redisUrl());
     const socket = require("node:net").connect(Number(port), "127.0.0.1");
     socket.end(`AUTH ${password}\r\nEVAL "return 1 + 1" 0\r\n`);
