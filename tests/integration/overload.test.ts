@@ -68,6 +68,16 @@ async function overload(clients: number, run: (i: number) => Promise<number>): P
   return sizes;
 }
 
+test("a node's buffer metric counts what its Redis clients hold", async () => {
+  const client = new BulkRedisClient(redisPort(nodes[0]!), 0);
+  await client.send(["MULTI"], ["SET", "queued", large]);
+  const metrics = await (await fetch(`http://127.0.0.1:${nodes[0]!.httpPort}/metrics`)).text();
+  await client.send(["DISCARD"]).finally(() => client.close());
+  expect(Number(/^ringcache_buffers_used_bytes\S* (\d+)/m.exec(metrics)![1])).toBeGreaterThanOrEqual(
+    large.length,
+  );
+});
+
 test("48 clients wait for memory to write 16 MB each, half of them to one key", async () => {
   await overload(48, (i) => send(i, [["SET", i % 2 === 0 ? "hot" : `large:${i}`, large]]));
 });

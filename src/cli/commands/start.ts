@@ -220,6 +220,7 @@ async function startNode(
       fileWarnings: () => reloads.flatMap((file) => file.warnings()),
       log,
       logControl: context.logControl,
+      budget,
       scripts: services.redis.scripts,
       spans,
       startup,
