@@ -2,7 +2,7 @@
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { CacheNode } from "../../build/cache/node.js";
-import { slotsOf } from "../../build/cli/node/service-slot.js";
+import { slotsOf } from "../../build/cache/service-slot.js";
 import { defaultNodeConfig } from "../../build/config/config.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
 import { startHttp } from "../../build/http/server.js";
@@ -40,6 +40,7 @@ serve({
       transport: tcpTransport,
       log,
       counts: metrics,
+      scripts: slots.redis.scripts,
     });
     slots.attach(node);
     return { http: http.port, redis: redis.port };

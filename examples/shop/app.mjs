@@ -45,9 +45,11 @@ await app.register(fastifySession, {
 });
 await app.register(rateLimit, { redis, nameSpace: "limit:", global: false });
 
+// The adapter doesn't handle failed commands, so its clients keep retrying.
+const connect = () => redis.duplicate({ maxRetriesPerRequest: null }).on("error", console.error);
 // HTTP polling would need sticky sessions.
 const io = new Server(app.server, {
-  adapter: createAdapter(redis, redis.duplicate()),
+  adapter: createAdapter(connect(), connect()),
   transports: ["websocket"],
 });
 io.on("connection", (socket) => {
@@ -88,7 +90,7 @@ app.post(
   },
 );
 
-// The cache has handed its entries over by the time this runs.
+// This runs once the cache has handed its entries over, or after 10 s at most.
 async function stop() {
   io.engine.close(); // browsers reconnect to another worker
   await app.close();

@@ -100,7 +100,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * The URL at which this process's Redis clients reach the cluster. It needs `sharedCache({ redis: true })`, contains a
    * password, and is valid until the cache closes. Resolves when the node has joined, or in an outage when
-   * `bindToProcess` would. Throws OPTION_INVALID, PORT_UNUSABLE and CLOSED.
+   * `bindToProcess` would. Throws OPTION_INVALID, PORT_UNUSABLE, and the errors of {@link whenJoined}.
    */
   redisUrl(): Promise<string> {
     return this.#keptAlive(this.#scope.host.redisUrl());

@@ -88,5 +88,8 @@ const stop = () => {
   isStopping = true;
   return playing;
 };
-process.once("SIGTERM", () => stop().then(() => process.exit(0)));
+process.once("SIGTERM", async () => {
+  await stop();
+  process.stdout.write(`received ${JSON.stringify(Object.values(received))}\n`, () => process.exit(0));
+});
 Object.assign(globalThis, { start, stop, received, origin, redis, cache, withLock });

@@ -107,6 +107,12 @@ test("Redis libraries lose nothing and see no error in a rolling deployment, a k
     await progress(fleet);
     leaving.program.signal("SIGTERM");
     expect(await leaving.program.exited, leaving.program.stderr).toEqual({ code: 0, signal: null });
+    // It has kept receiving during its handover.
+    const received: Record<string, number[]>[] = JSON.parse(
+      /^received (.*)$/m.exec(leaving.program.stdout)![1]!,
+    );
+    for (const rounds of received.flatMap(Object.values))
+      expect(rounds).toEqual(rounds.map((_: number, i: number) => rounds[0] + i));
   }
 
   const [first, second, victim] = fleet as [RecipeProcess, RecipeProcess, RecipeProcess];
@@ -118,15 +124,15 @@ test("Redis libraries lose nothing and see no error in a rolling deployment, a k
   await progress(survivors);
   const everyone = [...old, ...fleet];
   while (everyone.flatMap(roundsOf).length <= counters.express.limit) await progress(survivors);
+  await first.evaluate('new Promise((held) => withLock("held", () => new Promise(() => held())))');
+  await flood(survivors);
+  expect(await second.evaluate('redis.exists("redlock:held")')).toBe(1);
+  await progress(survivors);
   await Promise.all(survivors.map((app) => app.evaluate("stop()")));
 
   await expectMessages(first, old, false);
   await expectMessages(first, [first, second], true);
   await expectMessages(second, [first], false);
-
-  await first.evaluate('new Promise((held) => withLock("held", () => new Promise(() => held())))');
-  await flood(survivors);
-  expect(await second.evaluate('redis.exists("redlock:held")')).toBe(1);
 
   // The killed process may have begun one round that it never reported.
   const rounds = everyone.flatMap(roundsOf);

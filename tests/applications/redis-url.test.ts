@@ -124,7 +124,7 @@ test("if another program takes the port between two threads, the cache works, an
 });
 
 test("in an outage the URL is available, commands say LOADING, and they work once the store is back", async () => {
-  const store = await newStore();
+  const store = await newStore(nats);
   await store.terminate();
   const url = await urlOf(spawn(store));
   const impatient = new Redis(url, { enableReadyCheck: false });
@@ -186,6 +186,28 @@ test("scripts stay correct in the deployment that turns the option on, and after
   expect(calls.reduce((sum, count) => sum + count)).toBe(keys.length);
 });
 
+test("a pool with a data folder keeps its scripts' results through a restart with fewer processes", async () => {
+  const store = await newStore();
+  const data = { dir: `${store.url}-data` };
+  const play = async (child: SharedProcess) => {
+    const redis = clientOf(await urlOf(child));
+    return new Set(await Promise.all(keys.map((key) => redis.eval(increment, 1, key))));
+  };
+  const pool = await Promise.all([1, 2].map(() => spawn(store, { data, backups: 0 }).ready()));
+  await settled(pool[0]!, 2);
+  expect(await play(pool[0]!)).toEqual(new Set([1]));
+  await Promise.all(pool.map((child) => child.kill()));
+  expect(await play(spawn(store, { data, backups: 0, requestDeadlineMs: 60_000 }))).toEqual(new Set([2]));
+});
+
+test("redisUrl() throws if the join is refused, instead of leaving clients to wait", async () => {
+  const store = await newStore();
+  await spawn(store).ready();
+  await expect(urlOf(spawn(store, { partitions: 16 }))).rejects.toMatchObject({
+    code: "PARTITIONS_MISMATCH",
+  });
+});
+
 test("a process with the client role serves Redis clients too", async () => {
   const store = await newStore();
   const member = await spawn(store).ready();
@@ -217,7 +239,8 @@ test("a crash in the middle of a script with undeclared keys keeps its earlier w
   await victim!.kill();
   const other = clientOf(await urlOf(survivor!));
   expect((await other.keys("first:*")).length).toBeGreaterThan(0);
-  expect(await other.set("second", 2, "NX")).toBe("OK");
+  expect(await other.exists("second")).toBe(0);
+  await Promise.all(keys.map((_, i) => other.set(`first:${i + 1}`, 2)));
 });
 
 test("close() answers the requests that have arrived, and ends although the client keeps sending", async () => {
@@ -328,6 +351,15 @@ describe("a script", () => {
       console.log(await cache.redisUrl().catch(({ code }) => code), await cache.increment("count"));`);
     expect(stdout).toBe("PORT_UNUSABLE 1\n");
     expect(stderr).toContain("could not load its Redis server");
+  });
+
+  test("without WebAssembly gets an error for a Lua script", async () => {
+    const code = useRedis("coordination").replace(
+      '1, "count")',
+      '1, "count").catch(({ message }) => message)',
+    );
+    const { stdout } = await run(code, { flags: "--jitless" });
+    expect(stdout).toBe("ERR only built-in scripts are supported: Node.js runs without WebAssembly 1\n");
   });
 
   test("that exits in its first tick still stores its write", async () => {

@@ -6,7 +6,7 @@ import type { OpenMembership } from "../../ring/join.ts";
 import { generateNodeId } from "../../ring/node-id.ts";
 import type { StartedNode } from "../node/direct-node.ts";
 import type { NodeOptions } from "../node/node-options.ts";
-import { type Setup, startOn, withMembership } from "../node/start-node.ts";
+import { type Setup, startOn, type ThreadSetup, withMembership } from "../node/start-node.ts";
 import { Adoptions } from "./adoptions.ts";
 import { awaitRestoredMap, chooseFolder, type LockedFolder } from "./choose-folder.ts";
 import { Evacuation } from "./evacuation.ts";
@@ -21,7 +21,7 @@ export function startWorker(given: NodeOptions, setup: Setup = {}): Promise<Star
     const adoptions = new Adoptions({
       ...{ dir, runtime, log },
       clusterFlags: clusterFlags(config.platform, coordination),
-      start: (locked, signal) => startAdopted(locked, options, signal),
+      start: (locked, signal) => startAdopted(locked, options, { scripts: setup.thread?.scripts }, signal),
     });
     try {
       await chosen.folder.removeMarkers();
@@ -56,12 +56,13 @@ function withAdoptions(started: StartedNode, adoptions: Adoptions): StartedNode 
 async function startAdopted(
   locked: LockedFolder,
   given: NodeOptions,
+  thread: ThreadSetup,
   signal: AbortSignal,
 ): Promise<StartedNode> {
   await locked.folder.removeMarkers();
   await locked.folder.markAdopted(locked.lock);
   const options = { ...given, node: generateNodeId(), peerPort: 0 };
-  const setup = { attempt: { signal, isProgressing: () => false }, thread: {} };
+  const setup = { attempt: { signal, isProgressing: () => false }, thread };
   return await withMembership(options, setup, (membership) =>
     startOnFolder(locked, membership, options, setup),
   );

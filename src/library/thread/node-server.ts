@@ -124,7 +124,13 @@ export class NodeServer {
       this.#watchers.get(watch)?.close();
       this.#watchers.delete(watch);
     },
-    redisPort: () => this.#openRedis(),
+    redisPort: async () => {
+      const port = await this.#openRedis();
+      // Clients would wait for a join that may never come.
+      const refusal = this.#handle.joining?.status.refusal;
+      if (refusal !== undefined) throw refusal;
+      return port;
+    },
     drain: async (hasJoined) => {
       void this.#whenStalled();
       // Draining stops a join, which would fail the calls that wait for it and all later ones.

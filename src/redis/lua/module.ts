@@ -2,6 +2,9 @@
 import { luaBinary } from "#lua-binary";
 import { compileModule, type LuaModule } from "./instance.ts";
 
+/** False with `node --jitless`. */
+export const hasWebAssembly: boolean = "WebAssembly" in globalThis;
+
 let compiled: LuaModule | undefined;
 
 export function luaModule(): LuaModule {

@@ -20,6 +20,7 @@ import { hubOf } from "../commands/pubsub/hub.ts";
 import type { Handlers } from "../execution/call.ts";
 import type { Statistics } from "../execution/context.ts";
 import type { RedisContext } from "../execution/session.ts";
+import { hasWebAssembly } from "../lua/module.ts";
 import { CommandCounts } from "../registry/command-counts.ts";
 import { CommandTable } from "../registry/command-table.ts";
 import { BufferPool } from "../resp/buffer-pool.ts";
@@ -107,7 +108,7 @@ export async function startRedis(options: RedisOptions): Promise<RedisServer> {
   const server = new ServerContext(options);
   const { disableLua, scriptTimeoutMs = defaultScriptTimeoutMs(defaultNodeConfig.requestDeadlineMs) } =
     options;
-  if (disableLua !== true) enableScripting(server, commandDefinitions, scriptTimeoutMs);
+  if (disableLua !== true && hasWebAssembly) enableScripting(server, commandDefinitions, scriptTimeoutMs);
   await server.open();
   const { host, port, clusterPort } = server;
   const clusterHost = typeof options.cluster === "object" ? options.cluster.host : host;

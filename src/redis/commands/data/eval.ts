@@ -1,4 +1,5 @@
 /** Decides how EVAL and its variants run a script: as native code, as one operation at the owner, or under slot locks. */
+
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
 import { isOverLimit, isOverScriptLimit, type Result } from "../../../cache/keyspace/result.ts";
 import { isKnownScript, publishing, selecting } from "../../../cache/operations/scripts/scripts.ts";
@@ -12,6 +13,7 @@ import type { Plan } from "../../execution/plan.ts";
 import { executePlan, planOfOne } from "../../execution/reply-plan.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
 import { writeResult } from "../../execution/write-result.ts";
+import { hasWebAssembly } from "../../lua/module.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { notAnInteger, numberOf, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
@@ -61,7 +63,8 @@ export function mayUseUndeclaredKeys(context: RedisContext, name: string, args: 
 /** A string says why Lua is unavailable. */
 export function luaOf(context: RedisContext): Scripting | string {
   const scripting = scriptingOf(context);
-  if (scripting === undefined) return "ERR only built-in scripts are supported: --disable-lua is set";
+  if (scripting === undefined)
+    return `ERR only built-in scripts are supported: ${hasWebAssembly ? "--disable-lua is set" : "Node.js runs without WebAssembly"}`;
   if (context.ring === undefined) return "LOADING the node is still joining the cluster";
   return transactionsOf(context) === undefined
     ? "ERR only built-in scripts are supported until all nodes are upgraded"
