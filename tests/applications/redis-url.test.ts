@@ -9,7 +9,7 @@ import { buildSync } from "esbuild";
 import { Redis } from "ioredis";
 import { createClient } from "redis";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import type { StatusReport } from "../../src/index.ts";
+import { createCache, type StatusReport } from "../../src/index.ts";
 import { Program } from "../support/node-process.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 import { folder, nats, type TestStore } from "../support/test-store.ts";
@@ -162,6 +162,11 @@ test("scripts stay correct in the deployment that turns the option on, and after
     await done;
   };
   await play();
+  // Pipelined scripts are batched only if all members advertise this.
+  await using observer = await createCache({ coordination: store.url, role: "client" });
+  const advertised = () =>
+    observer.node.ring.map.members.map(({ about }) => about?.runsScripts === true).sort();
+  await expect.poll(advertised).toEqual([false, false, true]);
   for (const leaving of old) {
     await whilePlaying(
       spawn(store)
@@ -172,6 +177,7 @@ test("scripts stay correct in the deployment that turns the option on, and after
     await whilePlaying(leaving.exited);
   }
   await settled(fleet[0]!, 3);
+  await expect.poll(advertised).toEqual([true, true, true]);
 
   // A script's commands are counted where it runs.
   const clients = await Promise.all(fleet.map(async (child) => clientOf(await urlOf(child))));
