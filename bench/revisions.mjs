@@ -4,14 +4,15 @@
  * 100-byte values), the HTTP server by 64 connections, and calls between nodes by each revision's own
  * `routed-rpc` worker.
  *
- * Reports throughput and operations per CPU second over all nodes. A ratio below 1 is a regression. `start` reports
- * CPU time instead, so there a ratio above 1 is. It needs a base of 0.4.0 or later.
+ * Reports throughput and operations per CPU second over all nodes. A ratio below 1 is a regression. `start` and
+ * `failover` report times instead, so there a ratio above 1 is. `start` needs a base of 0.4.0 or later.
  */
 import { join } from "node:path";
 import { buildRevision } from "../scripts/revision.mjs";
 import { root } from "../scripts/setup.mjs";
 import { benchmark } from "./redis.mjs";
 import { compare, measure } from "./support/compare.mjs";
+import { measureBusyFailover, startCluster } from "./support/failover.mjs";
 import { startNats, startServer, startWorker } from "./support/processes.mjs";
 import { settled } from "./support/settle.mjs";
 import { startCases, startCpuMs } from "./support/start-cost.mjs";
@@ -22,7 +23,7 @@ export async function run(plan) {
   const nats = await startNats();
   const folders = { subject: root, baseline: buildRevision(plan.base) };
   const results = [];
-  for (const part of [start, local, replicated, forwarded, http, routed].filter(({ name }) =>
+  for (const part of [start, local, replicated, forwarded, http, routed, failover].filter(({ name }) =>
     plan.only.test(name),
   ))
     results.push(...(await part(plan, nats.url, folders)));
@@ -179,4 +180,22 @@ async function routed(plan, nats, folders) {
     results.push(...(await ratios(`routed get, ${inFlight} in flight`, subjects, plan)));
   }
   return results;
+}
+
+/**
+ * Single kills vary by a factor of two, so each round has four per revision: of the coordinator and of another node, with
+ * either revision going first.
+ *
+ * @type {typeof routed}
+ */
+async function failover({ rounds, seconds }, _nats, folders) {
+  const load = startWorker("the load", "busy-load.mjs");
+  const clusters = await both(folders, async (folder) => startCluster(await startNats(), load, folder));
+  const measured = { subject: [], baseline: [] };
+  for (let kill = 0; kill < 4 * rounds; kill++) {
+    for (const side of kill % 4 < 2 ? ["subject", "baseline"] : ["baseline", "subject"])
+      measured[side].push({ ms: await measureBusyFailover(clusters[side], kill % 2 === 0, 1_000 * seconds) });
+  }
+  const name = "from kill -9 until 128 keys are written";
+  return [compare({ name, unit: "ms", field: "ms", ...measured, target: 1.05, atMost: true })];
 }

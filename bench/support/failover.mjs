@@ -1,5 +1,6 @@
 /** Three servers with default settings, and the gap that clients see when one of them is killed. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { root } from "../../scripts/setup.mjs";
 import { startServer } from "./processes.mjs";
 import { getJson, settled } from "./settle.mjs";
 
@@ -9,9 +10,9 @@ export const thinkMs = 20;
 /** Extra load before the kill and after the recovery, so that both ends of the gap are observed. */
 const marginMs = 200;
 
-/** Three servers, of which any can be killed and followed by another of the same id. */
-export async function startCluster(store, load) {
-  const start = async (id) => ({ id, ...(await startServer(store.url, id)) });
+/** Three servers, of which any can be killed and followed by another of the same id. `folder` is the checkout to run. */
+export async function startCluster(store, load, folder = root) {
+  const start = async (id) => ({ id, ...(await startServer(store.url, id, [], folder)) });
   let servers = [];
   for (let i = 1; i <= nodeCount; i++) servers.push(await start(`node-${i}`));
   const whole = async () => {
@@ -38,9 +39,7 @@ export async function startCluster(store, load) {
 /** Measures `quietMs` without a fault, then kills the coordinator or another node, and restarts it. */
 export async function measureFailover(cluster, killsCoordinator, quietMs) {
   const { load } = cluster;
-  const { coordinator } = await getJson(cluster.servers[0].port, "/status");
-  const victim = cluster.servers.find(({ id }) => (id === coordinator) === killsCoordinator);
-  const endpoints = cluster.servers.filter((server) => server !== victim).map(({ port }) => port);
+  const { victim, endpoints } = await chooseVictim(cluster, killsCoordinator);
   await load.call("start", endpoints, thinkMs);
   await sleep(quietMs);
   const quiet = await load.call("stop");
@@ -52,4 +51,38 @@ export async function measureFailover(cluster, killsCoordinator, quietMs) {
   const killed = await load.call("stop");
   await cluster.restart(victim);
   return { quiet, killed };
+}
+
+/**
+ * Like {@link measureFailover}, but under the saturating load of `busy-load.mjs`.
+ *
+ * @param {Awaited<ReturnType<typeof startCluster>>} cluster
+ * @param {boolean} killsCoordinator
+ * @param {number} loadMs How long the load runs before the kill.
+ * @returns {Promise<number>} The milliseconds from the kill until all keys have been written again.
+ */
+export async function measureBusyFailover(cluster, killsCoordinator, loadMs) {
+  const { load } = cluster;
+  const { victim, endpoints } = await chooseVictim(cluster, killsCoordinator);
+  await load.call("start", endpoints);
+  await sleep(loadMs);
+  const killedAtMs = performance.now();
+  await cluster.kill(victim);
+  await load.call("writeAll");
+  const tookMs = performance.now() - killedAtMs;
+  await load.call("stop");
+  await cluster.whole();
+  await cluster.restart(victim);
+  return tookMs;
+}
+
+/**
+ * @param {Awaited<ReturnType<typeof startCluster>>} cluster
+ * @param {boolean} isCoordinator
+ * @returns {Promise<{ victim: object, endpoints: number[] }>} A server, and the ports of the others.
+ */
+async function chooseVictim({ servers }, isCoordinator) {
+  const { coordinator } = await getJson(servers[0].port, "/status");
+  const victim = servers.find(({ id }) => (id === coordinator) === isCoordinator);
+  return { victim, endpoints: servers.filter((server) => server !== victim).map(({ port }) => port) };
 }

@@ -2,13 +2,12 @@
  * Steady HTTP clients, one per key, each with one request in flight. They measure the effect of a failure or
  * rebuild: request latency, and the longest time without an acknowledgement in any partition.
  */
-import { Agent, request } from "node:http";
+
 import { partitionOf, slotOf } from "../../build/ring/partition-map/slots.js";
+import { get, post } from "../support/http-calls.mjs";
 import { serve } from "../support/serve.mjs";
 
 const partitions = 64;
-const value = "v".repeat(100);
-const agent = new Agent({ keepAlive: true, maxSockets: 1_000 });
 
 /** One key in each partition. */
 const keys = new Map();
@@ -77,33 +76,6 @@ class Clients {
   }
 }
 
-function get(port, key) {
-  return ask({ port, method: "GET", path: `/get?key=${key}` });
-}
-
-function post(port, key) {
-  return ask({ port, method: "POST", path: "/set" }, JSON.stringify({ key, value }));
-}
-
-function ask(options, body) {
-  return new Promise((resolve, reject) => {
-    const asked = request({ host: "127.0.0.1", agent, ...options }, (answer) => {
-      let text = "";
-      answer.on("data", (chunk) => {
-        text += chunk;
-      });
-      answer.on("error", reject);
-      answer.on("end", () => {
-        // 404 is expected until the key's first write.
-        if (answer.statusCode === 200 || answer.statusCode === 404) resolve();
-        else reject(new Error(`${options.method} ${options.path}: ${answer.statusCode} ${text}`));
-      });
-    });
-    asked.on("error", reject);
-    asked.end(body);
-  });
-}
-
 function pause(ms) {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
@@ -122,7 +94,7 @@ serve({
     let next = 0;
     const lane = async () => {
       for (let i = next++; i < entries; i = next++) {
-        await ask({ port, method: "POST", path: "/set" }, JSON.stringify({ key: `fill:${i}`, value: large }));
+        await post(port, `fill:${i}`, large);
       }
     };
     await Promise.all(Array.from({ length: 8 }, lane));
