@@ -9,10 +9,19 @@ import { thisRelease } from "../config/release.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import type { JoinRefusals } from "./coordinator/join-refusals.ts";
+import { isSameProcess } from "./membership/incarnation.ts";
 import type { Membership } from "./membership/membership.ts";
 import { hasDisk, type RingDisk } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
-import { aboutOf, isDrained, livingMembers, type Member, memberOf } from "./partition-map/partition-map.ts";
+import {
+  aboutOf,
+  holds,
+  isDrained,
+  livingMembers,
+  type Member,
+  memberOf,
+} from "./partition-map/partition-map.ts";
+import { unavailableIn } from "./partition-map/unavailable.ts";
 import { waitUntil } from "./partition-map/wait.ts";
 
 /** How long a stopping node waits for the cluster to record that it will return. */
@@ -31,6 +40,8 @@ export interface DepartureOptions {
   incarnation(): string;
   /** How many partitions this node serves. */
   owned(): number;
+  /** Whether this node keeps its data when it is fenced, and may bring it back. */
+  retainsData(): boolean;
 }
 
 export class Departure {
@@ -46,6 +57,22 @@ export class Departure {
 
   constructor(options: DepartureOptions) {
     this.#options = options;
+  }
+
+  /** Whether a fenced node should rejoin. One that is leaving does so only to hand over the last copy of a partition. */
+  get shouldRejoin(): boolean {
+    return this.state === "open" || (this.state === "leaving" && this.#mayHoldLastCopy());
+  }
+
+  #mayHoldLastCopy(): boolean {
+    const { incarnation, mapStore, retainsData } = this.#options;
+    const member = this.#member;
+    if (member === undefined || !isSameProcess(member.incarnation, incarnation()) || !retainsData())
+      return false;
+    // A map that doesn't show this node's death is outdated, so the other holders in it may be dead too.
+    if (member.dead === "")
+      return mapStore.map.assignments.some((assignment) => holds(assignment, member.id));
+    return unavailableIn(mapStore.map).holders.includes(member);
   }
 
   /** See `Ring.drain`. */
@@ -161,12 +188,10 @@ export class Departure {
     try {
       await membership.announce({ leaving: true });
       coordinator.planNow();
+      const isFenced = (): boolean =>
+        this.#member?.incarnation !== incarnation() || membership.isGone(membership.self);
       const drained = (): boolean =>
-        isDrained(mapStore.map, membership.self) ||
-        // The node was fenced and hasn't rejoined. It holds nothing, and won't rejoin now that it is leaving.
-        this.#member?.incarnation !== incarnation() ||
-        membership.isGone(membership.self) ||
-        this.#isLast();
+        isFenced() ? !this.shouldRejoin : isDrained(mapStore.map, membership.self) || this.#isLast();
       await this.#waitFor(drained, config.drainTimeoutMs, "every partition to be handed over");
     } catch (error) {
       const message = "not every partition could be handed over";

@@ -31,6 +31,8 @@ export function ringStats(map: PartitionMap, owned: number, isCoordinator: boole
 export interface RingDiagnostics {
   /** Milliseconds since the lease was last renewed; infinite before the first time. */
   readonly leaseAgeMs: number;
+  /** Whether this node has been trying in vain to renew its lease, for as long as a lease lasts. */
+  readonly isCutOff: boolean;
   readonly owned: OwnedStates;
   /** Counters of ownership changes on this node. */
   readonly moves: MovesReading;
@@ -54,7 +56,7 @@ export interface RingDiagnostics {
 export function ringDiagnostics(services: RingServices, ownership: Ownership): RingDiagnostics {
   const { membership, store, settings, clocks } = services;
   const addresses = services.addressProblems();
-  const { leaseAgeMs } = membership;
+  const { leaseAgeMs, isCutOff } = membership;
   const { problem, watchFailure } = store;
   const { differences } = settings;
   const { id } = membership.self;
@@ -66,6 +68,7 @@ export function ringDiagnostics(services: RingServices, ownership: Ownership): R
       : [`${id} is connected to ${store.name}, but receives no updates: ${watchFailure}`];
   return {
     leaseAgeMs,
+    isCutOff,
     owned: ownership.states(),
     moves: ownership.counters.read(),
     isStoring: problem === "",

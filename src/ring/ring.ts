@@ -161,7 +161,7 @@ export class Ring extends RingEmitter {
     });
     this.relay = this.#services.relay;
     this.mesh = new Mesh(this, runtime);
-    const { admission, membership, store } = this.#services;
+    const { admission, membership, store, succession } = this.#services;
     this.#coordinator = new Coordinator({
       bucket,
       runtime,
@@ -207,6 +207,7 @@ export class Ring extends RingEmitter {
       disk: options.disk,
       incarnation: () => this.incarnation,
       owned: () => this.ownedPartitions().length,
+      retainsData: () => host !== undefined && !succession.isRemoved && !succession.candidacy.hasYielded,
     });
     this.#calls = new Calls(this, runtime);
     serveCoordinator(this, this.#coordinator);
@@ -570,7 +571,7 @@ export class Ring extends RingEmitter {
     this.peers.setSelf(identity);
     this.mesh.restart();
     void succession.candidacy.watch();
-    await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.state === "open");
+    await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.shouldRejoin);
   }
 
   #onMap(map: PartitionMap, previous: PartitionMap): void {

@@ -135,6 +135,25 @@ test.each([
   ]);
 });
 
+test("a thread that dies while bindToProcess waits for a paused member doesn't end that wait", async () => {
+  const store = await storeOf(folder);
+  const old = await spawn(store).ready();
+  await old.fill(entries);
+  old.signal("SIGSTOP");
+  const next = spawn(store);
+  await next.run(`
+    seen.bound = cache.bindToProcess().then(() => (seen.isBound = true));
+    await cache.whenJoined();
+    await cache.status();
+    await seen.threads[0].terminate();`);
+  await expect.poll(() => next.run("return cache.status()")).toMatchObject({ unowned_partitions: 8 });
+  expect(await next.run("return seen.isBound === true")).toBe(false);
+  old.signal("SIGCONT");
+  await next.run("await seen.bound");
+  await old.kill();
+  expect(await next.count(entries)).toBe(entries);
+});
+
 test("a process that takes over the data folder of a dead thread makes no near cache stale", async () => {
   const store = await storeOf(folder);
   const dir = mkdtempSync(join(tmpdir(), "ringcache-data-"));

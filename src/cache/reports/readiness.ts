@@ -14,8 +14,11 @@ import {
   memberOf,
   type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
+import { unavailableIn } from "../../ring/partition-map/unavailable.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
+
+const recheckMs = 250;
 
 export interface ReadinessOptions {
   readonly ring: Ring;
@@ -89,14 +92,20 @@ export class Readiness {
   }
 
   #timedOut(incarnation: string): void {
-    const { ring, timeoutMs, log } = this.#options;
+    const { ring, runtime, timeoutMs, log } = this.#options;
     if (this.isComplete || ring.incarnation !== incarnation) return;
+    // A short timeout must not get a paused member stopped while the cluster still waits for its data.
+    const isAwaited = unavailableIn(ring.map).holders.some(({ dead }) => dead === "silent");
+    if (isAwaited && runtime.monotonicMs() - this.#sinceMs < ring.config.recoveryWaitMs) {
+      this.#timer = runtime.after(recheckMs, () => this.#timedOut(incarnation));
+      return;
+    }
     this.#hasTimedOut = true;
     const partitions = incompletePartitions(ring.map).length;
     const single = singleCopies(ring.map);
     const outcome =
       single === 0
-        ? "ready anyway, because stopping one node would lose nothing"
+        ? "ready anyway, because stopping one live node would lose nothing"
         : `not ready while ${single} of them have a single copy`;
     log.warn(
       { event: "ready-incomplete", partitions, timeoutMs },

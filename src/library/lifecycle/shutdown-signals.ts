@@ -38,7 +38,7 @@ export interface Stoppable {
   /** Hands over the node's partitions but keeps executing operations. */
   drain(): Promise<void>;
   close(): Promise<void>;
-  /** The handover can't continue, because the node has lost its lease. */
+  /** The handover can't continue, because the node has lost the coordination store. */
   readonly isStalled: boolean;
 }
 

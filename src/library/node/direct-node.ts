@@ -11,9 +11,7 @@ import { runOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import type { LocalReads } from "../../cache/routing/local-reads.ts";
 import type { Filter } from "../../cache/watches/change.ts";
 import type { Watcher } from "../../cache/watches/watcher.ts";
-import { hasDisk } from "../../ring/partition-map/disks.ts";
 import { livingMembers } from "../../ring/partition-map/partition-map.ts";
-import { isWhollyUnavailable } from "../../ring/partition-map/unavailable.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import type { Spans } from "../../telemetry/tracing.ts";
@@ -24,6 +22,7 @@ import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
 import { forLevel, isInEveryPartition } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
 import type { NodeFacts, NodeHandle } from "./node-handle.ts";
+import { readyOrVanished } from "./ready-or-vanished.ts";
 
 export interface StartedNode {
   readonly node: CacheNode;
@@ -95,7 +94,7 @@ export class DirectNode implements NodeHandle {
 
   get isStalled(): boolean {
     const ring = this.#started?.node.ring;
-    return ring?.state === "leaving" && !ring.isMember;
+    return ring?.state === "leaving" && ring.inside().isCutOff;
   }
 
   execute(request: Request, done: Done, deadlineMs?: number): void {
@@ -141,8 +140,9 @@ export class DirectNode implements NodeHandle {
   }
 
   async whenReady(): Promise<void> {
-    const { map } = this.node.ring;
-    if (!isWhollyUnavailable(map) || map.members.some(hasDisk)) await this.node.whenReady();
+    // A thread that replaces a dead one is asked before it has joined.
+    await this.joining?.joinedOrStuck();
+    if (this.joining === undefined) await readyOrVanished(this.node, this.runtime);
   }
 
   async status(): Promise<StatusReport> {

@@ -43,7 +43,7 @@ export interface NodeHandle {
   readonly ownReads: LocalReads | undefined;
   readonly near: NearCache | undefined;
   readonly spans: Spans | undefined;
-  /** The handover can't continue, because the node has lost its lease. */
+  /** The handover can't continue, because the node has lost the coordination store. */
   readonly isStalled: boolean;
 
   /** Like `CacheNode.execute`, but waits for the node to join. Names the node as the holder of a load. */
@@ -67,10 +67,7 @@ export interface NodeHandle {
   areMembersDown(timeoutMs: number): Promise<boolean>;
   /** Adds a call that consists of several operations to the slow log. */
   logSlow(command: string, key: Uint8Array, durationMs: number): void;
-  /**
-   * See `CacheNode.whenReady`. Doesn't wait if all members with data have vanished, because that would keep the whole
-   * application down for minutes.
-   */
+  /** See `readyOrVanished`. */
   whenReady(): Promise<void>;
   status(): Promise<StatusReport>;
   metrics(): Promise<string>;

@@ -9,7 +9,7 @@ import { lostMembersLevel } from "../../config/release.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { nameInStore } from "../health/crash-detector.ts";
+import { probeTimeoutMs, signOfLife } from "../health/signs-of-life.ts";
 import type { Membership } from "../membership/membership.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
@@ -23,7 +23,6 @@ import {
 import { returnsAsOneOf, unavailableIn } from "../partition-map/unavailable.ts";
 
 const vanishedMs = 120_000;
-const probeTimeoutMs = 2_000;
 const namesMax = 5;
 
 export interface LostMembersOptions {
@@ -86,13 +85,13 @@ export class LostMembers {
     const members = coordinates() ? this.#candidates() : [];
     if (members.length === 0) return this.#missingSinceMs.clear();
     this.#isChecking = true;
-    const areMissing = await Promise.all(members.map((member) => this.#isMissing(member)));
+    const signs = await Promise.all(members.map((member) => signOfLife(this.#options, member)));
     this.#isChecking = false;
     const nowMs = runtime.monotonicMs();
     // This node may have been paused, or cut off from the store.
     if (nowMs - this.#checkedAtMs > 2 * probeTimeoutMs + config.leaseMs) this.#missingSinceMs.clear();
     this.#checkedAtMs = nowMs;
-    if (areMissing.includes(false) || !coordinates() || this.#candidates().length === 0)
+    if (signs.includes("running") || !coordinates() || this.#candidates().length === 0)
       return this.#missingSinceMs.clear();
     this.#missingSinceMs = new Map(
       members.map(({ incarnation }) => [incarnation, this.#missingSinceMs.get(incarnation) ?? nowMs]),
@@ -109,18 +108,6 @@ export class LostMembers {
     if (new Set([...partitions, ...this.#restarted]).size < map.assignments.length) return [];
     if (holders.some(hasDisk) || !map.members.every(allowsRestart)) return [];
     return membership.reports().some(({ disk }) => returnsAsOneOf(holders, disk)) ? [] : holders;
-  }
-
-  async #isMissing(member: Member): Promise<boolean> {
-    const { config, coordination, peers } = this.#options;
-    const [presence, address] = await Promise.all([
-      coordination.seek(nameInStore(config.platform, member), probeTimeoutMs),
-      peers.identify(member, probeTimeoutMs),
-    ]);
-    if (presence === "present" || address === "alive") return false;
-    // The store keeps the connection of a machine that lost power for minutes or hours, as it does that of a paused
-    // process. Only the paused process's port still accepts connections.
-    return presence === "absent" || address !== "unresponsive";
   }
 
   #giveUp(members: readonly Member[]): void {

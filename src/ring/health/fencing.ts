@@ -116,7 +116,10 @@ export class Fencing {
       { event: "fenced-again", address, waitMs: this.#pauseMs },
       `this node was declared dead again: ${found} at ${address}; rejoining in ${this.#pauseMs} ms`,
     );
-    await sleep(runtime, this.#pauseMs);
+    // A node that is leaving has little time left for its handover, and takes no partitions from the others.
+    const untilMs = nowMs + this.#pauseMs;
+    while (runtime.monotonicMs() < untilMs && !this.#options.membership.self.leaving)
+      await sleep(runtime, rejoinPollMs);
   }
 
   #answerAs(identity: PeerIdentity): void {

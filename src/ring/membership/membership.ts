@@ -83,6 +83,8 @@ export class Membership {
   #self: Member;
   #revision = 0;
   #beats = 0;
+  /** Heartbeats since the lease was last renewed. A pause of this process counts as one, however long it is. */
+  #missedBeats = 0;
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
   /**
    * Since when all of this node's renewals have been on time. Silence observed before a gap says nothing
@@ -124,6 +126,12 @@ export class Membership {
     return this.#options.runtime.monotonicMs() - (this.#leaseUntilMs - this.#options.leaseMs);
   }
 
+  /** Whether the lease has expired because the store doesn't renew it, rather than because this process was paused. */
+  get isCutOff(): boolean {
+    const { heartbeatMs, leaseMs } = this.#options;
+    return !this.leaseHolds && this.#missedBeats * heartbeatMs >= leaseMs;
+  }
+
   /** Starts watching all records, and resolves once the existing ones have been seen. */
   startWatch(): Promise<void> {
     this.#seen ??= new Promise<void>((resolve, reject) => {
@@ -158,7 +166,8 @@ export class Membership {
     this.#self = { ...this.#self, incarnation };
     this.#revision = 0;
     this.#doubt = "none";
-    await this.#register();
+    this.#registering = this.#register();
+    await this.#registering;
   }
 
   /** Publishes a change to this node's record immediately. */
@@ -364,6 +373,7 @@ export class Membership {
     const fromMs = mutants.leaseFromAnswer ? runtime.monotonicMs() : sentAtMs;
     this.#leaseUntilMs = Math.max(this.#leaseUntilMs, fromMs + leaseMs);
     if (!this.leaseHolds) return true;
+    this.#missedBeats = 0;
     if (late) this.#steadySinceMs = runtime.monotonicMs();
     if (lapsed) this.#options.leaseRegained();
     return true;
@@ -400,6 +410,7 @@ export class Membership {
     const { heartbeatMs, runtime } = this.#options;
     this.#timer = runtime.after(untilNext(runtime, heartbeatMs), () => {
       this.#scheduleBeat();
+      this.#missedBeats++;
       // While the store doesn't answer, beats that wait for one another would pile up.
       if (this.#renewing === undefined) void this.renew();
     });
@@ -472,6 +483,7 @@ export class Membership {
 
   #fence(): void {
     this.#registered = false;
+    this.#missedBeats = 0;
     this.#fenced = this.#self.incarnation;
     this.#timer?.cancel();
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
