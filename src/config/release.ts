@@ -86,7 +86,7 @@ export const lostMembersLevel = 5;
 /** From this feature level, nodes serve lossless watches, and the `flush` and `loss` requests of pub/sub. */
 export const losslessLevel = 5;
 
-export const thisRelease: About = { release: "0.5.0", protocols: [2, 4], level: 5 };
+export const thisRelease: About = { release: "0.6.0", protocols: [2, 4], level: 6 };
 
 /** Assumed for releases before 0.2.0, which advertise no metadata. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };

@@ -1,4 +1,4 @@
-/** The types, options and members exported by 0.1.0 to 0.4.0. The type check fails when one disappears. Only add to this list. */
+/** The types, options and members exported by 0.1.0 to 0.5.0. The type check fails when one disappears. Only add to this list. */
 
 import type * as keyv from "../../src/adapters/keyv.ts";
 import type * as next from "../../src/adapters/next.ts";
@@ -479,4 +479,22 @@ export type Released = [
     session.RingcacheSessionStore,
     "get" | "set" | "touch" | "destroy" | "all" | "length" | "clear" | "regenerate" | "load" | "createSession"
   >,
+  Pick<main.Cache<unknown>, "status" | "metrics" | "redisUrl">,
+  Pick<main.SharedCache, keyof main.Cache<unknown>>,
+  Pick<
+    main.NodeOptions,
+    keyof ring.MemberOptions | "maxMemory" | "maxBuffers" | "noEvict" | "membersLost" | "data" | "near"
+  >,
+  Pick<main.ValueOptions<unknown>, "serializer" | "compress" | "defaults" | "onError">,
+  Pick<
+    main.SharedCacheOptions<unknown>,
+    | "redis"
+    | keyof main.ValueOptions<unknown>
+    | Exclude<keyof main.NodeOptions, "nats" | "maxMemoryBytes" | "advertiseRedis">
+  >,
+  Pick<main.CreateCacheOptions<unknown>, "membersLost">,
+  Pick<main.ClearOptions, "only" | "signal" | "timeout">,
+  Pick<main.RateLimitOptions, "name">,
+  main.MembersLostPolicy,
+  Pick<session.RingcacheSessionStore, "compareAndSet">,
 ];

@@ -1,5 +1,6 @@
 /** Writes two clusters to a coordination store with a release, and checks that this tree resumes them. */
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { dirname, join, relative } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect, onTestFinished } from "vitest";
@@ -7,6 +8,13 @@ import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { expectEntries, writeEntries } from "../support/numbered-entries.ts";
 
 const ids = ["node-1", "node-2"];
+
+/** Removed when the test ends. */
+export function temporaryFolder(): string {
+  const path = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
+  onTestFinished(() => rmSync(path, { recursive: true, force: true }));
+  return path;
+}
 
 /** Starts a cluster with data folders in `data`, and one that has nothing but its state in the store. */
 async function start(store: string, data: string, script?: string) {

@@ -2,11 +2,12 @@
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { releases } from "../upgrade/releases.ts";
 import { checkout, connect, ringcache, startDev } from "./dev-cluster.ts";
-import { expectClusters, extract } from "./stored-cluster.ts";
+import { expectClusters, extract, temporaryFolder } from "./stored-cluster.ts";
 import { decompressData, expectEntries, password } from "./stored-files.ts";
+import { expectPool } from "./stored-pool.ts";
 
 describe.each(releases.filter(({ level }) => level >= 2))("files of $version", ({ version }) => {
   let files: string;
@@ -55,9 +56,17 @@ describe.each(releases.filter(({ level }) => level >= 2))("files of $version", (
 test.each(releases.filter(({ level }) => level >= 4))(
   "clusters resume from a coordination folder of $version",
   async ({ version, level }) => {
-    const files = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
-    onTestFinished(() => rmSync(files, { recursive: true, force: true }));
+    const files = temporaryFolder();
     extract(new URL(`fixtures/${version}/clusters.json.gz`, import.meta.url), files);
     await expectClusters(level, join(files, "coordination"), files);
+  },
+);
+
+test.each(releases.filter(({ level }) => level >= 5))(
+  "one worker opens the data folder of a pool of $version",
+  async ({ version, level }) => {
+    const home = temporaryFolder();
+    extract(new URL(`fixtures/${version}/pool.json.gz`, import.meta.url), home);
+    await expectPool(level, home, 1);
   },
 );

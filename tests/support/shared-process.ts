@@ -1,16 +1,18 @@
 /** Starts `shared-child.mjs` and has it execute code. */
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { ChildError } from "./library-process.ts";
 import { Program } from "./node-process.ts";
 
-const script = fileURLToPath(new URL("shared-child.mjs", import.meta.url));
+const checkout = fileURLToPath(new URL("../..", import.meta.url));
 const answerMsMax = 90_000;
 
 export class SharedProcess extends Program {
   #calls = 0;
 
-  constructor(options: Readonly<Record<string, unknown>>, launcher?: readonly string[]) {
-    super([JSON.stringify(options)], script, launcher);
+  /** `folder`: this checkout or the build of a release. */
+  constructor(options: Readonly<Record<string, unknown>>, launcher?: readonly string[], folder = checkout) {
+    super([JSON.stringify(options)], join(folder, "tests/support/shared-child.mjs"), launcher);
   }
 
   /** Executes the body of an asynchronous function that sees `cache`, `seen`, `block(ms)` and `say(message)`. */

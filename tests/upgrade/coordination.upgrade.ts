@@ -1,21 +1,13 @@
 /** Coordination folders and PostgreSQL schemas that a release has written. `RECORD` works as in `fixtures.upgrade.ts`. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { checkout, ringcache } from "../compatibility/dev-cluster.ts";
-import { archive, expectClusters, writeClusters } from "../compatibility/stored-cluster.ts";
+import { archive, expectClusters, temporaryFolder, writeClusters } from "../compatibility/stored-cluster.ts";
 import { urlOf } from "../support/deployment.ts";
 import { Cluster, settled } from "../support/node-process.ts";
 import { expectEntries, writeEntries } from "../support/numbered-entries.ts";
 import { type Backend, folder, postgres } from "../support/test-store.ts";
 import { programOf, releases } from "./releases.ts";
-
-function temporaryFolder(): string {
-  const path = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
-  onTestFinished(() => rmSync(path, { recursive: true, force: true }));
-  return path;
-}
 
 async function startStore(backend: Backend): Promise<string> {
   const store = await backend.start();
