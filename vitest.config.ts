@@ -1,4 +1,4 @@
-/** The projects of the test tiers. `scripts/test.mjs` says which tier runs which, and in what order. */
+/** The projects of the test tiers. `scripts/test-tiers.mjs` says which tier runs which, and in what order. */
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { configDefaults, defineConfig, type Plugin, type TestUserConfig } from "vitest/config";
@@ -10,7 +10,6 @@ const longSimulations = ["tests/simulation/{disk-world,large,memory-limits,mutan
 /** Run in both tiers: `npm test` skips those whose program is missing. */
 const withOptionalPrograms = [
   "src/{cli/main,cli/run,http/handlers/entries,peers/tls,net/tls/certificates}.test.ts",
-  "tests/integration/walkthrough.test.ts",
 ];
 /** Run one at a time: PM2 keeps its default timeouts of about a second, and fifty nodes or an overload need the cores. */
 const exclusive = [
@@ -18,13 +17,23 @@ const exclusive = [
   "tests/applications/deployments.test.ts",
   "tests/browser/many-nodes.test.ts",
 ];
-/** Unit tests that run long scripts or move many megabytes through a cluster, and are left to the full tier. */
+/** Unit tests that take over three seconds of CPU time or wait for long, and are left to the full tier. */
 const slowUnits = [
-  "src/adapters/session/{lifetimes,memory}.test.ts",
-  "src/cache/{partition/exempt-share,routing/lane}.test.ts",
-  "src/redis/commands/data/{chunked/replacement,collections}.test.ts",
-  "src/redis/execution/isolation-limits.test.ts",
-  "src/redis/scripting/{forwarding,long-scripts,rollback,scripting,timeout}.test.ts",
+  "src/adapters/{host-cache,unstorage}.test.ts",
+  "src/adapters/session/{lifetimes,logout,memory}.test.ts",
+  "src/cache/{host/counter-share,partition/exempt-share,persistence/persistence,routing/lane}.test.ts",
+  "src/cache/operations/types/{hashes,large,lists}.test.ts",
+  "src/cli/client/attic-merge.test.ts",
+  "src/http/{routes,server}.test.ts",
+  "src/library/{circuit-breaker,clear,loading,methods,node-id,shared-cache,values,watching}.test.ts",
+  "src/library/{near/near-admission,pool/start-worker}.test.ts",
+  "src/peers/{carrier,peers}.test.ts",
+  "src/redis/commands/{data/chunked/replacement,data/collections,pubsub/backplane}.test.ts",
+  "src/redis/execution/{isolation,isolation-limits}.test.ts",
+  "src/redis/scripting/{forwarding,irreversible,long-scripts,rollback,scripting,time,timeout}.test.ts",
+  "src/redis/server/{backlog,connection,departed-clients,fast-commands}.test.ts",
+  "src/ring/{placement/shares,recovery/map-restorer}.test.ts",
+  "src/users/users.test.ts",
 ];
 /** For the extended tier. They run one at a time, because frameworks keep their default timeouts too. */
 const otherEcosystems = [
@@ -34,10 +43,12 @@ const otherEcosystems = [
 ];
 /** Split between the full and the extended tier by `releasesOfTier`. */
 const upgrades = ["tests/upgrade/{node-kind,operations,rolling}.upgrade.ts"];
-const withNodeOnly = [
-  "tests/*.test.ts",
-  "tests/{compatibility,folder,fuzz,simulation,storage}/*.test.ts",
-  "tests/{chaos/judge,contract/disk,contract/folder}.test.ts",
+/** The quick tier's files outside `src`. They need nothing but git and Node. Any other file there joins the full tier. */
+const standalone = [
+  ...sampled,
+  "tests/{dev,fake-timers,package,recipe-coverage,reference-pages,site,test-*,tidy}.test.ts",
+  "tests/{compatibility,fuzz}/*.test.ts",
+  "tests/{chaos/judge,contract/disk,contract/folder,folder/kill}.test.ts",
 ];
 
 function nativeSimulator(): Plugin {
@@ -94,12 +105,18 @@ export default defineConfig({
         exclude: [...withOptionalPrograms, ...slowUnits],
         isolate: false,
       }),
-      project("standalone", withNodeOnly, { exclude: longSimulations, env: { TEST_SAMPLE: "1" } }),
+      project("standalone", standalone, { env: { TEST_SAMPLE: "1" } }),
       project("optional", withOptionalPrograms),
       // At the lowest priority, a test may get almost no CPU time until the other projects have finished.
       project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 5_400_000 }),
       project("system", ["tests/**/*.test.ts", ...slowUnits], {
-        exclude: [...withNodeOnly, ...withOptionalPrograms, ...exclusive, ...otherEcosystems],
+        exclude: [
+          ...standalone,
+          ...longSimulations,
+          ...withOptionalPrograms,
+          ...exclusive,
+          ...otherEcosystems,
+        ],
       }),
       project("exclusive", exclusive),
       project("scenarios", ["tests/chaos/*.chaos.ts", "tests/upgrade/*.upgrade.ts"]),

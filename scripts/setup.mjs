@@ -32,7 +32,11 @@ const lockFile = join(root, ".artefacts", "setup.lock");
 const nodeMajorMin = 20;
 const lockWaitMsMax = 10 * 60 * 1000;
 
-/** Prints an error and exits with code 1. */
+/**
+ * Prints an error and exits with code 1.
+ * @param {string} sentence
+ * @returns {never}
+ */
 export function fail(sentence) {
   console.error(`ringcache: ${sentence}`);
   process.exit(1);

@@ -1,20 +1,25 @@
 // @ts-check
-/** Runs a tier of tests: the quick one, or that named by a first argument of `--full` or `--extended`. Other arguments go to Vitest. */
+/**
+ * Runs the tests that `test-plan.mjs` selects. `--list` only prints a selection, and `--record` updates `tests/costs.json`.
+ * Unknown arguments go to Vitest.
+ */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { constants, setPriority } from "node:os";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
 import { binOf, fail, root, setup } from "./setup.mjs";
+import { rankTimings, recordCosts } from "./test-costs.mjs";
+import { planOf } from "./test-plan.mjs";
 import { summarize } from "./test-summary.mjs";
+import { slowStages } from "./test-tiers.mjs";
 
 /** @typedef {import("./test-summary.mjs").TestResult} TestResult */
+/** @typedef {{ results: TestResult[], timings: import("./test-costs.mjs").Timing[] }} Outcome */
 
-const tier =
-  /** @type {const} */ (["full", "extended"]).find((name) => process.argv[2] === `--${name}`) ?? "quick";
-const vitestArgs = process.argv.slice(tier === "quick" ? 2 : 3);
-
-const cpuTimesFile = join(root, ".artefacts", `cpu-times-${tier}.txt`);
+const ownFlags = ["--list", "--record"];
+const [isListing, isRecording] = ownFlags.map((flag) => process.argv.includes(flag));
+const artefacts = join(root, ".artefacts");
 
 /**
  * Node.js 20 parses extra CA certificates at startup, which can take 200 ms, and the tests start thousands of
@@ -41,32 +46,47 @@ async function run(heading, args, { env, background } = {}) {
 }
 
 /**
- * @param {string[]} projects Of `vitest.config.ts`.
- * @param {{ workers: number, background?: boolean }} options
- * @returns {Promise<TestResult[]>}
+ * @param {import("./test-tiers.mjs").Stage} stage
+ * @param {string[]} vitestArgs
+ * @returns {Promise<Outcome>}
  */
-async function runProjects(projects, { workers, background }) {
+async function runStage(stage, vitestArgs) {
+  const { projects, workers, isBackground } = stage;
   const project = projects.join(", ");
-  const file = join(root, ".artefacts", `results-${process.pid}-${projects[0]}.json`);
+  const prefix = join(artefacts, `run-${process.pid}-${projects[0]}`);
   const args = [
     ...[binOf("vitest", "vitest"), "run", "--passWithNoTests", `--maxWorkers=${workers}`],
     ...["--reporter=default", "--reporter=./scripts/test-reporter.mjs"],
     ...projects.map((name) => `--project=${name}`),
     ...vitestArgs,
   ];
-  const env = { TEST_RESULTS: file, TEST_CPU_TIMES: cpuTimesFile, TEST_BUILT: "1" };
-  const ok = await run(`Tests: ${project}`, args, { env, background });
+  const env = { TEST_RESULTS: `${prefix}.results`, TEST_CPU_TIMES: `${prefix}.times`, TEST_BUILT: "1" };
+  const ok = await run(`Tests: ${project}`, args, { env, background: isBackground });
   /** @type {TestResult[]} */
-  const results = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : [];
-  rmSync(file, { force: true });
+  const results = JSON.parse(takeFile(env.TEST_RESULTS) || "[]");
   if (!ok && !results.some(({ state }) => state === "failed")) {
     results.push({ name: `an error outside any test (${project})`, project, state: "failed" });
   }
-  return results;
+  const timings = takeFile(env.TEST_CPU_TIMES)
+    .split("\n")
+    .filter(Boolean)
+    .map((line) => JSON.parse(line));
+  if (isRecording && slowStages.includes(stage)) recordCosts(stage, timings);
+  return { results, timings };
 }
 
-/** @returns {Promise<TestResult[]>} */
-async function quickTier() {
+/**
+ * @param {string} file
+ * @returns {string} Its content, or nothing if it doesn't exist. The file is removed.
+ */
+function takeFile(file) {
+  const text = existsSync(file) ? readFileSync(file, "utf8") : "";
+  rmSync(file, { force: true });
+  return text;
+}
+
+/** @returns {Promise<void>} */
+async function runChecks() {
   const tsc = binOf("typescript", "tsc");
   const checks = {
     Types: [tsc, "-p", "tsconfig.test.json"],
@@ -77,44 +97,43 @@ async function quickTier() {
   for (const [heading, args] of Object.entries(checks)) {
     if (!(await run(heading, args))) fail(`the step "${heading}" failed.`);
   }
-  // Many tests wait for leases and timeouts, so two cores have room for a third worker.
-  return runProjects(["unit", "standalone", "optional"], { workers: 3 });
 }
 
-/** @returns {Promise<TestResult[]>} */
-async function fullTier() {
-  const system = await runProjects(["system", "optional"], { workers: 3 });
-  // Simulations run on a virtual clock, so they can use the CPU time that the remaining projects leave idle.
-  const simulations = runProjects(["simulation"], { workers: 2, background: true });
-  return [
-    ...system,
-    ...(await runProjects(["exclusive"], { workers: 1 })),
-    ...(await runProjects(["scenarios"], { workers: 3 })),
-    ...(await runProjects(["edges"], { workers: 2 })),
-    ...(await simulations),
-  ];
-}
-
-/** @returns {Promise<TestResult[]>} */
-function extendedTier() {
-  return runProjects(["ecosystems", "earlier-releases"], { workers: 1 });
-}
-
-/** Sorts the lines that `tests/support/cpu-time.ts` has written. */
-function rankCpuTimes() {
-  const lines = readFileSync(cpuTimesFile, "utf8").split("\n").filter(Boolean);
-  lines.sort((a, b) => Number.parseFloat(b) - Number.parseFloat(a));
-  writeFileSync(cpuTimesFile, `${["   CPU s  wall s  file", ...lines].join("\n")}\n`);
+/**
+ * @param {import("./test-plan.mjs").Plan} plan
+ * @returns {Promise<TestResult[]>}
+ */
+async function runPlan({ hasChecks, runs, tier }) {
+  mkdirSync(artefacts, { recursive: true });
+  if (hasChecks) await runChecks();
+  /** @type {Promise<Outcome>[]} */
+  const started = [];
+  for (const { stage, args } of runs) {
+    started.push(runStage(stage, args));
+    if (!stage.isBackground) await started.at(-1);
+  }
+  const outcomes = await Promise.all(started);
+  writeFileSync(
+    join(artefacts, `cpu-times-${tier}.txt`),
+    rankTimings(outcomes.flatMap(({ timings }) => timings)),
+  );
+  return outcomes.flatMap(({ results }) => results);
 }
 
 await setup();
-mkdirSync(dirname(cpuTimesFile), { recursive: true });
-writeFileSync(cpuTimesFile, "");
-const results = await { quick: quickTier, full: fullTier, extended: extendedTier }[tier]();
-rankCpuTimes();
-const isCi = !["", "0", "false"].includes(process.env.CI ?? "");
-const { lines, ok } = summarize(results, { tier, isCi });
-if (results.length === 0)
-  console.log(`\nNo test of the ${tier} tier matches. docs/testing.md lists the tiers.`);
-console.log(`\n${lines.join("\n")}`);
-process.exitCode = ok ? 0 : 1;
+const plan = planOf(process.argv.slice(2).filter((arg) => !ownFlags.includes(arg)));
+const { tier, files } = plan;
+if (isListing && files === undefined) fail("--list needs test:ci or test:changed.");
+const seed = process.env.TEST_SEED;
+const notes = [seed && `Simulator and property seeds: TEST_SEED=${seed}`, plan.note].filter(Boolean);
+for (const line of [...notes, ...(files ?? []).map((file) => `  ${file}`)]) console.log(line);
+if (!isListing && plan.runs.length > 0) {
+  const results = await runPlan(plan);
+  const isCi = !["", "0", "false"].includes(process.env.CI ?? "");
+  const { lines, ok } = summarize(results, { tier, isCi });
+  if (results.length === 0)
+    console.log(`\nNo test of the ${tier} tier matches. docs/testing.md lists the tiers.`);
+  // The end of the output may be all that is kept of a run.
+  console.log(`\n${[...notes, ...lines].join("\n")}`);
+  process.exitCode = ok ? 0 : 1;
+}

@@ -10,31 +10,25 @@ permissions:
   contents: read
 
 jobs:
-  test:
+  version:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 5
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 20
       - name: Check that the tag matches the package version
         run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
-      # Installs Valkey, which Ubuntu lacks in the required version.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      # Some tests need root. A separate job keeps them from having the publish permissions.
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 
-  extended:
-    uses: ./.github/workflows/extended.yml
+  # Some tests need root. A separate job keeps them from having the publish permissions.
+  test:
+    needs: version
+    uses: ./.github/workflows/nightly.yml
+    with:
+      fixed-seeds: true
 
   image:
-    needs: [test, extended]
+    needs: test
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:

@@ -14,9 +14,9 @@ concurrency:
 
 jobs:
   all:
-    name: Quick and full tiers, Node 20
+    name: Quick tier, core and one slice, Node 20
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
         with:
@@ -56,4 +56,4 @@ jobs:
       - run: npm test
       - run: npm run setup:tools -- nats-server redis-server postgres pgbouncer prometheus promtool
       # Tests that need root on Linux are skipped here; the job above runs them.
-      - run: CI=false npm run test:full -- src tests/integration
+      - run: CI=false npm run test:full -- src tests/folder tests/start tests/storage tests/integration

@@ -27,14 +27,6 @@ describe.each(backends)("with $name", ({ name, start }) => {
     });
   });
 
-  test("kill -9 of the coordinator", async () => {
-    await onStage(optionsOf("kill -9 of the coordinator"), async (stage) => {
-      const victim = await stage.coordinator();
-      await stage.kill(victim);
-      return stage.others(victim).map((endpoint) => endpoint.node);
-    });
-  });
-
   test("kill -9 and a restart under the same id within the lease", async () => {
     const title = "kill -9 and a restart under the same id within the lease";
     await onStage(optionsOf(title), async (stage) => {

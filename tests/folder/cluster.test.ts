@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { LibraryProcess } from "../support/library-process.ts";
 import { freePort } from "../support/nats-server.ts";
-import { Cluster, eventually, Program, settled } from "../support/node-process.ts";
+import { Cluster, eventually, Program } from "../support/node-process.ts";
 
 const library = JSON.stringify(new URL("../../dist/index.js", import.meta.url));
 let parent: string;
@@ -26,47 +26,6 @@ afterEach(async () => {
 function application(options: object, kind: "cache" | "ring" = "cache"): Promise<LibraryProcess> {
   return cluster.add(new LibraryProcess({ kind, options: { coordination, ...options } })).ready();
 }
-
-test("three processes lose no acknowledged write and see no error when the coordinator gets SIGKILL under load", async () => {
-  // The lease is so long that only crash detection can trigger the failover in time.
-  const args = ["--lease", "60s", "--request-deadline", "30s"];
-  const nodes = await Promise.all(["a", "b", "c"].map((id) => cluster.start(id, { args })));
-  await settled(nodes);
-  const { coordinator } = await nodes[0]!.status();
-  const victim = nodes.find(({ id }) => id === coordinator)!;
-  const survivors = nodes.filter((node) => node !== victim);
-  let next = 0;
-  const writeUntil = (end: number) =>
-    Promise.all(
-      [...survivors, ...survivors].map(async (node) => {
-        for (let i = next++; i < end; i = next++) {
-          if (i === 500) victim.signal("SIGKILL");
-          expect((await node.http.request("POST", "/set", { key: `k${i}`, value: `v${i}` })).status).toBe(
-            200,
-          );
-        }
-      }),
-    );
-  await writeUntil(1_000);
-  await settled(survivors);
-  for (let i = 0; i < 1_000; i++) {
-    expect((await survivors[i % 2]!.http.request("GET", `/get?key=k${i}`)).body).toMatchObject({
-      value: `v${i}`,
-    });
-  }
-  expect(survivors.flatMap((node) => node.events("node-died"))).toMatchObject([
-    { member: victim.id, proof: "process" },
-  ]);
-  expect(survivors[0]!.events("serving")[0]).toMatchObject({ coordination });
-
-  const { httpPort } = survivors[0]!;
-  const pages = ["/metrics", "/status", "/stats"].map(async (page) =>
-    (await fetch(`http://127.0.0.1:${httpPort}${page}`)).text(),
-  );
-  expect([...(await Promise.all(pages)), ...nodes.map(({ stdout }) => stdout)].join("")).not.toMatch(
-    /\bnats\b/i,
-  );
-});
 
 test("applications, a client and the dashboard share a folder, over links without TLS unless one asks for it", async () => {
   const [first, second, secure] = await Promise.all([

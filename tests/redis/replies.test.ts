@@ -81,7 +81,7 @@ describe("inline commands are parsed as in Redis", () => {
       const bytes = Buffer.from(`RPUSH l ${parts.join("")}\r\nLPOP l 99\r\nQUIT\r\n`, "latin1");
       expect(await received(subject.ports[1], bytes, false)).toBe(await received(redis.port, bytes, false));
     });
-    await fc.assert(property, { seed: 1, numRuns: Number(process.env.REDIS_RUNS || 300) });
+    await fc.assert(property, { numRuns: Number(process.env.REDIS_RUNS || 300) });
   });
 });
 

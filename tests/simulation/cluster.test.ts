@@ -1,15 +1,12 @@
 import { expect, test } from "vitest";
+import { testSeeds } from "../support/seed.ts";
 import { casesOfTier } from "../support/tier.ts";
 import { disableDiagnostics, OperatorWorld, profiles, runScenario } from "./simulator.ts";
 
 disableDiagnostics();
 
 /** To run more seeds: `npm run sim -- --seeds 1000`. */
-const seeds = (length: number): number[] =>
-  casesOfTier(
-    Array.from({ length }, (_, i) => i + 1),
-    8,
-  );
+const seeds = (length: number): number[] => casesOfTier(testSeeds(length), 8);
 
 test.each(seeds(40))("all faults combined: seed %i", async (seed) => {
   const report = await runScenario(seed);

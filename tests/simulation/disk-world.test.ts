@@ -1,5 +1,6 @@
 /** Tests recovery of a single data folder after kills and power losses, over several seeds. */
 import { expect, test } from "vitest";
+import { testSeeds } from "../support/seed.ts";
 import { DiskWorld } from "./simulator.ts";
 
 test.each([
@@ -12,7 +13,7 @@ test.each([
   "recovers a past state with all durable writes (fsync: %s, corruption: %s)",
   async (fsync, rots) => {
     const seen = { partitions: 0, writes: 0, lostWrites: 0 };
-    for (let seed = 1; seed <= 10; seed++) {
+    for (const seed of testSeeds(10)) {
       const world = new DiskWorld(seed, fsync, rots);
       await world.run(8).catch((error: unknown) => {
         throw new Error(`seed ${seed}`, { cause: error });

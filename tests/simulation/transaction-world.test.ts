@@ -1,8 +1,9 @@
 import { expect, test } from "vitest";
+import { testSeeds } from "../support/seed.ts";
 import { casesOfTier } from "../support/tier.ts";
 import { TransactionWorld } from "./simulator.ts";
 
-const seeds = Array.from({ length: 48 }, (_, i) => i + 1);
+const seeds = testSeeds(48);
 
 test.each(casesOfTier(seeds, 8))(
   "commands across slots keep their isolation guarantee: seed %i",

@@ -1,4 +1,4 @@
-/** Appends each test file's CPU time to the file named by TEST_CPU_TIMES. `scripts/test.mjs` ranks them. */
+/** Appends each test file's CPU time to the file named by TEST_CPU_TIMES. `scripts/test-costs.mjs` uses them. */
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { relative } from "node:path";
 import { afterAll, expect } from "vitest";
@@ -23,7 +23,7 @@ const [before, startedAtMs] = [cpuSeconds(), performance.now()];
 // Hooks run in reverse order, so this one runs after the file has stopped its processes.
 afterAll(() => {
   if (output === undefined) return;
-  const figures = [cpuSeconds() - before, (performance.now() - startedAtMs) / 1_000];
+  const times = { cpuSeconds: cpuSeconds() - before, wallSeconds: (performance.now() - startedAtMs) / 1_000 };
   const file = relative(process.cwd(), String(expect.getState().testPath));
-  appendFileSync(output, `${figures.map((seconds) => seconds.toFixed(1).padStart(8)).join("")}  ${file}\n`);
+  appendFileSync(output, `${JSON.stringify({ file, ...times })}\n`);
 });

@@ -1,4 +1,11 @@
-/** Property tests generate the same inputs in every run. `TEST_SEED=7 npm test` tries others. */
+/** Property tests and simulations generate the same inputs in every run. `TEST_SEED=700 npm test` tries others. */
 import fc from "fast-check";
 
-fc.configureGlobal({ seed: Number(process.env.TEST_SEED || 1) });
+export const testSeed = Number(process.env.TEST_SEED || 1);
+if (!Number.isSafeInteger(testSeed)) throw new Error("TEST_SEED must be an integer");
+
+export function testSeeds(length: number): number[] {
+  return Array.from({ length }, (_, i) => testSeed + i);
+}
+
+fc.configureGlobal({ seed: testSeed });

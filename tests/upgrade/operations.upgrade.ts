@@ -10,6 +10,7 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { redisPort } from "../support/redis-subject.ts";
+import { testSeed } from "../support/seed.ts";
 import { releasesOfTier } from "../support/tier.ts";
 import { programOf, releases } from "./releases.ts";
 
@@ -72,7 +73,7 @@ async function playThrough(node: NodeProcess, changes: Promise<void>): Promise<v
       // A failure during a restart may not reproduce, so report the first one without shrinking.
       await fc.assert(
         fc.asyncProperty(sequence, (steps) => play(steps, sides, played % 4 < 2 ? 2 : 3, mode)),
-        { seed: played, numRuns: 5, endOnFailure: true },
+        { seed: testSeed - 1 + played, numRuns: 5, endOnFailure: true },
       );
     }
   } finally {
