@@ -44,6 +44,18 @@ test.each<[number, string, number, Fault, AppOptions?]>([
   await fleet.until(isReady, 4_000);
 });
 
+test("readiness waits for a member that is declared dead only after a short ready timeout", async () => {
+  const fleet = new Fleet();
+  const [old] = (await fleet.found(["old"])) as [App];
+  const next = fleet.start("new", { readyTimeoutMs: 0 });
+  await fleet.until(() => next.node !== undefined);
+  old.process.pause();
+  await fleet.wait(50_000);
+  expect(next.events).toContain("ready-incomplete");
+  expect(() => next.node!.requireReady()).toThrow("8 partitions have a single copy");
+  await fleet.until(() => next.node!.ready, 12_000);
+});
+
 test("readiness doesn't wait for members whose processes have ended", async () => {
   const { fleet, isReady } = await replace(2, ({ process }) => process.crash());
   await fleet.until(isReady, 1_000);

@@ -18,8 +18,6 @@ import { unavailableIn } from "../../ring/partition-map/unavailable.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
 
-const recheckMs = 250;
-
 export interface ReadinessOptions {
   readonly ring: Ring;
   readonly runtime: Runtime;
@@ -41,6 +39,8 @@ export class Readiness {
   #completeAs = "";
   #sinceMs = 0;
   #hasTimedOut = false;
+  /** The timeout has passed, but the cluster's wait for unresponsive members hasn't. */
+  #awaitsSilent = false;
   #timer: Timer | undefined;
 
   constructor(options: ReadinessOptions) {
@@ -63,7 +63,7 @@ export class Readiness {
     if (this.isComplete) return undefined;
     const { map } = this.#options.ring;
     if (this.#hasTimedOut)
-      return `This node is serving, but ${singleCopies(map)} partitions have a single copy: stopping another node could lose them.`;
+      return `This node is serving, but ${this.#atRisk()} partitions have a single copy: stopping another node could lose them.`;
     return `This node is serving, but ${incompletePartitions(map).length} partitions are still moving or under-replicated.`;
   }
 
@@ -83,7 +83,7 @@ export class Readiness {
       this.#timer = runtime.after(timeoutMs, () => this.#timedOut(incarnation));
     }
     if (incompletePartitions(map).length > 0) {
-      if (this.#hasTimedOut && singleCopies(map) === 0) this.#complete();
+      if (this.#hasTimedOut && this.#atRisk() === 0) this.#complete();
       return;
     }
     const tookMs = Math.round(runtime.monotonicMs() - this.#sinceMs);
@@ -94,15 +94,17 @@ export class Readiness {
   #timedOut(incarnation: string): void {
     const { ring, runtime, timeoutMs, log } = this.#options;
     if (this.isComplete || ring.incarnation !== incarnation) return;
-    // A short timeout must not get a paused member stopped while the cluster still waits for its data.
-    const isAwaited = unavailableIn(ring.map).holders.some(({ dead }) => dead === "silent");
-    if (isAwaited && runtime.monotonicMs() - this.#sinceMs < ring.config.recoveryWaitMs) {
-      this.#timer = runtime.after(recheckMs, () => this.#timedOut(incarnation));
-      return;
-    }
     this.#hasTimedOut = true;
+    const leftMs = ring.config.recoveryWaitMs - timeoutMs;
+    this.#awaitsSilent = leftMs > 0;
+    if (this.#awaitsSilent) {
+      this.#timer = runtime.after(leftMs, () => {
+        this.#awaitsSilent = false;
+        this.#check();
+      });
+    }
     const partitions = incompletePartitions(ring.map).length;
-    const single = singleCopies(ring.map);
+    const single = this.#atRisk();
     const outcome =
       single === 0
         ? "ready anyway, because stopping one live node would lose nothing"
@@ -112,6 +114,14 @@ export class Readiness {
       `${partitions} partitions are still moving or under-replicated after ${timeoutMs} ms: ${outcome}`,
     );
     if (single === 0) this.#complete();
+  }
+
+  /** The number of partitions that stopping one node could lose. That node may be a paused member. */
+  #atRisk(): number {
+    const { map } = this.#options.ring;
+    const { holders, partitions } = unavailableIn(map);
+    const mayReturn = this.#awaitsSilent && holders.some(({ dead }) => dead === "silent");
+    return singleCopies(map) + (mayReturn ? partitions.length : 0);
   }
 
   #complete(): void {
