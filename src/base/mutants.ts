@@ -52,6 +52,14 @@ export const mutants = {
   syncWithoutTags: false,
   /** A new owner omits the tag invalidations when it reconciles a replica with its own state. */
   fixWithoutTags: false,
+  /** The tag index lacks the entries that arrived in a replica sync. */
+  syncWithoutTagIndex: false,
+  /** An invalidation that matches nothing is answered before the write that removed its entry is committed. */
+  noMatchBeforeCommit: false,
+  /** The same, before the near caches have dropped that entry. */
+  noMatchBeforeReaders: false,
+  /** Near caches keep the entries that a marker hides. */
+  markerSparesReaders: false,
   /** A load whose token was issued by an earlier owner stores its value. */
   acceptOldToken: false,
   /** A load stores its value although the key was written after the load started. */

@@ -168,7 +168,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           near.neighbours = {
             trackAtReplica: (partition, key, nowMs) => replicas.leaseFor(partition, nowMs)?.track(keyOf(key)),
             orderOf: (key) => hashOf(keyOf(key), libraryCaller),
-            hasEarlier: (partition, hash) => router.hasEarlier(partition, hash),
+            hasEarlier: (partition, hash) => router.hasEarlierOnKey(partition, hash),
           };
         }
         joining.on("map", (map) => {

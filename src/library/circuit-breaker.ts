@@ -9,6 +9,7 @@
 import { type Outcome, RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import { atomicBatchOf, Code, operation } from "../cache/keyspace/operation.ts";
+import { everyPartition } from "../cache/routing/all-partitions.ts";
 import { partitionOf, slotOf } from "../ring/partition-map/slots.ts";
 import type { NodeHandle } from "./node/node-handle.ts";
 
@@ -27,7 +28,7 @@ export function isUnavailable(error: unknown): error is RingcacheError {
   return error instanceof RingcacheError && unavailableCodes.has(error.code);
 }
 
-/** A key, or the number of a partition. */
+/** A key, the number of a partition, or `everyPartition`. */
 type Target = Buffer | number;
 
 export class CircuitBreaker {
@@ -74,7 +75,9 @@ export class CircuitBreaker {
     const nowMs = this.#runtime.monotonicMs();
     const silenceMsMax = this.#areMembersDown ? this.#clusterOutageMs : this.#partitionOutageMs;
     if (this.#isSilent && nowMs - this.#sampledAtMs >= silenceMsMax) return true;
-    const sinceMs = this.#probes.get(this.#partitionOf(key));
+    // The first probe is the oldest.
+    const sinceMs =
+      key === everyPartition ? this.#probes.values().next().value : this.#probes.get(this.#partitionOf(key));
     return sinceMs !== undefined && nowMs - sinceMs >= this.#partitionOutageMs;
   }
 
@@ -120,7 +123,7 @@ export class CircuitBreaker {
       const step = Math.ceil(partitionCount / sampledPartitionsMax);
       for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);
     }
-    this.#probe(this.#partitionOf(key));
+    if (key !== everyPartition) this.#probe(this.#partitionOf(key));
     // The probes are being timed, so they must leave even if the event loop is about to be blocked.
     this.#handle.poll();
   }

@@ -1,14 +1,16 @@
-/** `invalidateTag` and `clear`. They cost one write per partition, regardless of the number of entries. */
+/** `invalidateTag` and `clear`. Both reach every partition: see `cache/operations/invalidate.ts`. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { type AtomicBatch, Code, type Operation, operation } from "../cache/keyspace/operation.ts";
-import { runOnAllPartitions } from "../cache/routing/all-partitions.ts";
+import { Code, type Operation, operation } from "../cache/keyspace/operation.ts";
+import { invalidateTagsLevel } from "../cache/operations/invalidate.ts";
+import { everyPartition } from "../cache/routing/all-partitions.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { described, requireOptions } from "../config/options.ts";
+import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
 import { inChunks } from "./chunks.ts";
-import { clearEverything, forLevel, inEveryPartition } from "./node/invalidation.ts";
-import { type CallOptions, callOptionNames, run } from "./options/calls.ts";
+import { clearEverything, inEveryPartition } from "./node/invalidation.ts";
+import { type CallOptions, callOptionNames, run, withCallTimeout } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
 import type { Scope } from "./scope.ts";
 
@@ -25,7 +27,11 @@ export interface ClearOptions extends CallOptions {
   readonly only?: "cached";
 }
 
+/** Limits on one chunk of tags, summed over all partitions. */
 const requestsAtOnce = 1_024;
+const lookupsAtOnce = 8_192;
+/** A larger operation wouldn't fit in a frame. */
+const tagsPerOperationMax = 100;
 
 /** See `Cache.invalidateTag`. */
 export async function invalidateTag(
@@ -40,15 +46,22 @@ export async function invalidateTag(
   }
   const flags = mode === "delete" ? Invalidation.deleteTag : Invalidation.expireTag;
   const names = [...new Set(Array.isArray(tags) ? tags : [tags])].map(tagBytes);
-  // An invalidation must be the only write of its request.
-  const parts = names.map((name) => operation(Code.invalidate, [], { flags, values: [name] }));
   const { handle, unsent } = scope.host;
-  const partitions =
-    handle.joining === undefined ? handle.facts.partitionCount : defaultNodeConfig.partitions;
-  const size = Math.ceil(requestsAtOnce / partitions);
-  await inChunks(parts, { size, unsent }, (chunk) =>
-    Promise.all(chunk.map((part) => inAll(scope, part, call))),
-  );
+  const { partitionCount, featureLevel } =
+    handle.joining === undefined
+      ? handle.facts
+      : { partitionCount: defaultNodeConfig.partitions, featureLevel: 0 };
+  const send = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
+    inAll(scope, operation(code, [], { flags, values }), call);
+  if (featureLevel >= invalidateTagsLevel) {
+    const size = Math.min(Math.ceil(lookupsAtOnce / partitionCount), tagsPerOperationMax);
+    await inChunks(names, { size, unsent }, (chunk) => send(Code.invalidateTags, chunk));
+  } else {
+    const size = Math.ceil(requestsAtOnce / partitionCount);
+    await inChunks(names, { size, unsent }, (chunk) =>
+      Promise.all(chunk.map((name) => send(Code.invalidate, [name]))),
+    );
+  }
 }
 
 /** See `Cache.clear`. Throws OPTION_INVALID synchronously. */
@@ -60,22 +73,21 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
   }
   if (only === undefined && scope.prefix === "") return inAll(scope, clearEverything, options);
   const flags = only === undefined ? Invalidation.clear : Invalidation.clearCached;
-  return inAll(
-    scope,
-    operation(Code.invalidate, [], { flags, values: [Buffer.from(scope.prefix)] }),
-    options,
-  );
+  const prefix = Buffer.from(scope.prefix);
+  if (prefix.length > tagBytesMax) {
+    const message = `clear needs a namespace of less than ${tagBytesMax} bytes, including its parents' names`;
+    throw new RingcacheError("OPTION_INVALID", message);
+  }
+  return inAll(scope, operation(Code.invalidate, [], { flags, values: [prefix] }), options);
 }
 
-async function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
-  const { breaker, handle } = scope.host;
-  if (handle.joining !== undefined) {
-    const send = (): Promise<void> => run(handle, inEveryPartition(part), nothing, call);
-    return scope.policy.failFast === true ? breaker.call(0, "unknown", send) : send();
-  }
-  const { partitionCount, featureLevel } = handle.facts;
-  const runOne = (request: AtomicBatch): Promise<void> => scope.run(request, nothing, call);
-  await runOnAllPartitions(partitionCount, forLevel(part, featureLevel), runOne);
+/** The request is sent even if a circuit is open, so that it reaches the partitions that are available. */
+async function inAll({ host, policy }: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
+  const { breaker, handle, runtime } = host;
+  const request = inEveryPartition(part);
+  const sent = run(handle, request, nothing, call);
+  const answer = call.timeout === undefined ? sent : withCallTimeout(runtime, sent, call.timeout, request);
+  await (policy.failFast === true ? breaker.guard(everyPartition, answer) : answer);
 }
 
 function nothing(): void {}

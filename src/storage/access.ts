@@ -315,18 +315,9 @@ export class Access {
     flags: number,
   ): void {
     const { index, segments } = this;
-    const { exemptions } = this.#entries;
+    const { exemptions, tags } = this.#entries;
     if (ref === 0) {
-      const queue = this.#evictor.queueFor(hash, key, flags);
-      const frequency = queue === Queue.counters ? initialFrequencyOf(value, flags) : 0;
-      const added = segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
-      index.insert(hash, added);
-      if (queue === Queue.exempt) exemptions.add(added);
-      const isFragment = (flags & Flag.fragment) !== 0;
-      const withTtl = expiresAtMs === 0 || isFragment ? 0 : 1;
-      this.#entries.countIn(databaseOf(key.bytes, key.from, key.to), 1, withTtl);
-      if (flags !== 0) this.#entries.withFlags++;
-      if (isFragment) this.#entries.fragments++;
+      this.#insert(hash, key, value, expiresAtMs, version, flags);
       return;
     }
     const bytes = segments.bytesOf(ref);
@@ -342,10 +333,16 @@ export class Access {
     ) {
       if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
       // The exempt size of a large collection depends on its head's value.
-      if (flags !== 0) exemptions.subtract(ref);
+      if (flags !== 0) {
+        exemptions.subtract(ref);
+        tags.count(ref, hash, -1);
+      }
       writeHeader(bytes, at, marks | frequency, key.length, value.length, version, expiresAtMs, flags);
       copyBytes(value.bytes, value.from, value.to, bytes, at + headerBytesOf(marks) + key.length);
-      if (flags !== 0) exemptions.add(ref);
+      if (flags !== 0) {
+        exemptions.add(ref);
+        tags.count(ref, hash, 1);
+      }
       return;
     }
     const place = segments.segmentOf(ref).queue as LogQueue;
@@ -354,11 +351,28 @@ export class Access {
     index.replace(moved);
     exemptions.subtract(ref);
     if (queue === Queue.exempt) exemptions.add(moved);
+    tags.count(ref, hash, -1);
+    tags.count(moved, hash, 1);
     segments.kill(ref);
     const withTtl = (expiresAtMs === 0 ? 0 : 1) - ((before & Mark.expires) === 0 ? 0 : 1);
     if (withTtl !== 0) this.#entries.countIn(this.#entries.databaseAt(moved), 0, withTtl);
     this.#entries.withFlags += (flags === 0 ? 0 : 1) - ((before & Mark.flags) === 0 ? 0 : 1);
     this.#compactor.step(compactPerWrite);
+  }
+
+  #insert(hash: number, key: Span, value: Span, expiresAtMs: number, version: number, flags: number): void {
+    const entries = this.#entries;
+    const queue = this.#evictor.queueFor(hash, key, flags);
+    const frequency = queue === Queue.counters ? initialFrequencyOf(value, flags) : 0;
+    const added = this.segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
+    this.index.insert(hash, added);
+    if (queue === Queue.exempt) entries.exemptions.add(added);
+    const isFragment = (flags & Flag.fragment) !== 0;
+    entries.countIn(databaseOf(key.bytes, key.from, key.to), 1, expiresAtMs === 0 || isFragment ? 0 : 1);
+    if (flags === 0) return;
+    entries.withFlags++;
+    entries.tags.count(added, hash, 1);
+    if (isFragment) entries.fragments++;
   }
 
   /** Like `PartitionStore.patch`. `ref` is the key's record. */

@@ -13,6 +13,7 @@ import type { StoreMemory } from "./memory.ts";
 import { flagsAt, headerBytesOf, keyLengthAt, Mark } from "./record.ts";
 import { type LogQueue, type Segment, Segments } from "./segments.ts";
 import { Span } from "./span.ts";
+import { TagIndex } from "./tag-index.ts";
 
 /** Shared by all stores, because a span keeps its last segment alive. */
 const keySpan = new Span();
@@ -22,6 +23,7 @@ export class Entries {
   readonly index: KeyIndex;
   readonly segments: Segments;
   readonly exemptions: Exemptions;
+  readonly tags: TagIndex;
   readonly seed: HashSeed;
   readonly invalidations = new Invalidations();
   /** The numbers of entries with an expiry and with flags. */
@@ -38,6 +40,7 @@ export class Entries {
     this.index = new KeyIndex(memory);
     this.segments = new Segments(memory, segmentBytesMax);
     this.exemptions = new Exemptions(memory, this.segments, exemptKeys);
+    this.tags = new TagIndex(memory, this.index, this.segments, seed);
   }
 
   hash(key: Buffer): number {
@@ -86,7 +89,7 @@ export class Entries {
   remove(ref: number, hash: number = this.hashAt(ref)): void {
     this.#seek(ref, hash);
     this.index.remove();
-    this.#count(ref, -1);
+    this.#count(ref, hash, -1);
     this.exemptions.subtract(ref);
     this.segments.kill(ref);
   }
@@ -103,10 +106,10 @@ export class Entries {
     const to = from + keyLengthAt(bytes, at);
     const hash = hashOf(bytes, from, to, this.seed);
     const before = index.find(hash, segments, keySpan.of(bytes, from, to));
-    this.#count(ref, 1);
+    this.#count(ref, hash, 1);
     if (before === 0) index.insert(hash, ref);
     else {
-      this.#count(before, -1);
+      this.#count(before, hash, -1);
       this.exemptions.subtract(before);
       index.replace(ref);
       segments.kill(before);
@@ -117,6 +120,7 @@ export class Entries {
     this.index.clear();
     this.segments.clear();
     this.exemptions.clear();
+    this.tags.clear();
     this.invalidations.clear();
     this.withTtl = 0;
     this.withFlags = 0;
@@ -124,14 +128,16 @@ export class Entries {
     this.databases.clear();
   }
 
-  #count(ref: number, change: 1 | -1): void {
+  #count(ref: number, hash: number, change: 1 | -1): void {
     const bytes = this.segments.bytesOf(ref);
     const at = this.segments.placeOf(ref);
     const marks = bytes[at]!;
     const hasFlags = (marks & Mark.flags) !== 0;
     const isFragment = hasFlags && (flagsAt(bytes, at) & Flag.fragment) !== 0;
     this.countIn(this.databaseAt(ref), change, (marks & Mark.expires) === 0 || isFragment ? 0 : change);
-    if (hasFlags) this.withFlags += change;
+    if (!hasFlags) return;
+    this.withFlags += change;
+    this.tags.count(ref, hash, change);
     if (isFragment) this.fragments += change;
   }
 

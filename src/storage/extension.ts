@@ -217,10 +217,15 @@ export function hasIdleAt(bytes: Uint8Array, at: number): boolean {
 
 /** Views of the tags in a non-empty extension. */
 export function tagsAt(bytes: Buffer, at: number): Iterable<Buffer> {
-  const has = bytes[at]!;
-  if ((has & Has.tags) === 0) return [];
+  const offset = tagCountOffsetOf(bytes[at]!);
+  return offset === 0 ? [] : tagsFrom(bytes, at + offset);
+}
+
+/** The offset of the tag count in an extension with this first byte; 0 if it has no tags. */
+export function tagCountOffsetOf(has: number): number {
+  if ((has & Has.tags) === 0) return 0;
   const times = (has & Has.stale) + ((has & Has.stored) >> 1) + 3 * ((has & Has.idle) >> 2);
-  return tagsFrom(bytes, at + 1 + times * timeBytes + ((has & Has.plain) >> 1));
+  return 1 + times * timeBytes + ((has & Has.plain) >> 1);
 }
 
 function* tagsFrom(bytes: Buffer, from: number): Generator<Buffer, void> {

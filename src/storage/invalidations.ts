@@ -1,13 +1,13 @@
 /**
- * Invalidates many entries at once, by tag, key prefix or database. Each invalidation is recorded with the
+ * Invalidates many entries at once, by tag, key prefix or database. Each invalidation is recorded as a *marker* with the
  * LSN of its write, and applies to matching entries with lower LSNs. No search is needed, no entry can
  * reappear, and later entries are unaffected. The partition's owner frees the invalidated entries lazily, in
- * chunks, and then drops the record.
+ * chunks, and then drops the marker.
  */
 
 import { crc32 } from "node:zlib";
 import { CachedValues, clearedPrefixOf, sparedPatternsOf } from "./cached-clear.ts";
-import { databaseOf } from "./databases.ts";
+import { databaseCount, databaseOf } from "./databases.ts";
 import { Flag } from "./extension.ts";
 
 /** The numbers are on the wire and on disks. */
@@ -64,10 +64,43 @@ export class Invalidations {
     [Invalidation.clearCached, new Map<string, number>()],
   ]);
   readonly #cached = new CachedValues();
+  /**
+   * The length and last byte of each cleared prefix, as a u16 and a u8. A key is looked up only at these lengths, however many
+   * prefixes there are. This set and the next may have obsolete elements.
+   */
+  readonly #prefixEnds = new Set<number>();
+  readonly #sparedPatterns = new Set<string>();
+
+  get size(): number {
+    let size = 0;
+    for (const rows of this.#rows.values()) size += rows.size;
+    return size;
+  }
+
+  /** The databases that were cleared as a whole. */
+  get flushedDatabases(): number[] {
+    if (this.#rows.get(Invalidation.clear)!.has(""))
+      return Array.from({ length: databaseCount }, (_, i) => i);
+    return [...this.#rows.get(Invalidation.clearDatabase)!.keys()].map((name) => name.charCodeAt(0));
+  }
 
   /** Whether a prefix or database was cleared, which may affect almost all entries. */
   get hasCleared(): boolean {
     return clearKinds.some((kind) => this.#rows.get(kind as Invalidation)!.size > 0);
+  }
+
+  /** Whether the latest write has added a marker for all tags or keys, as an overflow does. */
+  endsWithWildcard(kind: Invalidation): boolean {
+    return this.#rows.get(kind)!.get("") === this.last;
+  }
+
+  /** The invalidated tags. Undefined unless every marker names a tag. */
+  onlyTags(): Buffer[] | undefined {
+    const kinds = [Invalidation.deleteTag, Invalidation.expireTag];
+    const names = kinds.flatMap((kind) => [...this.#rows.get(kind)!.keys()]);
+    return this.hasCleared || names.includes("")
+      ? undefined
+      : names.map((name) => Buffer.from(name, "latin1"));
   }
 
   /** Whether adding this one would exceed {@link invalidationsMax}. */
@@ -85,20 +118,24 @@ export class Invalidations {
     if (rows === undefined) throw new RangeError("unknown invalidation type");
     if (kind === Invalidation.clearDatabase && name === "\0") this.#forgetNamespaces(lsn);
     if (kind === Invalidation.clearCached) this.#addCachedClear(name, lsn);
-    else if (this.overflows(kind, name)) {
-      rows.clear();
-      rows.set("", lsn);
-    } else rows.set(name, Math.max(lsn, rows.get(name) ?? 0));
+    else {
+      const overflows = this.overflows(kind, name);
+      const kept = overflows ? "" : name;
+      if (overflows) rows.clear();
+      rows.set(kept, Math.max(lsn, rows.get(kept) ?? 0));
+      if (kind === Invalidation.clear) this.#addPrefix(kept);
+    }
     this.last = Math.max(this.last, lsn);
   }
 
   /** The state of an entry that was stored at LSN `version`. */
   verdictOf(version: number, key: Buffer, tags: Iterable<Buffer>, flags = 0): Verdict {
     if (version >= this.last) return Verdict.alive;
-    for (const [prefix, lsn] of this.#rows.get(Invalidation.clear)!) {
-      if (version < lsn && key.length >= prefix.length && startsWith(key, prefix)) return Verdict.over;
+    for (const end of this.#prefixEnds) {
+      const length = end >> 8;
+      const mayMatch = length === 0 || key[length - 1] === (end & 0xff);
+      if (mayMatch && this.#isCleared(version, key, length, flags)) return Verdict.over;
     }
-    if (this.#isClearedValue(version, key, flags)) return Verdict.over;
     const flushed =
       this.#rows.get(Invalidation.clearDatabase)!.get(String.fromCharCode(databaseOf(key))) ?? 0;
     // A fragment's key doesn't show its database. It is removed with its head.
@@ -145,6 +182,8 @@ export class Invalidations {
   }
 
   clear(): void {
+    this.#prefixEnds.clear();
+    this.#sparedPatterns.clear();
     this.#cached.clear();
     this.last = 0;
     for (const rows of this.#rows.values()) rows.clear();
@@ -156,16 +195,27 @@ export class Invalidations {
     }
   }
 
-  #isClearedValue(version: number, key: Buffer, flags: number): boolean {
-    for (const [name, lsn] of this.#rows.get(Invalidation.clearCached)!) {
+  /** Whether the entry was cleared by the prefix of this length. */
+  #isCleared(version: number, key: Buffer, length: number, flags: number): boolean {
+    const prefix = key.toString("latin1", 0, length);
+    if (version < (this.#rows.get(Invalidation.clear)!.get(prefix) ?? 0)) return true;
+    for (const patterns of this.#sparedPatterns) {
+      const name = String.fromCharCode(length) + prefix + patterns;
+      const lsn = this.#rows.get(Invalidation.clearCached)!.get(name) ?? 0;
       if (version < lsn && this.#cached.covers(name, key, flags)) return true;
     }
     return false;
   }
 
+  #addPrefix(prefix: string): void {
+    this.#prefixEnds.add(prefix === "" ? 0 : (prefix.length << 8) | prefix.charCodeAt(prefix.length - 1));
+  }
+
   /** One without a prefix replaces those that it covers. That is how the owner resolves an overflow. */
   #addCachedClear(name: string, lsn: number): void {
     const rows = this.#rows.get(Invalidation.clearCached)!;
+    this.#addPrefix(clearedPrefixOf(name));
+    this.#sparedPatterns.add(sparedPatternsOf(name));
     if (clearedPrefixOf(name) === "") {
       for (const [other, at] of rows)
         if (at <= lsn && sparedPatternsOf(other) === sparedPatternsOf(name)) rows.delete(other);
@@ -188,6 +238,7 @@ export class Invalidations {
         else this.last = Math.max(this.last, lsn);
       }
     }
+    if (this.last === 0) this.clear();
   }
 }
 
@@ -200,11 +251,13 @@ export function encodeInvalidation(kind: Invalidation, name: Uint8Array, lsn: nu
   return bytes;
 }
 
-function lastOf(rows: ReadonlyMap<string, number>, name: string): number {
-  return Math.max(rows.get(name) ?? 0, rows.get("") ?? 0);
+/** Reads the output of {@link encodeInvalidation}. `name` is a view of its tag, key prefix or database. */
+export function decodeInvalidation(encoded: Buffer): { kind: Invalidation; name: Buffer } {
+  const kind = encoded[0] as Invalidation;
+  const name = encoded.subarray(headerBytes);
+  return { kind, name: kind === Invalidation.clearCached ? name.subarray(1, 1 + name[0]!) : name };
 }
 
-function startsWith(key: Buffer, prefix: string): boolean {
-  for (let i = 0; i < prefix.length; i++) if (key[i] !== prefix.charCodeAt(i)) return false;
-  return true;
+function lastOf(rows: ReadonlyMap<string, number>, name: string): number {
+  return Math.max(rows.get(name) ?? 0, rows.get("") ?? 0);
 }

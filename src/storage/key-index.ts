@@ -75,6 +75,18 @@ export class KeyIndex {
     }
   }
 
+  /** The references of all entries with that hash. */
+  findAll(hash: number): number[] {
+    const page = this.pageOf(hash);
+    const { table, slots } = page;
+    const refs: number[] = [];
+    for (let slot = homeOf(hash, page); table[slot * 2 + 1] !== 0; ) {
+      if (table[slot * 2] === hash) refs.push(table[slot * 2 + 1]!);
+      if (++slot === slots) slot = 0;
+    }
+    return refs;
+  }
+
   /** The page responsible for this hash. */
   pageOf(hash: number): Page {
     return this.#pages[(hash >>> 1) >>> (31 - this.#depth)]!;

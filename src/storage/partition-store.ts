@@ -3,6 +3,7 @@
  * nodes. Keys and values are bytes, with no object per entry. Growth, expiry, compaction and eviction are
  * incremental, so every step is short.
  */
+import { mutants } from "../base/mutants.ts";
 import type { EvictionPolicy } from "../config/config.ts";
 import { Access, compactPerWrite, type PlacedEntry } from "./access.ts";
 import { Compactor } from "./compactor.ts";
@@ -20,7 +21,7 @@ import { cursorEnd } from "./key-index.ts";
 import { blockBytesMax, StoreMemory } from "./memory.ts";
 import { flagsAt, Mark, recordBytesAt, valueLengthAt, writeExpiry, writeVersion } from "./record.ts";
 import { Queue } from "./segments.ts";
-import { type Key, Span } from "./span.ts";
+import { type Key, keyOf, Span } from "./span.ts";
 import { countOf, digestOf } from "./survey.ts";
 import { Sweeper } from "./sweeper.ts";
 
@@ -157,16 +158,18 @@ export class PartitionStore {
 
   /** This store's share of its {@link StoreMemory}. */
   get allocatedBytes(): number {
-    const { index, segments } = this.#entries;
-    return index.allocatedBytes + segments.allocatedBytes + this.#evictor.allocatedBytes;
+    const { index, segments, tags } = this.#entries;
+    return (
+      index.allocatedBytes + tags.allocatedBytes + segments.allocatedBytes + this.#evictor.allocatedBytes
+    );
   }
 
   /**
    * The approximate memory that a new replica of this store would count against its limit; 0 if it is empty.
    */
   get replicaBytes(): number {
-    const { index, segments } = this.#entries;
-    return this.size === 0 ? 0 : index.allocatedBytes + segments.compactedBytes;
+    const { index, segments, tags } = this.#entries;
+    return this.size === 0 ? 0 : index.allocatedBytes + tags.allocatedBytes + segments.compactedBytes;
   }
 
   /** The size of all entries with their headers, excluding dead records, free space and the index. */
@@ -462,6 +465,35 @@ export class PartitionStore {
     return next;
   }
 
+  /** Whether a marker affects an entry whose unsigned hash is in `[from, to)`. */
+  hasInvalidated(from: number, to: number): boolean {
+    for (let cursor = from; cursor < to; ) {
+      const found = { hash: [] as number[], ref: [] as number[] };
+      cursor = this.#entries.index.range(cursor, 4, found);
+      if (found.ref.some((ref, i) => found.hash[i]! < to && this.access.verdict(ref) !== Verdict.alive))
+        return true;
+    }
+    return false;
+  }
+
+  /** The effect of the markers on the key's entry; `alive` if it has none. */
+  verdictOf(key: Key): Verdict {
+    const ref = this.invalidations.last === 0 ? 0 : this.access.refOf(this.hash(key), key);
+    return ref === 0 ? Verdict.alive : this.access.verdict(ref);
+  }
+
+  /** Copies of the keys that `TagIndex.find` finds. */
+  keysWithTag(tag: Buffer): Key[] | undefined {
+    const { segments, tags } = this.#entries;
+    return tags.find(tag)?.map((ref) => keyOf(Buffer.from(segments.keyOf(ref))));
+  }
+
+  /** Views of the tags of the key's entry. */
+  tagsOf(key: Key): Buffer[] {
+    const ref = this.access.locate(this.hash(key), key);
+    return ref === 0 ? [] : this.#entries.tags.of(ref);
+  }
+
   /**
    * Exports about `sizeBytes` of records (at least one) in segment format, for {@link apply}. Expired entries
    * are included, and an oversized entry gets an image to itself. The cursor works as in {@link scan}.
@@ -482,6 +514,7 @@ export class PartitionStore {
     applyImage(this.#entries, image, (key, value, expiresAtMs, version, flags) => {
       this.set(key, value, expiresAtMs, version, flags);
     });
+    if (mutants.syncWithoutTagIndex) this.#entries.tags.clear();
   }
 
   /**

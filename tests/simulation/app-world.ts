@@ -77,6 +77,7 @@ export class AppWorld {
       zones: [],
       memoryBytes: random.chance(0.15) ? lowMemoryBytes : enoughBytes,
       eviction: "s3-fifo",
+      near: seed % 2 === 0 ? "linearizable" : undefined,
       threads: seed % threadsEvery === 0,
       violation: (kind, what) => this.judge.violation(kind, what),
     });
@@ -134,10 +135,16 @@ export class AppWorld {
   }
 
   async #compareMirrors(): Promise<string[]> {
-    const all: string[] = [];
-    for (const mirror of this.#mirrors) void mirror.differences().then((found) => all.push(found));
-    const isDone = await this.sim.runUntil(() => all.length === this.#mirrors.length, startMsMax);
-    return isDone ? all.filter((found) => found !== "") : ["timed out comparing the mirrors with the cache"];
+    const all = new Map<Mirror, string>();
+    for (const mirror of this.#mirrors) void mirror.differences().then((found) => all.set(mirror, found));
+    // A client node may be killed during its comparison.
+    const isDone = await this.sim.runUntil(
+      () => this.#mirrors.every((one) => all.has(one) || !one.isUp),
+      startMsMax,
+    );
+    return isDone
+      ? [...all.values()].filter((found) => found !== "")
+      : ["timed out comparing the mirrors with the cache"];
   }
 
   #applicationOf(node: ClusterNode): Application {

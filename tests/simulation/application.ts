@@ -8,6 +8,7 @@ import { sleep } from "../../src/base/runtime.ts";
 import { invalidatedMax } from "../../src/cache/keyspace/single-flight.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import type { LoadOptions } from "../../src/library/options/load-options.ts";
+import { listedMax } from "../../src/storage/tag-index.ts";
 import type { Judge, ReadStart, Row } from "./app-judge.ts";
 import type { ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
@@ -97,6 +98,7 @@ export class Application {
       ...[this.#get, this.#get, this.#readEntry, this.#readEntry],
       ...[this.#invalidate, this.#invalidate, this.#invalidateTag, this.#touch, this.#replace, this.#lock],
     ];
+    if (random.chance(0.02)) return this.#crowd(row);
     if (random.chance(0.01)) return this.#clear();
     return random.chance(0.002) ? this.#invalidateManyTags(row) : random.pick(acts).call(this, row);
   }
@@ -179,7 +181,16 @@ export class Application {
     const rows = judge.rows.filter((row) => row.tag === tag);
     const isExpired = random.chance(0.3);
     const mode = isExpired ? "expire" : "delete";
-    await this.#change(rows, isExpired ? "outdated" : "gone", () => this.#cache.invalidateTag(tag, { mode }));
+    const tags = random.pick([[tag], ["unused", tag]]);
+    await this.#change(rows, isExpired ? "outdated" : "gone", () =>
+      this.#cache.invalidateTag(tags, { mode }),
+    );
+  }
+
+  /** Gives the row's tag more entries in its partition than the index lists, so that invalidating it takes a marker. */
+  async #crowd({ name, tag }: Row): Promise<void> {
+    const others = Array.from({ length: listedMax }, (_, i) => [`{${namespace}:${name}}${i}`, ""] as const);
+    await this.#node.library!.setMany(others, { tags: [tag], ttl: "2s" });
   }
 
   /**

@@ -59,7 +59,7 @@ const drainTimeoutMs = 3_600_000;
 /** Rare, because no checker uses the samples. */
 const sampleEveryMs = 10_000;
 /** Small enough to force near-cache evictions. */
-const nearBytesMax = 4_096;
+const smallNearBytes = 4_096;
 const applicationsMax = 8;
 
 /** Transient startup errors that store faults can cause. The start is retried. */
@@ -93,6 +93,10 @@ export interface ClusterOptions {
   readonly near?: NearConsistency | undefined;
   /** Nodes run on threads of their own, with near caches, as those of `sharedCache` do. Default: false. */
   readonly threads?: boolean | undefined;
+  /** Default: so little that entries are evicted. */
+  readonly nearBytesMax?: number;
+  /** See `behindThread`. */
+  readonly blockedChance?: number;
   /** Enables persistence with this fsync policy. Default: no disks. */
   readonly fsync?: Fsync | undefined;
   /** Overrides the default timing, which leaves room for store faults. */
@@ -306,9 +310,10 @@ export class Cluster {
 
   #openLibrary(node: ClusterNode, cache: CacheNode): void {
     const { process } = node;
+    const { nearBytesMax = smallNearBytes, blockedChance } = this.#options;
     const started = { node: cache, runtime: process.runtime, release: async () => {} };
     if (this.#options.threads === true) {
-      node.handle = behindThread(this.sim, process, new DirectNode(started), nearBytesMax);
+      node.handle = behindThread(this.sim, process, new DirectNode(started), nearBytesMax, blockedChance);
       if (this.applications.push(node) > applicationsMax) this.applications.shift();
     } else node.handle = new DirectNode({ ...started, nearBytesMax });
     node.library = new Cache(new Host(node.handle), { codec: new Codec({ serializer: latin1 }) });

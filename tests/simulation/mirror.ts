@@ -22,6 +22,10 @@ export class Mirror {
     this.#cache = node.library!.namespace(namespace);
   }
 
+  get isUp(): boolean {
+    return this.#node.state === "up";
+  }
+
   async run(): Promise<void> {
     for await (const change of this.#cache.watch()) {
       if (this.#node.state !== "up") return;

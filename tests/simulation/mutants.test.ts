@@ -14,12 +14,13 @@ import {
   runScenario,
   slowJournalCleanup,
   TransactionWorld,
+  tagRaces,
   unreportedDiskFailure,
   WatchWorld,
 } from "./simulator.ts";
 
 type Bug = keyof typeof mutants;
-/** A cluster profile, or one of the other simulations: see the `*-world.ts` files and `races.ts`. */
+/** A cluster profile, or one of the other simulations: see the `*-world.ts` and `*races.ts` files. */
 type World =
   | ProfileName
   | "applications"
@@ -28,6 +29,7 @@ type World =
   | "transactions"
   | "one disk"
   | "one disk with bit rot"
+  | "tag races"
   | "slow cleanup"
   | "unreported failure";
 
@@ -74,6 +76,10 @@ const bugs: Record<Bug, Found> = {
   unknownIsDelete: { profile: "atomicBatches", seeds: 10, first: 2 },
   syncWithoutTags: { profile: "tags", seeds: 40 },
   fixWithoutTags: { profile: "applications", seeds: 100, first: 11 },
+  syncWithoutTagIndex: { profile: "tag races", seeds: 20, first: 2 },
+  noMatchBeforeCommit: { profile: "tag races", seeds: 20, first: 5 },
+  noMatchBeforeReaders: { profile: "tag races", seeds: 20 },
+  markerSparesReaders: { profile: "applications", seeds: 20, first: 2 },
   ackBeforeReaders: { profile: "nearCaches", seeds: 60, first: 29 },
   ignoreReaders: { profile: "quickFailovers", seeds: 150, first: 16 },
   ignoreClients: { profile: "clientNearCaches", seeds: 300, first: 79 },
@@ -139,6 +145,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
   if (profile === "applications") return (await new AppWorld(seed).run()).length > 0;
   if (profile === "operator") return (await new OperatorWorld(seed).run()).length > 0;
   if (profile === "transactions") return (await new TransactionWorld(seed).run()).length > 0;
+  if (profile === "tag races") return (await tagRaces(seed)).length > 0;
   if (profile === "slow cleanup") return (await slowJournalCleanup(seed)).length > 0;
   if (profile === "unreported failure") return (await unreportedDiskFailure(seed)).length > 0;
   if (profile === "watchers") return (await new WatchWorld(seed).run()).length > 0;

@@ -14,7 +14,6 @@ import type { SimNode, Simulation } from "./sim-runtime.ts";
 
 const delayMs = [0.01, 0.3] as const;
 const blockedMs = [5, 700] as const;
-const blockedChance = 0.01;
 
 /** One direction of a message port. It keeps the order of messages. */
 class Channel<T> {
@@ -29,8 +28,8 @@ class Channel<T> {
     this.#random = random;
   }
 
-  send(message: T, mayBlock: boolean, arrive: (message: T) => void): void {
-    const isBlocked = mayBlock && this.#random.chance(blockedChance);
+  send(message: T, blockedChance: number, arrive: (message: T) => void): void {
+    const isBlocked = blockedChance > 0 && this.#random.chance(blockedChance);
     const [minMs, maxMs] = isBlocked ? blockedMs : delayMs;
     // Strictly later, so that rounding can't swap two messages.
     this.#lastAtMs = Math.max(this.#lastAtMs + 1e-6, this.#sim.nowMs + this.#random.between(minMs, maxMs));
@@ -44,6 +43,8 @@ export function behindThread(
   process: SimNode,
   handle: DirectNode,
   nearBytesMax: number,
+  /** The probability that a message finds the application's event loop blocked. */
+  blockedChance = 0.01,
 ): ThreadNode {
   const random = sim.random.fork();
   const offsetMs = random.between(-1e7, 1e10);
@@ -59,11 +60,11 @@ export function behindThread(
     const server = new NodeServer({
       handle,
       flags,
-      post: (message) => fromNode.send(message, true, received),
+      post: (message) => fromNode.send(message, blockedChance, received),
     });
     return {
       flags,
-      post: (message) => toNode.send(message, false, (arrived) => server.receive(arrived)),
+      post: (message) => toNode.send(message, 0, (arrived) => server.receive(arrived)),
       receive: () => undefined,
       waitUntilLeft() {},
       close() {},

@@ -10,5 +10,6 @@ export { disableDiagnostics } from "./pool.ts";
 export { everything, type ProfileName, profiles } from "./profiles.ts";
 export { slowJournalCleanup, unreportedDiskFailure } from "./races.ts";
 export { runScenario } from "./scenario.ts";
+export { tagRaces } from "./tag-races.ts";
 export { TransactionWorld } from "./transaction-world.ts";
 export { WatchWorld } from "./watch-world.ts";

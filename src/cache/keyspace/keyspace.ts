@@ -418,7 +418,7 @@ export class Keyspace {
   }
 
   /**
-   * Invalidates entries or, with `Invalidation.forget`, drops the invalidations up to `lsn`, which no longer
+   * Adds a marker or, with `Invalidation.forget`, drops the markers up to `lsn`, which no longer
    * match any entry.
    */
   invalidate(kind: Invalidation, name: Uint8Array, lsn: number = this.version): void {
@@ -428,10 +428,8 @@ export class Keyspace {
     const text = Buffer.from(name).toString("latin1");
     if (kind === Invalidation.clear) this.loads.cleared(text);
     else if (kind === Invalidation.clearCached) this.loads.cleared(clearedPrefixOf(text));
-    else if (kind === Invalidation.clearDatabase) {
-      // Only the library loads values.
-      if (name[0] === 0) this.loads.cleared("");
-    } else if (kind !== Invalidation.forget) this.loads.invalidated(text, lsn);
+    // Only the library loads values.
+    else if (kind === Invalidation.clearDatabase && name[0] === 0) this.loads.cleared("");
     this.changed(EffectKind.invalidate, noKey, spanOf(encoded), 0);
   }
 

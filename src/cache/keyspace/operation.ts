@@ -42,7 +42,9 @@ export const Code = {
   put: 30,
   find: 31,
   outdate: 32,
+  /** See `cache/operations/invalidate.ts`. */
   invalidate: 33,
+  invalidateTags: 130,
   /** See `cache/operations/types/loads.ts`. */
   load: 34,
   abandon: 35,

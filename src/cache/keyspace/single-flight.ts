@@ -26,13 +26,12 @@ export interface Waiter {
 }
 
 export interface Load {
+  /** Increases with each load. */
   readonly id: number;
   readonly name: string;
   /** The incarnation that loads the value, and its ID for this call. */
   readonly holder: string;
   readonly call: number;
-  /** The LSN of the last write before the load began. */
-  readonly startLsn: number;
   readonly untilMs: number;
   /**
    * The key was written after the load began, so the value is only returned to existing waiters and not
@@ -60,12 +59,12 @@ export class SingleFlight {
    * stale value.
    */
   readonly #backoffUntil = new Map<string, number>();
-  /** The LSN of each tag's last invalidation, kept while an earlier load may still complete. */
+  /** By tag, the ID of the last load before its last invalidation. Kept while such a load may still complete. */
   readonly #invalidated = new Map<string, number>();
   /** Callers waiting for a key to be removed, by key name. */
   readonly #watched = new Map<string, Waiter[]>();
   #freed: Waiter[] = none;
-  /** Values with tags are stored only if their load began after this LSN. */
+  /** Values with tags are stored only if their load has a higher ID. */
   #floor = 0;
 
   /** Whether there are no loads, no waiters and no recent load failures. */
@@ -94,8 +93,8 @@ export class SingleFlight {
     return (this.#backoffUntil.get(name) ?? 0) > this.nowMs;
   }
 
-  /** Starts a load, or returns undefined if there are too many. `lsn` is the LSN of the last write. */
-  begin(name: string, holder: string, call: number, lifeMs: number, lsn: number): Load | undefined {
+  /** Starts a load, or returns undefined if there are too many. */
+  begin(name: string, holder: string, call: number, lifeMs: number): Load | undefined {
     if (this.#byId.size >= loadsMax) return undefined;
     if (this.#byId.size === 0) this.#invalidated.clear();
     const untilMs = this.nowMs + lifeMs;
@@ -104,7 +103,6 @@ export class SingleFlight {
       name,
       holder,
       call,
-      startLsn: lsn,
       untilMs,
       isVoid: false,
       isLate: false,
@@ -147,10 +145,10 @@ export class SingleFlight {
   }
 
   /** Whether one of these tags was invalidated after the load began. */
-  isOutdated({ startLsn }: Load, tags: readonly Buffer[]): boolean {
+  isOutdated({ id }: Load, tags: readonly Buffer[]): boolean {
     if (tags.length === 0 || mutants.ignoreInvalidated) return false;
-    if (startLsn < this.#floor && !mutants.ignoreFloor) return true;
-    return tags.some((tag) => startLsn < (this.#invalidated.get(tag.toString("latin1")) ?? 0));
+    if (id <= this.#floor && !mutants.ignoreFloor) return true;
+    return tags.some((tag) => id <= (this.#invalidated.get(tag.toString("latin1")) ?? 0));
   }
 
   /** Call when the key is written. Voids its loads and clears its backoff. */
@@ -197,15 +195,15 @@ export class SingleFlight {
     }
   }
 
-  /** Records that the write at `lsn` invalidated the tag. */
-  invalidated(tag: string, lsn: number): void {
+  /** Call when the tag is invalidated, even if no entry has it. */
+  invalidated(tag: Buffer): void {
     if (this.#byId.size === 0) return;
     for (const load of this.#byId.values()) load.isLate = true;
     if (this.#invalidated.size >= invalidatedMax) {
       this.#invalidated.clear();
-      this.#floor = lsn;
+      this.#floor = this.#ids;
     }
-    this.#invalidated.set(tag, lsn);
+    this.#invalidated.set(tag.toString("latin1"), this.#ids);
   }
 
   failed(name: string, backoffMs: number): void {

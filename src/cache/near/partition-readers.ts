@@ -4,25 +4,27 @@
  */
 
 import { mutants } from "../../base/mutants.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key } from "../../storage/span.ts";
-import type { Effect } from "../keyspace/effects.ts";
+import { type Effect, EffectKind } from "../keyspace/effects.ts";
 import { isReserved } from "../keyspace/fragments.ts";
 import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
 import type { Listener } from "../protocol/answers.ts";
+import { CachedBuckets } from "./cached-buckets.ts";
 import { Gate, GatedListener } from "./gate.ts";
 import { allBuckets, bucketIdOf, bucketsPerPartition } from "./near-wire.ts";
 import type { ReaderSession } from "./reader-session.ts";
 
 export interface PartitionReadersOptions {
   readonly partition: number;
+  readonly store: PartitionStore;
   session(id: number): ReaderSession | undefined;
   /**
    * Reserves memory for one more reader's bucket bitmap, or returns false. {@link releaseBitmap} releases it.
    */
   reserveBitmap(): boolean;
   releaseBitmap(): void;
-  hash(key: Key): number;
   /** Called when a reply has to wait for readers. */
   waits(): void;
 }
@@ -31,6 +33,7 @@ export class PartitionReaders {
   /** The number of replies that are waiting for invalidations to be acknowledged. */
   waiting = 0;
   readonly #options: PartitionReadersOptions;
+  readonly #buckets: CachedBuckets;
   /** One bit per bucket that the reader has read. Undefined means that it may have read any bucket. */
   readonly #readers = new Map<ReaderSession, Uint32Array | undefined>();
   /**
@@ -45,6 +48,7 @@ export class PartitionReaders {
 
   constructor(options: PartitionReadersOptions) {
     this.#options = options;
+    this.#buckets = new CachedBuckets(options.store);
   }
 
   /** Whether a reader holds entries, or an invalidation is still pending. */
@@ -71,7 +75,7 @@ export class PartitionReaders {
       this.#wasRead = true;
       session.knownTo.add(this);
     }
-    const bucket = this.#bucketOf(key);
+    const bucket = this.#buckets.add(key);
     const buckets = this.#readers.get(session);
     if (buckets !== undefined) buckets[bucket >>> 5]! |= 1 << (bucket & 31);
     return bucketIdOf(partition, bucket);
@@ -85,12 +89,13 @@ export class PartitionReaders {
     if (!this.hasReaders) return false;
     this.#lsn = lsn;
     let isAwaited = false;
-    for (const { key } of effects) {
+    for (const { kind, key, value, by } of effects) {
       if (isReserved(key)) continue;
-      const bucket = key.length === 0 ? allBuckets : this.#bucketOf(key);
-      if (bucket === allBuckets) this.dropAll();
-      else this.#drop(bucket);
-      isAwaited ||= this.#isClosed(bucket);
+      if (kind === EffectKind.invalidate) this.#dropAffected(value.buffer);
+      else this.#drop(this.#buckets.bucketOf(key));
+      // The reply to an invalidation also depends on the entries that earlier writes have removed.
+      const dependsOnAll = key.length === 0 || by?.keys.length === 0;
+      isAwaited ||= dependsOnAll ? this.#gates.size > 0 : !this.isClean(key);
     }
     return isAwaited;
   }
@@ -99,6 +104,7 @@ export class PartitionReaders {
     if (this.#readers.get(session) !== undefined) this.#options.releaseBitmap();
     this.#readers.delete(session);
     session.knownTo.delete(this);
+    if (this.#readers.size === 0) this.#buckets.clear();
   }
 
   /** Invalidates the whole partition in all readers, and stops tracking them. */
@@ -125,7 +131,9 @@ export class PartitionReaders {
       return listener;
     const keys = request === undefined ? [] : partsOf(request).flatMap((part) => part.keys);
     const buckets =
-      keys.length === 0 ? [...this.#gates.keys()] : [allBuckets, ...keys.map((key) => this.#bucketOf(key))];
+      keys.length === 0
+        ? [...this.#gates.keys()]
+        : [allBuckets, ...keys.map((key) => this.#buckets.bucketOf(key))];
     const gates = [...new Set(buckets)].flatMap((bucket) => this.#gates.get(bucket) ?? []);
     if (gates.length === 0) return listener;
     this.#options.waits();
@@ -134,18 +142,21 @@ export class PartitionReaders {
 
   /** Whether no near cache can hold an outdated value of the key. */
   isClean(key: Key): boolean {
-    return !this.#wasRead || this.#gates.size === 0 || !this.#isClosed(this.#bucketOf(key));
-  }
-
-  #bucketOf(key: Key): number {
-    return (this.#options.hash(key) >>> 0) % bucketsPerPartition;
+    return !this.#wasRead || this.#gates.size === 0 || !this.#isClosed(this.#buckets.bucketOf(key));
   }
 
   #isClosed(bucket: number): boolean {
     return this.#gates.has(bucket) || this.#gates.has(allBuckets);
   }
 
+  #dropAffected(marker: Buffer): void {
+    const buckets = this.#buckets.affectedBy(marker);
+    if (buckets === undefined) this.dropAll();
+    else for (const bucket of buckets) this.#drop(bucket);
+  }
+
   #drop(bucket: number): void {
+    if (!this.#buckets.delete(bucket)) return;
     const [word, bit] = [bucket >>> 5, 1 << (bucket & 31)];
     for (const [session, buckets] of this.#readers) {
       if (buckets === undefined) this.#dropAllOf(session);

@@ -32,7 +32,7 @@ import { type ReaderSession, RemoteSession } from "./reader-session.ts";
 
 /**
  * The limit on bucket bitmaps: one per reader and partition, 512 bytes each. For a reader without one, any
- * write invalidates the whole partition.
+ * write to a cached bucket invalidates the whole partition.
  */
 const bitmapsMax = 16_384;
 const sessionsMax = 4_096;
@@ -80,7 +80,7 @@ export class Readers {
   of(partition: number, store: PartitionStore): PartitionReaders {
     return new PartitionReaders({
       partition,
-      hash: (key) => store.hash(key),
+      store,
       session: (id) => this.#sessionOf(id),
       reserveBitmap: () => this.#bitmaps < bitmapsMax && ++this.#bitmaps > 0,
       releaseBitmap: () => this.#bitmaps--,

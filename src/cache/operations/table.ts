@@ -6,6 +6,7 @@ import { combineBits } from "./bitmaps/bit-logic.ts";
 import { countBits, findBit } from "./bitmaps/bit-ranges.ts";
 import * as cost from "./cost.ts";
 import * as sketches from "./hyperloglog/sketches.ts";
+import { invalidate, invalidateTags, invalidateTagsLevel } from "./invalidate.ts";
 import { evaluate, script } from "./scripts/scripts.ts";
 import * as collections from "./types/collections.ts";
 import * as combining from "./types/combining.ts";
@@ -137,7 +138,8 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   setEach: { ...row("add", "v", keys.setEach, cost.ofSetEach), level: setEachLevel },
   put: { ...row("add", "fnnnnnnnv", entries.put, cost.ofPut, Kind.set), level: 2 },
   find: { ...row("read", "", entries.find, cost.ofFind, Kind.get), level: 2 },
-  invalidate: { ...row("free", "fv", keys.invalidate), level: invalidateLevel },
+  invalidate: { ...row("free", "fv", invalidate), level: invalidateLevel },
+  invalidateTags: { ...row("free", "fv", invalidateTags), level: invalidateTagsLevel },
   load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), level: 2 },
   abandon: { ...row("read", "fnnnv", loads.abandon), level: 2 },
   outdate: { ...row("free", "", entries.outdate, cost.ofKeys), level: 2 },

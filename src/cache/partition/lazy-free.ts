@@ -1,29 +1,33 @@
 /**
- * Frees invalidated entries incrementally. An invalidation hides its entries immediately, so only reclaiming
- * their memory is deferred.
+ * Frees the entries that markers have invalidated, in passes of small steps. A marker hides its entries immediately, so only
+ * reclaiming their memory is deferred. A pass scans the partition unless the tag index lists all of them.
  */
-import { Invalidation, Verdict } from "../../storage/invalidations.ts";
+import { Invalidation, invalidationsMax, Verdict } from "../../storage/invalidations.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 
-/**
- * The interval between full scans. A clear starts a scan at once, but a tag usually covers too few entries to
- * justify that.
- */
-const everyMs = 10_000;
+/** The pause between passes. After a clear it is shorter in a small partition, whose scan costs little. */
+const pauseMsMax = 10_000;
+const pauseMsPerEntry = 4;
+/** This many markers start a pass at once, so that they don't overflow. */
+const urgentMarkers = invalidationsMax / 8;
 const noName = Buffer.alloc(0);
+
+interface Pass {
+  /** The last marker before the pass began. When it ends, all markers up to this one have been applied. */
+  readonly upTo: number;
+  /** The tags that are left to look up. Undefined during a scan. */
+  tags: Buffer[] | undefined;
+  cursor: number;
+}
 
 export class LazyFree {
   readonly #space: Keyspace;
   readonly #write: (nowMs: number, change: () => void) => void;
-  #cursor = 0;
-  /**
-   * The last invalidation before the current scan began. When the scan ends, all invalidations up to it have
-   * been applied.
-   */
-  #upTo = 0;
-  #nextAtMs = 0;
+  #pass: Pass | undefined;
+  /** When the last pass ended, and the entries that it left. */
+  #ended = { atMs: Number.NEGATIVE_INFINITY, size: 0 };
 
   /** `write` applies a change to the keyspace as one owner-initiated write. */
   constructor(space: Keyspace, write: (nowMs: number, change: () => void) => void) {
@@ -31,37 +35,57 @@ export class LazyFree {
     this.#write = write;
   }
 
-  /** When the next step is due. 0 means now. */
+  /** When the next step is due, which may be in the past. */
   get dueAtMs(): number {
-    const { last, hasCleared } = this.#space.store.invalidations;
-    if (last === 0) return Number.POSITIVE_INFINITY;
-    return this.#cursor !== 0 || hasCleared ? 0 : this.#nextAtMs;
+    const { store } = this.#space;
+    const { invalidations } = store;
+    if (invalidations.last === 0) return Number.POSITIVE_INFINITY;
+    if (this.#pass !== undefined || invalidations.size >= urgentMarkers) return 0;
+    const { atMs, size } = this.#ended;
+    if (!invalidations.hasCleared) return atMs + pauseMsMax;
+    const flushed = invalidations.flushedDatabases.reduce((sum, one) => sum + store.sizeOf(one).keys, 0);
+    const isMuchFlushed = 4 * flushed >= store.size - store.fragments;
+    return isMuchFlushed ? 0 : atMs + Math.min(size * pauseMsPerEntry, pauseMsMax);
   }
 
   /** Returns roughly how many entries were examined, or 0 if there was nothing to do. */
   step(nowMs: number, limit: number): number {
-    const { store } = this.#space;
-    const { invalidations } = store;
-    if (invalidations.last === 0) return 0;
-    if (this.#cursor === 0) {
-      if (nowMs < this.#nextAtMs && !invalidations.hasCleared) return 0;
-      this.#upTo = invalidations.last;
-      this.#nextAtMs = nowMs + everyMs;
-    }
-    const found: { readonly key: Key; readonly verdict: Verdict }[] = [];
-    const next = store.invalidated(this.#cursor, limit, (key, verdict) =>
-      found.push({ key: keyOf(Buffer.from(key)), verdict }),
-    );
+    if (nowMs < this.dueAtMs) return 0;
+    const space = this.#space;
+    const { store } = space;
+    this.#pass ??= { upTo: store.invalidations.last, tags: store.invalidations.onlyTags(), cursor: 0 };
+    const pass = this.#pass;
+    const keys = pass.tags === undefined ? this.#scan(pass, limit) : this.#lookUp(pass, limit);
     this.#write(nowMs, () => {
-      for (const { key, verdict } of found) {
-        if (verdict === Verdict.over) this.#space.remove(key);
-        else this.#space.outdate(key);
+      for (const key of keys) {
+        const verdict = store.verdictOf(key);
+        if (verdict === Verdict.over) space.remove(key);
+        else if (verdict === Verdict.stale) space.outdate(key);
       }
     });
-    this.#cursor = next === cursorEnd ? 0 : next;
-    if (this.#cursor === 0) {
-      this.#write(nowMs, () => this.#space.invalidate(Invalidation.forget, noName, this.#upTo));
+    if (pass.cursor === cursorEnd || pass.tags?.length === 0) {
+      this.#pass = undefined;
+      this.#ended = { atMs: nowMs, size: store.size };
+      this.#write(nowMs, () => space.invalidate(Invalidation.forget, noName, pass.upTo));
     }
     return limit;
+  }
+
+  #scan(pass: Pass, limit: number): Key[] {
+    const keys: Key[] = [];
+    pass.cursor = this.#space.store.invalidated(pass.cursor, limit, (key) =>
+      keys.push(keyOf(Buffer.from(key))),
+    );
+    return keys;
+  }
+
+  #lookUp(pass: Pass, limit: number): Key[] {
+    const keys: Key[] = [];
+    for (let lookups = 0; pass.tags?.length && lookups + keys.length < limit; lookups++) {
+      const listed = this.#space.store.keysWithTag(pass.tags.pop()!);
+      if (listed === undefined) pass.tags = undefined;
+      else for (const key of listed) keys.push(key);
+    }
+    return keys;
   }
 }

@@ -418,9 +418,7 @@ export class OwnedPartition implements StreamOwner {
 
   /** Whether the key has an entry that a flush or another invalidation has deleted, and whose memory is not yet freed. */
   isInvalidated(key: Key): boolean {
-    const { store } = this.data;
-    const ref = store.invalidations.last === 0 ? 0 : store.access.refOf(store.hash(key), key);
-    return ref !== 0 && store.access.verdict(ref) === Verdict.over;
+    return this.data.store.verdictOf(key) === Verdict.over;
   }
 
   /** Undefined: the request added more exempt bytes than there is room for, and was rolled back. */
@@ -600,7 +598,8 @@ export class OwnedPartition implements StreamOwner {
     waits: boolean,
     request: Request | undefined,
   ): boolean {
-    const gated = this.readers?.gated(to, request) ?? to;
+    const isEarly = mutants.noMatchBeforeReaders && request?.keys.length === 0 && this.#space.changes === 0;
+    const gated = isEarly ? to : (this.readers?.gated(to, request) ?? to);
     if (!waits || this.#closed) {
       gated.done(number, result);
       return gated === to;
@@ -634,7 +633,7 @@ export class OwnedPartition implements StreamOwner {
   #isDirty(request: Request): boolean {
     const parts = partsOf(request);
     // A request without keys covers the whole partition.
-    if (parts.every(({ keys }) => keys.length === 0)) return true;
+    if (parts.every(({ keys }) => keys.length === 0)) return !mutants.noMatchBeforeCommit;
     // The version of a missing key is an LSN, which a failover must not reuse.
     return parts.some(
       ({ code, keys }) => code === Code.watch || keys.some((key) => !this.#isKeyCommitted(key)),

@@ -13,8 +13,9 @@ import { Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import type { Request } from "../keyspace/operation.ts";
+import { CachedBuckets } from "../near/cached-buckets.ts";
 import { type EntryValidity, type NearReader, Source } from "../near/near-reader.ts";
-import { allBuckets, bucketIdOf, bucketsPerPartition } from "../near/near-wire.ts";
+import { allBuckets, bucketIdOf } from "../near/near-wire.ts";
 import { execute } from "../operations/execute.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
@@ -53,8 +54,7 @@ export class ReadLease implements ReplicaReads {
   #allDirtyLsn: number;
   #lastLsn: number;
   #visible = -1;
-  /** One bit for each bucket that the near cache has read. */
-  #nearBuckets: Uint32Array | undefined;
+  readonly #nearBuckets: CachedBuckets;
   /** The partition's time in the last lease reply and, below, the monotonic time of the request. */
   #grantedWallMs = 0;
   #askedAtMs = 0;
@@ -71,6 +71,7 @@ export class ReadLease implements ReplicaReads {
     this.lessor = lessor;
     this.#partitions = partitions;
     this.#near = near;
+    this.#nearBuckets = new CachedBuckets(replica.store);
     this.source = new Source(0, undefined, 0);
     this.#allDirtyLsn = replica.lsn;
     this.#lastLsn = replica.lsn;
@@ -99,16 +100,24 @@ export class ReadLease implements ReplicaReads {
     this.#lastLsn = lsn;
     if (key.length === 0) {
       if (!isVisible) this.#allDirtyLsn = lsn;
-      if (this.#nearBuckets !== undefined) this.#near!.drop(bucketIdOf(this.#partition, allBuckets));
       return;
     }
     const hash = this.replica.store.hash(key);
     if (!isVisible) this.#dirtyLsns[hash & (dirtyBuckets - 1)] = lsn;
-    const bucket = (hash >>> 0) % bucketsPerPartition;
-    const bit = 1 << (bucket & 31);
-    if (this.#nearBuckets === undefined || (this.#nearBuckets[bucket >>> 5]! & bit) === 0) return;
-    this.#nearBuckets[bucket >>> 5]! &= ~bit;
-    this.#near!.drop(bucketIdOf(this.#partition, bucket));
+    if (!this.#nearBuckets.isEmpty) this.#dropNear(this.#nearBuckets.bucketOf(key));
+  }
+
+  invalidated(marker: Buffer): void {
+    if (this.#nearBuckets.isEmpty) return;
+    const buckets = this.#nearBuckets.affectedBy(marker);
+    if (buckets === undefined) {
+      this.#nearBuckets.clear();
+      this.#near!.drop(bucketIdOf(this.#partition, allBuckets));
+    } else for (const bucket of buckets) this.#dropNear(bucket);
+  }
+
+  #dropNear(bucket: number): void {
+    if (this.#nearBuckets.delete(bucket)) this.#near!.drop(bucketIdOf(this.#partition, bucket));
   }
 
   end(): void {
@@ -154,9 +163,7 @@ export class ReadLease implements ReplicaReads {
     const ref = store.access.locate(hash, key);
     // Only the owner can extend an idle timeout for near hits.
     if (ref !== 0 && store.access.isSliding(ref)) return undefined;
-    const bucket = (hash >>> 0) % bucketsPerPartition;
-    this.#nearBuckets ??= new Uint32Array(bucketsPerPartition / 32);
-    this.#nearBuckets[bucket >>> 5]! |= 1 << (bucket & 31);
+    const bucket = this.#nearBuckets.add(key);
     return { source: this.source, bucket: bucketIdOf(this.#partition, bucket) };
   }
 }

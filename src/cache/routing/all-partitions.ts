@@ -1,39 +1,40 @@
-/** Runs one operation on every partition, as a separate write in each. */
+/** Executes one operation on every partition. The requests for one owner share a frame. */
 import { RingcacheError } from "../../base/errors.ts";
 import { type AtomicBatch, atomicBatchOf, type Operation } from "../keyspace/operation.ts";
+import type { Done } from "../protocol/answers.ts";
 
+/** Stands for all partitions. No cluster has one with this number. */
+export const everyPartition = 0xffff;
 const partitionsShownMax = 10;
 
 /**
- * Executes the operation on each partition through `run`. If any partition fails, rejects with the first
- * error's code, and the operation may not have taken effect there. It must therefore be safe to repeat.
+ * Executes the operation on each partition through `execute`. If any partition fails, `done` gets the first error's code,
+ * and the operation may not have taken effect there. It must therefore be safe to repeat.
  */
-export async function runOnAllPartitions(
+export function executeOnAllPartitions(
   partitions: number,
   part: Operation,
-  run: (request: AtomicBatch) => Promise<unknown>,
-): Promise<void> {
-  const failed: number[] = [];
-  let unsupported = 0;
-  let cause: unknown;
-  const one = async (partition: number): Promise<void> => {
-    try {
-      await run(atomicBatchOf([part], partition));
-    } catch (error) {
-      cause ??= error;
-      if (error instanceof RingcacheError && error.code === "UPGRADE_INCOMPLETE") unsupported++;
-      failed.push(partition);
-    }
-  };
-  await Promise.all(Array.from({ length: partitions }, (_, partition) => one(partition)));
-  if (cause === undefined) return;
+  execute: (request: AtomicBatch, done: Done) => void,
+  done: (error: RingcacheError | undefined) => void,
+): void {
+  const errors = new Map<number, RingcacheError>();
+  const parts = [part];
+  let unanswered = partitions;
+  for (let partition = 0; partition < partitions; partition++) {
+    execute(atomicBatchOf(parts, partition), (error) => {
+      if (error !== undefined) errors.set(partition, error);
+      if (--unanswered === 0) done(errors.size === 0 ? undefined : summaryOf(errors, partitions));
+    });
+  }
+}
+
+function summaryOf(errors: ReadonlyMap<number, RingcacheError>, partitions: number): RingcacheError {
+  const causes = [...errors.values()];
+  const cause = causes[0]!;
   // Every partition was refused before anything was sent, and a retry wouldn't help.
-  if (unsupported === partitions) throw cause;
-  const which = failed.slice(0, partitionsShownMax).join(", ");
-  const more = failed.length > partitionsShownMax ? ` and ${failed.length - partitionsShownMax} more` : "";
-  const code = cause instanceof RingcacheError ? cause.code : "INTERNAL";
-  throw new RingcacheError(code, `partitions ${which}${more} couldn't be reached: retry the operation`, {
-    cause,
-    outcome: "unknown",
-  });
+  if (errors.size === partitions && causes.every(({ code }) => code === "UPGRADE_INCOMPLETE")) return cause;
+  const which = [...errors.keys()].slice(0, partitionsShownMax).join(", ");
+  const more = errors.size > partitionsShownMax ? ` and ${errors.size - partitionsShownMax} more` : "";
+  const message = `partitions ${which}${more} couldn't be reached: retry the operation`;
+  return new RingcacheError(cause.code, message, { cause, outcome: "unknown" });
 }

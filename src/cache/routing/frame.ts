@@ -11,6 +11,7 @@ import { batchOperationsMax } from "../keyspace/limits.ts";
 import { atomicBatchOf, Code } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { sizeOf } from "../operations/databases.ts";
+import { invalidationIn } from "../operations/invalidate.ts";
 import * as wire from "../protocol/frame-wire.ts";
 import {
   AnswerCode,
@@ -125,13 +126,7 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
 
   #sendShared(operations: readonly Sendable[]): void {
     const { ring, runtime, unanswered } = this.#context;
-    // Requests before a write on their key must keep their results: if retried after that write, they would have a
-    // different result or effect.
-    keepsResult.fill(0);
-    for (let i = operations.length - 1; i > 0; i--) {
-      const after = predecessorOf(operations[i]!);
-      if (after !== undefined && (operations[i]!.isWrite || keepsResult[i] === 1)) keepsResult[after] = 1;
-    }
+    markKeptResults(operations);
     const nowMs = runtime.monotonicMs();
     let at = wire.frameHeaderBytes;
     let timeoutMs = 0;
@@ -241,6 +236,22 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
     for (const one of this.#operations)
       if (one?.frame === this) this.dueAtMs = Math.min(this.dueAtMs, one.dueAtMs);
     if (this.dueAtMs < Number.POSITIVE_INFINITY) deadlines.add(this);
+  }
+}
+
+/**
+ * Requests before a write on their key must keep their results: if retried after that write, they would have a different
+ * result or effect. That costs a replicated write, which is needless among invalidations, because their order doesn't matter.
+ */
+function markKeptResults(operations: readonly Sendable[]): void {
+  keepsResult.fill(0);
+  for (let i = operations.length - 1; i > 0; i--) {
+    const { isWrite, request } = operations[i]!;
+    const after = predecessorOf(operations[i]!);
+    if (after === undefined) continue;
+    const commutes =
+      invalidationIn(request) !== undefined && invalidationIn(operations[after]!.request) !== undefined;
+    if (keepsResult[i] === 1 || (isWrite && !commutes)) keepsResult[after] = 1;
   }
 }
 

@@ -50,6 +50,8 @@ export class PartitionOrder<T extends Ordered = Ordered> {
   #sharedHead: T | undefined;
   #sharedSize = 0;
   #keylessWrites = 0;
+  /** The number of operations in the shared queue, by hash. */
+  readonly #sharedKeys = new Map<number, number>();
 
   constructor(partitions: number) {
     this.#shared = Math.max(Math.floor(queuesPerNode / partitions), queuesPerPartitionMin);
@@ -63,6 +65,11 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     return this.#keylessWrites > 0 || this.#tails[hash % this.#shared] !== undefined;
   }
 
+  /** Like {@link hasEarlier}, but ignores the writes without a key. */
+  hasEarlierOnKey(hash: number): boolean {
+    return this.#tails[hash % this.#shared] !== undefined || this.#sharedKeys.has(hash);
+  }
+
   add(operation: T): void {
     this.size++;
     if (operation.hash === undefined) this.#keylessWrites++;
@@ -70,7 +77,7 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     else {
       this.#append(operation, this.#shared);
       this.#sharedHead ??= operation;
-      this.#sharedSize++;
+      this.#countShared(operation, 1);
     }
   }
 
@@ -96,10 +103,18 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     operation.next = undefined;
     this.size--;
     if (operation.isWrite) this.#writes[queue]!--;
-    if (queue === this.#shared) this.#sharedSize--;
+    if (queue === this.#shared) this.#countShared(operation, -1);
     if (operation === this.#sharedHead) this.#sharedHead = next;
     if (operation.hash === undefined && --this.#keylessWrites === 0) this.#unshare();
     else wake(queue !== this.#shared && this.size === this.#sharedSize ? this.#sharedHead : next);
+  }
+
+  #countShared({ hash }: T, change: 1 | -1): void {
+    this.#sharedSize += change;
+    if (hash === undefined) return;
+    const count = (this.#sharedKeys.get(hash) ?? 0) + change;
+    if (count === 0) this.#sharedKeys.delete(hash);
+    else this.#sharedKeys.set(hash, count);
   }
 
   #append(operation: T, queue: number): void {
@@ -120,6 +135,7 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     let operation = this.#sharedHead;
     this.#sharedHead = undefined;
     this.#sharedSize = 0;
+    if (this.#sharedKeys.size > 0) this.#sharedKeys.clear();
     this.#tails[this.#shared] = undefined;
     this.#writes[this.#shared] = 0;
     while (operation !== undefined) {

@@ -151,6 +151,12 @@ export class Router implements RoutingContext {
     return order.hasEarlier(typeof key === "object" ? hashOf(key, caller) : key);
   }
 
+  /** See `PartitionOrder.hasEarlierOnKey`. */
+  hasEarlierOnKey(partition: number, hash: number): boolean {
+    const order = this.#orders[partition];
+    return order !== undefined && order.size > 0 && order.hasEarlierOnKey(hash);
+  }
+
   laneFor(partition: number): Lane | undefined {
     if (this.ring.map !== this.#map) this.#findLanes(this.ring.map);
     return this.#lanesByPartition[partition];

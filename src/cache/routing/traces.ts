@@ -12,6 +12,7 @@ import { kindOf, partsOf } from "../operations/execute.ts";
 import { operationTable } from "../operations/table.ts";
 import type { AwaitedReplica } from "../protocol/answers.ts";
 import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
+import { everyPartition } from "./all-partitions.ts";
 
 /** By {@link Kind}. */
 const names = ["", "GET", "SET", "DELETE", "EXISTS", "COMPARE_AND_SET", "RUN"] as const;
@@ -75,7 +76,7 @@ export class OperationTraces {
       ...this.#common,
       "db.operation.name": names[kind],
       ...(kind === Kind.run && batchAttributes(request)),
-      "ringcache.partition": partition,
+      ...(partition !== everyPartition && { "ringcache.partition": partition }),
     };
   }
 }

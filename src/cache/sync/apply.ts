@@ -71,7 +71,7 @@ export function applyEffects(replica: Partition, effects: readonly Effect[], lsn
  * within the current write, and is undefined if the write has only one effect.
  */
 function applyEffect(
-  { store, history }: Partition,
+  { store, history, reads }: Partition & Partial<Pick<Replica, "reads">>,
   { kind, key, value, expiresAtMs }: Effect,
   lsn: number,
   ahead?: Set<string>,
@@ -90,6 +90,7 @@ function applyEffect(
     }
     case EffectKind.invalidate:
       store.invalidations.apply(value.buffer);
+      reads?.invalidated(value.buffer);
       break;
     case EffectKind.touch: {
       const ref = access.refOf(store.hash(key), key);

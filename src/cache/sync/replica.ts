@@ -13,6 +13,8 @@ import type { Begin } from "./transfer-wire.ts";
 export interface ReplicaReads {
   /** Called before the write is applied. An empty key stands for all. */
   written(key: Key, lsn: number, isVisible: boolean): void;
+  /** Called after a marker, in the format of `encodeInvalidation`, has been applied. */
+  invalidated(marker: Buffer): void;
   /** The replica is gone, or follows its owner no longer. */
   end(): void;
 }

@@ -4,7 +4,7 @@
  */
 import type { Runtime } from "../../base/runtime.ts";
 import { prefixOf } from "../../storage/databases.ts";
-import { Invalidation } from "../../storage/invalidations.ts";
+import { decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import type { Key } from "../../storage/span.ts";
 import { type Effect, EffectKind } from "../keyspace/effects.ts";
 import { isReserved } from "../keyspace/fragments.ts";
@@ -192,7 +192,6 @@ export class ChangeFollower implements Follower {
   }
 }
 
-const invalidationHeaderBytes = 9;
 const invalidations: Readonly<Partial<Record<number, ChangeKind>>> = {
   [Invalidation.deleteTag]: ChangeKind.deleteTag,
   [Invalidation.expireTag]: ChangeKind.expireTag,
@@ -204,7 +203,8 @@ const invalidations: Readonly<Partial<Record<number, ChangeKind>>> = {
 
 /** The tag or key prefix of an invalidation. */
 function subjectOf(encoded: Buffer): string {
-  if (encoded[0] !== Invalidation.clearDatabase) return encoded.toString("latin1", invalidationHeaderBytes);
-  const database = encoded[invalidationHeaderBytes]!;
+  const { kind, name } = decodeInvalidation(encoded);
+  if (kind !== Invalidation.clearDatabase) return name.toString("latin1");
+  const database = name[0]!;
   return database === 0 ? "" : prefixOf(database).toString("latin1");
 }

@@ -1,8 +1,8 @@
 /** `POST /invalidate`: deletes or expires all entries with a tag, in every partition. */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
-import { type AtomicBatch, Code, operation } from "../../cache/keyspace/operation.ts";
-import { runOnAllPartitions } from "../../cache/routing/all-partitions.ts";
+import { Code, operation } from "../../cache/keyspace/operation.ts";
+import { executeOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
@@ -35,7 +35,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
   });
 }
 
-/** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link runOnAllPartitions}. */
+/** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link executeOnAllPartitions}. */
 async function invalidateBy({ service }: EntryContext, body: JsonFields): Promise<void> {
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
@@ -46,11 +46,14 @@ async function invalidateBy({ service }: EntryContext, body: JsonFields): Promis
   const flags = modes.get(parseChoice(modeOf(body), [...modes.keys()]) ?? "");
   if (flags === undefined) throw new RingcacheError("FIELD_INVALID", '"mode" must be "delete" or "expire".');
   const part = operation(Code.invalidate, [], { flags, values: [tag.bytes.bytes()] });
-  const run = (request: AtomicBatch): Promise<void> =>
-    new Promise((resolve, reject) => {
-      service.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
-    });
-  await runOnAllPartitions(service.partitionCount, part, run);
+  await new Promise<void>((resolve, reject) => {
+    executeOnAllPartitions(
+      service.partitionCount,
+      part,
+      (request, done) => service.execute(request, done),
+      (error) => (error === undefined ? resolve() : reject(error)),
+    );
+  });
 }
 
 function modeOf(body: JsonFields): string {

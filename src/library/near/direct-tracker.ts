@@ -2,13 +2,17 @@
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { EntryValidity, NearReader, Source } from "../../cache/near/near-reader.ts";
+import { selectorsOf } from "../../cache/near/selectors.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
+import type { PendingInvalidations } from "./pending-invalidations.ts";
 
 export class DirectTracker implements NearTracker {
   readonly #reader: NearReader;
   readonly #runtime: Runtime;
+  readonly #pending: PendingInvalidations;
 
-  constructor(reader: NearReader, runtime: Runtime) {
+  constructor(reader: NearReader, runtime: Runtime, pending: PendingInvalidations) {
+    this.#pending = pending;
     this.#reader = reader;
     this.#runtime = runtime;
   }
@@ -33,10 +37,11 @@ export class DirectTracker implements NearTracker {
     return {
       askedAtMs,
       session: tracked === undefined ? source.session : undefined,
-      validityOf: ({ place: bucket = tracked?.bucket }) => {
+      validityOf: ({ place: bucket = tracked?.bucket, tags }) => {
         if (bucket === undefined) return undefined;
         const requestedAt = mutants.keepOvertakenEntry ? reader.now : askedAt;
-        return new DirectValidity(reader, { source, partition, bucket, requestedAt }, order);
+        const entry = { source, partition, bucket, requestedAt };
+        return new DirectValidity(reader, this.#pending, entry, order, selectorsOf(key, tags));
       },
     };
   }
@@ -48,24 +53,36 @@ class DirectValidity implements Validity, EntryValidity {
   readonly bucket: number;
   readonly requestedAt: number;
   readonly #reader: NearReader;
+  readonly #pending: PendingInvalidations;
+  readonly #selectors: readonly number[];
   /** See `NearNeighbours.orderOf`. */
   readonly #order: number;
   /** The source's renewal count when the entry was last reported as used. */
   #reportedInRenewal = -1;
 
-  constructor(reader: NearReader, { source, partition, bucket, requestedAt }: EntryValidity, order: number) {
+  constructor(
+    reader: NearReader,
+    pending: PendingInvalidations,
+    { source, partition, bucket, requestedAt }: EntryValidity,
+    order: number,
+    selectors: readonly number[],
+  ) {
     this.source = source;
     this.partition = partition;
     this.bucket = bucket;
     this.requestedAt = requestedAt;
     this.#reader = reader;
+    this.#pending = pending;
     this.#order = order;
+    this.#selectors = selectors;
   }
 
   stateAt(nowMs: number): EntryState {
     const reader = this.#reader;
     if (reader.isValid(this, nowMs)) {
-      const isBehind = reader.neighbours?.hasEarlier(this.partition, this.#order) === true;
+      const isBehind =
+        reader.neighbours?.hasEarlier(this.partition, this.#order) === true ||
+        this.#pending.mayAffect(this.#selectors);
       return isBehind ? EntryState.suspended : EntryState.valid;
     }
     if (reader.isOverwritten(this)) return EntryState.overwritten;

@@ -4,10 +4,11 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
 import type { CacheNode } from "../../cache/node.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
 import { withHolder } from "../../cache/operations/types/loads.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
-import { runOnAllPartitions } from "../../cache/routing/all-partitions.ts";
+import { executeOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import type { LocalReads } from "../../cache/routing/local-reads.ts";
 import type { Filter } from "../../cache/watches/change.ts";
 import type { Watcher } from "../../cache/watches/watcher.ts";
@@ -18,6 +19,7 @@ import type { Spans } from "../../telemetry/tracing.ts";
 import { DirectTracker } from "../near/direct-tracker.ts";
 import { NearAdmission } from "../near/near-admission.ts";
 import { NearCache } from "../near/near-cache.ts";
+import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
 import { forLevel, isInEveryPartition } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
@@ -63,6 +65,7 @@ export class DirectNode implements NodeHandle {
   spans: Spans | undefined;
   /** Called when the join's status changes or the node has joined, before the waiting calls continue. */
   onJoinChange: (() => void) | undefined;
+  readonly #invalidations = new PendingInvalidations();
   #started: StartedNode | undefined;
   #join: BackgroundJoin<StartedNode> | undefined;
 
@@ -101,7 +104,7 @@ export class DirectNode implements NodeHandle {
     const node = this.#started?.node;
     if (node === undefined)
       this.onceJoined(deadlineMs, done, (leftMs) => this.execute(request, done, leftMs));
-    else if (isInEveryPartition(request)) this.#executeEverywhere(request.parts[0]!, done, deadlineMs);
+    else if (request.keys.length === 0 && mayChange(request)) this.#invalidate(request, done, deadlineMs);
     else if (request.code !== Code.load) node.execute(request, done, deadlineMs);
     else node.execute(withHolder(request, node.ring.incarnation), done, deadlineMs);
   }
@@ -168,15 +171,23 @@ export class DirectNode implements NodeHandle {
     await this.#started?.release();
   }
 
+  #invalidate(request: Request, done: Done, deadlineMs: number | undefined): void {
+    this.#invalidations.count(request, 1);
+    const ended: Done = (error, result, node) => {
+      this.#invalidations.count(request, -1);
+      done(error, result, node);
+    };
+    if (isInEveryPartition(request)) this.#executeEverywhere(request.parts[0]!, ended, deadlineMs);
+    else this.node.execute(request, ended, deadlineMs);
+  }
+
   #executeEverywhere(part: Operation, done: Done, deadlineMs: number | undefined): void {
     const { partitionCount, featureLevel } = this.facts;
-    const one = (request: Request): Promise<void> =>
-      new Promise((resolve, reject) => {
-        this.node.execute(request, (error) => (error === undefined ? resolve() : reject(error)), deadlineMs);
-      });
-    runOnAllPartitions(partitionCount, forLevel(part, featureLevel), one).then(
-      () => done(undefined, null, ""),
-      (error: RingcacheError) => done(error, null, ""),
+    executeOnAllPartitions(
+      partitionCount,
+      forLevel(part, featureLevel),
+      (request, ended) => this.node.execute(request, ended, deadlineMs),
+      (error) => done(error, null, ""),
     );
   }
 
@@ -209,7 +220,7 @@ export class DirectNode implements NodeHandle {
     this.spans = spans;
     if (node.near !== undefined && nearBytesMax !== undefined) {
       this.near = new NearCache({
-        tracker: new DirectTracker(node.near, runtime),
+        tracker: new DirectTracker(node.near, runtime, this.#invalidations),
         admission: new NearAdmission(runtime, node.near),
         runtime,
         namespaces,

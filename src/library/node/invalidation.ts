@@ -9,10 +9,8 @@ import {
   type Request,
 } from "../../cache/keyspace/operation.ts";
 import { clearOf } from "../../cache/operations/databases.ts";
+import { everyPartition } from "../../cache/routing/all-partitions.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
-
-/** No cluster has this partition. */
-const everyPartition = 0xffff;
 
 /** Removes all of the library's entries. Pass it through {@link forLevel}. */
 export const clearEverything: Operation = operation(Code.invalidate, [], {
@@ -25,10 +23,7 @@ export function forLevel(part: Operation, featureLevel: number): Operation {
   return part.flags === Invalidation.clearDatabase ? clearOf(0, featureLevel) : part;
 }
 
-/**
- * A request that the node's handle repeats for each partition. Until the node has joined, the library doesn't know the
- * partitions, and waiting for them would let later calls overtake the invalidation.
- */
+/** A request that the node's handle repeats for each partition, so that it crosses to the node's thread only once. */
 export function inEveryPartition(part: Operation): AtomicBatch {
   return atomicBatchOf([part], everyPartition);
 }

@@ -27,8 +27,6 @@ const reviewEveryMs = 1_000;
 interface Pending extends SentRequest {
   readonly done: Done;
   readonly sizeBytes: number;
-  /** See `ThreadTracker.beginWrite`. */
-  readonly slot: number;
   span: OpenSpan | undefined;
   isSent: boolean;
   /** Counted instead of timed, so that a blocked event loop doesn't use up the deadline. */
@@ -80,7 +78,7 @@ export class PendingRequests {
     // Small integers are the fastest keys of a Map.
     const id = (this.#lastId + 1) & 0x3fffffff;
     this.#lastId = id;
-    const slot = this.#tracker.beginWrite(request);
+    this.#tracker.countRequest(request, 1);
     const pending = {
       id,
       request,
@@ -89,7 +87,6 @@ export class PendingRequests {
       trace,
       done,
       sizeBytes,
-      slot,
       span,
       isSent: false,
       reviews: 0,
@@ -157,7 +154,7 @@ export class PendingRequests {
     if (pending === undefined) return;
     this.#pending.delete(id);
     this.#sizeBytes -= pending.sizeBytes + overheadBytes;
-    this.#tracker.endWrite(pending.slot);
+    this.#tracker.countRequest(pending.request, -1);
     pending.span?.end(undefined, error?.code);
     pending.done(error, result, "");
   };

@@ -9,6 +9,7 @@ import { hasReader, withFound, withReader } from "../../cache/operations/types/l
 import type { Done } from "../../cache/protocol/answers.ts";
 import { InFlight } from "../../cache/routing/in-flight.ts";
 import type { DirectNode } from "../node/direct-node.ts";
+import { isInEveryPartition } from "../node/invalidation.ts";
 import type { FromNode, Usage } from "./messages.ts";
 import { RequestReader, type SentRequest, writeResult } from "./operations-wire.ts";
 import { Outbox } from "./outbox.ts";
@@ -101,7 +102,9 @@ export class RequestServer {
   }
 
   #execute(sent: SentRequest, done: Done, deadlineMs: number | undefined): void {
-    const { id, request, isOptional, trace } = sent;
+    const { id, request, isOptional } = sent;
+    // The first partition would end the span of an invalidation, so the application ends it.
+    const trace = isInEveryPartition(request) ? undefined : sent.trace;
     if (this.#spans !== undefined)
       this.#spans.current = trace && {
         context: trace,

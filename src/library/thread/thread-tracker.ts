@@ -3,19 +3,18 @@ import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Code, type Request } from "../../cache/keyspace/operation.ts";
 import { usedKeyCharsMax } from "../../cache/near/near-reader.ts";
+import { selectorsOf } from "../../cache/near/selectors.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import { hashOf, libraryCaller } from "../../cache/routing/key-order.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
 import type { ReuseCounts } from "../near/key-admission.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "../near/near-tracker.ts";
+import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import type { Usage } from "./messages.ts";
 import { type Stamp, stampMsMax, type ValidityTable } from "./validity-table.ts";
 
 /** Keys that share a slot wait for each other's writes. */
 const writeSlots = 4_096;
-/** The slot of writes without a key, such as `clear`. */
-const allKeys = writeSlots;
-const noSlot = -1;
 /** An entry's hits are reported to its owner at most this often. */
 const reportEveryMs = 2_000;
 const usedKeysMax = 2_048;
@@ -27,7 +26,8 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   table: ValidityTable | undefined;
   reused = 0;
   /** The number of unanswered writes, by slot. */
-  readonly writes: Uint32Array = new Uint32Array(writeSlots + 1);
+  readonly writes: Uint32Array = new Uint32Array(writeSlots);
+  readonly pending: PendingInvalidations = new PendingInvalidations();
   readonly #runtime: Runtime;
   readonly #onUse: () => void;
   #used = { partitions: [] as number[], keys: [] as string[] };
@@ -59,27 +59,29 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
       askedAtMs,
       session: anySession,
       // If the thread has been replaced, the stamp may belong to either table.
-      validityOf: ({ stamp }) =>
+      validityOf: ({ stamp, tags }) =>
         stamp === undefined || table !== this.table
           ? undefined
-          : new StampedValidity(this, table, stamp as Stamp, slotOf(spanOf(key)), askedAtMs),
+          : new StampedValidity(
+              this,
+              table,
+              stamp as Stamp,
+              slotOf(spanOf(key)),
+              selectorsOf(key, tags),
+              askedAtMs,
+            ),
     };
   }
 
   /**
-   * Suspends the entries that the request may change, so that no hit overtakes it. Pass the result to {@link endWrite}
-   * when the request has been answered.
+   * Suspends the entries that the request may change, so that no hit overtakes it. Call it with 1 before the request is
+   * sent, and with -1 when it has been answered.
    */
-  beginWrite(request: Request): number {
+  countRequest(request: Request, change: 1 | -1): void {
     // A load changes no value until its result is stored.
-    if (request.code === Code.load || !mayChange(request)) return noSlot;
-    const slot = request.keys.length === 0 ? allKeys : slotOf(request.keys[0]!);
-    this.writes[slot]!++;
-    return slot;
-  }
-
-  endWrite(slot: number): void {
-    if (slot !== noSlot) this.writes[slot]!--;
+    if (request.code === Code.load || !mayChange(request)) return;
+    if (request.keys.length === 0) this.pending.count(request, change);
+    else this.writes[slotOf(request.keys[0]!)]! += change;
   }
 
   /** Records a hit. `key` is undefined if the owner has been told of this entry recently. */
@@ -109,21 +111,31 @@ class StampedValidity implements Validity {
   readonly #partition: number;
   readonly #partitionGeneration: number;
   readonly #slot: number;
+  readonly #selectors: readonly number[];
   readonly #endsAtMs: number;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(tracker: ThreadTracker, table: ValidityTable, stamp: Stamp, slot: number, askedAtMs: number) {
+  constructor(
+    tracker: ThreadTracker,
+    table: ValidityTable,
+    stamp: Stamp,
+    slot: number,
+    selectors: readonly number[],
+    askedAtMs: number,
+  ) {
     this.#tracker = tracker;
     this.#table = table;
     [this.#bucket, this.#bucketGeneration, this.#partition, this.#partitionGeneration] = stamp;
     this.#slot = slot;
+    this.#selectors = selectors;
     this.#endsAtMs = askedAtMs + stampMsMax;
   }
 
   stateAt(nowMs: number): EntryState {
     if (nowMs >= this.#endsAtMs) return EntryState.dropped;
-    const { writes } = this.#tracker;
-    if (writes[this.#slot]! + writes[allKeys]! > 0 && !mutants.nearReadOvertakes) return EntryState.suspended;
+    const { pending, writes } = this.#tracker;
+    const isBehind = writes[this.#slot]! > 0 || pending.mayAffect(this.#selectors);
+    if (isBehind && !mutants.nearReadOvertakes) return EntryState.suspended;
     return this.#table.stateOf(
       this.#bucket,
       this.#bucketGeneration,

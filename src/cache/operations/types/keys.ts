@@ -2,10 +2,8 @@
 
 import { mutants } from "../../../base/mutants.ts";
 import { globOf, globWork } from "../../../input/glob.ts";
-import { cachedClearName } from "../../../storage/cached-clear.ts";
 import { clientKey } from "../../../storage/databases.ts";
-import { isLarge, Type, tagBytesMax, typeOf } from "../../../storage/extension.ts";
-import { clearKinds, Invalidation } from "../../../storage/invalidations.ts";
+import { isLarge, Type, typeOf } from "../../../storage/extension.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import { type Key, keyOf, type Span, spanOf } from "../../../storage/span.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
@@ -289,43 +287,3 @@ export const randomKey: Execute = (space, { numbers }) => {
  * removed.
  */
 export const size: Execute = (space, { values }) => space.store.count(values[0]?.buffer[0] ?? 0);
-
-/**
- * Value: a tag, a database, or a key prefix (empty for all keys). Flags: an {@link Invalidation}. Invalidates
- * all matching entries, however many, but none that is stored later. Returns 1 if any may have matched, else
- * 0. Must not be combined with writes in an atomic batch. With a second value, which needs `losslessLevel`, watchers
- * are told even if the partition is empty.
- */
-export const invalidate: Execute = (space, { values, flags }) => {
-  const [name] = values as readonly [Span];
-  const isClear = clearKinds.includes(flags);
-  const isKnown = isClear || flags === Invalidation.deleteTag || flags === Invalidation.expireTag;
-  if (!isKnown || name.length > tagBytesMax || (name.length === 0 && !isClear)) {
-    return { failure: `ERR a tag or namespace must be 1 to ${tagBytesMax} bytes` };
-  }
-  if (space.changes > 0)
-    return { failure: "ERR an invalidation can't follow a write in the same atomic batch" };
-  const entries = isClear ? space.store.size : space.store.sizeWithFlags;
-  const isReported = values.length > 1 && space.isWatched;
-  if (entries === 0 && space.loads.isEmpty && !isReported) return 0;
-  if (flags === Invalidation.clearCached) return clearCached(space, name.buffer);
-  const { invalidations, hasOtherDatabases } = space.store;
-  const isNamespace = flags === Invalidation.clear && name.length > 0;
-  // An overflow would clear every database.
-  if (isNamespace && hasOtherDatabases && invalidations.overflows(flags, name.buffer.toString("latin1"))) {
-    space.invalidate(Invalidation.clearDatabase, Buffer.of(0));
-  } else space.invalidate(flags as Invalidation, name.buffer);
-  return 1;
-};
-
-/** If too many prefixes are pending, this clears the cached values of all. */
-function clearCached(space: Keyspace, prefix: Buffer): 1 {
-  const { invalidations, exemptPatterns } = space.store;
-  const name = cachedClearName(prefix, exemptPatterns);
-  const overflows = invalidations.overflows(Invalidation.clearCached, name.toString("latin1"));
-  space.invalidate(
-    Invalidation.clearCached,
-    overflows ? cachedClearName(Buffer.alloc(0), exemptPatterns) : name,
-  );
-  return 1;
-}

@@ -162,7 +162,7 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   if (flags !== forced && entry !== undefined && loads.isBackingOff(name))
     return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
-  const begun = loads.begin(name, holder, call, lifeMs, space.version - 1);
+  const begun = loads.begin(name, holder, call, lifeMs);
   return begun === undefined
     ? [Status.full, 0, 0, found]
     : [Status.granted, space.ownershipEpoch, begun.id, found];

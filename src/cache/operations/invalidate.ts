@@ -1,0 +1,96 @@
+/**
+ * Invalidates a partition's entries by tag, key prefix or database, but none that is stored later. The operations return 1
+ * if any entry may have matched, else 0, and must not be combined with writes in an atomic batch.
+ *
+ * Without a match there is no write. The reply still waits as a read of the whole partition does, because an entry may be
+ * missing only through a write that isn't visible yet.
+ */
+import { cachedClearName } from "../../storage/cached-clear.ts";
+import { tagBytesMax } from "../../storage/extension.ts";
+import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
+import type { Key, Span } from "../../storage/span.ts";
+import type { Keyspace } from "../keyspace/keyspace.ts";
+import { atomicBatchCode, Code, type Operation, type Request } from "../keyspace/operation.ts";
+import type { Failure } from "../keyspace/result.ts";
+import type { Execute } from "./types/strings.ts";
+
+/** The feature level from which every member knows {@link invalidateTags}. */
+export const invalidateTagsLevel = 6;
+/** Once an operation has changed this much, its remaining tags get markers, which bounds its write. */
+const changesMax = 256;
+const changedBytesMax = 256 * 1024;
+
+const invalidName: Failure = { failure: `ERR a tag or namespace must be 1 to ${tagBytesMax} bytes` };
+const followsWrite: Failure = {
+  failure: "ERR an invalidation can't follow a write in the same atomic batch",
+};
+
+/** Undefined unless the request consists of one invalidation. */
+export function invalidationIn(request: Request): Operation | undefined {
+  if (request.code === atomicBatchCode)
+    return request.parts.length === 1 ? invalidationIn(request.parts[0]!) : undefined;
+  return request.code === Code.invalidate || request.code === Code.invalidateTags ? request : undefined;
+}
+
+/**
+ * Value: a tag, a database, or a key prefix (empty for all keys). Flags: an {@link Invalidation}. With a second value, which
+ * needs `losslessLevel`, watchers are told of a clear even if the partition is empty.
+ */
+export const invalidate: Execute = (space, operation) => {
+  const { values, flags } = operation;
+  if (!clearKinds.includes(flags)) return invalidateTags(space, operation);
+  const name = values[0]!.buffer;
+  if (name.length > tagBytesMax) return invalidName;
+  if (space.changes > 0) return followsWrite;
+  const { isWatched, loads, store } = space;
+  const isReported = values.length > 1 && isWatched;
+  if (store.size === 0 && loads.isEmpty && !isReported) return 0;
+  if (flags === Invalidation.clearCached) return clearCached(space, name);
+  const isNamespace = flags === Invalidation.clear && name.length > 0;
+  // An overflow would clear every database.
+  if (isNamespace && store.hasOtherDatabases && store.invalidations.overflows(flags, name.toString("latin1")))
+    space.invalidate(Invalidation.clearDatabase, Buffer.of(0));
+  else space.invalidate(flags as Invalidation, name);
+  return 1;
+};
+
+/** Values: the tags. Flags: `Invalidation.deleteTag` or `expireTag`. */
+export const invalidateTags: Execute = (space, { values, flags }) => {
+  if (flags !== Invalidation.deleteTag && flags !== Invalidation.expireTag) return invalidName;
+  if (!values.every(isTag)) return invalidName;
+  if (space.changes > 0) return followsWrite;
+  if (space.store.sizeWithFlags === 0 && space.loads.isEmpty) return 0;
+  for (const { buffer: tag } of values) {
+    space.loads.invalidated(tag);
+    // Watchers learn of the tag from its marker.
+    const keys = space.isWatched ? undefined : space.store.keysWithTag(tag);
+    if (keys?.length === 0) continue;
+    const isFull = space.changes >= changesMax || space.addedBytes >= changedBytesMax;
+    if (keys === undefined || isFull) space.invalidate(flags, tag);
+    else for (const key of keys) invalidateKey(space, key, flags);
+  }
+  return space.changes > 0 ? 1 : 0;
+};
+
+function isTag({ length }: Span): boolean {
+  return length > 0 && length <= tagBytesMax;
+}
+
+function invalidateKey(space: Keyspace, key: Key, kind: Invalidation): void {
+  // Outdating an entry that is already gone would revive it as a stale one.
+  const kept = kind === Invalidation.expireTag ? space.peekAny(key) : undefined;
+  if (kept === undefined) space.remove(key);
+  else if (!kept.isStale) space.outdate(key);
+}
+
+/** If too many prefixes are pending, this clears the cached values of all. */
+function clearCached(space: Keyspace, prefix: Buffer): 1 {
+  const { invalidations, exemptPatterns } = space.store;
+  const name = cachedClearName(prefix, exemptPatterns);
+  const overflows = invalidations.overflows(Invalidation.clearCached, name.toString("latin1"));
+  space.invalidate(
+    Invalidation.clearCached,
+    overflows ? cachedClearName(Buffer.alloc(0), exemptPatterns) : name,
+  );
+  return 1;
+}

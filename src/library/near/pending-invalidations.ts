@@ -1,0 +1,27 @@
+/** This process's unanswered invalidations. A near-cache hit must not overtake one that may affect its entry. */
+import type { Request } from "../../cache/keyspace/operation.ts";
+import { selectorOf } from "../../cache/near/selectors.ts";
+import { invalidationIn } from "../../cache/operations/invalidate.ts";
+
+export class PendingInvalidations {
+  /** By selector. Undefined stands for all entries. */
+  readonly #counts = new Map<number | undefined, number>();
+
+  /** Call it for each write without a key: with 1 before it is sent, and with -1 when it has been answered. */
+  count(request: Request, change: 1 | -1): void {
+    const operation = invalidationIn(request);
+    const selectors = operation?.values.map(({ buffer }) => selectorOf(operation.flags, buffer));
+    for (const selector of selectors ?? [undefined]) {
+      const count = (this.#counts.get(selector) ?? 0) + change;
+      if (count === 0) this.#counts.delete(selector);
+      else this.#counts.set(selector, count);
+    }
+  }
+
+  mayAffect(selectors: readonly number[]): boolean {
+    const counts = this.#counts;
+    if (counts.size === 0) return false;
+    for (const selector of selectors) if (counts.has(selector)) return true;
+    return counts.has(undefined);
+  }
+}
