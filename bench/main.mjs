@@ -1,5 +1,6 @@
 /**
  *     npm run bench -- NAME [--json] [--rounds N] [--seconds S]
+ *     npm run bench -- web [--json] [--rounds N] [--seconds S] [--stores RE] [--warm-up N] [--release FOLDER]
  *     npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]
  *     npm run bench -- eviction [--json] [FILE...]
  *     npm run bench -- full-memory [--json] [--minutes M]
@@ -9,12 +10,15 @@
  * machine, so a miss also exits with 1.
  */
 import { existsSync } from "node:fs";
+import { resolve } from "node:path";
 import { parseArgs } from "node:util";
+import { root } from "../scripts/setup.mjs";
 import { stopProcesses } from "./support/processes.mjs";
 import { clear } from "./support/progress.mjs";
 import { printJson, printTable } from "./support/report.mjs";
 
 const benches = {
+  web: "whole requests with a session, a rate limit and cached queries, against Redis and bentocache",
   cluster: "three nodes with one replica, three applications and one node, against Redis and Valkey",
   fleet: "sharedCache in 3 to 16 application processes, with idle and busy event loops, against Redis",
   libraries: "socket.io and a rate limiter on redisUrl() in 8 application processes, against Redis",
@@ -46,6 +50,7 @@ function usage() {
   const lines = Object.entries(benches).map(([name, what]) => `  ${name.padEnd(14)}${what}`);
   return [
     "npm run bench -- NAME [--json] [--rounds N] [--seconds S]",
+    "npm run bench -- web [--json] [--rounds N] [--seconds S] [--stores RE] [--warm-up N] [--release FOLDER]",
     "npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]",
     "npm run bench -- eviction [--json] [FILE...]",
     "npm run bench -- full-memory [--json] [--minutes M]",
@@ -53,9 +58,12 @@ function usage() {
     ...lines,
     "",
     "  --json       one line of JSON per comparison",
-    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5)",
-    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2)",
-    "  --only RE    cluster, fleet, libraries, coordination, moves, pubsub, revisions: run only the cases whose names match",
+    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3)",
+    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 10)",
+    "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, revisions: run only the cases whose names match",
+    "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
+    "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",
+    "  --release F  web: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",
     "  --base R     revisions: the commit, branch or tag to compare with",
     "  --minutes M  full-memory: duration after all nodes are full, 0.5 to 600 (default 3)",
     "  --entries N  storage: entry count, 1,000 to 16,000,000; repeatable (default 1000000 and 10000000)",
@@ -68,27 +76,48 @@ function refuse(sentence) {
   process.exit(2);
 }
 
+/** @param {string | undefined} name */
+function defaultsOf(name) {
+  return name === "web" ? { rounds: "3", seconds: "10" } : { rounds: "5", seconds: "2" };
+}
+
+/** @type {(name: string, values: Record<string, string>) => { release: string, warmUpRequests: number }} */
+function webPlanOf(name, values) {
+  if (values.release !== undefined && name !== "web") refuse("--release is allowed only for web.");
+  const release = resolve(values.release ?? root);
+  if (!existsSync(resolve(release, "dist", "index.js"))) refuse(`"${release}" is not a built checkout.`);
+  const warmUpRequests = Number(values["warm-up"]);
+  if (!(Number.isInteger(warmUpRequests) && warmUpRequests >= 1 && warmUpRequests <= 100_000))
+    refuse("--warm-up must be a whole number from 1 to 100,000.");
+  return { release, warmUpRequests };
+}
+
 function commandLine() {
   const options = {
     json: { type: "boolean", default: false },
-    rounds: { type: "string", default: "5" },
-    seconds: { type: "string", default: "2" },
+    rounds: { type: "string" },
+    seconds: { type: "string" },
     entries: { type: "string", multiple: true, default: ["1000000", "10000000"] },
     minutes: { type: "string", default: "3" },
     only: { type: "string", default: "" },
+    stores: { type: "string", default: "" },
+    "warm-up": { type: "string", default: "2500" },
+    release: { type: "string" },
     base: { type: "string" },
     help: { type: "boolean", default: false },
   };
   let parsed;
   let only;
+  let stores;
   try {
     parsed = parseArgs({ options, allowPositionals: true });
     only = new RegExp(parsed.values.only);
+    stores = new RegExp(parsed.values.stores);
   } catch (error) {
     refuse(error.message);
   }
-  const { values, positionals } = parsed;
-  const [name, ...files] = positionals;
+  const [name, ...files] = parsed.positionals;
+  const values = { ...defaultsOf(name), ...parsed.values };
   if (values.help || name === undefined) {
     console.log(usage());
     process.exit(0);
@@ -114,7 +143,18 @@ function commandLine() {
   return {
     name,
     json: values.json,
-    plan: { rounds, seconds, warmUpSeconds: seconds, files, entries, minutes, only, base: values.base },
+    plan: {
+      rounds,
+      seconds,
+      warmUpSeconds: seconds,
+      files,
+      entries,
+      minutes,
+      only,
+      stores,
+      base: values.base,
+      ...webPlanOf(name, values),
+    },
   };
 }
 

@@ -236,7 +236,7 @@ export async function startRedisProgram(name, more) {
     }
     await sleep(20);
   }
-  return { port, cpuMicros: () => cpuMicrosOf(server.pid), stop: server.stop };
+  return { port, pid: server.pid, cpuMicros: () => cpuMicrosOf(server.pid), stop: server.stop };
 }
 
 export function freePort() {

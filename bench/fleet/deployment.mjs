@@ -33,8 +33,9 @@ async function startServers(subject) {
  * @param {Subject} subject
  * @param {number} count
  * @param {string} program The applications' file in `../workers`.
+ * @param {object} settings Passed to each application with the servers' address.
  */
-export async function startFleet(subject, count, program = "fleet-application.mjs") {
+export async function startFleet(subject, count, program = "fleet-application.mjs", settings = {}) {
   const { address, processes: servers, stop: stopServers } = await startServers(subject);
   /** @type {Application[]} Oldest first. */
   const applications = [];
@@ -54,7 +55,7 @@ export async function startFleet(subject, count, program = "fleet-application.mj
     },
     /** @param {Application} application */
     async join(application) {
-      await application.call("open", subject, address);
+      await application.call("open", subject, { ...address, ...settings });
       applications.push(application);
     },
     async settled() {

@@ -65,18 +65,24 @@ export function cacheStore(cache) {
 /**
  * bentocache with a memory L1 that has room for every key, a Redis L2 and the Redis bus.
  *
- * @type {(port: number) => Promise<Store>}
+ * @param {number} port
+ * @param {import("ioredis").RedisOptions} [options] For the L2's connection.
  */
-export async function bentoStore(port) {
+export async function openBento(port, options) {
   const { BentoCache, bentostore } = await import("bentocache");
   const { memoryDriver } = await import("bentocache/drivers/memory");
   const { redisBusDriver, redisDriver } = await import("bentocache/drivers/redis");
   const connection = { host: "127.0.0.1", port };
   const layers = bentostore()
     .useL1Layer(memoryDriver({ maxItems: 2 * keys.length }))
-    .useL2Layer(redisDriver({ connection }))
+    .useL2Layer(redisDriver({ connection: { ...connection, ...options } }))
     .useBus(redisBusDriver({ connection }));
-  const bento = new BentoCache({ default: "layers", stores: { layers } }).use();
+  return new BentoCache({ default: "layers", stores: { layers } }).use();
+}
+
+/** @type {(port: number) => Promise<Store>} */
+export async function bentoStore(port) {
+  const bento = await openBento(port);
   return {
     get: (key) => bento.get({ key }),
     getOrSet: (key, value, ttl) => bento.getOrSet({ key, factory: () => load(value), ttl: ttl * 1_000 }),

@@ -36,3 +36,16 @@ export function closedLoop(issue, inFlight, seconds) {
     for (let i = 0; i < inFlight; i++) issue(done);
   });
 }
+
+/**
+ * Makes `count` calls, `inFlight` at a time.
+ *
+ * @type {(count: number, inFlight: number, call: (i: number) => Promise<unknown>) => Promise<void>}
+ */
+export async function repeat(count, inFlight, call) {
+  let next = 0;
+  const work = async () => {
+    while (next < count) await call(next++);
+  };
+  await Promise.all(Array.from({ length: inFlight }, work));
+}

@@ -111,7 +111,7 @@ export function zipfKeys(exponent, keyCount, seed) {
 }
 
 /** Numbers from 0 to 1, the same for the same seed (xorshift32, Marsaglia 2003). */
-function randomNumbers(seed) {
+export function randomNumbers(seed) {
   let state = seed | 0 || 1;
   return () => {
     state ^= state << 13;

@@ -36,3 +36,22 @@ export function openLoop(issue, perSecond, seconds) {
     issueDue();
   });
 }
+
+/**
+ * Like {@link openLoop}, but resolves with the latency of each call, in milliseconds.
+ *
+ * @type {(call: () => Promise<unknown>, perSecond: number, seconds: number) => Promise<number[]>}
+ */
+export async function timedOpenLoop(call, perSecond, seconds) {
+  const latenciesMs = [];
+  /** @param {(error?: Error) => void} done */
+  const issue = (done) => {
+    const fromMs = performance.now();
+    call().then(() => {
+      latenciesMs.push(performance.now() - fromMs);
+      done();
+    }, done);
+  };
+  await openLoop(issue, perSecond, seconds);
+  return latenciesMs;
+}

@@ -224,6 +224,7 @@ export async function startNats() {
   }
   return {
     url: `nats://127.0.0.1:${port}`,
+    pid: server.pid,
     stop: server.stop,
     cpuMicros: () => cpuMicrosOf(server.pid),
     /** Cumulative inbound and outbound traffic over all client connections. */

@@ -11,7 +11,7 @@ import {
   valueFor,
 } from "../support/application-stores.mjs";
 import { blockRepeatedly } from "../support/busy-loop.mjs";
-import { closedLoop } from "../support/closed-loop.mjs";
+import { closedLoop, repeat } from "../support/closed-loop.mjs";
 import { threadMicrosOf } from "../support/cpu.mjs";
 import { zipfKeys } from "../support/eviction-workloads.mjs";
 import { openLoop } from "../support/open-loop.mjs";
@@ -64,15 +64,6 @@ const subjects = {
   "no cache": nullStore,
 };
 
-/** @type {(count: number, call: (i: number) => Promise<unknown>) => Promise<void>} */
-async function repeat(count, call) {
-  let next = 0;
-  const work = async () => {
-    while (next < count) await call(next++);
-  };
-  await Promise.all(Array.from({ length: inFlight }, work));
-}
-
 /** @type {(workload: Workload, key: string) => Promise<unknown>} */
 function readOrWrite({ read, writes }, key) {
   return store[Math.random() < writes ? "set" : read](key, value, ttl);
@@ -104,11 +95,11 @@ serve({
     store = await subjects[subject](address);
   },
   status: () => status(),
-  fill: () => repeat(keys.length, (i) => store.set(keys[i], value, ttl)),
+  fill: () => repeat(keys.length, inFlight, (i) => store.set(keys[i], value, ttl)),
   /** @type {(count: number, valueBytes: number) => Promise<void>} */
   fillBulk(count, valueBytes) {
     const large = valueFor({ valueBytes });
-    return repeat(count, (i) => store.set(`bulk:${i}`, large, ttl));
+    return repeat(count, inFlight, (i) => store.set(`bulk:${i}`, large, ttl));
   },
   /** @type {(workload: Workload, seed: number) => void} */
   chooseKeys({ exponent }, seed) {
@@ -118,8 +109,8 @@ serve({
   async warmUp(workload) {
     // With Zipf keys alone, the rare keys would take minutes to reach a near cache.
     const first = Math.floor(Math.random() * keys.length);
-    await repeat(keys.length, (i) => readOrWrite(workload, keys[(first + i) % keys.length]));
-    await repeat(warmUpCalls, () => readOrWrite(workload, keys[nextKey()]));
+    await repeat(keys.length, inFlight, (i) => readOrWrite(workload, keys[(first + i) % keys.length]));
+    await repeat(warmUpCalls, inFlight, () => readOrWrite(workload, keys[nextKey()]));
     // Those calls were batched. The code that runs once per timer or message must be compiled too.
     const perSecond = workload.perSecond && warmUpRateFactor * workload.perSecond;
     await generateLoad({ ...workload, perSecond }, warmUpSeconds);

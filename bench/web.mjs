@@ -1,0 +1,41 @@
+/**
+ * Whole requests to an application built from the recipes, on `sharedCache` with default settings and on a Redis with
+ * one replica. Above 1, a ratio favours ringcache; only the `near hits` and `tags` cases compare it with itself.
+ *
+ * Load. Logged-in users send 100 requests a second in total over HTTP, at exponentially distributed intervals, each to a
+ * random worker. A request has a session, a rate limit of 1,000 a minute and five cached queries: two in sequence, then
+ * three at once. There are 2,000 rows of 300 bytes, each with a tag of its own, chosen with Zipf exponent 1. One request
+ * in 50 also invalidates a tag, chosen in the same way. An error, a 429 or a wrong response fails the run.
+ *
+ * Rate limits. A measurement is shorter than a window, so a user gets a new counter after as many requests as a window
+ * holds at 100 requests a second. That gives windows' first calls their long-run share. With 32 requests in flight, a
+ * user gets a new counter every 500 requests, so none is denied. Both rules apply to all stores. Redis's limit is exact.
+ *
+ * CPU time is that of all threads of all workers and servers (NATS, or Redis and its replica), without the load
+ * generator. "Net CPU" and "RSS added" subtract the same application without a cache, which keeps its session library.
+ *
+ * Each store runs alone, in new processes for each round, and gets the same requests: the logins, every row twice at
+ * every worker, and `--warm-up` requests per worker. Throughput is then measured over 600 requests for each of
+ * `--seconds`. Another 2,000 requests and 3 s of the paced load precede the measurement of CPU time and latency.
+ *
+ * stderr shows each store's own figures, also if `--stores` leaves nothing to compare. With `BENCH_PROFILE=FOLDER`, one
+ * worker writes a profile of each of its threads during the paced load.
+ */
+import { measureNearHits } from "./web/near-hits.mjs";
+import { measureRequests } from "./web/requests.mjs";
+import { measureTags } from "./web/tags.mjs";
+
+/**
+ * @typedef {object} Plan
+ * @property {number} rounds
+ * @property {number} seconds
+ * @property {RegExp} only Selects rows.
+ * @property {RegExp} stores
+ * @property {number} warmUpRequests Per worker.
+ * @property {string} release The folder of the build to measure.
+ */
+
+/** @param {Plan} plan */
+export async function run(plan) {
+  return [...(await measureRequests(plan)), ...(await measureNearHits(plan)), ...(await measureTags(plan))];
+}

@@ -1,0 +1,76 @@
+/** A process that makes one kind of call, for `../web/near-hits.mjs` and `../web/tags.mjs`. */
+import { repeat } from "../support/closed-loop.mjs";
+import { threadMicrosOf } from "../support/cpu.mjs";
+import { timedOpenLoop } from "../support/open-loop.mjs";
+import { serve } from "../support/serve.mjs";
+import { openCache } from "../web/release.mjs";
+import { keyOf, rowOf, tagOf, ttlSeconds } from "../web/workload.mjs";
+
+const warmUpReads = 10_000;
+/** More promise reactions than a near hit takes. */
+const microtasksMax = 8;
+
+/** @type {import("../../dist/index.js").Cache} */
+let cache;
+let firstId = 0;
+let nextId = 0;
+let calls = 0;
+let nearHits = 0;
+
+/** @param {number} id */
+async function read(id) {
+  if ((await cache.get(keyOf(id)))?.id !== id) throw new Error(`${keyOf(id)} is missing`);
+}
+
+/**
+ * Only a near hit completes without a turn of the event loop.
+ *
+ * @param {number} id
+ */
+async function countedRead(id) {
+  let isDone = false;
+  const reading = read(id).finally(() => {
+    isDone = true;
+  });
+  for (let i = 0; i < microtasksMax && !isDone; i++) await undefined;
+  calls++;
+  if (isDone) nearHits++;
+  await reading;
+}
+
+function invalidateNext() {
+  return cache.invalidateTag(calls++ % 2 === 0 ? tagOf(nextId++) : `unused:${nextId}`);
+}
+
+serve({
+  /** @type {(subject: string, settings: { release: string, coordination: string }) => Promise<void>} */
+  async open(_subject, { release, coordination }) {
+    cache = await openCache(release, coordination);
+  },
+  status: () => cache.status(),
+  /** @param {number} count */
+  fill: (count) =>
+    repeat(count, 512, (id) => cache.set(keyOf(id), rowOf(id), { ttl: ttlSeconds, tags: [tagOf(id)] })),
+  /** @param {number} count */
+  readRepeatedly: (count) => repeat(warmUpReads, count, (i) => countedRead(i % count)),
+  /** @type {(count: number, perSecond: number, seconds: number) => Promise<number[]>} */
+  read: (count, perSecond, seconds) => timedOpenLoop(() => countedRead(nextId++ % count), perSecond, seconds),
+  takeNearRatio() {
+    const ratio = nearHits / calls;
+    [nearHits, calls] = [0, 0];
+    return ratio;
+  },
+  /** @param {number} id */
+  startAt(id) {
+    [firstId, nextId] = [id, id];
+  },
+  /** @type {(perSecond: number, seconds: number) => Promise<number[]>} */
+  invalidate: (perSecond, seconds) => timedOpenLoop(invalidateNext, perSecond, seconds),
+  async verifyInvalidations() {
+    await repeat(nextId - firstId, 32, async (i) => {
+      if (await cache.has(keyOf(firstId + i))) throw new Error(`${keyOf(firstId + i)} outlived its tag`);
+      await read(nextId + i);
+    });
+  },
+  mainThreadMicros: () => threadMicrosOf(process.pid, process.pid),
+});
