@@ -18,6 +18,8 @@
  * every worker, and `--warm-up` requests per worker. Throughput is then measured over 600 requests for each of
  * `--seconds`. Another 2,000 requests and 3 s of the paced load precede the measurement of CPU time and latency.
  *
+ * The `near hits` and `tags` cases run only if `--only` selects them.
+ *
  * stderr shows each store's own figures, also if `--stores` leaves nothing to compare. With `BENCH_PROFILE=FOLDER`, one
  * worker writes a profile of each of its threads during the paced load.
  */
@@ -37,5 +39,7 @@ import { measureTags } from "./web/tags.mjs";
 
 /** @param {Plan} plan */
 export async function run(plan) {
-  return [...(await measureRequests(plan)), ...(await measureNearHits(plan)), ...(await measureTags(plan))];
+  const requests = await measureRequests(plan);
+  if (plan.only.test("")) return requests;
+  return [...requests, ...(await measureNearHits(plan)), ...(await measureTags(plan))];
 }

@@ -38,16 +38,21 @@ export function openLoop(issue, perSecond, seconds) {
 }
 
 /**
- * Like {@link openLoop}, but resolves with the latency of each call, in milliseconds.
+ * Like {@link openLoop}, but resolves with the latency of each call, in milliseconds. Calls beyond `inFlightMax` are
+ * skipped.
  *
- * @type {(call: () => Promise<unknown>, perSecond: number, seconds: number) => Promise<number[]>}
+ * @type {(call: () => Promise<unknown>, perSecond: number, seconds: number, inFlightMax?: number) => Promise<number[]>}
  */
-export async function timedOpenLoop(call, perSecond, seconds) {
+export async function timedOpenLoop(call, perSecond, seconds, inFlightMax = Number.POSITIVE_INFINITY) {
+  let inFlight = 0;
   const latenciesMs = [];
   /** @param {(error?: Error) => void} done */
   const issue = (done) => {
+    if (inFlight >= inFlightMax) return queueMicrotask(done);
     const fromMs = performance.now();
+    inFlight++;
     call().then(() => {
+      inFlight--;
       latenciesMs.push(performance.now() - fromMs);
       done();
     }, done);

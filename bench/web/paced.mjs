@@ -28,11 +28,13 @@ export function measurePaced(title, fleet, load) {
     const [applicationsMs, mainMs, serversMs] = (await cpuMicrosOf(fleet)).map(
       (micros, i) => (micros - before[i]) / 1_000,
     );
+    const elapsedMs = performance.now() - fromMs;
     return {
+      pacedPerSecond: (1_000 * latenciesMs.length) / elapsedMs,
       cpuMs: (applicationsMs + serversMs) / latenciesMs.length,
       mainThreadsMs: mainMs / latenciesMs.length,
       serversMs: serversMs / latenciesMs.length,
-      corePercent: (100 * applicationsMs) / (performance.now() - fromMs) / fleet.applications.length,
+      corePercent: (100 * applicationsMs) / elapsedMs / fleet.applications.length,
       p50Ms: percentile(latenciesMs, 0.5),
       p99Ms: percentile(latenciesMs, 0.99),
     };

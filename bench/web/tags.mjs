@@ -1,6 +1,7 @@
 /**
  * The cost of `invalidateTag` among 200,000 entries over that among 20,000, each with a tag of its own. Four processes
- * invalidate 200 tags a second in total. Every other tag has one entry, and the rest have none.
+ * invalidate 200 tags a second in total. Every other tag has one entry, and the rest have none. A process skips calls
+ * while it has eight in flight, so a rate that can't be sustained shows as fewer completed calls instead of timeouts.
  */
 import { startFleet } from "../fleet/deployment.mjs";
 import { compare } from "../support/compare.mjs";
@@ -13,7 +14,12 @@ const name = "tags, 200,000 entries over 20,000";
 const count = 4;
 const perSecond = 200;
 const warmUpSeconds = 8;
-const columns = { "CPU per invalidation": "cpuMs", p50: "p50Ms", p99: "p99Ms" };
+const columns = [
+  ["CPU per invalidation", "cpuMs", "ms"],
+  ["p50", "p50Ms", "ms"],
+  ["p99", "p99Ms", "ms"],
+  ["completed", "pacedPerSecond", "calls/s"],
+];
 
 /** @param {Plan} plan */
 export async function measureTags(plan) {
@@ -23,8 +29,8 @@ export async function measureTags(plan) {
     (title) => measureAmong(title, entries, plan),
   ]);
   const [baseline, subject] = Object.values(await inRounds(Object.fromEntries(runs), plan.rounds));
-  return Object.entries(columns).map(([column, field]) =>
-    compare({ name: `${name}: ${column}`, unit: "ms", field, subject, baseline, atMost: true }),
+  return columns.map(([column, field, unit]) =>
+    compare({ name: `${name}: ${column}`, unit, field, subject, baseline }),
   );
 }
 

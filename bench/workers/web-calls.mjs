@@ -7,6 +7,7 @@ import { openCache } from "../web/release.mjs";
 import { keyOf, rowOf, tagOf, ttlSeconds } from "../web/workload.mjs";
 
 const warmUpReads = 10_000;
+const invalidationsMax = 8;
 /** More promise reactions than a near hit takes. */
 const microtasksMax = 8;
 
@@ -65,7 +66,7 @@ serve({
     [firstId, nextId] = [id, id];
   },
   /** @type {(perSecond: number, seconds: number) => Promise<number[]>} */
-  invalidate: (perSecond, seconds) => timedOpenLoop(invalidateNext, perSecond, seconds),
+  invalidate: (perSecond, seconds) => timedOpenLoop(invalidateNext, perSecond, seconds, invalidationsMax),
   async verifyInvalidations() {
     await repeat(nextId - firstId, 32, async (i) => {
       if (await cache.has(keyOf(firstId + i))) throw new Error(`${keyOf(firstId + i)} outlived its tag`);
