@@ -22,9 +22,10 @@ async function selectUser(id) {
 
 const app = express();
 
-// At most 100 requests a minute from one address, counted over all processes.
+// 100 requests a minute from one address, counted over all processes. Tolerating 10% more saves most messages.
+const general = { name: "general", limit: 100, window: "1m", tolerance: 0.1 };
 app.use(async (request, response, next) => {
-  const { allowed } = await cache.rateLimit(request.ip, { name: "general", limit: 100, window: "1m" });
+  const { allowed } = await cache.rateLimit(request.ip, general);
   if (allowed) next();
   else response.status(429).send("Too many requests");
 });

@@ -90,7 +90,7 @@ export const suitesByPath = {
       ...inTests("chaos", "near", "replaced-fleet"),
     ],
     ...inTests("integration", "clients", "documentation", "library"),
-    ...inTests("upgrade", "pool", "shared-cache"),
+    ...inTests("upgrade", "pool", "rate-limits", "shared-cache"),
   ],
   "src/library/thread/": [...packaging, "tests/next/"],
   "src/net/": [

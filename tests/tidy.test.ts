@@ -64,7 +64,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
   "src/peers": ". framing",
-  "src/library": ". thread lifecycle|pool node near options|encoding",
+  "src/library": ". thread lifecycle|pool|rate-limits node near options|encoding",
   "src/net": "tls .",
   "src/redis": "server commands scripting lua|execution cluster registry resp",
   "src/redis/commands": ". connection admin transactions data pubsub",

@@ -35,7 +35,15 @@ async function selectProducts() {
   return { products, loadedAt: new Date().toISOString(), loadedBy: process.pid };
 }
 
+/** A hook that limits the requests from one address, counted over all workers. */
+const limited = (options) => async (request, reply) => {
+  const { allowed } = await cache.rateLimit(request.ip, options);
+  if (!allowed) return reply.code(429).send({ message: "Too many requests" });
+};
+
 const app = fastify();
+// Tolerating 10% more saves most messages between the workers.
+app.addHook("onRequest", limited({ name: "general", limit: 1000, window: "1m", tolerance: 0.1 }));
 await app.register(fastifyCookie);
 await app.register(fastifySession, {
   store: new RingcacheSessionStore(cache),
@@ -73,7 +81,8 @@ app.get("/products", () => cache.getOrSet("products", selectProducts, { ttl: "1h
 app.delete("/products", () => cache.delete("products"));
 
 app.get("/session", async ({ session }) => ({ user: session.user }));
-app.post("/session", { schema: bodyWith("user", 40) }, async (request) => {
+const loginLimit = limited({ name: "login", limit: 10, window: "1m" }); // exact
+app.post("/session", { schema: bodyWith("user", 40), onRequest: loginLimit }, async (request) => {
   await request.session.regenerate();
   request.session.user = request.body.user; // after checking the credentials
   return { user: request.session.user };

@@ -264,9 +264,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Counts a call against a fixed window, in one round trip. Each `name` and window length has its own counter.
-   * Counters have their own share of memory, an eighth of `maxMemory`, within which nothing evicts them. Throws
-   * OPTION_INVALID.
+   * Counts a call against a fixed window, in one round trip, or with `tolerance` mostly in none. Each `name` and
+   * window length has its own counter. Counters have their own share of memory, an eighth of `maxMemory`, within
+   * which nothing evicts them. Throws OPTION_INVALID.
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
     return rateLimit(this.#scope, key, options);

@@ -87,6 +87,11 @@ test.each([
   [{ limit: 1, window: 0 }],
   [{ limit: 1, window: "soon" }],
   [{ limit: 1, windowMs: 1 }],
+  [{ limit: 1, window: 1, tolerance: -0.1 }],
+  [{ limit: 1, window: 1, tolerance: 10 }],
+  [{ limit: 1, window: 1, tolerance: "0.1" }],
+  [{ limit: 1, window: 1, tolerance: null }],
+  [{ limit: 1, window: 1, tolerance: Number.NaN }],
 ])("rateLimit refuses %o", async (options) => {
   await expect(cache.rateLimit("key", options as RateLimitOptions)).rejects.toMatchObject({
     code: "OPTION_INVALID",

@@ -1,19 +1,20 @@
 /** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
-import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
 import { hasMetadata, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
 import { ExpireFlag } from "../cache/operations/types/keys.ts";
-import { deltaOf } from "../cache/operations/types/strings.ts";
+import { addToWindowLevel, deltaOf } from "../cache/operations/types/strings.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
 import { firstReleases } from "../config/release.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { find, preservedOptionsOf, tooManyConflicts, updateAttemptsMax } from "./entries.ts";
-import { type CallOptions, callOptionNames } from "./options/calls.ts";
+import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
 import { exactly, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
+import type { Addition, Counted, LocalCounter } from "./rate-limits/local-counter.ts";
 import type { Scope } from "./scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
@@ -23,18 +24,23 @@ export interface RateLimitOptions extends CallOptions {
   readonly limit: number;
   /** Length of the window, which starts at its first call. */
   readonly window: Duration;
+  /**
+   * The share of `limit`, from 0 to 1, by which a window may exceed it, so that processes can answer most calls without
+   * a message. No call within the limit is denied, but a reset takes up to a second. Default: 0, an exact limit.
+   */
+  readonly tolerance?: number | undefined;
 }
 
 export interface RateLimit {
   /** Whether this call is within the limit. */
   readonly allowed: boolean;
-  /** Further calls that the window allows. */
+  /** Further calls that the window allows. With `tolerance`, an estimate. */
   readonly remaining: number;
   /** End of the window, in Unix milliseconds on this process's clock. */
   readonly resetAt: number;
 }
 
-const rateLimitNames = ["name", "limit", "window", ...callOptionNames];
+const rateLimitNames = ["name", "limit", "window", "tolerance", ...callOptionNames];
 
 /** See `Cache.increment`. */
 export async function increment(
@@ -73,7 +79,7 @@ export async function rateLimit(
   options: RateLimitOptions,
 ): Promise<RateLimit> {
   requireOptions(options, rateLimitNames, "rateLimit", '{ limit: 100, window: "1m" }');
-  const { name, limit, window } = options;
+  const { name, limit, window, tolerance = 0 } = options;
   if (!Number.isSafeInteger(limit) || limit < 0) {
     throw new RingcacheError(
       "OPTION_INVALID",
@@ -81,20 +87,55 @@ export async function rateLimit(
     );
   }
   const windowMs = requireDuration(window, "window", { minMs: 1 });
+  if (typeof tolerance !== "number" || !(tolerance >= 0 && tolerance <= 1)) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `tolerance must be a number from 0 to 1, such as 0.1, not ${described(tolerance)}`,
+    );
+  }
   // The key includes the window, because a burst limit and a sustained limit often have the same subject.
-  const key = scope.key(`rate-limit:${windowMs}${suffixOf(name)}:${requireKey(subject)}`);
-  const { handle } = scope.host;
+  const key = `rate-limit:${windowMs}${suffixOf(name)}:${requireKey(subject)}`;
+  const local = tolerance === 0 ? undefined : localCounterOf(scope, key, options);
+  const { sum, resetAt } =
+    local?.take({ limit, tolerance }) ?? (await countOnOwner(scope, key, options, local));
+  const count = sumOf(subject, sum);
+  return { allowed: count <= limit, remaining: Math.max(limit - count, 0), resetAt };
+}
+
+/** Undefined if the call must be exact. Checks the call's options as a request would. */
+function localCounterOf(
+  scope: Scope<unknown>,
+  key: string,
+  { signal, timeout }: CallOptions,
+): LocalCounter | undefined {
+  if (timeout !== undefined) timeoutMsOf(timeout);
+  throwIfAborted(signal);
+  const { counters, handle } = scope.host;
+  if (handle.joining !== undefined || handle.facts.featureLevel < addToWindowLevel) return undefined;
+  return counters.find(scope.prefix + key) ?? counters.create(scope.key(key));
+}
+
+function countOnOwner(
+  scope: Scope<unknown>,
+  name: string,
+  options: RateLimitOptions,
+  local: LocalCounter | undefined,
+): Promise<Counted> {
+  const key = scope.key(name);
+  const { handle, runtime } = scope.host;
   // The first feature level has no put. The router adapts the request to the others.
   const isCounter = handle.joining !== undefined || handle.facts.featureLevel > firstReleases.level;
-  const put = scope.put({ ...exactly(window), tags: [] }, "rateLimit");
-  const { parts, at } = addition(key, 1, { ...put, isCounter });
-  const outcome = (result: Result): RateLimit => {
+  const put = scope.put({ ...exactly(options.window), tags: [] }, "rateLimit");
+  const one = addition(key, 1, { ...put, isCounter });
+  if (local !== undefined)
+    return local.add(one, (request) =>
+      scope.run(request, (results) => results as readonly Result[], options),
+    );
+  const counted = (result: Result): Counted => {
     const results = result as readonly Result[];
-    const count = sumOf(subject, results[at]!);
-    const resetAt = Math.round(scope.host.runtime.wallMs() + (results.at(-1) as number));
-    return { allowed: count <= limit, remaining: Math.max(limit - count, 0), resetAt };
+    return { sum: results[one.at]!, resetAt: Math.round(runtime.wallMs() + (results.at(-1) as number)) };
   };
-  return await scope.run(atomicBatchOf([...parts, ofKey(Code.expiry, key)]), outcome, options);
+  return scope.run(atomicBatchOf([...one.parts, ofKey(Code.expiry, key)]), counted, options);
 }
 
 /** Follows the window in a counter's key. Encoding removes colons, which would let keys collide, and hash tags. */
@@ -107,8 +148,8 @@ function suffixOf(name: string | undefined): string {
   );
 }
 
-/** The operations that add to a counter, and create it with `put` if need be. The sum is the result at index `at`. */
-function addition(key: Buffer, by: number, put: Put): { parts: Operation[]; at: number } {
+/** The operations that add to a counter, and create it with `put` if need be. */
+function addition(key: Buffer, by: number, put: Put): Addition {
   const { expiry = 0 } = put;
   const create = hasMetadata(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
   const add = operation(Code.add, [key], deltaOf(BigInt(by)));

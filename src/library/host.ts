@@ -7,6 +7,7 @@ import { ShutdownSignals } from "./lifecycle/shutdown-signals.ts";
 import { UnsentRequests } from "./lifecycle/unsent-requests.ts";
 import type { NodeHandle } from "./node/node-handle.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "./options/calls.ts";
+import { LocalCounters } from "./rate-limits/local-counters.ts";
 import { SharedLoads } from "./shared-loads.ts";
 import { Unstored } from "./unstored.ts";
 
@@ -17,6 +18,7 @@ export class Host {
   readonly runtime: Runtime;
   readonly breaker: CircuitBreaker;
   readonly loads: SharedLoads;
+  readonly counters: LocalCounters;
   readonly unsent: UnsentRequests;
   readonly unstored: Unstored;
   readonly closed: Promise<void>;
@@ -35,6 +37,7 @@ export class Host {
     });
     this.breaker = new CircuitBreaker(handle);
     this.loads = new SharedLoads(this);
+    this.counters = new LocalCounters(handle);
     this.unsent = new UnsentRequests(handle.runtime);
     this.unstored = new Unstored(handle.runtime, handle.log);
   }
@@ -89,6 +92,8 @@ export class Host {
 
   /** See `NodeHandle.drain`. */
   drain(): Promise<void> {
+    // The process may end at any moment after the handover.
+    this.counters.close();
     return this.#closing ?? this.handle.drain();
   }
 
@@ -106,6 +111,7 @@ export class Host {
   }
 
   async #leave(): Promise<void> {
+    this.counters.close();
     // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.
     if (!this.unsent.isEmpty) await this.unsent.sent(this.handle.requestDeadlineMs);
     if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());

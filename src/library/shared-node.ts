@@ -129,6 +129,7 @@ export class SharedNode {
 
   #exit(handle: ThreadNode, timeoutMs: number): void {
     const untilMs = systemRuntime.monotonicMs() + timeoutMs;
+    this.#host.counters.close();
     // Most of the time is for the handover, which protects acknowledged writes.
     this.#host.unsent.sendAll(timeoutMs / 4);
     handle.exit(untilMs - systemRuntime.monotonicMs());

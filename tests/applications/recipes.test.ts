@@ -104,11 +104,10 @@ test("the rate limit recipe counts each limit separately, over all processes", a
     );
     return responses.filter(({ status }) => status === 200).length;
   };
-  expect([
-    await allowed(20, "GET", "/"),
-    await allowed(10, "POST", "/login"),
-    await allowed(80, "GET", "/"),
-  ]).toEqual([20, 5, 70]);
+  expect([await allowed(20, "GET", "/"), await allowed(10, "POST", "/login")]).toEqual([20, 5]);
+  for (let i = 0; i < 10; i++) expect(await allowed(97, "GET", "/")).toBe(97);
+  // The general limit of 1,000 has a tolerance of 10%.
+  expect(await allowed(120, "GET", "/")).toBeLessThanOrEqual(100);
   const { status, headers } = await send("GET", origins[0]!);
   expect([status, headers.get("retry-after")]).toEqual([429, expect.stringMatching(/^\d{1,3}$/)]);
 });

@@ -135,6 +135,8 @@ export const Code = {
   describe: 125,
   /** See `cache/operations/types/restore-log.ts`. */
   logRestore: 126,
+  /** Adds to a rate-limit counter, unless its window has ended. */
+  addToWindow: 127,
   /** See `cache/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,

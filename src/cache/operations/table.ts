@@ -110,6 +110,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   getRange: row("read", "nn", strings.getRange, cost.ofGetRange),
   setRange: row("add", "nv", strings.setRange, cost.ofSetRange),
   add: row("add", "i", strings.add, cost.ofKeys),
+  addToWindow: { ...row("add", "nn", strings.addToWindow, cost.ofKeys), level: strings.addToWindowLevel },
   addFloat: row("add", "v", strings.addFloat, cost.ofAddFloat),
   delete: row("free", "", keys.remove, cost.ofKeys, Kind.delete),
   exists: row("read", "", keys.exists, cost.small, Kind.has),
@@ -220,8 +221,11 @@ export const operationTable: readonly (Row | undefined)[] = Object.entries(Code)
   [undefined],
 );
 
-/** The feature level from which every operation is available. */
+/** No Redis command uses these, so the Redis server batches requests without waiting for their feature level. */
+const libraryCodes: readonly number[] = [Code.addToWindow];
+
+/** The feature level from which every operation of a Redis command is available. */
 export const operationsLevelMax: number = operationTable.reduce(
-  (max, row) => Math.max(max, row?.level ?? 0),
+  (max, row, code) => (libraryCodes.includes(code) ? max : Math.max(max, row?.level ?? 0)),
   0,
 );

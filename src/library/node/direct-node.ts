@@ -95,6 +95,11 @@ export class DirectNode implements NodeHandle {
     };
   }
 
+  get nodeCount(): number {
+    const { map, clients, nodeId } = this.node.ring;
+    return 1 + [...livingMembers(map), ...clients].filter(({ id }) => id !== nodeId).length;
+  }
+
   get isStalled(): boolean {
     const ring = this.#started?.node.ring;
     return ring?.state === "leaving" && ring.inside().isCutOff;

@@ -62,6 +62,8 @@ export interface NodeHandle {
   // The remaining members need a node that has joined.
 
   readonly facts: NodeFacts;
+  /** The living members and clients, including this node. */
+  readonly nodeCount: number;
   watchKeys(filter: Filter): KeyWatcher;
   /** Whether this node is a client and no member accepts a connection within `timeoutMs`. */
   areMembersDown(timeoutMs: number): Promise<boolean>;

@@ -66,8 +66,13 @@ export type FromNode =
       readonly refusal: SentError | undefined;
     }
   /** `table` is the memory of the `ValidityTable`, if there is a near cache. */
-  | { readonly type: "joined"; readonly facts: NodeFacts; readonly table: SharedArrayBuffer | undefined }
-  | { readonly type: "facts"; readonly facts: NodeFacts }
+  | {
+      readonly type: "joined";
+      readonly facts: NodeFacts;
+      readonly nodeCount: number;
+      readonly table: SharedArrayBuffer | undefined;
+    }
+  | { readonly type: "facts"; readonly facts: NodeFacts; readonly nodeCount: number }
   | { readonly type: "stalled" }
   /** Precedes the result of the operation with this ID. */
   | { readonly type: "clientSpan"; readonly id: number; readonly span: SpanRecord }

@@ -89,14 +89,15 @@ export class NodeServer {
       });
       return;
     }
-    let { facts } = handle;
-    this.#requests.post({ type: "joined", facts, table: this.#requests.openTable() });
+    let { facts, nodeCount } = handle;
+    this.#requests.post({ type: "joined", facts, nodeCount, table: this.#requests.openTable() });
     const review = (): void => {
-      if (JSON.stringify(facts) === JSON.stringify(handle.facts)) return;
-      facts = handle.facts;
-      this.#requests.post({ type: "facts", facts });
+      if (nodeCount === handle.nodeCount && JSON.stringify(facts) === JSON.stringify(handle.facts)) return;
+      ({ facts, nodeCount } = handle);
+      this.#requests.post({ type: "facts", facts, nodeCount });
     };
     handle.node.ring.on("map", review);
+    handle.node.ring.on("clients", review);
   }
 
   async #call(id: number, method: keyof NodeCalls, args: unknown[]): Promise<void> {

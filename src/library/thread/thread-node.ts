@@ -56,6 +56,7 @@ export class ThreadNode implements NodeHandle {
   joining: Joining | undefined;
   /** Taken from the options until the node has joined. */
   facts: NodeFacts;
+  nodeCount = 1;
   spans: Spans | undefined;
   isStalled = false;
   readonly #tracker: ThreadTracker;
@@ -225,12 +226,12 @@ export class ThreadNode implements NodeHandle {
         const { joining } = this;
         this.joining = undefined;
         this.#table = event.table && new ValidityTable(event.table);
-        this.#learn(event.facts);
+        this.#learn(event.facts, event.nodeCount);
         joining?.succeed();
         break;
       }
       case "facts":
-        this.#learn(event.facts);
+        this.#learn(event.facts, event.nodeCount);
         break;
       case "stalled":
         this.isStalled = true;
@@ -240,8 +241,9 @@ export class ThreadNode implements NodeHandle {
     }
   }
 
-  #learn(facts: NodeFacts): void {
+  #learn(facts: NodeFacts, nodeCount: number): void {
     this.facts = facts;
+    this.nodeCount = nodeCount;
     this.#traces = undefined;
     this.#tracker.table = facts.featureLevel >= threadLevel ? this.#table : undefined;
   }

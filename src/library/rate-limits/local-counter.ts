@@ -1,0 +1,129 @@
+/** One process's exchanges with the owner of a rate-limit counter. Each request reports the calls answered locally. */
+import { RingcacheError } from "../../base/errors.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  type Request,
+} from "../../cache/keyspace/operation.ts";
+import { isFailure, type Result } from "../../cache/keyspace/result.ts";
+import { asTime } from "../../cache/operations/types/keys.ts";
+import type { NodeHandle } from "../node/node-handle.ts";
+import { instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
+
+export type CounterNode = Pick<NodeHandle, "runtime" | "nodeCount" | "execute">;
+
+/** Operations that add to a counter. The sum is the result at index `at`. */
+export interface Addition {
+  readonly parts: readonly Operation[];
+  readonly at: number;
+}
+
+export interface Counted {
+  /** The call's position in its window, or the owner's failure. */
+  readonly sum: Result;
+  /** End of the window, in Unix milliseconds on this process's clock. */
+  readonly resetAt: number;
+}
+
+/** Executes an atomic batch and resolves with its results. */
+export type Send = (request: Request) => Promise<readonly Result[]>;
+
+/** Without a call of its own, the sum is the result of the report. */
+const onlyReport: Addition = { parts: [], at: -1 };
+
+export class LocalCounter {
+  /** The latest window that the owner has named. Unreported calls of earlier ones are dropped. */
+  window: LocalWindow | undefined;
+  inFlight = 0;
+  readonly #node: CounterNode;
+  readonly #key: string;
+
+  constructor(node: CounterNode, key: string) {
+    this.#node = node;
+    this.#key = key;
+  }
+
+  /** Counts a call without a message. Undefined if the owner must decide. */
+  take(rule: Rule): Counted | undefined {
+    const { window } = this;
+    const sum = window?.take(rule, this.inFlight, instantOf(this.#node.runtime));
+    return sum === undefined ? undefined : { sum, resetAt: resetAtOf(window!.reading) };
+  }
+
+  /** Counts a call on the owner, after this process's unsent calls. Calls `send` synchronously. */
+  async add({ parts, at }: Addition, send: Send): Promise<Counted> {
+    const { window } = this;
+    const known = window?.reading;
+    const key = Buffer.from(this.#key);
+    const calls = window?.unsent ?? 0;
+    const report =
+      calls === 0 ? [] : [operation(Code.addToWindow, [key], { numbers: [calls, known!.windowId] })];
+    const expiries = [ofKey(Code.expiry, key), operation(Code.expiry, [key], { flags: asTime })];
+    const sent = instantOf(this.#node.runtime);
+    markSent(window, calls);
+    this.inFlight++;
+    let results: readonly Result[];
+    try {
+      results = await send(atomicBatchOf([...report, ...parts, ...expiries]));
+    } catch (error) {
+      // Repeating a report that may have been counted could deny a call that is within the limit.
+      if (wasRefused(error)) markSent(window, -calls);
+      throw error;
+    } finally {
+      this.inFlight--;
+    }
+    const sum = results[report.length + at]!;
+    const [ttlMs, windowId] = results.slice(-2) as [number, number];
+    const { runtime, nodeCount } = this.#node;
+    const reading = { windowId, count: Number(sum), ttlMs, sent, received: instantOf(runtime), nodeCount };
+    if (calls > 0 && results[0] === null) window!.isGone = true;
+    if (sum !== null && Number.isSafeInteger(reading.count)) {
+      // The allowance is freed in the same step that learns the count, or it could be spent beyond the limit again.
+      if (calls > 0 && !isFailure(results[0]!)) window!.unconfirmed -= calls;
+      this.#learn(reading, known);
+    }
+    return { sum, resetAt: resetAtOf(reading) };
+  }
+
+  /** Sends the unsent calls, if any, in the background. After a failure they still count against the allowance. */
+  report(): void {
+    if (this.window === undefined || this.window.unsent === 0) return;
+    const send: Send = (request) =>
+      new Promise((resolve, reject) => {
+        this.#node.execute(request, (error, results) =>
+          error === undefined ? resolve(results as readonly Result[]) : reject(error),
+        );
+      });
+    this.add(onlyReport, send).catch(() => {});
+  }
+
+  /** `known` is the reading at the time of the request. If another has arrived since, either of them may be the later. */
+  #learn(reading: Reading, known: Reading | undefined): void {
+    const { window } = this;
+    if (window !== undefined && window.reading !== known && precedes(reading, window.reading)) return;
+    if (window?.reading.windowId === reading.windowId && !window.isGone) window.reading = reading;
+    else this.window = new LocalWindow(reading);
+  }
+}
+
+/** An internal error may have followed the write, whatever its outcome says. */
+function wasRefused(error: unknown): boolean {
+  return error instanceof RingcacheError && error.outcome === "none" && error.code !== "INTERNAL";
+}
+
+function markSent(window: LocalWindow | undefined, calls: number): void {
+  if (window === undefined) return;
+  window.unsent -= calls;
+  window.unconfirmed += calls;
+}
+
+function precedes(one: Reading, other: Reading): boolean {
+  return one.windowId === other.windowId ? one.count < other.count : one.windowId < other.windowId;
+}
+
+function resetAtOf({ received, ttlMs }: Reading): number {
+  return Math.round(received.wallMs + ttlMs);
+}

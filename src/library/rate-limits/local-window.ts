@@ -1,0 +1,93 @@
+/**
+ * What one process knows about one window of a rate-limit counter, and the calls that it has answered without the owner.
+ *
+ * The excess is bounded however late reports are. Each acknowledgement carries the count, and a process that has seen the
+ * limit allows nothing more. So its only calls beyond the limit are unacknowledged ones, of which it has at most its allowance.
+ */
+import type { Runtime } from "../../base/runtime.ts";
+
+/** A denial rests on a count that is at most this old, which is how long a reset takes. */
+const denialMsMax = 1_000;
+/** One call renews the count early, so that the others of a flood can still be denied locally. */
+const renewAfterMs = 900;
+/** How much faster or slower the owner's clock may run. */
+const drift = 0.02;
+/** The owner rounds its clock down to whole milliseconds. */
+const roundingMs = 1;
+/** After a failover, a partition's clock may lag by this much. */
+const clockLagMsMax = 1_000;
+
+export interface Rule {
+  readonly limit: number;
+  readonly tolerance: number;
+}
+
+/** Expiry follows the wall clock, which can go back, whereas the monotonic clock stops while a machine sleeps. */
+export interface Instant {
+  readonly monotonicMs: number;
+  readonly wallMs: number;
+}
+
+export function instantOf(runtime: Runtime): Instant {
+  return { monotonicMs: runtime.monotonicMs(), wallMs: runtime.wallMs() };
+}
+
+/** The state of a counter at some time between `sent` and `received`. */
+export interface Reading {
+  /** The counter's expiry on its partition's clock, which moves and failovers preserve. */
+  readonly windowId: number;
+  readonly count: number;
+  readonly ttlMs: number;
+  readonly sent: Instant;
+  readonly received: Instant;
+  /** The members and clients that share the tolerance. */
+  readonly nodeCount: number;
+}
+
+export class LocalWindow {
+  reading: Reading;
+  /** Calls that the owner certainly hasn't counted. */
+  unsent = 0;
+  /** Calls in reports that are in flight, or whose outcome is unknown. They are never sent again. */
+  unconfirmed = 0;
+  /** The owner has answered that it no longer has this window. */
+  isGone = false;
+
+  constructor(reading: Reading) {
+    this.reading = reading;
+  }
+
+  /**
+   * Counts a call and returns its estimated position in the window, or undefined if the owner must decide. `inFlight` is the
+   * number of this process's unanswered requests for the counter.
+   */
+  take({ limit, tolerance }: Rule, inFlight: number, now: Instant): number | undefined {
+    if (!this.isOpen(now)) return undefined;
+    const { count, nodeCount } = this.reading;
+    const held = this.unsent + this.unconfirmed;
+    // The allowance shrinks near the limit, where it is a share of what remains.
+    const isLocal =
+      count >= limit
+        ? this.ageMs(now) < (inFlight === 0 ? renewAfterMs : denialMsMax)
+        : held < Math.floor(Math.min(limit * tolerance, limit - count - inFlight) / nodeCount);
+    if (!isLocal) return undefined;
+    this.unsent++;
+    return count + held + 1;
+  }
+
+  /** An upper bound of the reading's age. */
+  ageMs(now: Instant): number {
+    const { sent } = this.reading;
+    return Math.max(now.monotonicMs - sent.monotonicMs, now.wallMs - sent.wallMs);
+  }
+
+  /** Whether the window certainly hasn't expired. Around its end, it is neither open nor {@link isOver}. */
+  isOpen(now: Instant): boolean {
+    return !this.isGone && this.ageMs(now) < this.reading.ttlMs * (1 - drift) - roundingMs;
+  }
+
+  isOver(now: Instant): boolean {
+    const { received, ttlMs } = this.reading;
+    return this.isGone || now.monotonicMs - received.monotonicMs > ttlMs * (1 + drift) + clockLagMsMax;
+  }
+}

@@ -1,0 +1,123 @@
+/** `rateLimit` with a tolerance in real processes. */
+import { expect, onTestFinished, test } from "vitest";
+import type { StatusReport } from "../../src/index.ts";
+import { recipe } from "../support/recipes.ts";
+import { SharedProcess } from "../support/shared-process.ts";
+import { folder } from "../support/test-store.ts";
+import { twoProcesses } from "./recipe-process.ts";
+
+const general = JSON.stringify({ limit: 1_000, window: "1h", tolerance: 0.1 });
+const sum = (numbers: readonly number[]): number => numbers.reduce((total, one) => total + one, 0);
+
+/** The members come first. */
+async function fleetOf(members: number, clients: number): Promise<SharedProcess[]> {
+  const store = await folder.start();
+  const fleet: SharedProcess[] = [];
+  onTestFinished(async () => {
+    await Promise.all(fleet.map((child) => child.kill()));
+    await store.stop();
+  });
+  while (fleet.length < members + clients) {
+    const role = fleet.length < members ? "member" : "client";
+    fleet.push(new SharedProcess({ coordination: store.url, partitions: 8, role }));
+    await fleet.at(-1)!.ready();
+  }
+  for (const child of fleet) {
+    const state = async () => {
+      const status = await child.run<StatusReport>("return cache.status()");
+      return [
+        status.members.length,
+        status.clients?.length,
+        status.moving_partitions,
+        status.under_replicated_partitions,
+      ];
+    };
+    await expect.poll(state).toEqual([members, clients, 0, 0]);
+  }
+  return fleet;
+}
+
+function allowed(child: SharedProcess, key: string, calls: number, inFlight = 1): Promise<number> {
+  return child.run(`
+    let [left, count] = [${calls}, 0];
+    await Promise.all(Array.from({ length: ${inFlight} }, async () => {
+      while (left-- > 0) if ((await cache.rateLimit("${key}", ${general})).allowed) count++;
+    }));
+    return count;`);
+}
+
+test("five members and three clients allow all of a limit, and at most its tolerance more", async () => {
+  const fleet = await fleetOf(5, 3);
+  const inAll = async (key: string, calls: number, inFlight = 1) =>
+    sum(await Promise.all(fleet.map((child) => allowed(child, key, calls, inFlight))));
+  for (const inFlight of [1, 8, 125]) {
+    expect(await inAll(`steps-${inFlight}`, 125, inFlight)).toBe(1_000);
+    expect(await inAll(`steps-${inFlight}`, 125, inFlight)).toBeLessThanOrEqual(100);
+    const flood = await inAll(`flood-${inFlight}`, 500, inFlight);
+    expect(flood).toBeGreaterThanOrEqual(1_000);
+    expect(flood).toBeLessThanOrEqual(1_100);
+  }
+  // The worst case: seven processes still have their allowance of 12 when the eighth reaches the limit.
+  expect([
+    await inAll("worst", 1),
+    await allowed(fleet[0]!, "worst", 2_000),
+    await inAll("worst", 100),
+  ]).toEqual([8, 992, 84]);
+});
+
+test("a process reports its calls however it ends, except by kill -9", async () => {
+  const ends = [
+    ["process.exit()", 10],
+    ["process.stdin.destroy()", 10],
+    ["setImmediate(() => { throw new Error('fatal') })", 10],
+    ["process.kill(process.pid, 'SIGTERM')", 10],
+    ["process.kill(process.pid, 'SIGKILL')", 1],
+  ] as const;
+  const [survivor, ...others] = await fleetOf(4, 2);
+  for (const [i, [end, count]] of ends.entries()) {
+    await allowed(others[i]!, `${i}`, 10);
+    others[i]!.send(JSON.stringify([0, end]));
+    await others[i]!.exited;
+    expect(await survivor!.run(`return cache.get("rate-limit:3600000:${i}")`), end).toBe(count);
+  }
+});
+
+test("local counters don't retain the strings that their keys were sliced from", async () => {
+  const [child] = await fleetOf(2, 0);
+  const grownBytes = await child!.run(`
+    process.getBuiltinModule("node:v8").setFlagsFromString("--expose-gc");
+    const collect = process.getBuiltinModule("node:vm").runInNewContext("gc");
+    const heapBytes = () => (collect(), process.memoryUsage().heapUsed);
+    const before = heapBytes();
+    for (let i = 0; i < 300; i++) await cache.rateLimit((i + "x".repeat(300_000)).slice(0, 40), ${general});
+    return heapBytes() - before;`);
+  expect(grownBytes).toBeLessThan(10e6);
+});
+
+test("the rate limit recipe sends few requests for its general limit, allowed or denied, and one for each login", async () => {
+  const [app] = await twoProcesses(recipe("Rate limits and feature flags"));
+  const origin = await app.listen();
+  const operations = async (): Promise<number> => {
+    const lines = (await app.evaluate<string>("cache.metrics()")).matchAll(
+      /^ringcache_operations_total\S* (\d+)$/gm,
+    );
+    return sum([...lines].map(([, count]) => Number(count)));
+  };
+  const costOf = async (count: number, method: string, path: string, status: number): Promise<number> => {
+    const before = await operations();
+    for (let i = 0; i < count; i++) {
+      const response = await fetch(origin + path, { method });
+      await response.text();
+      expect(response.status).toBe(status);
+    }
+    return (await operations()) - before;
+  };
+  expect(await costOf(1, "GET", "/", 200)).toBe(1);
+  expect([await costOf(5, "POST", "/login", 200), await costOf(5, "POST", "/login", 429)]).toEqual([5, 5]);
+  expect(await costOf(40, "GET", "/", 200)).toBe(0);
+  expect(await costOf(949, "GET", "/", 200)).toBe(24);
+  const fromMs = performance.now();
+  const checks = await costOf(200, "GET", "/", 429);
+  // A denial is checked every 900 ms, so the bound widens on a slow machine.
+  expect(checks).toBeLessThanOrEqual(1 + Math.ceil((performance.now() - fromMs) / 900));
+});

@@ -1,0 +1,59 @@
+/** Owners before level 6 can't count a report, so a tolerance must wait for that level. */
+import { expect, onTestFinished, test } from "vitest";
+import { ringcache, urlOf } from "../support/deployment.ts";
+import { startNatsServer } from "../support/nats-server.ts";
+import { Cluster } from "../support/node-process.ts";
+import { SharedProcess } from "../support/shared-process.ts";
+import { folderOf } from "./releases.ts";
+
+const keys = Array.from({ length: 16 }, (_, i) => `ip-${i}`);
+const each = (count: number): number[] => keys.map(() => count);
+
+/** How many of the calls were allowed, by key. */
+function allowed(child: SharedProcess, calls: number, options: object): Promise<number[]> {
+  return child.run(`
+    return Promise.all(${JSON.stringify(keys)}.map(async (key) => {
+      let count = 0;
+      for (let i = 0; i < ${calls}; i++)
+        if ((await cache.rateLimit(key, ${JSON.stringify({ limit: 50, window: "1h", ...options })})).allowed) count++;
+      return count;
+    }));`);
+}
+
+function counts(child: SharedProcess): Promise<number[]> {
+  return child.run(
+    `return Promise.all(${JSON.stringify(keys)}.map((key) => cache.get("rate-limit:3600000:" + key)))`,
+  );
+}
+
+test("a rate limit with a tolerance is exact beside 0.5.0, and continues its windows locally from level 6", async () => {
+  const nats = await startNatsServer();
+  const cluster = new Cluster(nats.url, ["--partitions", "8"]);
+  onTestFinished(async () => {
+    await cluster.end();
+    await nats.stop();
+  });
+  const start = (role: string, folder?: string) =>
+    cluster
+      .add(new SharedProcess({ coordination: nats.url, partitions: 8, role }, undefined, folder))
+      .ready();
+  const old = await start("member", folderOf("55037c1d"));
+  const [member, client] = [await start("member"), await start("client")];
+  expect(await allowed(old, 10, {})).toEqual(each(10));
+  expect(await allowed(member, 20, { tolerance: 0.5 })).toEqual(each(20));
+  expect(await allowed(client, 30, { tolerance: 0.5 })).toEqual(each(20));
+  expect(await counts(old)).toEqual(each(60));
+
+  const upgraded = await cluster.spawn("new").serving();
+  await old.run("await cache.close()");
+  await expect
+    .poll(() => ringcache("upgrade", "--finish", "--url", urlOf(upgraded)))
+    .toMatchObject({ code: 0 });
+  await expect
+    .poll(() => client.run("return (await cache.status()).feature_level"))
+    .toBeGreaterThanOrEqual(6);
+  expect(await allowed(client, 10, { limit: 1_000, tolerance: 0.1 })).toEqual(each(10));
+  expect(await counts(member)).toEqual(each(61));
+  await client.run("await cache.close()");
+  expect(await counts(member)).toEqual(each(70));
+});
