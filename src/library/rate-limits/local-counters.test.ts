@@ -116,6 +116,18 @@ test("a local denial ends with its window, even if the owner's reply was slow", 
   expect([await first, await one.allowed(5, { limit: 1, window: "500ms" })]).toEqual([1, 1]);
 });
 
+test("a late reply with a low count gives no allowance to a process that has seen the limit", async () => {
+  const one = new Process();
+  const transit: (() => void)[] = [];
+  one.carry = (arrive) => transit.push(arrive);
+  const first = one.allowed(1);
+  transit.shift()!();
+  one.carry = (arrive) => arrive();
+  expect(await one.allowed(999)).toBe(999);
+  transit.shift()!();
+  expect([await first, await one.allowed(50)]).toEqual([1, 0]);
+});
+
 test("a report neither creates a counter nor adds to a later window", async () => {
   const [early, late] = [new Process(), new Process()];
   for (const each of [early, late]) await each.allowed(10);
