@@ -14,7 +14,7 @@ import { decodeResult, type Result } from "../keyspace/result.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { decodeOperations } from "./codec.ts";
 import { mayAdd, mayChange } from "./execute.ts";
-import { operationTable } from "./table.ts";
+import { operationsLevelMax, operationTable } from "./table.ts";
 import { addDecimals } from "./types/decimal.ts";
 import { ExpireFlag } from "./types/keys.ts";
 import { deltaOf, SetFlag } from "./types/strings.ts";
@@ -296,4 +296,8 @@ test("an atomic batch with an operation from a later release is rejected entirel
   const batch = encoded([setOf(bytes("k"), bytes("v")), ofKey(Code.delete, bytes("k"))]);
   batch[batch.lastIndexOf(Code.delete)] = 200;
   expect(() => decodeOperations(batch)).toThrow(expect.objectContaining({ code: "METHOD_UNKNOWN" }));
+});
+
+test("operations that only the library uses don't stop the Redis server from batching beside 0.5.0", () => {
+  expect(operationsLevelMax).toBeLessThanOrEqual(5);
 });

@@ -222,7 +222,7 @@ export const operationTable: readonly (Row | undefined)[] = Object.entries(Code)
 );
 
 /** No Redis command uses these, so the Redis server batches requests without waiting for their feature level. */
-const libraryCodes: readonly number[] = [Code.addToWindow];
+const libraryCodes: readonly number[] = [Code.addToWindow, Code.invalidateTags];
 
 /** The feature level from which every operation of a Redis command is available. */
 export const operationsLevelMax: number = operationTable.reduce(
