@@ -18,7 +18,7 @@ import type { OperationSpans } from "../telemetry/tracing.ts";
 import type { ScriptSetup } from "./cache-service.ts";
 import { CacheHost } from "./host/cache-host.ts";
 import { NearReader } from "./near/near-reader.ts";
-import { Readers } from "./near/readers.ts";
+import { Readers, type ReadersOptions } from "./near/readers.ts";
 import { Partitions } from "./partition/partitions.ts";
 import { Stores } from "./partition/stores.ts";
 import { type DataOptions, Persistence } from "./persistence/persistence.ts";
@@ -131,8 +131,8 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         const wake = (partition: number): void => router.room.wake(partition);
         const completed = (sequence: number, answer: WriteAnswer): void =>
           router.unanswered.completed(sequence, answer);
-        const used = (keys: readonly Buffer[]): void => markUsed(partitions, joining, keys);
-        const readers = new Readers({ ring: joining, runtime, used });
+        const used = partitions.markUsed;
+        const readers = new Readers({ ring: joining, runtime, usage: usageOf(partitions, joining) });
         const { namespaces = new Namespaces() } = options;
         const isEventual = options.near === "eventual";
         const near = options.near && new NearReader({ ring: joining, runtime, isEventual, isThread, used });
@@ -254,14 +254,15 @@ function certificateWatchOf({
   });
 }
 
-/** Marks keys as used, for eviction, after readers have served them from their near caches. */
-function markUsed(partitions: Partitions, ring: Ring, keys: readonly Buffer[]): void {
-  for (const bytes of keys) {
-    const store = partitions.find(ring.partitionFor(bytes))?.data.store;
-    const key = keyOf(bytes);
-    const ref = store?.access.refOf(store.hash(key), key) ?? 0;
-    if (ref !== 0) store!.access.use(ref);
-  }
+function usageOf(partitions: Partitions, ring: Ring): ReadersOptions["usage"] {
+  return {
+    cached: (hash) => partitions.remoteReads.cached(hash),
+    used: partitions.markUsed,
+    hintOf(key) {
+      const partition = ring.partitionFor(key);
+      return { partition, hash: partitions.find(partition)?.data.store.hash(keyOf(key)) ?? 0 };
+    },
+  };
 }
 
 function limitPeerLinks({ ring, room, extension }: Router, budget: BufferBudget): void {

@@ -78,13 +78,15 @@ export class Evictor {
   /**
    * Visits up to `limit` records and returns how many; 0 if there are none or eviction is disabled. Stops at
    * an entry for which `isPinned` returns true, and requeues it without counting it. `isPinned` is
-   * independent of `Flag.pinned`.
+   * independent of `Flag.pinned`. `spares` gets the hash of each entry that is about to be evicted, and may save it.
+   * Such an entry isn't counted, so that eviction keeps up with writes, and `spares` must limit their number.
    */
   step(
     limit: number,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
     isPinned?: (key: Buffer) => boolean,
+    spares?: (hash: number) => boolean,
   ): number {
     if (this.#policy === "none") return 0;
     let visited = 0;
@@ -102,7 +104,7 @@ export class Evictor {
       if ((oldest.bytes[at]! & Mark.dead) !== 0) continue;
       // Requeuing copies the entry, and all others may be pinned too.
       if (isPinned !== undefined && this.#requeueIf(isPinned, oldest, at)) break;
-      this.#evictOrRequeue(oldest, at, queue, nowMs, evicted);
+      if (!this.#evictOrRequeue(oldest, at, queue, nowMs, evicted, spares)) visited--;
     }
     return visited;
   }
@@ -134,13 +136,15 @@ export class Evictor {
     return true;
   }
 
+  /** Returns false if `spares` has saved the entry. */
   #evictOrRequeue(
     { bytes, number }: Segment,
     at: number,
     queue: Walked,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
-  ): void {
+    spares: ((hash: number) => boolean) | undefined,
+  ): boolean {
     const { segments, index } = this.#entries;
     const ref = segments.refAt(number, at);
     const frequency = bytes[at]! & Mark.frequency;
@@ -149,7 +153,7 @@ export class Evictor {
     // A fragment or pinned entry that arrived in an adopted image.
     if (!hasExpired && isKept(flagsAt(bytes, at))) {
       this.#entries.move(ref, Queue.kept, frequency);
-      return;
+      return true;
     }
     const evictable = index.size - this.#entries.fragments - this.#entries.exemptions.count;
     const maySpare = !hasExpired && this.#spared <= sparedRounds * evictable;
@@ -158,13 +162,18 @@ export class Evictor {
     } else if (maySpare && queue === Queue.main && frequency > 0) {
       this.#entries.move(ref, Queue.main, this.#policy === "lru" ? 0 : frequency - 1);
     } else {
-      this.#spared = 0;
       const hash = this.#entries.hashAt(ref);
+      if (maySpare && spares?.(hash) === true) {
+        this.#entries.move(ref, Queue.main, 0);
+        return false;
+      }
+      this.#spared = 0;
       if (queue === Queue.small && !hasExpired)
         this.#remember(hash, index.size - this.#entries.exemptions.count, nowMs);
       evicted(segments.keyOf(ref), hasExpired);
       this.#entries.remove(ref, hash);
     }
+    return true;
   }
 
   #remember(hash: number, entries: number, nowMs: number): void {

@@ -387,15 +387,16 @@ export class PartitionStore {
   /**
    * Visits up to `limit` of the oldest entries and evicts the least valuable, calling `evicted` with each key
    * (a view, valid during the call). Returns the number visited; 0 if there are none, eviction is disabled,
-   * or `isPinned` returns true for the first.
+   * or `isPinned` returns true for the first. For `spares`, see `Evictor.step`.
    */
   evict(
     limit: number,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
     isPinned?: (key: Buffer) => boolean,
+    spares?: (hash: number) => boolean,
   ): number {
-    return this.#evictor.step(limit, nowMs, evicted, isPinned);
+    return this.#evictor.step(limit, nowMs, evicted, isPinned, spares);
   }
 
   /** Like {@link evict}, but visits one rate-limit counter, even if eviction is disabled. */

@@ -59,7 +59,11 @@ beforeEach(() => {
     log: silentLog,
     partitions,
     stores: testStores(),
-    readers: new Readers({ ring, runtime, used: () => {} }),
+    readers: new Readers({
+      ring,
+      runtime,
+      usage: { cached() {}, used() {}, hintOf: () => ({ partition: 0, hash: 0 }) },
+    }),
     wake: () => {},
     completed: () => {},
   };

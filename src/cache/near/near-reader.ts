@@ -14,6 +14,7 @@ import type { Peers } from "../../peers/peers.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
+import type { Hint } from "../protocol/hint-wire.ts";
 import { readLeaseMs, renewEveryMs, threadRenewalMs } from "../protocol/leases.ts";
 import {
   allBuckets,
@@ -22,20 +23,18 @@ import {
   encodeRenewRequest,
   Renewal,
   splitBucketId,
+  trackedBucketsMax,
 } from "./near-wire.ts";
 import type { LocalReader } from "./readers.ts";
 
 const nearLevel = 2;
 /** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
-/** Buckets whose IDs are equal modulo this number are invalidated together. */
-export const trackedBucketsMax = 65_536;
 const never = Number.NEGATIVE_INFINITY;
 /** A renewal may be this early, so that several share a timer. */
 const earlyMs = 50;
-const usedKeysMax = 256;
-/** Longer keys are not reported to the owner as used. */
-export const usedKeyCharsMax = 128;
+/** Per renewal. Further hits are not reported. */
+const hintsMax = 32_768;
 
 /** A reader's session with one owner. */
 export class Source {
@@ -49,9 +48,8 @@ export class Source {
   /** If true, the session's entries are permanently invalid. */
   isOver = false;
   usedAtMs: number;
-  /** The keys served from the near cache since the last renewal. */
-  used: string[] = [];
-  renewals = 0;
+  /** The hits that have not been reported yet. */
+  readonly hints: Hint[] = [];
   /** When the last renewal was requested. */
   askedAtMs = never;
 
@@ -71,7 +69,7 @@ export class Source {
 export interface EntryValidity {
   readonly source: Source;
   readonly partition: number;
-  /** The key's bucket ID, from `bucketIdOf`. */
+  /** The key's bucket ID, or any number that is equal to it modulo {@link trackedBucketsMax}. */
   readonly bucket: number;
   /** The value of {@link NearReader.now} just before the entry was requested. */
   readonly requestedAt: number;
@@ -90,8 +88,8 @@ export interface NearReaderOptions {
   readonly isEventual: boolean;
   /** The entries are on another thread, which learns of their validity through {@link NearReader.observer}. */
   readonly isThread: boolean;
-  /** Marks keys of this node's own partitions as used. */
-  used(keys: readonly Buffer[]): void;
+  /** Marks an entry of this node's own partitions as used. */
+  used(partition: number, hash: number): void;
 }
 
 /** Is told of every change to the validity of entries, before an owner is. */
@@ -103,14 +101,17 @@ export interface ValidityObserver {
   sourceChanged(source: Source): void;
 }
 
+/** A key that this node's replica tracks. */
+export interface Tracked {
+  readonly source: Source;
+  /** See `placeOf`. */
+  readonly place: number;
+}
+
 /** The near cache's dependencies on the rest of its node. */
 export interface NearNeighbours {
   /** Has this node's replica invalidate the key when it is next written. Undefined: only the owner can track it. */
-  trackAtReplica(
-    partition: number,
-    key: Buffer,
-    nowMs: number,
-  ): Pick<EntryValidity, "source" | "bucket"> | undefined;
+  trackAtReplica(partition: number, key: Buffer, nowMs: number): Tracked | undefined;
   /** Identifies the key for {@link hasEarlier}. */
   orderOf(key: Buffer): number;
   /** Whether the library has an unfinished operation on the key, which a read must not overtake. */
@@ -232,12 +233,10 @@ export class NearReader implements LocalReader {
     if (source.owner !== undefined && ageMs >= threadRenewalMs.withRequest) void this.#renew(source);
   }
 
-  /** Records a near-cache hit, which is reported to a remote owner with the next renewal. */
-  recordHit(source: Source, key: string, nowMs: number): void {
-    source.usedAtMs = nowMs;
-    if (source.used.length === usedKeysMax || key.length > usedKeyCharsMax) return;
-    source.used.push(key);
-    if (source === this.#own) this.#options.used([Buffer.from(key)]);
+  /** Reports a near-cache hit to the entry's owner: to a remote one with the next renewal. */
+  reportHit(source: Source, partition: number, hash: number): void {
+    if (source === this.#own) this.#options.used(partition, hash);
+    else if (source.hints.length < hintsMax) source.hints.push({ partition, hash });
   }
 
   drop(bucket: number): void {
@@ -321,20 +320,15 @@ export class NearReader implements LocalReader {
           void this.#renew(source);
       }
       this.#renewOwn(nowMs);
-      this.#own.used = [];
-      this.#own.renewals++;
       if (this.#sources.size > 0 || nowMs - this.#own.usedAtMs <= idleMs) this.#timer ??= this.#schedule();
     });
   }
 
   async #renew(source: Source): Promise<void> {
     const { isEventual, ring, runtime } = this.#options;
-    const { isNew, owner, session, used } = source;
+    const { isNew, owner, session, hints } = source;
     const { incarnation } = owner!;
-    source.used = [];
-    source.renewals++;
-    const keys = used.map((key) => Buffer.from(key));
-    const request = encodeRenewRequest({ session, isNew, isEventual, used: keys });
+    const request = encodeRenewRequest({ session, isNew, isEventual, hints: hints.splice(0) });
     const askedAtMs = runtime.monotonicMs();
     source.askedAtMs = askedAtMs;
     let leaseMs: number;

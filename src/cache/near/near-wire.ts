@@ -1,11 +1,16 @@
 /** The wire format of messages between near caches and partition owners. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
+import { type Hint, hintBytes, putHint, readHints } from "../protocol/hint-wire.ts";
 
 /** The number of hash buckets in which a partition's reads are tracked. */
 export const bucketsPerPartition = 4_096;
 /** A special bucket number that means the whole partition. */
 export const allBuckets: number = bucketsPerPartition;
+/** A reader invalidates buckets together whose IDs are equal modulo this number. */
+export const trackedBucketsMax = 65_536;
+/** From this feature level, owners tell readers the hashes of keys, and readers report their hits as hints. */
+export const nearHintsLevel = 6;
 
 export const NearMessage = { renew: 1, drop: 2, ownershipEpoch: 3, introduce: 4, release: 5 } as const;
 
@@ -24,39 +29,50 @@ export interface RenewRequest {
   readonly isNew: boolean;
   /** Writes don't wait for this reader to acknowledge invalidations. */
   readonly isEventual: boolean;
-  /** Keys served from the near cache since the last request, which the owner marks as used. */
-  readonly used: readonly Buffer[];
+  /** The entries that were served from the near cache since the last request. */
+  readonly hints: readonly Hint[];
 }
 
 const renewHeadBytes = 10;
+const RenewFlag = { isNew: 1, isEventual: 2, hasHints: 4 } as const;
 
-/** u8 {@link NearMessage}, f64 session, u8 flags; then, per key, u16 length and bytes. */
-export function encodeRenewRequest({ session, isNew, isEventual, used }: RenewRequest): Buffer {
-  const sizeBytes = used.reduce((sum, { length }) => sum + 2 + length, renewHeadBytes);
-  const bytes = Buffer.allocUnsafe(sizeBytes);
+/** u8 {@link NearMessage}, f64 session, u8 {@link RenewFlag}, then the hints. */
+export function encodeRenewRequest({ session, isNew, isEventual, hints }: RenewRequest): Buffer {
+  const bytes = Buffer.allocUnsafe(renewHeadBytes + hints.length * hintBytes);
   bytes[0] = NearMessage.renew;
   bytes.writeDoubleBE(session, 1);
-  bytes[9] = (isNew ? 1 : 0) | (isEventual ? 2 : 0);
+  bytes[9] =
+    (isNew ? RenewFlag.isNew : 0) |
+    (isEventual ? RenewFlag.isEventual : 0) |
+    (hints.length > 0 ? RenewFlag.hasHints : 0);
   let at = renewHeadBytes;
-  for (const key of used) {
-    at = bytes.writeUInt16BE(key.length, at);
-    bytes.set(key, at);
-    at += key.length;
-  }
+  for (const { partition, hash } of hints) at = putHint(bytes, at, partition, hash);
   return bytes;
 }
 
-/** The keys are views of `bytes`. Throws a RangeError if the message is truncated. */
-export function decodeRenewRequest(bytes: Buffer): RenewRequest {
-  const used: Buffer[] = [];
-  for (let at = renewHeadBytes; at < bytes.length; ) {
-    const from = at + 2;
-    at = from + bytes.readUInt16BE(at);
-    if (at > bytes.length) throw new RangeError("truncated key in a message");
-    used.push(bytes.subarray(from, at));
-  }
+/**
+ * Releases before 0.6.0 send keys instead of hints, each as a u16 length and bytes, which `hintOf` converts. Throws a
+ * RangeError if the message is truncated.
+ */
+export function decodeRenewRequest(bytes: Buffer, hintOf: (key: Buffer) => Hint): RenewRequest {
   const flags = bytes.readUInt8(9);
-  return { session: bytes.readDoubleBE(1), isNew: (flags & 1) !== 0, isEventual: (flags & 2) !== 0, used };
+  const hints: Hint[] = [];
+  if ((flags & RenewFlag.hasHints) !== 0)
+    readHints(bytes.subarray(renewHeadBytes), (partition, hash) => hints.push({ partition, hash }));
+  else {
+    for (let at = renewHeadBytes; at < bytes.length; ) {
+      const from = at + 2;
+      at = from + bytes.readUInt16BE(at);
+      if (at > bytes.length) throw new RangeError("truncated key in a message");
+      hints.push(hintOf(bytes.subarray(from, at)));
+    }
+  }
+  return {
+    session: bytes.readDoubleBE(1),
+    isNew: (flags & RenewFlag.isNew) !== 0,
+    isEventual: (flags & RenewFlag.isEventual) !== 0,
+    hints,
+  };
 }
 
 /** u8 {@link NearMessage}, f64 session: the reader has no usable entries left. Needs `threadLevel`. */
@@ -85,6 +101,22 @@ export function decodeRenewal(bytes: Buffer): number {
 /** Combines a partition and one of its buckets, or {@link allBuckets}, into a bucket ID. */
 export function bucketIdOf(partition: number, bucket: number): number {
   return partition * (bucketsPerPartition + 1) + bucket;
+}
+
+/** Above all bucket IDs, and a multiple of {@link trackedBucketsMax}. */
+const firstHashedPlace = 2 ** 48;
+
+/**
+ * The `Found.place` of an entry from {@link nearHintsLevel} on; below it, the place is the bucket ID. Both are equal modulo
+ * {@link trackedBucketsMax}, which is all that a client of an earlier release uses.
+ */
+export function placeOf(bucketId: number, hash: number): number {
+  return firstHashedPlace + (hash >>> 0) * trackedBucketsMax + (bucketId % trackedBucketsMax);
+}
+
+/** Undefined if the place is a plain bucket ID. */
+export function hashInPlace(place: number): number | undefined {
+  return place < firstHashedPlace ? undefined : ((place - firstHashedPlace) / trackedBucketsMax) | 0;
 }
 
 /** The inverse of {@link bucketIdOf}. */

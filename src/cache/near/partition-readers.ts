@@ -25,6 +25,8 @@ export interface PartitionReadersOptions {
    */
   reserveBitmap(): boolean;
   releaseBitmap(): void;
+  /** Called when a reader caches the entry with this key hash. Returns its `Found.place`. */
+  cached(bucketId: number, hash: number): number;
   /** Called when a reply has to wait for readers. */
   waits(): void;
 }
@@ -63,11 +65,11 @@ export class PartitionReaders {
   }
 
   /**
-   * Records that the session's reader is about to cache the key. Returns the bucket ID, or -1 if the reader
+   * Records that the session's reader is about to cache the key. Returns its place, or -1 if the reader
    * may not cache it.
    */
   register(id: number, key: Key): number {
-    const { session: find, reserveBitmap, partition } = this.#options;
+    const { session: find, reserveBitmap, partition, store, cached } = this.#options;
     const session = find(id);
     if (session === undefined) return -1;
     if (!this.#readers.has(session)) {
@@ -78,7 +80,7 @@ export class PartitionReaders {
     const bucket = this.#buckets.add(key);
     const buckets = this.#readers.get(session);
     if (buckets !== undefined) buckets[bucket >>> 5]! |= 1 << (bucket & 31);
-    return bucketIdOf(partition, bucket);
+    return cached(bucketIdOf(partition, bucket), store.hash(key));
   }
 
   /**

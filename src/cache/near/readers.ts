@@ -14,6 +14,7 @@ import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/parti
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { NearReading } from "../../telemetry/metrics/snapshot.ts";
+import type { Hint } from "../protocol/hint-wire.ts";
 import { driftFactor, grantableMs, readLeaseMs } from "../protocol/leases.ts";
 import { Introductions, type IntroductionsOptions } from "./introductions.ts";
 import {
@@ -24,6 +25,8 @@ import {
   encodeDrops,
   encodeRenewal,
   NearMessage,
+  nearHintsLevel,
+  placeOf,
   Renewal,
   type RenewRequest,
 } from "./near-wire.ts";
@@ -50,12 +53,17 @@ export interface LocalReader extends ReaderSession {
 export interface ReadersOptions {
   readonly ring: IntroductionsOptions & {
     readonly nodeId: string;
+    readonly featureLevel: number;
     /** The time left on this node's own lease, during which no other node can take over its partitions. */
     readonly leaseLeftMs: number;
   };
   readonly runtime: Runtime;
-  /** Marks keys as used after a reader has served them from its near cache. */
-  used(keys: readonly Buffer[]): void;
+  /** For the eviction policy: see `RemoteReads`. */
+  readonly usage: {
+    cached(hash: number): void;
+    used(partition: number, hash: number): void;
+    hintOf(key: Buffer): Hint;
+  };
 }
 
 export class Readers {
@@ -78,12 +86,17 @@ export class Readers {
   }
 
   of(partition: number, store: PartitionStore): PartitionReaders {
+    const { ring, usage } = this.#options;
     return new PartitionReaders({
       partition,
       store,
       session: (id) => this.#sessionOf(id),
       reserveBitmap: () => this.#bitmaps < bitmapsMax && ++this.#bitmaps > 0,
       releaseBitmap: () => this.#bitmaps--,
+      cached: (bucketId, hash) => {
+        usage.cached(hash);
+        return ring.featureLevel < nearHintsLevel ? bucketId : placeOf(bucketId, hash);
+      },
       waits: () => this.#waits++,
     });
   }
@@ -151,7 +164,8 @@ export class Readers {
     const { payload } = request;
     const kind = payload[0];
     if (kind === NearMessage.renew) {
-      request.reply(encodeRenewal(this.#renew(request, decodeRenewRequest(payload))));
+      const asked = decodeRenewRequest(payload, this.#options.usage.hintOf);
+      request.reply(encodeRenewal(this.#renew(request, asked)));
       return;
     }
     const { local } = this;
@@ -164,7 +178,8 @@ export class Readers {
   }
 
   #renew({ from }: IncomingRequest, asked: RenewRequest): number {
-    const { ring, used } = this.#options;
+    const { ring, usage } = this.#options;
+    for (const { partition, hash } of asked.hints) usage.used(partition, hash);
     if (!this.#sessions.has(asked.session)) {
       if (!asked.isNew) return Renewal.unknown;
       const member = memberOf(ring.map, from.id);
@@ -178,7 +193,6 @@ export class Readers {
     const leaseMs = grantableMs(ring.leaseLeftMs);
     const { of, session } = this.#sessions.get(asked.session)!;
     if (leaseMs <= 0 || !this.#isKnown(of) || !session.grant(leaseMs)) return Renewal.later;
-    if (asked.used.length > 0) used(asked.used);
     return leaseMs;
   }
 

@@ -34,6 +34,7 @@ import { LazyFree } from "./lazy-free.ts";
 import { LoadWaiters } from "./load-waiters.ts";
 import type { Partition } from "./partition.ts";
 import { Progress } from "./progress.ts";
+import type { RemoteReads } from "./remote-reads.ts";
 import { SlotLocks } from "./slot-locks.ts";
 import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
 
@@ -86,6 +87,7 @@ export class OwnedPartition implements StreamOwner {
   serving = false;
   /** Shared by the node's partitions. Undefined if hot keys are not tracked. */
   hotKeys: HotKeys | undefined;
+  remoteReads: RemoteReads | undefined;
   sweeps: { readonly isSleeping: boolean; wake(): void } | undefined;
   /** Counts of expired and evicted entries. */
   expired = 0;
@@ -499,6 +501,7 @@ export class OwnedPartition implements StreamOwner {
       wallMs + this.data.clockOffsetMs,
       (key, hasExpired) => this.#removed(key, hasExpired ? "expiry" : "eviction"),
       this.locks.isEmpty ? undefined : (key) => this.locks.isLocked(slotOf(key)),
+      this.remoteReads?.spares,
     );
   }
 

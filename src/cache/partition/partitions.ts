@@ -7,6 +7,7 @@ import type { Key } from "../../storage/span.ts";
 import { HotKeys } from "./hot-keys.ts";
 import type { OwnedPartition } from "./owned-partition.ts";
 import { discard } from "./partition.ts";
+import { RemoteReads } from "./remote-reads.ts";
 import { Sweeps } from "./sweeps.ts";
 
 /**
@@ -35,6 +36,7 @@ export function ownershipLostError(partition: number): RingcacheError {
 
 export class Partitions {
   readonly hotKeys: HotKeys;
+  readonly remoteReads: RemoteReads;
   replicaReads = 0;
   readonly #runtime: Runtime;
   readonly #partitions: (OwnedPartition | undefined)[];
@@ -50,6 +52,7 @@ export class Partitions {
 
   constructor(runtime: Runtime, partitions: number) {
     this.#runtime = runtime;
+    this.remoteReads = new RemoteReads(runtime);
     this.hotKeys = new HotKeys(runtime.monotonicMs());
     this.#partitions = new Array<OwnedPartition | undefined>(partitions).fill(undefined);
     this.#sweeps = new Sweeps(runtime, this.#partitions);
@@ -58,6 +61,12 @@ export class Partitions {
   close(): void {
     this.#sweeps.close();
   }
+
+  /** Records that a near cache or a replica has served the entry with this key hash. */
+  readonly markUsed = (partition: number, hash: number): void => {
+    this.find(partition)?.data.store.access.useHash(hash);
+    this.remoteReads.reported(hash);
+  };
 
   /** A partition that this node owns. */
   get(partition: number): OwnedPartition {
@@ -84,6 +93,7 @@ export class Partitions {
   open(owned: OwnedPartition): void {
     // Initializes the partition's cached monotonic time, from which it computes timeouts.
     owned.expire(this.#runtime.monotonicMs());
+    owned.remoteReads = this.remoteReads;
     owned.hotKeys = this.hotKeys;
     owned.sweeps = this.#sweeps;
     this.#partitions[owned.partition] = owned;

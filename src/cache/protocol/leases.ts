@@ -8,6 +8,8 @@ export const renewEveryMs = 150;
  * accompanies the next request to that owner, which saves waking both nodes.
  */
 export const threadRenewalMs = { withRequest: 200, alone: 400 } as const;
+/** A near-cache entry's hits are reported to its owner at most this often. */
+export const hitReportEveryMs = 2_000;
 /**
  * The grantor assumes that a lease lasts longer by this factor, because clocks drift apart by less than 2%.
  */

@@ -2,6 +2,7 @@
  * The owner's side of reads at replicas: it issues read leases, announces watermarks, and learns which keys
  * were read. A watermark is the LSN up to which a replica may show writes: see `OwnedPartition.visible`.
  */
+
 import { invariant } from "../../base/invariant.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
@@ -9,6 +10,7 @@ import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
+import { readHints } from "../protocol/hint-wire.ts";
 import { grantableMs } from "../protocol/leases.ts";
 import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import type { ReplicaStream } from "../replication/replica-stream.ts";
@@ -17,7 +19,6 @@ import {
   encodeLeaseReply,
   encodeWatermarks,
   type PartitionLease,
-  readHints,
   type Watermark,
 } from "./lease-wire.ts";
 
@@ -41,9 +42,7 @@ export class LeaseGrantor {
     this.#partitions = partitions;
     ring.peers.handle(PeerKind.readLease, (request) => this.#grant(request));
     ring.peers.sendNotices(PeerKind.watermarks, (to) => this.#takeWatermarks(to));
-    const use = (partition: number, hash: number): void =>
-      partitions.find(partition)?.data.store.access.useHash(hash);
-    ring.peers.handleNotices(PeerKind.readHints, (_from, hints) => readHints(hints, use));
+    ring.peers.handleNotices(PeerKind.readHints, (_from, hints) => readHints(hints, partitions.markUsed));
     ring.on("map", ({ members }) => {
       for (const incarnation of this.#dirty.keys()) {
         if (!members.some((member) => member.incarnation === incarnation)) this.#dirty.delete(incarnation);

@@ -4,17 +4,9 @@
  *     lease request  per partition: u16 partition, u32 session
  *     lease reply    u16 milliseconds; per leased partition: its watermark, f64 the partition's time
  *     watermarks     per partition: u16 partition, u32 session, u48 visible LSN
- *     hints          per key that was read: u16 partition, i32 its hash in the partition's store
+ *     hints          see `cache/protocol/hint-wire.ts`
  */
-import {
-  int32At,
-  putUint16,
-  putUint32,
-  putUint48,
-  uint16At,
-  uint32At,
-  uint48At,
-} from "../../storage/big-endian.ts";
+import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
 
 /** A replica, named by the session of its sync. */
 export interface ReplicaRef {
@@ -34,7 +26,6 @@ export interface PartitionLease extends Watermark {
 const replicaRefBytes = 6;
 const watermarkBytes = 12;
 const partitionLeaseBytes = 20;
-export const hintBytes = 6;
 
 export function encodeLeaseRequest(replicas: readonly ReplicaRef[]): Buffer {
   const bytes = Buffer.allocUnsafe(replicaRefBytes * replicas.length);
@@ -76,15 +67,6 @@ export function decodeWatermarks(bytes: Buffer): Watermark[] {
 }
 
 /** Returns the end offset. */
-export function putHint(bytes: Buffer, at: number, partition: number, hash: number): number {
-  return putUint32(bytes, putUint16(bytes, at, partition), hash);
-}
-
-export function readHints(bytes: Buffer, visit: (partition: number, hash: number) => void): void {
-  for (let at = 0; at + hintBytes <= bytes.length; at += hintBytes)
-    visit(uint16At(bytes, at), int32At(bytes, at + 2));
-}
-
 function putReplicaRef(bytes: Buffer, at: number, { partition, session }: ReplicaRef): number {
   return putUint32(bytes, putUint16(bytes, at, partition), session);
 }

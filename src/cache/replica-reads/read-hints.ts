@@ -2,7 +2,7 @@
  * Reports to an owner which of its entries were read at this node's replicas. Otherwise it would evict the
  * most popular ones.
  */
-import { hintBytes, putHint } from "./lease-wire.ts";
+import { hintBytes, putHint } from "../protocol/hint-wire.ts";
 
 /** Per message; a power of two. Further reads are not reported. */
 const hintsMax = 2_048;
@@ -16,6 +16,11 @@ export class ReadHints {
    */
   readonly #seen = new Int32Array(hintsMax);
   #message = 1;
+
+  /** How many more hints the current message takes. */
+  get room(): number {
+    return hintsMax - this.#sizeBytes / hintBytes;
+  }
 
   add(partition: number, hash: number): void {
     const place = hash & (hintsMax - 1);

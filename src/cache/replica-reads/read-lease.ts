@@ -14,8 +14,8 @@ import type { Key } from "../../storage/span.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import type { Request } from "../keyspace/operation.ts";
 import { CachedBuckets } from "../near/cached-buckets.ts";
-import { type EntryValidity, type NearReader, Source } from "../near/near-reader.ts";
-import { allBuckets, bucketIdOf } from "../near/near-wire.ts";
+import { type NearReader, Source, type Tracked } from "../near/near-reader.ts";
+import { allBuckets, bucketIdOf, placeOf } from "../near/near-wire.ts";
 import { execute } from "../operations/execute.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
@@ -72,7 +72,7 @@ export class ReadLease implements ReplicaReads {
     this.#partitions = partitions;
     this.#near = near;
     this.#nearBuckets = new CachedBuckets(replica.store);
-    this.source = new Source(0, undefined, 0);
+    this.source = new Source(0, undefined, Number.NEGATIVE_INFINITY);
     this.#allDirtyLsn = replica.lsn;
     this.#lastLsn = replica.lsn;
     this.#space = new Keyspace(replica.store, replica.born, replica.since);
@@ -157,13 +157,13 @@ export class ReadLease implements ReplicaReads {
    * Invalidates the key in the near cache when its next write arrives. Every write passes through here before it commits,
    * so that also covers a value that the owner returns because the key is dirty.
    */
-  track(key: Key): Pick<EntryValidity, "source" | "bucket"> | undefined {
+  track(key: Key): Tracked | undefined {
     const { store } = this.replica;
     const hash = store.hash(key);
     const ref = store.access.locate(hash, key);
     // Only the owner can extend an idle timeout for near hits.
     if (ref !== 0 && store.access.isSliding(ref)) return undefined;
     const bucket = this.#nearBuckets.add(key);
-    return { source: this.source, bucket: bucketIdOf(this.#partition, bucket) };
+    return { source: this.source, place: placeOf(bucketIdOf(this.#partition, bucket), hash) };
   }
 }

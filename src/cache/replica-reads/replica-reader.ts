@@ -6,7 +6,6 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
-import { keyOf } from "../../storage/span.ts";
 import { Code, type Request } from "../keyspace/operation.ts";
 import type { NearReader } from "../near/near-reader.ts";
 import type { Partitions } from "../partition/partitions.ts";
@@ -44,6 +43,7 @@ export class ReplicaReader {
   readonly #lessors = new Map<string, Lessor>();
   readonly #readsMin: number;
   #timer: Timer | undefined;
+  #reviewedAtMs = 0;
   #isClosed = false;
 
   constructor(options: ReplicaReaderOptions) {
@@ -116,10 +116,11 @@ export class ReplicaReader {
       const holding = new Set<Lessor>();
       for (const [partition, lease] of this.#leases.entries()) {
         if (lease === undefined) continue;
-        this.#reportNearHits(partition, lease);
+        this.#reportNearHits(lease);
         if (lease.isValid(nowMs)) holding.add(lease.lessor);
         if (lease.source.isOver) this.#leases[partition] = undefined;
       }
+      this.#reviewedAtMs = nowMs;
       for (const lessor of this.#lessors.values()) {
         if (lessor.reads >= this.#readsMin) void this.#renew(lessor);
         else if (lessor.reads > 0) lessor.reads = 0;
@@ -129,12 +130,11 @@ export class ReplicaReader {
     });
   }
 
-  #reportNearHits(partition: number, { lessor, replica, source }: ReadLease): void {
-    source.renewals++;
-    if (source.used.length === 0 || source.isOver) return;
-    lessor.reads++;
-    for (const key of source.used) lessor.hints.add(partition, replica.store.hash(keyOf(Buffer.from(key))));
-    source.used = [];
+  #reportNearHits({ lessor, source }: ReadLease): void {
+    if (source.isOver) return;
+    if (source.usedAtMs >= this.#reviewedAtMs) lessor.reads++;
+    for (const { partition, hash } of source.hints.splice(0, lessor.hints.room))
+      lessor.hints.add(partition, hash);
   }
 
   async #renew(lessor: Lessor): Promise<void> {

@@ -2,7 +2,9 @@
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { EntryValidity, NearReader, Source } from "../../cache/near/near-reader.ts";
+import { hashInPlace, trackedBucketsMax } from "../../cache/near/near-wire.ts";
 import { selectorsOf } from "../../cache/near/selectors.ts";
+import { hitReportEveryMs } from "../../cache/protocol/leases.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
 import type { PendingInvalidations } from "./pending-invalidations.ts";
 
@@ -37,10 +39,10 @@ export class DirectTracker implements NearTracker {
     return {
       askedAtMs,
       session: tracked === undefined ? source.session : undefined,
-      validityOf: ({ place: bucket = tracked?.bucket, tags }) => {
-        if (bucket === undefined) return undefined;
+      validityOf: ({ place = tracked?.place, tags }) => {
+        if (place === undefined) return undefined;
         const requestedAt = mutants.keepOvertakenEntry ? reader.now : askedAt;
-        const entry = { source, partition, bucket, requestedAt };
+        const entry = { source, partition, bucket: place, requestedAt };
         return new DirectValidity(reader, this.#pending, entry, order, selectorsOf(key, tags));
       },
     };
@@ -57,8 +59,8 @@ class DirectValidity implements Validity, EntryValidity {
   readonly #selectors: readonly number[];
   /** See `NearNeighbours.orderOf`. */
   readonly #order: number;
-  /** The source's renewal count when the entry was last reported as used. */
-  #reportedInRenewal = -1;
+  readonly #hash: number | undefined;
+  #reportedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
     reader: NearReader,
@@ -69,7 +71,9 @@ class DirectValidity implements Validity, EntryValidity {
   ) {
     this.source = source;
     this.partition = partition;
-    this.bucket = bucket;
+    // A small integer keeps hits fast.
+    this.bucket = (bucket % trackedBucketsMax) | 0;
+    this.#hash = hashInPlace(bucket);
     this.requestedAt = requestedAt;
     this.#reader = reader;
     this.#pending = pending;
@@ -89,11 +93,12 @@ class DirectValidity implements Validity, EntryValidity {
     return reader.isInvalidated(this) ? EntryState.dropped : EntryState.suspended;
   }
 
-  recordHit(prefix: string, name: string, nowMs: number): void {
+  recordHit(nowMs: number): void {
     const { source } = this;
     this.#reader.hits++;
-    if (this.#reportedInRenewal === source.renewals) return;
-    this.#reportedInRenewal = source.renewals;
-    this.#reader.recordHit(source, prefix + name, nowMs);
+    source.usedAtMs = nowMs;
+    if (nowMs - this.#reportedAtMs < hitReportEveryMs) return;
+    this.#reportedAtMs = nowMs;
+    if (this.#hash !== undefined) this.#reader.reportHit(source, this.partition, this.#hash);
   }
 }

@@ -243,7 +243,7 @@ export class NearValues<V> {
     entry.isUsed = true;
     entry.hits++;
     this.#counts.nearHits++;
-    entry.validity.recordHit(this.#prefix, name, nowMs);
+    entry.validity.recordHit(nowMs);
     return entry.encoded === undefined ? entry.value : this.#codec.decodeRetained(entry.encoded, name);
   }
 

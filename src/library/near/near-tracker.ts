@@ -17,7 +17,7 @@ export type EntryState = (typeof EntryState)[keyof typeof EntryState];
 export interface Validity {
   stateAt(nowMs: number): EntryState;
   /** Counts a hit and reports it to the owner, which would otherwise evict the most popular keys. */
-  recordHit(prefix: string, name: string, nowMs: number): void;
+  recordHit(nowMs: number): void;
 }
 
 /** The state captured before a read is sent, so that invalidations during the read apply to its result. */

@@ -31,9 +31,9 @@ export interface NodeCalls {
 export interface Usage {
   readonly type: "usage";
   readonly namespaces: readonly NamespaceReading[];
-  /** The near cache's hits since the last report: the partitions, and the key for each, or "" for a long key. */
+  /** The near cache's hits since the last report: the partitions, and for each the key's hash, if its owner has told it. */
   readonly partitions: readonly number[];
-  readonly keys: readonly string[];
+  readonly hashes: readonly (number | undefined)[];
 }
 
 export type ToNode =

@@ -2,7 +2,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
-import type { NearReader } from "../../cache/near/near-reader.ts";
+import type { NearReader, Source } from "../../cache/near/near-reader.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import { withStamp } from "../../cache/operations/types/entries.ts";
 import { hasReader, withFound, withReader } from "../../cache/operations/types/loads.ts";
@@ -66,15 +66,16 @@ export class RequestServer {
   }
 
   /** Adds the application's counters to the node's metrics, and passes its hits on to the owners. */
-  record({ namespaces, partitions, keys }: Usage): void {
+  record({ namespaces, partitions, hashes }: Usage): void {
     for (const reading of namespaces) Object.assign(this.#handle.namespaces.of(reading.namespace), reading);
     const reader = this.#near?.reader;
     if (reader === undefined) return;
     reader.hits = namespaces.reduce((sum, { nearHits }) => sum + nearHits, 0);
-    const nowMs = this.#runtime.monotonicMs();
-    for (const [i, key] of keys.entries()) {
-      const source = reader.sourceOf(partitions[i]!);
-      if (source !== undefined && key !== "") reader.recordHit(source, key, nowMs);
+    const sources = new Map<number, Source | undefined>();
+    for (const [i, partition] of partitions.entries()) {
+      if (!sources.has(partition)) sources.set(partition, reader.sourceOf(partition));
+      const [source, hash] = [sources.get(partition), hashes[i]];
+      if (source !== undefined && hash !== undefined) reader.reportHit(source, partition, hash);
     }
   }
 

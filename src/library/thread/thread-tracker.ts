@@ -2,9 +2,10 @@
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Code, type Request } from "../../cache/keyspace/operation.ts";
-import { usedKeyCharsMax } from "../../cache/near/near-reader.ts";
+import { hashInPlace } from "../../cache/near/near-wire.ts";
 import { selectorsOf } from "../../cache/near/selectors.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
+import { hitReportEveryMs } from "../../cache/protocol/leases.ts";
 import { hashOf, libraryCaller } from "../../cache/routing/key-order.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
 import type { ReuseCounts } from "../near/key-admission.ts";
@@ -15,9 +16,8 @@ import { type Stamp, stampMsMax, type ValidityTable } from "./validity-table.ts"
 
 /** Keys that share a slot wait for each other's writes. */
 const writeSlots = 4_096;
-/** An entry's hits are reported to its owner at most this often. */
-const reportEveryMs = 2_000;
-const usedKeysMax = 2_048;
+/** Per report. */
+const usedMax = 65_536;
 /** The node's thread replaces it with the real session. */
 const anySession = 0;
 
@@ -29,13 +29,13 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   readonly writes: Uint32Array = new Uint32Array(writeSlots);
   readonly pending: PendingInvalidations = new PendingInvalidations();
   readonly #runtime: Runtime;
-  readonly #onUse: () => void;
-  #used = { partitions: [] as number[], keys: [] as string[] };
+  readonly onUse: () => void;
+  #used = { partitions: [] as number[], hashes: [] as (number | undefined)[] };
 
   /** `onUse` is called after each hit. */
   constructor(runtime: Runtime, onUse: () => void) {
     this.#runtime = runtime;
-    this.#onUse = onUse;
+    this.onUse = onUse;
   }
 
   get isOn(): boolean {
@@ -59,13 +59,14 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
       askedAtMs,
       session: anySession,
       // If the thread has been replaced, the stamp may belong to either table.
-      validityOf: ({ stamp, tags }) =>
+      validityOf: ({ stamp, place, tags }) =>
         stamp === undefined || table !== this.table
           ? undefined
           : new StampedValidity(
               this,
               table,
               stamp as Stamp,
+              hashInPlace(place!),
               slotOf(spanOf(key)),
               selectorsOf(key, tags),
               askedAtMs,
@@ -84,17 +85,17 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
     else this.writes[slotOf(request.keys[0]!)]! += change;
   }
 
-  /** Records a hit. `key` is undefined if the owner has been told of this entry recently. */
-  use(partition: number, key: string | undefined): void {
-    this.#onUse();
-    if (key === undefined || this.#used.keys.length === usedKeysMax) return;
+  /** Adds a hit to the next report, and returns false if that is full. */
+  report(partition: number, hash: number | undefined): boolean {
+    if (this.#used.hashes.length === usedMax) return false;
     this.#used.partitions.push(partition);
-    this.#used.keys.push(key.length > usedKeyCharsMax ? "" : key);
+    this.#used.hashes.push(hash);
+    return true;
   }
 
-  takeUsed(): Pick<Usage, "partitions" | "keys"> {
+  takeUsed(): Pick<Usage, "partitions" | "hashes"> {
     const used = this.#used;
-    this.#used = { partitions: [], keys: [] };
+    this.#used = { partitions: [], hashes: [] };
     return used;
   }
 }
@@ -110,6 +111,7 @@ class StampedValidity implements Validity {
   readonly #bucketGeneration: number;
   readonly #partition: number;
   readonly #partitionGeneration: number;
+  readonly #hash: number | undefined;
   readonly #slot: number;
   readonly #selectors: readonly number[];
   readonly #endsAtMs: number;
@@ -119,6 +121,7 @@ class StampedValidity implements Validity {
     tracker: ThreadTracker,
     table: ValidityTable,
     stamp: Stamp,
+    hash: number | undefined,
     slot: number,
     selectors: readonly number[],
     askedAtMs: number,
@@ -126,6 +129,7 @@ class StampedValidity implements Validity {
     this.#tracker = tracker;
     this.#table = table;
     [this.#bucket, this.#bucketGeneration, this.#partition, this.#partitionGeneration] = stamp;
+    this.#hash = hash;
     this.#slot = slot;
     this.#selectors = selectors;
     this.#endsAtMs = askedAtMs + stampMsMax;
@@ -145,10 +149,10 @@ class StampedValidity implements Validity {
     );
   }
 
-  recordHit(prefix: string, name: string, nowMs: number): void {
+  recordHit(nowMs: number): void {
     if (this.#reportedAtMs === Number.NEGATIVE_INFINITY) this.#tracker.reused++;
-    const isDue = nowMs - this.#reportedAtMs >= reportEveryMs;
-    if (isDue) this.#reportedAtMs = nowMs;
-    this.#tracker.use(this.#partition, isDue ? prefix + name : undefined);
+    this.#tracker.onUse();
+    const isDue = nowMs - this.#reportedAtMs >= hitReportEveryMs;
+    if (isDue && this.#tracker.report(this.#partition, this.#hash)) this.#reportedAtMs = nowMs;
   }
 }

@@ -8,13 +8,8 @@
  */
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import {
-  type EntryValidity,
-  type NearReader,
-  type Source,
-  trackedBucketsMax,
-  type ValidityObserver,
-} from "../../cache/near/near-reader.ts";
+import type { EntryValidity, NearReader, Source, ValidityObserver } from "../../cache/near/near-reader.ts";
+import { trackedBucketsMax } from "../../cache/near/near-wire.ts";
 import { EntryState } from "../near/near-tracker.ts";
 
 export type Stamp = readonly [
