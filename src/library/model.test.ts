@@ -4,10 +4,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Cache, EntryOptions } from "../index.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
 
-/**
- * All times are multiples of this step. Reads extend an idle timeout only at intervals, and a step is longer
- * than that interval.
- */
+/** All durations are multiples of this step. */
 const stepMinutes = 10;
 
 interface Expected {
@@ -55,11 +52,12 @@ class Model {
     return entry === undefined || entry.expiredAt !== undefined || entry.ends <= this.now ? undefined : entry;
   }
 
-  /** Like `peek`, but resets the idle timeout. */
+  /** Like `peek`, but renews the idle timeout, with a slack of an eighth. */
   live(key: string): Expected | undefined {
     const entry = this.peek(key);
     if (entry === undefined) return undefined;
-    if (entry.idle > 0) entry.ends = Math.min(entry.lifeEnds, this.now + entry.idle);
+    if (entry.idle > 0 && entry.ends < this.now + entry.idle)
+      entry.ends = Math.min(entry.lifeEnds, this.now + (entry.idle * 9) / 8);
     return entry;
   }
 

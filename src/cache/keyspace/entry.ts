@@ -40,10 +40,10 @@ export class Entry {
   #raw: Buffer | undefined;
   #extension: Extension | undefined;
 
-  constructor(stored: Placed, isStale = false) {
+  constructor(stored: Placed, isStale = false, endsAtMs: number = stored.expiresAtMs) {
     this.isStale = isStale;
     this.flags = stored.flags;
-    this.endsAtMs = stored.expiresAtMs;
+    this.endsAtMs = endsAtMs;
     this.version = stored.version;
     this.#stored = stored;
   }
@@ -120,6 +120,11 @@ export class Entry {
     const { idleMs, staleMs, endsAtMs } = this.extension;
     if (idleMs === 0) return this.endsAtMs;
     return Math.min(Math.floor(nowMs) + idleMs, endsAtMs || Number.POSITIVE_INFINITY) + staleMs;
+  }
+
+  /** The same entry with another removal time. */
+  retimed(endsAtMs: number): Entry {
+    return new Entry(this.#stored, this.isStale, endsAtMs);
   }
 
   /** A copy that stays valid when the partition changes. */

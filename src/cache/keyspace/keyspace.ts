@@ -54,6 +54,8 @@ const noEffects: Effect[] = [];
 const noCompletedLoads: readonly CompletedLoad[] = [];
 const nothing = new Span();
 const noKey = new Key();
+/** An entry may outlast its idle timeout by this share of it. */
+const idleSlackShare = 1 / 8;
 
 function isSet(kind: number): boolean {
   return kind === EffectKind.set || kind === EffectKind.setFlagged;
@@ -272,8 +274,7 @@ export class Keyspace {
     this.hits++;
     access.use(ref);
     const entry = new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
-    if (entry.extension.idleMs !== 0 && !entry.isStale) this.#renew(key, entry);
-    return entry;
+    return entry.extension.idleMs === 0 || entry.isStale ? entry : entry.retimed(this.#renew(key, entry));
   }
 
   /** An `expiresAtMs` in the past deletes the key. */
@@ -477,13 +478,14 @@ export class Keyspace {
   }
 
   /**
-   * Renews a sliding expiry. Renewals must be replicated, so those that gain less than an eighth of the idle
-   * time are skipped.
+   * Renews a sliding expiry if less than the idle time is left, and returns the removal time. Renewals must be
+   * replicated, so each adds a slack, during which reads need no other and near caches may answer them.
    */
-  #renew(key: Key, entry: Entry): void {
-    const endsAtMs = entry.usedUntilMs(this.nowMs);
-    if (endsAtMs - entry.endsAtMs < entry.extension.idleMs / 8) return;
+  #renew(key: Key, entry: Entry): number {
+    if (entry.endsAtMs >= entry.usedUntilMs(this.nowMs)) return entry.endsAtMs;
+    const endsAtMs = entry.usedUntilMs(this.nowMs + entry.extension.idleMs * idleSlackShare);
     this.used.push({ key: keyOf(Buffer.from(key.buffer)), expiresAtMs: endsAtMs });
+    return endsAtMs;
   }
 
   #dropFragments(key: Key): void {
@@ -495,6 +497,8 @@ export class Keyspace {
   /** Records a change that was made to the store. */
   changed(kind: number, key: Key, value: Span, expiresAtMs: number): void {
     this.changes++;
+    // Renewals are applied after the request, and would replace the expiry that this change sets.
+    if (this.used.length > 0) this.used = this.used.filter((one) => !one.key.buffer.equals(key.buffer));
     if (!this.loads.isEmpty && isSet(kind)) this.loads.keyWritten(nameOf(key));
     this.addedBytes += key.length + value.length;
     if (this.#isFollowed) this.#recordEffect({ kind, key, value, expiresAtMs, by: this.by });

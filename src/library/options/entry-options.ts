@@ -15,7 +15,7 @@ export interface EntryOptions {
   readonly ttl?: Duration;
   /** Maximum random time added to the ttl, so that entries stored together don't expire together. */
   readonly jitter?: Duration;
-  /** Expires the entry after this long without a read. The `ttl` still applies. */
+  /** Expires the entry after this long without a read, or up to an eighth later. The `ttl` still applies. */
   readonly idle?: Duration;
   /** How long the entry is kept as a stale value after its `ttl`. */
   readonly stale?: Duration;

@@ -112,7 +112,7 @@ test("reads renew a sliding expiry up to the absolute TTL, without changing the 
   put("a", { idleMs: 800, expiry: -2_000 });
   const version = find()!.version;
   const used: number[] = [];
-  for (const afterMs of [50, 650, 700, 500]) {
+  for (const afterMs of [50, 100, 550, 700, 500]) {
     nowMs += afterMs;
     expect(get()).toBe("a");
     for (const { key, expiresAtMs } of space.used.splice(0)) {
@@ -122,7 +122,7 @@ test("reads renew a sliding expiry up to the absolute TTL, without changing the 
       applyEffects(replica, space.effects, lsn);
     }
   }
-  expect(used).toEqual([800, 600]);
+  expect(used).toEqual([900, 900, 600]);
   expect(find()!.version).toEqual(version);
 });
 
