@@ -20,13 +20,13 @@ const exclusive = [
 /** Unit tests that take over three seconds of CPU time or wait for long, and are left to the full tier. */
 const slowUnits = [
   "src/adapters/{host-cache,unstorage}.test.ts",
-  "src/adapters/session/{lifetimes,logout,memory}.test.ts",
+  "src/adapters/session/{lifetimes,logout,memory,messages}.test.ts",
   "src/cache/{host/counter-share,partition/exempt-share,persistence/persistence,routing/lane}.test.ts",
   "src/cache/operations/types/{hashes,large,lists}.test.ts",
   "src/cli/client/attic-merge.test.ts",
   "src/http/{routes,server}.test.ts",
   "src/library/{circuit-breaker,clear,loading,methods,node-id,shared-cache,values,watching}.test.ts",
-  "src/library/{near/near-admission,pool/start-worker}.test.ts",
+  "src/library/{near/near-admission,near/transparency,pool/start-worker}.test.ts",
   "src/peers/{carrier,peers}.test.ts",
   "src/redis/commands/{data/chunked/replacement,data/collections,pubsub/backplane}.test.ts",
   "src/redis/execution/{isolation,isolation-limits}.test.ts",

@@ -14,7 +14,6 @@ import {
   conditionOf,
   type Entry,
   entryOf,
-  find,
   pull,
   type Stored,
   storedAs,
@@ -36,7 +35,7 @@ import type { Duration } from "./options/durations.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import type { LoadOptions } from "./options/load-options.ts";
-import { read } from "./reading.ts";
+import { exists, read, readRecord, readRecordMethod } from "./reading.ts";
 import { Scope, type ScopeOptions } from "./scope.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
@@ -49,6 +48,14 @@ export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
   /** Replaces closing a host that other caches share. */
   readonly #release: (() => Promise<void>) | undefined;
+
+  static {
+    Object.defineProperty(Cache.prototype, readRecordMethod, {
+      value(this: Cache, key: string): unknown {
+        return readRecord(this.#scope, key);
+      },
+    });
+  }
 
   /** Use `sharedCache` or `createCache` instead of calling this. */
   constructor(host: Host, options: ScopeOptions<V>, release?: () => Promise<void>) {
@@ -130,7 +137,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /** Synchronously returns a valid value from the near cache, or undefined. Throws KEY_MISSING and KEY_INVALID. */
   peek(key: string): V | undefined {
-    const value = this.#scope.near?.peek(key);
+    const value = this.#scope.nearFor(key)?.peek(key);
     if (value === undefined) requireKey(key);
     return value;
   }
@@ -208,10 +215,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /** Returns the value and its metadata, even if it is stale, or undefined if the key doesn't exist. */
-  async entry(key: string, call?: CallOptions): Promise<Entry<V> | undefined> {
-    checkCall(call, "entry");
-    const found = await find(this.#scope, this.#scope.key(key), call);
-    return found && (await entryOf(this.#scope, key, found));
+  entry(key: string, call?: CallOptions): Promise<Entry<V> | undefined> {
+    return entryOf(this.#scope, key, call);
   }
 
   /**
@@ -288,7 +293,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /** Checks whether the entry exists, without fetching its value. */
   async has(key: string, call?: CallOptions | number): Promise<boolean> {
-    return await this.#scope.run(ofKey(Code.exists, this.#scope.key(key)), isOne, callOptionsOf(call, "has"));
+    return await exists(this.#scope, key, callOptionsOf(call, "has"));
   }
 
   /**

@@ -16,6 +16,7 @@ import { structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { Condition, SetOptions } from "./options/entry-options.ts";
+import { readRecord } from "./reading.ts";
 import type { Scope } from "./scope.ts";
 
 export interface Entry<V> {
@@ -62,14 +63,22 @@ export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Pr
   );
 }
 
-export async function entryOf<V>(scope: Scope<V>, key: string, found: Found): Promise<Entry<V>> {
-  const { version, tags, isStale, ttlMs } = found;
+/** See `Cache.entry`. The caller may change the result, so it shares nothing with the near cache. */
+export async function entryOf<V>(
+  scope: Scope<V>,
+  key: string,
+  call?: CallOptions,
+): Promise<Entry<V> | undefined> {
+  checkCall(call, "entry");
+  const record = await readRecord(scope, key, call);
+  if (record === undefined) return undefined;
+  const { encoded, version, tags, isStale, expiresAt } = record;
   return {
-    value: await scope.codec.decodeFound(found, key),
-    version: versionText(version),
-    tags: tags.map((tag) => tag.toString("utf8")),
+    value: scope.codec.decodeRetained(encoded, key),
+    version,
+    tags: [...tags],
     isStale,
-    ...(ttlMs > 0 && { expiresAt: Math.round(scope.host.runtime.wallMs() + ttlMs) }),
+    ...(expiresAt !== undefined && { expiresAt }),
   };
 }
 

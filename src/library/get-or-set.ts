@@ -2,9 +2,10 @@
 import { keptAlive } from "../base/runtime.ts";
 import { requireFunction } from "../config/options.ts";
 import { type Factory, load } from "./loading.ts";
+import { Detail } from "./near/near-entry.ts";
 import { timeoutMsOf } from "./options/calls.ts";
 import { checkLoad, type LoadOptions } from "./options/load-options.ts";
-import { type Read, read } from "./reading.ts";
+import { type Negative, negative, type Read, read } from "./reading.ts";
 import type { Scope } from "./scope.ts";
 
 const noOptions: LoadOptions = {};
@@ -21,12 +22,12 @@ export function getOrSet<V>(
 ): Promise<V | undefined> {
   requireFunction(factory, "factory");
   if (options !== noOptions) checkLoad(options, "getOrSet");
-  const { counts, host } = scope;
+  const { host } = scope;
   const { runtime } = host;
   const found = options.forceFresh === true ? undefined : tryHit(scope, key, options);
   if (found === undefined)
     return keptAlive(runtime, load(scope, key, factory, options, runtime.monotonicMs()));
-  if (!(found instanceof Promise)) return Promise.resolve(counts.read(found));
+  if (!(found instanceof Promise)) return Promise.resolve(hit(scope, found));
   const askedAtMs = runtime.monotonicMs();
   // In a promise reaction, the factory runs in the caller's async context.
   const miss = (): Promise<V | undefined> => {
@@ -34,7 +35,12 @@ export function getOrSet<V>(
     if (runtime.monotonicMs() - askedAtMs >= breaker.slowMs) breaker.suspect(scope.key(key));
     return keptAlive(runtime, load(scope, key, factory, options, askedAtMs));
   };
-  return found.then((value) => (value === undefined ? miss() : counts.read(value)), miss);
+  return found.then((value) => (value === undefined ? miss() : hit(scope, value)), miss);
+}
+
+function hit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
+  counts.hits++;
+  return value === negative ? undefined : value;
 }
 
 /**
@@ -45,14 +51,18 @@ function tryHit<V>(
   scope: Scope<V>,
   key: string,
   { eager = scope.defaults?.eager, signal, timeout }: LoadOptions,
-): Read<V> {
+): Read<V | Negative> {
   const { breaker } = scope.host;
   const share = eager === 0 ? undefined : eager;
   try {
-    if (breaker.isProbing) return scope.findNear(key, share);
+    const call = signal && { signal };
+    if (breaker.isProbing) {
+      const kept = scope.findNear(key, Detail.value, call, share);
+      return kept && scope.near!.valueIn<Negative>(kept, negative);
+    }
     const waitMs =
       timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
-    return read(scope, key, signal && { signal }, share, waitMs);
+    return read<V, Negative>(scope, key, call, { eager: share, waitMs, ifNegative: negative });
   } catch {
     return undefined;
   }

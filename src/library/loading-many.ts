@@ -12,6 +12,7 @@ import {
 import { Loading, loadTargetOf } from "./loading.ts";
 import { Results, readMany } from "./many.ts";
 import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
+import { type Negative, negative } from "./reading.ts";
 import type { Scope } from "./scope.ts";
 
 export interface ManyContext<V> {
@@ -118,12 +119,18 @@ function valuesOf<V>(made: Iterable<readonly [string, V | undefined]>): Readonly
 }
 
 /** Reads the stored values in one batch. It gives up on a slow batch: single loads find them too, and can fall back key by key. */
-async function readHits<V>(scope: Scope<V>, keys: readonly string[], rules: LoadRules): Promise<Results<V>> {
+async function readHits<V>(
+  scope: Scope<V>,
+  keys: readonly string[],
+  rules: LoadRules,
+): Promise<Results<V | Negative>> {
   const { breaker, runtime } = scope.host;
   const { eager, forceFresh, timeoutMs = Number.POSITIVE_INFINITY } = rules;
-  if (eager !== 0 || forceFresh || breaker.isProbing) return new Results();
+  if (forceFresh || breaker.isProbing) return new Results();
   const waitMs = Math.min(breaker.slowMs, timeoutMs / 2);
-  return await raceTimeout(runtime, readMany(scope, keys, undefined), waitMs, () => new Results());
+  const share = eager === 0 ? undefined : eager / 1_000;
+  const hits = readMany<V, Negative>(scope, keys, undefined, { eager: share, ifNegative: negative });
+  return await raceTimeout(runtime, hits, waitMs, () => new Results());
 }
 
 /** See `Cache.getOrSetMany`. */
@@ -162,7 +169,7 @@ export async function getOrSetMany<V>(
       const outcome = outcomes.get(key);
       if (outcome?.status === "rejected") results.errors.set(key, outcome.reason as Error);
       const value = outcome?.status === "fulfilled" ? outcome.value : found.get(key);
-      if (value !== undefined) results.set(key, value);
+      if (value !== undefined && value !== negative) results.set(key, value);
     }
   });
   return results;

@@ -6,7 +6,7 @@ import { inChunks } from "./chunks.ts";
 import type { Host } from "./host.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { SetOptions } from "./options/entry-options.ts";
-import { read } from "./reading.ts";
+import { type ReadRules, read } from "./reading.ts";
 import type { Scope } from "./scope.ts";
 
 /** Results by key, in request order. Failed keys are listed in `errors`. */
@@ -36,15 +36,16 @@ export async function getMany<V>(
 }
 
 /** Like {@link getMany}, but doesn't count hits and misses. */
-export async function readMany<V>(
+export async function readMany<V, N = never>(
   scope: Scope<V>,
   keys: Iterable<string>,
   call: CallOptions | undefined,
-): Promise<Results<V>> {
-  const found = new Results<V>();
+  rules?: ReadRules<N>,
+): Promise<Results<V | N>> {
+  const found = new Results<V | N>();
   // `inChunks` watches the signal, so the reads needn't.
   const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
-  await inChunks(keys, { signal: call?.signal }, (part) => readChunk(scope, part, found, limit));
+  await inChunks(keys, { signal: call?.signal }, (part) => readChunk(scope, part, found, limit, rules));
   return found;
 }
 
@@ -102,19 +103,20 @@ async function each<Item extends readonly [string, ...unknown[]], T>(
 }
 
 /** Resolves when all reads have finished. Only remote reads allocate a promise, and they share frames. */
-async function readChunk<V>(
+async function readChunk<V, N>(
   scope: Scope<V>,
   keys: readonly string[],
-  found: Results<V>,
+  found: Results<V | N>,
   call: CallOptions | undefined,
+  rules: ReadRules<N> | undefined,
 ): Promise<void> {
-  const values = new Array<V | undefined>(keys.length);
+  const values = new Array<V | N | undefined>(keys.length);
   const pending: Promise<unknown>[] = [];
   for (const [i, key] of keys.entries()) {
-    const keep = (value: V | undefined): unknown => (values[i] = value);
+    const keep = (value: V | N | undefined): unknown => (values[i] = value);
     const fail = (error: unknown): unknown => found.errors.set(key, error as Error);
     try {
-      const value = read(scope, key, call);
+      const value = read(scope, key, call, rules);
       if (value instanceof Promise) pending.push(value.then(keep, fail));
       else keep(value);
     } catch (error) {

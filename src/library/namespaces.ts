@@ -1,5 +1,6 @@
 /** Namespaces: views of a cache that have their own key prefix and options. */
 import { RingcacheError } from "../base/errors.ts";
+import { ownString } from "../base/own-string.ts";
 import { described, requireBoolean, requireOptions, withDefaults } from "../config/options.ts";
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
@@ -51,6 +52,6 @@ export function namespaceOf<V>(
     ),
     policy: { ...scope.policy, ...policyOf(options) },
     defaults: defaults === undefined ? scope.defaults : withDefaults(scope.defaults, defaults),
-    prefix: scope.prefix + name + separator,
+    prefix: ownString(scope.prefix + name + separator),
   };
 }

@@ -1,40 +1,63 @@
 /**
- * Reads of one fresh value: `get`, and the hits of `getOrSet`. Reads that are served locally return without a
- * promise.
+ * Reads of one key, through the near cache: `get`, `has`, `entry` and the hits of `getOrSet`. Reads that are served
+ * locally return without a promise.
  */
 
 import { Code, getOf, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
-import { type Found, foundOf } from "../cache/operations/types/entries.ts";
+import {
+  copyOfFound,
+  FindFlag,
+  type Found,
+  findFlagsLevel,
+  foundOf,
+  isNegative,
+} from "../cache/operations/types/entries.ts";
 import { notLocal } from "../cache/routing/local-reads.ts";
-import { Flag } from "../storage/extension.ts";
+import { Type, typeOf } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
+import { isPacked } from "./encoding/codec.ts";
+import { type EntryRecord, metadataOf } from "./encoding/entry-record.ts";
 import { keySpan, requireKey } from "./encoding/keys.ts";
-import type { CallOptions } from "./options/calls.ts";
+import { Detail } from "./near/near-entry.ts";
+import type { PendingRead } from "./near/near-tracker.ts";
+import { type CallOptions, isOne } from "./options/calls.ts";
 import type { Scope } from "./scope.ts";
 
 /** Undefined means a miss. */
 export type Read<V> = V | undefined | Promise<V | undefined>;
 
-/**
- * Returns the key's value without counting a hit or miss. An entry is a miss once the fraction `eager` of its
- * lifetime has passed. With `waitMs` the read is best effort; see `CacheNode.tryRead`. May throw
- * synchronously.
- */
-export function read<V>(
+/** Stands for a negative entry, which is a hit for a load and a miss for any other read. */
+export const negative: unique symbol = Symbol("negative");
+export type Negative = typeof negative;
+
+/** How the read that precedes a load differs from a `get`. */
+export interface ReadRules<N> {
+  /** An entry is a miss once this fraction of its lifetime has passed. */
+  readonly eager?: number | undefined;
+  /** Makes the read best effort; see `CacheNode.tryRead`. */
+  readonly waitMs?: number;
+  /** The result for a negative entry, if the read can tell it from a missing one. */
+  readonly ifNegative?: N;
+}
+
+const noRules: ReadRules<never> = {};
+
+/** Returns the key's value without counting a hit or miss. May throw synchronously. */
+export function read<V, N = never>(
   scope: Scope<V>,
   name: string,
   call: CallOptions | undefined,
-  eager?: number,
-  waitMs?: number,
-): Read<V> {
+  rules: ReadRules<N> = noRules,
+): Read<V | N> {
   const { codec, near } = scope;
-  const kept = scope.findNear(name, eager);
-  if (kept !== undefined) return kept;
+  const { eager, waitMs } = rules;
+  const kept = scope.findNear(name, Detail.value, call, eager);
+  if (kept !== undefined) return near!.valueIn(kept, rules.ifNegative);
   const isAdmitted = near?.admits(name) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (isAdmitted || eager !== undefined || codec.compressAboveBytes !== undefined) {
-    return readEntry(scope, name, isAdmitted, call, eager, waitMs);
+    return readEntry(scope, name, isAdmitted, call, rules);
   }
   const own = call === undefined ? scope.readOwn(name) : notLocal;
   if (own !== notLocal) return own;
@@ -48,29 +71,103 @@ export function read<V>(
 }
 
 /** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
-function readEntry<V>(
+function readEntry<V, N>(
   scope: Scope<V>,
   name: string,
   isNear: boolean,
   call: CallOptions | undefined,
-  eager: number | undefined,
-  waitMs: number | undefined,
-): Promise<V | undefined> {
+  { eager, waitMs, ifNegative }: ReadRules<N>,
+): Promise<V | N | undefined> {
   const key = scope.key(name);
   const pendingRead = isNear ? scope.near!.beginRead(key, true) : undefined;
-  const request: Operation =
-    pendingRead?.session === undefined
-      ? ofKey(Code.find, key)
-      : operation(Code.nearFind, [key], { numbers: [pendingRead.session] });
-  const decode = (result: Result): Read<V> => {
+  const decode = (result: Result): Read<V | N> => {
     const found = foundOf(result);
-    if (found === undefined || found.isStale || (found.flags & Flag.nothing) !== 0 || isDue(found, eager))
-      return undefined;
+    if (found === undefined || found.isStale) return undefined;
+    if (isNegative(found)) {
+      if (pendingRead !== undefined) scope.near!.keepExistence(name, pendingRead, found);
+      return ifNegative;
+    }
+    if (isDue(found, eager)) return undefined;
     return pendingRead === undefined
       ? scope.codec.decodeResult(found, name)
       : scope.near!.keep(name, pendingRead, found);
   };
-  return scope.run(request, decode, call, waitMs) as Promise<V | undefined>;
+  return scope.run(findOf(scope, key, pendingRead), decode, call, waitMs) as Promise<V | N | undefined>;
+}
+
+/** See `Cache.has`. May throw synchronously. */
+export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): boolean | Promise<boolean> {
+  const kept = scope.findNear(name, Detail.existence, call);
+  if (kept !== undefined) return !kept.isNegative;
+  const { near } = scope;
+  const key = scope.key(name);
+  const isAdmitted = near?.admits(name, Detail.existence) === true && hasFindFlags(scope);
+  const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
+  if (pendingRead === undefined) return scope.run(ofKey(Code.exists, key), isOne, call);
+  const decode = (result: Result): boolean => {
+    const found = foundOf(result);
+    if (found === undefined || found.isStale) return false;
+    // A hash can end before its TTL, when its last field expires.
+    if (typeOf(found.flags) === Type.string) near!.keepExistence(name, pendingRead, found);
+    return !isNegative(found);
+  };
+  return scope.run(findOf(scope, key, pendingRead, FindFlag.withoutValue), decode, call);
+}
+
+/** Returns the entry even if it is stale. Never uses an eventual near cache. May throw synchronously. */
+export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions): Read<EntryRecord> {
+  const kept = scope.findNear(name, Detail.record, call);
+  const { codec, host, near } = scope;
+  // The monotonic clock, by which near-cache entries expire, may stand still while a machine is suspended.
+  if (kept !== undefined && (kept.record?.expiresAt ?? Infinity) > host.runtime.wallMs()) return kept.record;
+  const key = scope.key(name);
+  // Without the flags, an owner answers a tracked read of a stale entry as if it were missing.
+  const isAdmitted = near?.admits(name, Detail.record) === true && hasFindFlags(scope);
+  const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
+  const askedAtMs = host.runtime.monotonicMs();
+  const decode = (result: Result): Read<EntryRecord> => {
+    const given = foundOf(result);
+    if (given === undefined) return undefined;
+    if (isNegative(given)) {
+      if (pendingRead !== undefined) near!.keepExistence(name, pendingRead, given);
+      return undefined;
+    }
+    const found = isPacked(given) ? copyOfFound(given) : given;
+    const metadata = metadataOf(found, askedAtMs, host.runtime);
+    const keep = (plain: Buffer): EntryRecord => {
+      const record = { ...metadata, encoded: codec.retain(plain) };
+      if (pendingRead !== undefined) near!.keepRecord(name, pendingRead, found, record);
+      return record;
+    };
+    return isPacked(found) ? codec.unpack(found).then(keep) : keep(found.value);
+  };
+  return scope.run(findOf(scope, key, pendingRead, FindFlag.withStale), decode, call) as Read<EntryRecord>;
+}
+
+/** The name of the method by which the session store calls {@link readRecord}, also on a cache of the package's other build. */
+export const readRecordMethod: unique symbol = Symbol.for("ringcache.readRecord");
+
+/** Every `Cache` has this method, which is not part of the public API. */
+export interface RecordReader {
+  [readRecordMethod](key: string): Read<EntryRecord>;
+}
+
+/** The {@link FindFlag}s in `wanted` apply only to a read for the near cache. */
+function findOf(
+  scope: Scope<unknown>,
+  key: Buffer,
+  pendingRead: PendingRead | undefined,
+  wanted = 0,
+): Operation {
+  if (pendingRead === undefined) return ofKey(Code.find, key);
+  const flags = hasFindFlags(scope) ? wanted | FindFlag.withNegative : 0;
+  return pendingRead.session === undefined
+    ? operation(Code.find, [key], { flags })
+    : operation(Code.nearFind, [key], { flags, numbers: [pendingRead.session] });
+}
+
+function hasFindFlags({ host }: Scope<unknown>): boolean {
+  return host.handle.facts.featureLevel >= findFlagsLevel;
 }
 
 /** Whether a refresh may be due. The owner decides, by the same rule. */

@@ -22,7 +22,8 @@ import type { Codec, Encoded } from "./encoding/codec.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
 import type { Host } from "./host.ts";
 import type { NearValues } from "./near/near-cache.ts";
-import { type CallOptions, run, withCallTimeout } from "./options/calls.ts";
+import type { Detail, NearEntry } from "./near/near-entry.ts";
+import { type CallOptions, run, throwIfAborted, timeoutMsOf, withCallTimeout } from "./options/calls.ts";
 import { putWith, type SetOptions } from "./options/entry-options.ts";
 import type { DefaultOptions } from "./options/load-options.ts";
 
@@ -95,12 +96,23 @@ export class Scope<V> {
     return keyBytes(this.prefix + key);
   }
 
-  /** Like {@link NearValues.find}, but misses if an earlier write to the key is still being compressed. */
-  findNear(key: string, eager: number | undefined): V | undefined {
+  /** Like {@link NearValues.find}. Throws what a request with the options `call` would throw before it is sent. */
+  findNear(key: string, detail: Detail, call?: CallOptions, eager?: number): NearEntry<V> | undefined {
+    if (call !== undefined) {
+      requireKey(key);
+      if (call.timeout !== undefined) timeoutMsOf(call.timeout);
+      throwIfAborted(call.signal);
+    }
+    return this.nearFor(key)?.find(key, detail, eager);
+  }
+
+  /** The near cache, unless a hit would overtake a write of the key that is still being compressed. */
+  nearFor(key: string): NearValues<V> | undefined {
     const { host, near } = this;
-    if (near === undefined) return undefined;
-    const isBehind = host.isCompressing && host.pendingWrite(spanOf(this.key(key))) !== undefined;
-    return isBehind ? undefined : near.find(key, eager);
+    if (near === undefined || !host.isCompressing) return near;
+    return host.pendingWrite(spanOf(Buffer.from(this.prefix + requireKey(key)))) === undefined
+      ? near
+      : undefined;
   }
 
   /** Like `LocalReads.read`. Throws KEY_MISSING and KEY_INVALID. */

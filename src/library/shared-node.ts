@@ -111,7 +111,11 @@ export class SharedNode {
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
     const handle: ThreadNode = new ThreadNode({
       ...{ runtime: systemRuntime, log, config, redis },
-      near: near && { sizeBytesMax: near.sizeBytesMax, sharesValues: nearOptions !== undefined },
+      near: near && {
+        sizeBytesMax: near.sizeBytesMax,
+        sharesValues: nearOptions !== undefined,
+        isEventual: near.consistency === "eventual",
+      },
       startThread: (listener, isFallback) => {
         const setup = { options: named(options), near: near?.consistency, redis, isLogged };
         return startThread({ ...setup, isTraced: hasTracer() }, listener, isFallback || staysHere);

@@ -70,7 +70,7 @@ export function behindThread(
       close() {},
     };
   };
-  const near = { sizeBytesMax: nearBytesMax, sharesValues: false };
+  const near = { sizeBytesMax: nearBytesMax, sharesValues: false, isEventual: false };
   const node = new ThreadNode({
     runtime,
     log: handle.log,

@@ -1,4 +1,5 @@
 /** The `cacheHandler`: pages, route handlers, `fetch` and `unstable_cache`. Next.js creates one per request. */
+import { ownString } from "../../base/own-string.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { withTimeout } from "../shared/pending-writes.ts";
 import { type Build, staleTag } from "./build.ts";
@@ -38,7 +39,7 @@ export class ClusterCacheHandler implements CacheHandler {
       ? await this.#getDuringBuild(key, context)
       : await this.#store.read(key, () => this.#get(key, context));
     if (this.#readAtMs.size >= trackedReadsMax) this.#readAtMs.delete(this.#readAtMs.keys().next().value!);
-    this.#readAtMs.set(key, systemRuntime.wallMs());
+    this.#readAtMs.set(ownString(key), systemRuntime.wallMs());
     return (found as FoundValue | undefined) ?? null;
   }
 

@@ -127,7 +127,7 @@ export class Codec<V> {
     }
   }
 
-  /** Copies bytes that {@link decode} has accepted. */
+  /** Copies serialized bytes for {@link decodeRetained}. */
   retain(bytes: Buffer): Retained {
     if (this.serializer.decode === jsonSerializer.decode && isAscii(bytes)) return bytes.toString("latin1");
     // A slice of Node's pool would keep the whole pool alive.
@@ -136,11 +136,16 @@ export class Codec<V> {
     return own;
   }
 
-  /** Returns a new value on every call. */
+  /** Returns a new value on every call. Throws like {@link decode}. */
   decodeRetained(retained: Retained, key: string): V {
-    if (typeof retained === "string") return JSON.parse(retained) as V;
     // A custom serializer might change the bytes, or return a view of them.
-    return this.decode(spanOf(this.#isCustom ? Buffer.from(retained) : retained), key);
+    if (typeof retained !== "string")
+      return this.decode(spanOf(this.#isCustom ? Buffer.from(retained) : retained), key);
+    try {
+      return JSON.parse(retained) as V;
+    } catch (cause) {
+      throw decodeError(this.serializer, key, Buffer.from(retained), cause);
+    }
   }
 
   /** Decodes an entry's value. Its bytes must stay valid until the promise settles. */

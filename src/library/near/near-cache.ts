@@ -6,34 +6,25 @@
  * hit.
  */
 
+import { ownString } from "../../base/own-string.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { copyOfFound, type Found } from "../../cache/operations/types/entries.ts";
+import { copyOfFound, type Found, isNegative } from "../../cache/operations/types/entries.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts, Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";
+import type { EntryRecord } from "../encoding/entry-record.ts";
 import { requireKey } from "../encoding/keys.ts";
 import { freezeAndMeasure } from "../encoding/sharing.ts";
-import {
-  type Admission,
-  EntryState,
-  type NearTracker,
-  type PendingRead,
-  type Validity,
-} from "./near-tracker.ts";
+import { type Content, Detail, type Group, NearEntry, type Registry } from "./near-entry.ts";
+import { type Admission, EntryState, type NearTracker, type PendingRead } from "./near-tracker.ts";
 
-/** An entry's overhead beyond its key and value: the object, its validity and its map slot. */
-const entryBytes = 300;
 /** The overhead of a Buffer with memory of its own. */
 const bufferBytes = 200;
 /** The overhead of a {@link Group}, beyond its prefix and entries. */
 const groupBytes = 500;
-/** Allows for 2% clock drift between nodes, so that a near-cache entry never outlives the owner's entry. */
-const lifeShare = 0.98;
-/**
- * An entry with an idle timeout is re-read from the cluster this many times per idle period, which keeps it
- * alive.
- */
-const usesPerIdle = 8;
+/** The overhead of an {@link EntryRecord} and, below, of each of its tags. */
+const recordBytes = 350;
+const tagBytes = 32;
 
 export interface NearCacheOptions {
   readonly tracker: NearTracker;
@@ -43,68 +34,16 @@ export interface NearCacheOptions {
   readonly sizeBytesMax: number;
   /** Whether callers share the values that can be frozen. Otherwise each gets an object of its own. */
   readonly sharesValues: boolean;
+  /** Whether writes don't wait for this near cache, so that a hit may be outdated. */
+  readonly isEventual: boolean;
 }
-
-/** What an entry holds: a frozen value, or else its encoded form. */
-interface Content<V> {
-  readonly value: V | undefined;
-  readonly encoded: Retained | undefined;
-  readonly sizeBytes: number;
-}
-
-/** The entries of one namespace and serializer. It is registered only while it has entries, so dropped namespaces leave nothing behind. */
-interface Group<V> {
-  readonly prefix: string;
-  readonly entries: Map<string, NearEntry<V>>;
-  readonly registry: Registry<V>;
-}
-
-/** The groups of one serializer, by prefix. */
-type Registry<V> = Map<string, Group<V>>;
 
 function overheadBytesOf({ prefix }: Group<unknown>): number {
   return groupBytes + 2 * prefix.length;
 }
 
-/** All entries have the same object shape, which keeps look-ups monomorphic. */
-class NearEntry<V> implements Content<V> {
-  readonly validity: Validity;
-  readonly name: string;
-  readonly group: Group<V>;
-  readonly value: V | undefined;
-  readonly encoded: Retained | undefined;
-  readonly sizeBytes: number;
-  /** On the monotonic clock. */
-  readonly storedAtMs: number;
-  readonly endsAtMs: number;
-  isUsed = false;
-  hits = 0;
-  newer: NearEntry<unknown> | undefined = undefined;
-  older: NearEntry<unknown> | undefined = undefined;
-
-  constructor(
-    name: string,
-    group: Group<V>,
-    validity: Validity,
-    askedAtMs: number,
-    { ttlMs, ageMs = 0, idleMs }: Found,
-    { value, encoded, sizeBytes }: Content<V>,
-  ) {
-    const lifeMs = Math.min(ttlMs === 0 ? Infinity : ttlMs, idleMs === 0 ? Infinity : idleMs / usesPerIdle);
-    this.validity = validity;
-    this.name = name;
-    this.group = group;
-    this.value = value;
-    this.encoded = encoded;
-    this.sizeBytes = entryBytes + 2 * name.length + sizeBytes;
-    this.storedAtMs = askedAtMs - ageMs;
-    this.endsAtMs = askedAtMs + lifeMs * lifeShare;
-  }
-
-  /** Whether the fraction `eager` of the entry's lifetime has passed. */
-  isOld(nowMs: number, eager: number): boolean {
-    return nowMs >= this.storedAtMs + eager * (this.endsAtMs - this.storedAtMs);
-  }
+function sizeBytesOf(encoded: Retained): number {
+  return encoded.length + (typeof encoded === "string" ? 0 : bufferBytes);
 }
 
 export class NearCache {
@@ -216,35 +155,53 @@ export class NearValues<V> {
     return this.#lastGroup;
   }
 
-  /** After a miss: whether the value should be kept this time. */
-  admits(name: string): boolean {
-    return this.#tracker.isOn && this.#admission.admits(this.#prefix, requireKey(name));
+  /** Only reads of values accept an outdated answer. */
+  #serves(detail: Detail): boolean {
+    return detail === Detail.value || !this.#near.options.isEventual;
   }
 
-  /** Like {@link find}, for `Cache.peek`. */
+  /** After a miss: whether the result should be kept this time. */
+  admits(name: string, detail: Detail = Detail.value): boolean {
+    return (
+      this.#tracker.isOn && this.#serves(detail) && this.#admission.admits(this.#prefix, requireKey(name))
+    );
+  }
+
+  /** See `Cache.peek`. */
   peek(name: string): V | undefined {
-    const value = this.#group === undefined ? undefined : this.find(name, undefined, this.#tracker.peekMs);
+    const entry = this.#group && this.find(name, Detail.value, undefined, this.#tracker.peekMs);
+    const value = entry && this.valueIn(entry, undefined);
     // Hits include near hits. A miss isn't counted: it says nothing about the cluster, and a `get` usually follows.
     if (value !== undefined) this.#counts.hits++;
     return value;
   }
 
-  /** Returns undefined if there is no valid entry, or if the fraction `eager` of its lifetime has passed. */
-  find(name: string, eager?: number, atMs?: number): V | undefined {
+  /** Returns undefined if no valid entry has that detail, or if the fraction `eager` of its lifetime has passed. */
+  find(name: string, detail: Detail, eager?: number, atMs?: number): NearEntry<V> | undefined {
     const entry = this.#group?.entries.get(name);
-    if (entry === undefined) return undefined;
+    if (entry === undefined || !this.#serves(detail)) return undefined;
     const nowMs = atMs ?? this.#runtime.monotonicMs();
     const state = entry.validity.stateAt(nowMs);
     if (state !== EntryState.valid || nowMs >= entry.endsAtMs) {
       this.#miss(entry, state, nowMs >= entry.endsAtMs);
       return undefined;
     }
-    if (eager !== undefined && entry.isOld(nowMs, eager)) return undefined;
+    if (entry.detail < detail || (eager !== undefined && entry.isOld(nowMs, eager))) return undefined;
     entry.isUsed = true;
     entry.hits++;
-    this.#counts.nearHits++;
     entry.validity.recordHit(nowMs);
-    return entry.encoded === undefined ? entry.value : this.#codec.decodeRetained(entry.encoded, name);
+    return entry;
+  }
+
+  /** Returns the entry's value, or else `ifNegative`. Any result but undefined counts as a near hit of the namespace. */
+  valueIn<N>({ isNegative, encoded, value, name }: NearEntry<V>, ifNegative: N): V | N | undefined {
+    const result = isNegative
+      ? ifNegative
+      : encoded === undefined
+        ? value
+        : this.#codec.decodeRetained(encoded, name);
+    if (result !== undefined) this.#counts.nearHits++;
+    return result;
   }
 
   #miss(entry: NearEntry<V>, state: EntryState, hasExpired: boolean): void {
@@ -264,38 +221,65 @@ export class NearValues<V> {
    */
   keep(name: string, pendingRead: PendingRead, found: Found): V | Promise<V> {
     if (!isPacked(found)) return this.#keep(name, pendingRead, found, found.value);
-    return this.#codec
-      .unpack(copyOfFound(found))
-      .then((plain) => this.#keep(name, pendingRead, found, plain));
+    const copy = copyOfFound(found);
+    return this.#codec.unpack(copy).then((plain) => this.#keep(name, pendingRead, copy, plain));
+  }
+
+  /** Like {@link keep}, for a negative entry or a read without the value. */
+  keepExistence(name: string, pendingRead: PendingRead, found: Found): void {
+    const detail = isNegative(found) ? Detail.record : Detail.existence;
+    this.#add(name, pendingRead, found, () => ({ detail, sizeBytes: 0 }));
+  }
+
+  /** Like {@link keep}, for a read of the value with its metadata. */
+  keepRecord(name: string, pendingRead: PendingRead, found: Found, record: EntryRecord): void {
+    this.#add(name, pendingRead, found, () => {
+      const { encoded, tags } = record;
+      const shared = this.#near.options.sharesValues
+        ? sharedContentOf(this.#codec.decodeRetained(encoded, name), encoded.length)
+        : undefined;
+      const metadataBytes = tags.reduce((sum, tag) => sum + tagBytes + 2 * tag.length, recordBytes);
+      const sizeBytes = metadataBytes + sizeBytesOf(encoded) + (shared?.sizeBytes ?? 0);
+      return { ...(shared ?? { encoded }), detail: Detail.record, record, sizeBytes };
+    });
   }
 
   #keep(name: string, pendingRead: PendingRead, found: Found, plain: Buffer): V {
     const value = this.#codec.decode(spanOf(plain), name);
-    const validity = pendingRead.validityOf(found);
-    if (validity === undefined) return value;
-    const before = this.#group?.entries.get(name);
-    if (before !== undefined) this.#near.remove(before as NearEntry<unknown>);
-    const group = this.#group ?? { prefix: this.#prefix, entries: new Map(), registry: this.#registry };
-    const entry = new NearEntry(
-      name,
-      group,
-      validity,
-      pendingRead.askedAtMs,
-      found,
-      this.#contentOf(value, plain),
-    );
-    this.#near.add(entry as NearEntry<unknown>);
+    this.#add(name, pendingRead, found, () => {
+      const shared = this.#near.options.sharesValues ? sharedContentOf(value, plain.length) : undefined;
+      if (shared !== undefined) return shared;
+      const encoded = this.#codec.retain(plain);
+      return { detail: Detail.value, encoded, sizeBytes: sizeBytesOf(encoded) };
+    });
     return value;
   }
 
-  #contentOf(value: V, plain: Buffer): Content<V> {
-    const sharedBytes = this.#near.options.sharesValues ? freezeAndMeasure(value) : undefined;
-    if (sharedBytes !== undefined) return { value, encoded: undefined, sizeBytes: sharedBytes };
-    const encoded = this.#codec.retain(plain);
-    return {
-      value: undefined,
-      encoded,
-      sizeBytes: plain.length + (typeof encoded === "string" ? 0 : bufferBytes),
-    };
+  #add(name: string, pendingRead: PendingRead, found: Found, contentOf: () => Content<V>): void {
+    const validity = found.isStale ? undefined : pendingRead.validityOf(found);
+    if (validity === undefined) return;
+    const content = contentOf();
+    const before = this.#group?.entries.get(name);
+    if (before !== undefined) {
+      // Of concurrent reads, the one that needs least may be answered last.
+      if (before.detail > content.detail && this.#isUsable(before)) return;
+      this.#near.remove(before as NearEntry<unknown>);
+    }
+    const group = this.#group ?? { prefix: this.#prefix, entries: new Map(), registry: this.#registry };
+    const entry = new NearEntry(ownString(name), group, validity, pendingRead.askedAtMs, found, content);
+    this.#near.add(entry as NearEntry<unknown>);
   }
+
+  #isUsable({ validity, endsAtMs }: NearEntry<V>): boolean {
+    const nowMs = this.#runtime.monotonicMs();
+    return nowMs < endsAtMs && validity.stateAt(nowMs) === EntryState.valid;
+  }
+}
+
+/** Freezes the value. Undefined if it can't be shared. */
+function sharedContentOf<V>(value: V, encodedBytes: number): Content<V> | undefined {
+  const sizeBytes = freezeAndMeasure(value);
+  if (sizeBytes === undefined) return undefined;
+  // The measure omits field names, and the text from which a custom serializer may have sliced its strings.
+  return { detail: Detail.value, value, sizeBytes: Math.max(sizeBytes, encodedBytes) };
 }

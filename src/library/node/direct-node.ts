@@ -35,6 +35,8 @@ export interface StartedNode {
   readonly spans?: Spans | undefined;
   /** The memory limit of a near cache on this thread. Absent if there is none. */
   readonly nearBytesMax?: number | undefined;
+  /** Whether that near cache has `consistency: "eventual"`. */
+  readonly isNearEventual?: boolean;
   /** Called before the node drains or leaves, possibly more than once. */
   prepareToLeave?(): Promise<void>;
   /** Closes the resources that were opened for the node. Called after it has left. */
@@ -231,6 +233,7 @@ export class DirectNode implements NodeHandle {
         namespaces,
         sizeBytesMax: nearBytesMax,
         sharesValues: true,
+        isEventual: started.isNearEventual === true,
       });
     }
     this.onJoinChange?.();

@@ -95,5 +95,11 @@ export async function startOn(
     ...(onOwn && { onOwn }),
     ...(onRelease && { onRelease }),
   });
-  return { node, spans, nearBytesMax: near?.sizeBytesMax, ...membership };
+  return {
+    node,
+    spans,
+    nearBytesMax: near?.sizeBytesMax,
+    isNearEventual: near?.consistency === "eventual",
+    ...membership,
+  };
 }

@@ -14,7 +14,7 @@ import { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import type { OpenSpan, Spans } from "../../telemetry/tracing.ts";
 import { KeyAdmission } from "../near/key-admission.ts";
-import { NearCache } from "../near/near-cache.ts";
+import { NearCache, type NearCacheOptions } from "../near/near-cache.ts";
 import { Joining, notJoinedMessage } from "../node/joining.ts";
 import type { KeyWatcher, NodeFacts, NodeHandle } from "../node/node-handle.ts";
 import { errorOf } from "./messages.ts";
@@ -35,8 +35,8 @@ export interface ThreadNodeOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly config: Pick<NodeConfig, "node" | "platform" | "partitions" | "requestDeadlineMs">;
-  /** Undefined disables the near cache. See `NearCacheOptions`. */
-  readonly near: { readonly sizeBytesMax: number; readonly sharesValues: boolean } | undefined;
+  /** Undefined disables the near cache. */
+  readonly near: Pick<NearCacheOptions, "sizeBytesMax" | "sharesValues" | "isEventual"> | undefined;
   /** Undefined without a Redis server. */
   readonly redis?: RedisAddress | undefined;
   readonly startThread: StartThread;

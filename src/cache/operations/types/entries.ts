@@ -17,7 +17,7 @@ import { Entry, flaggedBytes } from "../../keyspace/entry.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
-import { valueSizeBytesMax } from "../../keyspace/limits.ts";
+import { noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
 import {
   type AtomicBatch,
   atomicBatchCode,
@@ -300,13 +300,23 @@ export interface Found {
   readonly stamp?: readonly number[] | undefined;
 }
 
+/** Whether the entry is a cached miss. */
+export function isNegative({ flags }: Pick<Found, "flags">): boolean {
+  return (flags & Flag.nothing) !== 0;
+}
+
+/** Options of {@link find} and {@link nearFind}. They need {@link findFlagsLevel}. */
+export const FindFlag = { withNegative: 1, withStale: 2, withoutValue: 4 } as const;
+export const findFlagsLevel = 6;
+
 /**
  * Returns the entry with all its metadata, or null. Includes stale and negative entries. {@link foundOf}
  * decodes the result.
  */
-export const find: Execute = (space, { keys }) => {
+export const find: Execute = (space, { keys, flags }) => {
   const entry = space.find(keys[0]!);
   if (entry === undefined) return null;
+  if ((flags & FindFlag.withoutValue) !== 0) return resultOf(space, entry, -1, noBytes);
   return resultOf(space, isLarge(entry.flags) ? asSingleEntry(space, keys[0]!, entry) : entry);
 };
 
@@ -329,20 +339,27 @@ function asSingleEntry(space: Keyspace, key: Operation["keys"][0], head: Entry):
 
 /**
  * Like {@link find}, for a reader that will keep the result in its near cache. Returns null for stale and
- * negative entries.
+ * negative entries, unless a {@link FindFlag} asks for them. A stale entry may not be cached.
  */
-export const nearFind: Execute = (space, { keys, numbers }) => {
+export const nearFind: Execute = (space, { keys, numbers, flags }) => {
   const entry = space.find(keys[0]!);
-  if (entry === undefined || entry.isStale || (entry.flags & Flag.nothing) !== 0) return null;
-  return resultOf(space, entry, space.readers?.register(numbers[0]!, keys[0]!));
+  if (entry === undefined || (isNegative(entry) && (flags & FindFlag.withNegative) === 0)) return null;
+  if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : resultOf(space, entry);
+  const value = (flags & FindFlag.withoutValue) === 0 ? entry.stored : noBytes;
+  return resultOf(space, entry, space.readers?.register(numbers[0]!, keys[0]!), value);
 };
 
 /** For `place`, see {@link Found}; -1 means that the entry may not be cached. */
-export function resultOf(space: Keyspace, entry: Entry, place = -1): Result {
+export function resultOf(
+  space: Keyspace,
+  entry: Entry,
+  place = -1,
+  value: Uint8Array = entry.stored,
+): Result {
   const { extension, endsAtMs, expiresAtMs, writtenAt, isStale } = entry;
   const { storedAtMs, staleMs, idleMs, plainBytes, tags } = extension;
   return [
-    spanOf(entry.stored),
+    spanOf(value),
     (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
     space.born,
     writtenAt,

@@ -1,0 +1,34 @@
+/** An entry with its metadata, in a form that outlives the reply and that callers can share. */
+import type { Runtime } from "../../base/runtime.ts";
+import type { Found } from "../../cache/operations/types/entries.ts";
+import type { Retained } from "./codec.ts";
+import { versionText } from "./versions.ts";
+
+export interface EntryMetadata {
+  readonly version: string;
+  readonly tags: readonly string[];
+  readonly isStale: boolean;
+  readonly isExempt: boolean;
+  /** In Unix milliseconds, and late by up to the duration of the read. Undefined without expiry. */
+  readonly expiresAt: number | undefined;
+  /** The earliest time at which the entry may expire, on the monotonic clock. */
+  readonly lastsUntilMs: number;
+}
+
+export interface EntryRecord extends EntryMetadata {
+  readonly encoded: Retained;
+}
+
+/** Call it when the reply arrives. `askedAtMs` is the monotonic time before the request was sent. */
+export function metadataOf(found: Found, askedAtMs: number, runtime: Runtime): EntryMetadata {
+  const { version, tags, isStale, isExempt = false, ttlMs } = found;
+  return {
+    version: versionText(version),
+    tags: tags.map((tag) => tag.toString("utf8")),
+    isStale,
+    isExempt,
+    expiresAt: ttlMs === 0 ? undefined : Math.round(runtime.wallMs() + ttlMs),
+    // The owner rounds the TTL up.
+    lastsUntilMs: ttlMs === 0 ? Infinity : askedAtMs + ttlMs - 1,
+  };
+}
