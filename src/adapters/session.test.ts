@@ -74,6 +74,7 @@ test("a touch neither undoes a logout nor overwrites what another request has sa
 test("wrong arguments are refused when the store is created", () => {
   expect(() => new RingcacheSessionStore({ cache } as never)).toThrow("takes a cache, not an object");
   expect(() => new RingcacheSessionStore(cache, { ttl: 0 })).toThrow(/^ttl must be/);
+  expect(() => new RingcacheSessionStore(cache, { slack: -1 })).toThrow(/^slack must be/);
   expect(() => new RingcacheSessionStore(cache, { prefix: "sess:" } as never)).toThrow('no option "prefix"');
 });
 

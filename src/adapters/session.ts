@@ -16,6 +16,7 @@ import type { Cache } from "../library/cache.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
 import type { SessionData } from "./session/data.ts";
 import { replacedIdOf } from "./session/fastify.ts";
+import { Renewals } from "./session/renewals.ts";
 import { Sessions } from "./session/sessions.ts";
 
 export interface SessionStoreOptions {
@@ -25,6 +26,11 @@ export interface SessionStoreOptions {
   readonly ttl?: Duration;
   /** Whether sessions may be evicted like cached values. Default: false. */
   readonly evict?: boolean;
+  /**
+   * How much longer than its lifetime a session may last. An unchanged session is renewed once per this time, so 0 gives
+   * exact lifetimes and a write per request. Default: a hundredth of the lifetime, and at most a minute.
+   */
+  readonly slack?: Duration;
 }
 
 type Callback<T = void> = (error: Error | null, result?: T) => void;
@@ -53,14 +59,18 @@ export class RingcacheSessionStore extends EventEmitter {
         `RingcacheSessionStore takes a cache, not ${described(cache)}`,
       );
     }
-    requireOptions(options, ["namespace", "ttl", "evict"], "RingcacheSessionStore", '{ ttl: "30m" }');
-    const { namespace = "session", ttl = "1d", evict = false } = options;
-    this.#sessions = new Sessions(
-      cache as Cache,
-      namespace,
-      requireDuration(ttl, "ttl", { minMs: 1 }),
-      evict,
+    requireOptions(
+      options,
+      ["namespace", "ttl", "evict", "slack"],
+      "RingcacheSessionStore",
+      '{ ttl: "30m" }',
     );
+    const { namespace = "session", ttl = "1d", evict = false, slack } = options;
+    const renewals = new Renewals(
+      requireDuration(ttl, "ttl", { minMs: 1 }),
+      slack === undefined ? undefined : requireDuration(slack, "slack"),
+    );
+    this.#sessions = new Sessions(cache as Cache, namespace, renewals, evict);
   }
 
   get<Data>(id: string, callback: Callback<Data | null>): void {

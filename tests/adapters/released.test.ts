@@ -9,7 +9,15 @@ import { RingcacheSessionStore } from "../../src/adapters/session.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
-import { addToCart, call, libraries, logIn, startSite } from "../support/session-site.ts";
+import {
+  addToCart,
+  cacheWithClock,
+  call,
+  libraries,
+  logIn,
+  startSite,
+  userOf,
+} from "../support/session-site.ts";
 import { folderOf, releases } from "../upgrade/releases.ts";
 
 describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version", ({ version, commit }) => {
@@ -116,3 +124,35 @@ describe.each(releases.filter(({ level }) => level >= 4))("the session store of 
     },
   );
 });
+
+describe.each(releases.filter(({ level }) => level >= 5))(
+  "beside the session store of $version",
+  ({ commit }) => {
+    const hourMs = 3_600_000;
+    test.each(
+      libraries.flatMap((library) => [{}, { maxAge: hourMs }].map((cookie) => [library, cookie] as const)),
+    )(
+      "no session ends early and no slack accumulates, with %s and the cookie %j",
+      async (library, settings) => {
+        const { cache, advance } = await cacheWithClock();
+        const { RingcacheSessionStore: Old } = await import(
+          join(folderOf(commit), "dist/adapters/session.js")
+        );
+        const start = (Store: typeof RingcacheSessionStore) =>
+          startSite(library, new Store(cache, { ttl: "1h" }), { cookie: settings, rolling: true });
+        const sites = [await start(Old), await start(RingcacheSessionStore)];
+        const { cookie } = await sites[1]!(logIn);
+        const key = (await cache.keys().next()).value!;
+        // The periods are coprime, so each pause meets each handler and each succession of releases.
+        for (let i = 0; i < 60; i++) {
+          advance([0, 20_000, 15_000, hourMs - 1, 40_000][i % 5]!);
+          await sites[(i >> 1) % 2]!(i % 3 === 0 ? addToCart : userOf, cookie);
+          const { value, expiresAt } = (await cache.entry(key))!;
+          expect(value).toMatchObject({ user: "alice" });
+          expect(expiresAt! - Date.now()).toBeGreaterThanOrEqual(hourMs);
+          expect(expiresAt! - Date.now()).toBeLessThanOrEqual(hourMs + hourMs / 100);
+        }
+      },
+    );
+  },
+);

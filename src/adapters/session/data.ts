@@ -7,6 +7,7 @@ export interface SessionData {
     readonly expires?: ReturnType<typeof dateOf> | string | null;
     readonly originalMaxAge?: number | null;
     readonly sameSite?: unknown;
+    toJSON?(key?: string): object;
   };
   /** `@fastify/session` 11.2 regenerates a session in place, by changing this. */
   readonly __fastifySessionMetadata?: { readonly generation?: string };
@@ -19,27 +20,33 @@ export interface Lifetime {
 }
 
 /** The libraries derive `expires` and `originalMaxAge` from each other and the clock, so both drift. */
-const driftMsMax = 100;
+export const driftMsMax = 100;
 const libraryFields = ["cookie", "__fastifySessionMetadata"];
 
 export function lifetimeOf(data: SessionData): Lifetime {
-  return { maxAgeMs: data.cookie?.originalMaxAge || 0, expiresAtMs: expiryOf(data) ?? 0 };
+  const expiresAtMs = expiryOf(data);
+  // `new Date(0)` ends a cookie, and must not pass for no expiry.
+  return {
+    maxAgeMs: data.cookie?.originalMaxAge || 0,
+    expiresAtMs: expiresAtMs === 0 ? -1 : (expiresAtMs ?? 0),
+  };
 }
 
 /** In Unix milliseconds. */
-export function expiryOf({ cookie }: SessionData): number | undefined {
+function expiryOf({ cookie }: SessionData): number | undefined {
   if (!cookie?.expires) return undefined;
   return typeof cookie.expires === "string" ? wallMsOf(cookie.expires) : cookie.expires.valueOf();
 }
 
-export function hasMaxAge(data: SessionData, { maxAgeMs }: Lifetime): boolean {
-  return Math.abs(lifetimeOf(data).maxAgeMs - maxAgeMs) <= driftMsMax;
+export function haveSameMaxAge(one: Lifetime, other: Lifetime): boolean {
+  return Math.abs(one.maxAgeMs - other.maxAgeMs) <= driftMsMax;
 }
 
-/** Whether the cookie has a `maxAge`, and was at most renewed since it had the lifetime `before`. */
-export function continues(data: SessionData, before: Lifetime): boolean {
-  const { maxAgeMs, expiresAtMs } = lifetimeOf(data);
-  return maxAgeMs > 0 && hasMaxAge(data, before) && expiresAtMs >= before.expiresAtMs - driftMsMax;
+/** Whether a cookie has a `maxAge`, and was at most renewed since it had the lifetime `before`. */
+export function continues(now: Lifetime, before: Lifetime): boolean {
+  return (
+    now.maxAgeMs > 0 && haveSameMaxAge(now, before) && now.expiresAtMs >= before.expiresAtMs - driftMsMax
+  );
 }
 
 /** A touch extends the entry without rewriting it, so a cookie with a `maxAge` takes its expiry from the entry. */

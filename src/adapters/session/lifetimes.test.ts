@@ -1,4 +1,4 @@
-/** The table of session lifetimes in docs/recipes.md. The store's `ttl` is 30 minutes. */
+/** The table of session lifetimes in docs/recipes.md. The store's `ttl` is 30 minutes, and its `slack` 0 unless a test sets it. */
 import { describe, expect, test } from "vitest";
 import {
   addToCart,
@@ -26,12 +26,12 @@ const cookies = {
 async function loggedIn(
   library: Library,
   kind: keyof typeof cookies,
-  options: SiteOptions,
+  { slack = 0, ...options }: SiteOptions & { slack?: number | "default" },
   clocked = cacheWithClock(),
 ) {
   const { cache, advance } = await clocked;
   const startMs = Date.now();
-  const store = new RingcacheSessionStore(cache, { ttl: "30m" });
+  const store = new RingcacheSessionStore(cache, { ttl: "30m", ...(slack !== "default" && { slack }) });
   const site = await startSite(library, store, { ...options, cookie: cookies[kind]() });
   const { cookie } = await site(logIn);
   const key = (await cache.keys().next()).value!;
@@ -44,7 +44,7 @@ async function loggedIn(
     const entry = await cache.entry(key);
     return entry && (entry.expiresAt! - startMs) / minute;
   };
-  return { at, visit, endMinute };
+  return { at, visit, endMinute, store, id: key.slice("session:".length) };
 }
 
 const withData =
@@ -66,6 +66,7 @@ const actions = {
   "longer maxAge alone": maxAge(600),
   "later expires": withData(expires(600)),
   "past expires": withData(expires(-1)),
+  "expires in 1970": withData(({ session }) => (session.cookie.expires = new Date(0))),
   "zero maxAge": withData(maxAge(0)),
 };
 
@@ -78,6 +79,7 @@ const rows: [keyof typeof cookies, keyof typeof actions, express: End, fastifyRo
     ["none", "longer maxAge", 620, 620, 610],
     ["none", "longer maxAge alone", 620, 620, 50],
     ["none", "later expires", 620, 610, 610],
+    ["none", "expires in 1970", undefined, undefined, undefined],
     ["maxAge", "read", 80, 80, 60],
     ["maxAge", "write", 80, 80, 70],
     ["maxAge", "longer maxAge", 620, 620, 610],
@@ -90,7 +92,7 @@ const rows: [keyof typeof cookies, keyof typeof actions, express: End, fastifyRo
     ["expires", "later expires", 620, 610, 610],
   ];
 
-test.each<[Library, SiteOptions, column: number]>([
+const columns: [Library, SiteOptions, column: number][] = [
   ["express-session", { rolling: false, resave: false }, 0],
   ["express-session", { rolling: true, resave: false }, 0],
   ["express-session", { rolling: false, resave: true }, 0],
@@ -99,7 +101,9 @@ test.each<[Library, SiteOptions, column: number]>([
   ["@fastify/session", { rolling: false }, 2],
   ["fastify-session-11.2", { rolling: true }, 1],
   ["fastify-session-11.2", { rolling: false }, 2],
-])("sessions end as documented, with %s and %j", async (library, options, column) => {
+];
+
+test.each(columns)("sessions end as documented, with %s and %j", async (library, options, column) => {
   const clocked = cacheWithClock();
   for (const [kind, action, ...ends] of rows) {
     const row = `cookie: ${kind}, request: ${action}`;
@@ -112,7 +116,57 @@ test.each<[Library, SiteOptions, column: number]>([
   }
 });
 
+test.each(columns)(
+  "the default slack delays an end by at most a minute, with %s and %j",
+  async (library, options, column) => {
+    const clocked = cacheWithClock();
+    for (const [kind, action, ...ends] of rows) {
+      const row = `cookie: ${kind}, request: ${action}`;
+      const { visit, endMinute } = await loggedIn(library, kind, { ...options, slack: "default" }, clocked);
+      await visit(10, actions[action]);
+      await visit(20, userOf);
+      const end = ends[column] ?? 0;
+      const isFixed = library !== "express-session" && `${kind} ${action}`.includes("expires");
+      expect((await endMinute()) ?? 0, row).toBeGreaterThanOrEqual(end);
+      expect((await endMinute()) ?? 0, row).toBeLessThanOrEqual(isFixed ? end : end + Math.min(end / 100, 1));
+      expect(await visit(Math.max(end + 1, 20), userOf), row).toBeUndefined();
+    }
+  },
+);
+
+test("loading and saving a session outside a request never extends it", async () => {
+  const { at, endMinute, store, id } = await loggedIn("express-session", "maxAge", { slack: 300 });
+  for (let minutes = 0; minutes < 65; minutes++) {
+    at(minutes);
+    const session = await call<object>(store, "load", id);
+    for (const cart of ["book", minutes]) await call(store, "set", id, Object.assign(session, { cart }));
+    expect(await endMinute()).toBe(65);
+  }
+});
+
 describe.each(libraries)("with %s", (library) => {
+  test.each([
+    ["none", 30],
+    ["maxAge", 60],
+  ] as const)(
+    "a request within the slack renews nothing, and its session lasts a whole lifetime (cookie: %s)",
+    async (kind, minutes) => {
+      const { visit, endMinute } = await loggedIn(library, kind, { rolling: true, slack: 300 });
+      await visit(4, userOf);
+      expect(await endMinute()).toBe(minutes + 5);
+      expect(await visit(4 + minutes, userOf)).toBe("alice");
+      expect(await endMinute()).toBe(4 + 2 * minutes + 5);
+    },
+  );
+
+  test("the slack stays out of the cookie", async () => {
+    const { visit } = await loggedIn(library, "maxAge", { rolling: true, slack: 300 });
+    for (const minutes of [10, 20, 30]) {
+      await visit(minutes, addToCart);
+      expect(await visit(minutes, ({ session }) => session.cookie.maxAge)).toBe(60 * minute);
+    }
+  });
+
   test("a session that expires during a request stays expired", async () => {
     const { at, visit, endMinute } = await loggedIn(library, "maxAge", { rolling: true });
     await visit(

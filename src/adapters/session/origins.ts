@@ -5,6 +5,7 @@
 import { systemRuntime } from "../../base/runtime.ts";
 import { type Lifetime, lifetimeOf, type SessionData } from "./data.ts";
 import { isFromCookie, makeTraceable, requestOf, sourceOf } from "./fastify.ts";
+import type { StoredSession } from "./stored-session.ts";
 
 export interface Origin {
   readonly id: string;
@@ -14,6 +15,8 @@ export interface Origin {
   readonly atMs: number;
   /** As this request last read or wrote it. */
   lifetime: Lifetime;
+  /** The entry that this request loaded, until it writes another. */
+  stored?: StoredSession | undefined;
   /** Set while the first save is in flight. Never rejects. */
   creating?: Promise<unknown> | undefined;
 }
@@ -32,12 +35,12 @@ export class Origins {
     }
     // For versions of `@fastify/session` that leave no trace. It is less exact, because an id generator may repeat an id.
     if (!this.#hasLoaded || this.#hasTraced || !isFromCookie(session)) return undefined;
-    return { id, isLoaded: true, atMs: 0, lifetime: lifetimeOf(session) };
+    return { id, isLoaded: true, atMs: 0, lifetime: { ...lifetimeOf(session), expiresAtMs: 0 } };
   }
 
-  loaded(id: string, data: SessionData): void {
+  loaded(id: string, data: SessionData, stored?: StoredSession): void {
     this.#hasLoaded = true;
-    this.#origins.set(data, originOf(id, data, true));
+    this.#origins.set(data, originOf(id, data, true, stored));
     makeTraceable(data, () => {
       this.#hasTraced = true;
     });
@@ -65,9 +68,15 @@ export class Origins {
   }
 }
 
-function originOf(id: string, data: SessionData, isLoaded: boolean): Origin {
+function originOf(id: string, data: SessionData, isLoaded: boolean, stored?: StoredSession): Origin {
   const atMs = systemRuntime.wallMs();
   const { maxAgeMs, expiresAtMs } = lifetimeOf(data);
   // The clock of the process that wrote the cookie may be ahead.
-  return { id, isLoaded, atMs, lifetime: { maxAgeMs, expiresAtMs: Math.min(expiresAtMs, atMs + maxAgeMs) } };
+  return {
+    id,
+    isLoaded,
+    atMs,
+    stored,
+    lifetime: { maxAgeMs, expiresAtMs: Math.min(expiresAtMs, atMs + maxAgeMs) },
+  };
 }

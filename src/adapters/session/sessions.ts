@@ -1,19 +1,22 @@
 /**
  * Sessions as cache entries. Only the first save of a session creates its entry, and every later write is conditional on
  * it. A plain delete is therefore final, and needs no tombstone that could expire, be evicted or fill the memory.
+ *
+ * A write is skipped if a linearizable read at that time shows that it would change nothing. With a near cache, that read
+ * needs no message.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, sleep, systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
-import { type Entry, tooManyConflicts, updateAttemptsMax } from "../../library/entries.ts";
+import type { EntryRecord } from "../../library/encoding/entry-record.ts";
+import { tooManyConflicts, updateAttemptsMax } from "../../library/entries.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
+import { type Read, type RecordReader, readRecordMethod } from "../../library/reading.ts";
 import { PendingWrites } from "../shared/pending-writes.ts";
 import {
-  continues,
-  expiryOf,
   extendedTo,
   generationOf,
-  hasMaxAge,
+  haveSameMaxAge,
   isEmpty,
   isRequestSession,
   lifetimeOf,
@@ -21,8 +24,10 @@ import {
 } from "./data.ts";
 import { replacedIdOf, withoutOriginalExpires } from "./fastify.ts";
 import { type Origin, Origins } from "./origins.ts";
+import type { Renewals } from "./renewals.ts";
+import { dataIn, StoredSession } from "./stored-session.ts";
 
-/** A shorter request saves without reading the entry's expiry, and can set it back by at most this much. */
+/** A shorter request saves a change without reading the entry's expiry, and can set it back by at most this much. */
 const longRequestMs = 1_000;
 const backoffMsMax = 250;
 
@@ -31,29 +36,38 @@ export class Sessions {
   readonly entries: Cache<SessionData>;
   /** The same keys. */
   readonly #evictable: Cache<SessionData>;
-  readonly #ttlMs: number;
+  readonly #renewals: Renewals;
+  readonly #evicts: boolean;
   /** The parallel requests of one page would otherwise conflict with each other. */
   readonly #writes = new PendingWrites();
   /** See {@link saveRegenerated}. */
   readonly #provisional = new WeakSet<object>();
 
-  constructor(cache: Cache, namespace: string, ttlMs: number, evict: boolean) {
-    const options = { serializer: "json", near: false, failFast: true } as const;
+  constructor(cache: Cache, namespace: string, renewals: Renewals, evict: boolean) {
+    const options = { serializer: "json", failFast: true } as const;
     this.entries = cache.namespace(namespace, { ...options, evict });
     this.#evictable = cache.namespace(namespace, { ...options, evict: true });
-    this.#ttlMs = ttlMs;
+    this.#renewals = renewals;
+    this.#evicts = evict;
   }
 
   /** `renews` says whether the read restarts the `ttl` of a session whose cookie has no expiry. */
   async read(id: string, renews?: (data: SessionData) => boolean): Promise<SessionData | undefined> {
-    const entry = await this.#find(id);
-    if (entry === undefined) return undefined;
-    const data = extendedTo(entry.value, entry.expiresAt);
-    if (expiryOf(data) === undefined && renews?.(data)) {
+    const record = await this.#readRecord(id);
+    if (record === undefined || record.isStale) return undefined;
+    const value = dataIn(record, id);
+    const stored = new StoredSession(record, value);
+    const { lifetime } = stored;
+    const renewals = this.#renewals;
+    const data = extendedTo(value, renewals.cookieExpiryOf(stored));
+    const isRenewing = lifetime.expiresAtMs === 0 && renews?.(data) === true;
+    if (isRenewing && !(renewals.covers(stored, lifetime) && this.#hasRightExemption(stored))) {
       // A conflicting write has renewed it too. A full memory or disk must not fail the read, which a logout needs.
-      await this.#replace(id, data, this.#ttlMs, { version: entry.version }).catch(unlessFull);
+      await this.#replace(id, data, renewals.ttlMsOf(lifetime), { version: record.version }).catch(
+        unlessFull,
+      );
     }
-    this.origins.loaded(id, data);
+    this.origins.loaded(id, data, stored);
     return data;
   }
 
@@ -88,11 +102,14 @@ export class Sessions {
     if (isProvisional && (await this.#find(id)) === undefined)
       return await this.#create(id, data).then(() => true);
     let isSaved = false;
-    await this.#retried(id, async (entry) => {
-      if ((generationOf(entry.value) ?? id) !== generation) return true;
+    await this.#retried(id, origin, async (stored) => {
+      if ((stored.generation ?? id) !== generation) return true;
+      isSaved = origin !== undefined && this.#hasRightMetadata(stored, data, origin) && stored.holds(data);
+      if (isSaved) return true;
       // An expired session gets the shortest TTL, because a delete would be unconditional.
-      const ttlMs = Math.max(this.#remainingMs(data, origin, entry), 1);
-      isSaved = await this.#replace(id, data, ttlMs, { version: entry.version }, origin?.isLoaded === true);
+      const ttlMs = Math.max(this.#renewals.ttlMsOf(lifetimeOf(data), origin?.lifetime, stored), 1);
+      const { version } = stored.record;
+      isSaved = await this.#replace(id, data, ttlMs, { version }, origin?.isLoaded === true);
       return isSaved;
     });
     if (origin !== undefined) origin.lifetime = lifetimeOf(data);
@@ -101,20 +118,26 @@ export class Sessions {
 
   async touch(id: string, data: SessionData): Promise<void> {
     const origin = this.origins.of(id, data);
-    if (origin === undefined) return void (await this.#expireIn(id, this.#ttlMsOf(data)));
-    const isChanged = !hasMaxAge(data, origin.lifetime);
-    const extend = async (entry: Entry<SessionData>): Promise<boolean> => {
-      const { value, version } = entry;
+    const lifetime = lifetimeOf(data);
+    const renewals = this.#renewals;
+    if (origin === undefined) return void (await this.#expireIn(id, renewals.exactMsOf(lifetime)));
+    const isChanged = !haveSameMaxAge(lifetime, origin.lifetime);
+    const extend = (stored: StoredSession): boolean | Promise<boolean> => {
       // The lifetime that another request has set meanwhile wins over an unchanged one.
-      if (!isChanged && !hasMaxAge(value, origin.lifetime)) return true;
-      const ttlMs = this.#remainingMs(data, origin, entry);
-      if (ttlMs <= 0 || !(isChanged || isEmpty(value))) return await this.#expireIn(id, ttlMs);
+      if (!isChanged && !haveSameMaxAge(stored.lifetime, origin.lifetime)) return true;
       // Rewriting stores the new `maxAge`, and exempts an empty session whose visitor has returned.
-      return await this.#replace(id, { ...value, cookie: data.cookie! }, ttlMs, { version });
+      const mustRewrite = isChanged || (stored.isEmpty && !this.#hasRightExemption(stored));
+      if (!mustRewrite && renewals.covers(stored, lifetime, origin.lifetime)) return true;
+      const ttlMs = renewals.ttlMsOf(lifetime, origin.lifetime, stored);
+      if (ttlMs <= 0 || !mustRewrite) return this.#expireIn(id, ttlMs);
+      const { record } = stored;
+      return this.#replace(id, { ...dataIn(record, id), cookie: data.cookie! }, ttlMs, {
+        version: record.version,
+      });
     };
-    if (isChanged) return await this.#retried(id, extend);
-    const entry = await this.#find(id);
-    if (entry !== undefined) await extend(entry);
+    if (isChanged) return await this.#retried(id, origin, extend);
+    const stored = await this.#find(id, origin);
+    if (stored !== undefined) await extend(stored);
   }
 
   async delete(id: string): Promise<void> {
@@ -133,7 +156,10 @@ export class Sessions {
   }
 
   async #put(id: string, data: SessionData): Promise<void> {
-    const ttlMs = this.#ttlMsOf(data);
+    const lifetime = lifetimeOf(data);
+    const ttlMs = isRequestSession(data)
+      ? this.#renewals.ttlMsOf(lifetime)
+      : this.#renewals.exactMsOf(lifetime);
     if (ttlMs <= 0) return await this.delete(id);
     // Anonymous requests can create any number of empty sessions.
     const entries = isRequestSession(data) && isEmpty(data) ? this.#evictable : this.entries;
@@ -144,19 +170,32 @@ export class Sessions {
     const { id, atMs, isLoaded } = origin;
     const generation = generationOf(data);
     if (generation !== undefined) return void (await this.saveIf(id, generation, data));
-    const isLong = this.#ttlMsOf(data) <= 0 || systemRuntime.wallMs() - atMs > longRequestMs;
-    const ttlMs = this.#remainingMs(data, origin, isLong ? await this.#find(id) : undefined);
-    if (ttlMs <= 0) return await this.delete(id);
-    await this.#replace(id, data, ttlMs, "present", isLoaded);
-    origin.lifetime = lifetimeOf(data);
+    const isLong =
+      this.#renewals.exactMsOf(lifetimeOf(data)) <= 0 || systemRuntime.wallMs() - atMs > longRequestMs;
+    const loaded = origin.stored;
+    const isAsLoaded = loaded?.holds(data);
+    const stored = isAsLoaded === false && !isLong ? loaded : await this.#find(id, origin);
+    if (stored === undefined) return;
+    const lifetime = lifetimeOf(data);
+    const isSame = stored === loaded ? isAsLoaded : stored.holds(data);
+    if (!(isSame && this.#hasRightMetadata(stored, data, origin))) {
+      const ttlMs = this.#renewals.ttlMsOf(lifetime, origin.lifetime, stored);
+      origin.stored = undefined;
+      if (ttlMs <= 0) return await this.delete(id);
+      await this.#replace(id, data, ttlMs, "present", isLoaded);
+    }
+    origin.lifetime = lifetime;
   }
 
-  /** Other requests may have extended the entry since this one computed its cookie's expiry. */
-  #remainingMs(data: SessionData, origin: Origin | undefined, entry: Entry<unknown> | undefined): number {
-    const ttlMs = this.#ttlMsOf(data);
-    if (origin === undefined || entry?.expiresAt === undefined || !continues(data, origin.lifetime))
-      return ttlMs;
-    return Math.max(ttlMs, Math.min(entry.expiresAt - systemRuntime.wallMs(), origin.lifetime.maxAgeMs));
+  /** Whether saving `data` would leave the entry's expiry and exemption as they are. */
+  #hasRightMetadata(stored: StoredSession, data: SessionData, { lifetime, isLoaded }: Origin): boolean {
+    return (
+      this.#renewals.covers(stored, lifetimeOf(data), lifetime) && this.#hasRightExemption(stored, isLoaded)
+    );
+  }
+
+  #hasRightExemption({ record, isEmpty }: StoredSession, hasReturned = true): boolean {
+    return record.isExempt === (!this.#evicts && (hasReturned || !isEmpty));
   }
 
   /** Returns whether the condition was met. An empty session is exempt only if its visitor has returned and there is room. */
@@ -178,11 +217,15 @@ export class Sessions {
   }
 
   /** Calls `write` with the current entry until it returns true or the session is gone. Throws VERSION_CHANGED. */
-  #retried(id: string, write: (entry: Entry<SessionData>) => Promise<boolean>): Promise<void> {
+  #retried(
+    id: string,
+    origin: Origin | undefined,
+    write: (stored: StoredSession) => boolean | Promise<boolean>,
+  ): Promise<void> {
     return this.#writes.add(id, async () => {
       for (let attempt = 1; attempt <= updateAttemptsMax; attempt++) {
-        const entry = await this.#find(id);
-        if (entry === undefined || (await write(entry))) return;
+        const stored = await this.#find(id, origin);
+        if (stored === undefined || (await write(stored))) return;
         await keptAlive(
           systemRuntime,
           sleep(systemRuntime, systemRuntime.random() * Math.min(2 ** attempt, backoffMsMax)),
@@ -192,14 +235,16 @@ export class Sessions {
     });
   }
 
-  async #find(id: string): Promise<Entry<SessionData> | undefined> {
-    const entry = await this.entries.entry(id);
-    return entry?.isStale ? undefined : entry;
+  /** Reads the current entry. It is decoded only if it isn't the one that the request loaded. */
+  async #find(id: string, origin?: Origin): Promise<StoredSession | undefined> {
+    const record = await this.#readRecord(id);
+    if (record === undefined || record.isStale) return undefined;
+    const loaded = origin?.stored;
+    return loaded?.record.version === record.version ? loaded : new StoredSession(record, dataIn(record, id));
   }
 
-  #ttlMsOf(data: SessionData): number {
-    const expiresAtMs = expiryOf(data);
-    return expiresAtMs === undefined ? this.#ttlMs : expiresAtMs - systemRuntime.wallMs();
+  #readRecord(id: string): Read<EntryRecord> {
+    return (this.entries as Cache<SessionData> & RecordReader)[readRecordMethod](id);
   }
 }
 

@@ -1,0 +1,74 @@
+/**
+ * Decides how long a session's entry lives. A sliding lifetime is renewed when less than all of it is left, and then gets a
+ * slack on top. So no session ends early, and requests within the slack write nothing.
+ */
+import { systemRuntime } from "../../base/runtime.ts";
+import { continues, driftMsMax, haveSameMaxAge, type Lifetime } from "./data.ts";
+import type { StoredSession } from "./stored-session.ts";
+
+const defaultSlackShare = 0.01;
+const defaultSlackMsMax = 60_000;
+/** Allows for the time between a read and the library's check of the cookie's expiry. */
+const checkDelayMsMax = 10_000;
+
+/** In all methods, `cookie` is the lifetime to store, and `before` the one that the request last read or wrote. */
+export class Renewals {
+  readonly #ttlMs: number;
+  readonly #slackMs: number | undefined;
+
+  /** `ttlMs` is the lifetime of a session whose cookie has no expiry. */
+  constructor(ttlMs: number, slackMs: number | undefined) {
+    this.#ttlMs = ttlMs;
+    this.#slackMs = slackMs;
+  }
+
+  /** The TTL without slack. Not positive if the cookie has expired. */
+  exactMsOf({ expiresAtMs }: Lifetime): number {
+    return expiresAtMs === 0 ? this.#ttlMs : expiresAtMs - systemRuntime.wallMs();
+  }
+
+  /** The TTL for a write. Not positive if the session has ended. */
+  ttlMsOf(cookie: Lifetime, before?: Lifetime, stored?: StoredSession): number {
+    if (cookie.expiresAtMs === 0) return this.#withSlack(this.#ttlMs);
+    const exactMs = this.exactMsOf(cookie);
+    const isSliding = cookie.maxAgeMs > 0 && exactMs > 0 && exactMs <= cookie.maxAgeMs + driftMsMax;
+    // An expiry that the request hasn't renewed may derive from the entry's, so its slack would accumulate.
+    const isRenewed =
+      before === undefined || !haveSameMaxAge(cookie, before) || cookie.expiresAtMs > before.expiresAtMs;
+    const ttlMs = isSliding && isRenewed ? exactMs + this.#slackMsOf(cookie.maxAgeMs) : exactMs;
+    const expiresAt = stored?.record.expiresAt;
+    if (before === undefined || expiresAt === undefined || !continues(cookie, before)) return ttlMs;
+    // Other requests may have extended the entry since this one computed its cookie's expiry.
+    return Math.max(ttlMs, Math.min(expiresAt - systemRuntime.wallMs(), this.#withSlack(before.maxAgeMs)));
+  }
+
+  /** Whether the entry lasts as long as the cookie needs, and no longer than a renewal would make it. */
+  covers({ record, lifetime }: StoredSession, cookie: Lifetime, before: Lifetime = cookie): boolean {
+    const { expiresAt, lastsUntilMs } = record;
+    if (expiresAt === undefined) return false;
+    const hasExpiry = cookie.expiresAtMs !== 0;
+    if (hasExpiry && cookie.maxAgeMs === 0)
+      return cookie.expiresAtMs === lifetime.expiresAtMs && expiresAt >= cookie.expiresAtMs - driftMsMax;
+    if (hasExpiry && !continues(cookie, before)) return false;
+    const leftMs = Math.min(expiresAt - systemRuntime.wallMs(), lastsUntilMs - systemRuntime.monotonicMs());
+    const leftMsMax = this.#withSlack(hasExpiry ? cookie.maxAgeMs : this.#ttlMs) + driftMsMax;
+    return leftMs >= this.exactMsOf(cookie) && leftMs <= leftMsMax;
+  }
+
+  /**
+   * The expiry that the entry implies for a cookie with a `maxAge`. It omits the slack until the end is near: requests may
+   * have used the slack up, and `@fastify/session` ends a session whose cookie has expired.
+   */
+  cookieExpiryOf({ record: { expiresAt = 0 }, lifetime }: StoredSession): number {
+    const earliestMs = expiresAt - this.#slackMsOf(lifetime.maxAgeMs);
+    return earliestMs > systemRuntime.wallMs() + checkDelayMsMax ? earliestMs : expiresAt;
+  }
+
+  #withSlack(lifetimeMs: number): number {
+    return lifetimeMs + this.#slackMsOf(lifetimeMs);
+  }
+
+  #slackMsOf(lifetimeMs: number): number {
+    return this.#slackMs ?? Math.min(Math.floor(lifetimeMs * defaultSlackShare), defaultSlackMsMax);
+  }
+}
