@@ -1,102 +1,125 @@
 import { describe, expect, test } from "vitest";
-import { NearAdmission, usefulHits } from "./near-admission.ts";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { directAdmission, NearAdmission, threadAdmission, usefulHits } from "./near-admission.ts";
 
-function setUp() {
-  const due: (() => void)[] = [];
-  const reader = { hits: 0 };
-  const after = (_ms: number, run: () => void) => {
-    due.push(run);
-    return { cancel() {} };
-  };
-  const admission = new NearAdmission({ after }, reader);
-  const invalidate = (count: number, hits: number, name = (_i: number) => "hot") => {
-    for (let i = 0; i < count; i++) admission.invalidated("", name(i), hits);
-  };
-  const admitted = (name: string, reads: number) =>
-    Array.from({ length: reads }, () => admission.admits("", name)).filter(Boolean).length;
-  return { admission, invalidate, admitted, due, reader };
-}
-
-test("near-cache admission is unaffected by occasional writes and by entries with enough hits", () => {
-  const { invalidate, admitted } = setUp();
-  invalidate(100, 0);
-  invalidate(10_000, usefulHits);
-  expect(admitted("hot", 10)).toBe(10);
-});
-
-test("a key that is written too often bypasses the near cache for a while, and others don't", () => {
-  const { invalidate, admitted } = setUp();
-  invalidate(101, 1);
-  expect([admitted("hot", 1_000), admitted("stable", 10), admitted("hot", 1)]).toEqual([0, 10, 1]);
-});
-
-test("a key whose entries usually get enough hits stays admitted when some are invalidated early", () => {
-  const { invalidate, admitted, reader } = setUp();
-  for (let i = 0; i < 1_000; i++) {
-    invalidate(1, 100);
-    reader.hits += 100;
-    invalidate(3, 0);
+describe("with a node on its own thread", () => {
+  function setUp() {
+    const counts = { invalidations: 0, reused: 0 };
+    const admission = new NearAdmission(threadAdmission, counts, new ManualRuntime());
+    /** The number of reads that are refused before the key is admitted. */
+    const refusals = (name: string): number => {
+      let count = 0;
+      while (!admission.admits("", name)) count++;
+      return count;
+    };
+    let next = 0;
+    const admittedOfNew = (reads: number): number =>
+      Array.from({ length: reads }, () => admission.admits("", `session:${next++}`)).filter(Boolean).length;
+    return { admission, counts, refusals, admittedOfNew };
   }
-  expect(admitted("hot", 10)).toBe(10);
+
+  test("a key whose entries are invalidated unread is bypassed for up to 64 reads, until one has a hit", () => {
+    const { admission, refusals } = setUp();
+    const bypasses = Array.from({ length: 13 }, () => {
+      admission.invalidated("", "counter", 0);
+      return refusals("counter");
+    });
+    expect([bypasses, refusals("other")]).toEqual([[0, 0, 0, 0, 0, 0, 0, 8, 16, 32, 64, 64, 64], 0]);
+    admission.invalidated("", "counter", 1);
+    admission.invalidated("", "counter", 0);
+    expect(refusals("counter")).toBe(0);
+  });
+
+  test("while most entries are invalidated unread, a key is admitted at its second read, and afterwards at its first", () => {
+    const { counts, refusals, admittedOfNew } = setUp();
+    counts.invalidations = 500;
+    expect(admittedOfNew(511)).toBe(511);
+    // A few keys share a counter with a recent one.
+    expect(admittedOfNew(500)).toBeLessThan(20);
+    expect(refusals("repeated")).toBe(1);
+    admittedOfNew(12);
+    expect(admittedOfNew(500)).toBe(500);
+  });
+
+  test("invalidations of entries that have had hits don't restrict admission", () => {
+    const { counts, admittedOfNew } = setUp();
+    Object.assign(counts, { invalidations: 500, reused: 200 });
+    expect(admittedOfNew(1_000)).toBe(1_000);
+  });
 });
 
-test("wasted entries on many keys reduce near-cache admission until the waste stops", () => {
-  const { invalidate, admitted, due } = setUp();
-  invalidate(3_000, 1, (i) => `key:${i}`);
-  expect(admitted("stable", 2_048)).toBe(2);
-  while (due.length > 0) due.pop()!();
-  expect([admitted("stable", 10), admitted("key:2000", 10)]).toEqual([10, 10]);
-});
-
-test("during a restriction, admission keeps falling while waste outweighs hits, and recovers with the hits", () => {
-  const { invalidate, admitted, due, reader } = setUp();
-  invalidate(101, 1);
-  for (let second = 0; second < 4; second++) {
-    invalidate(20, 1);
-    reader.hits += 20;
-    due.pop()!();
+describe("with a node on the application's thread", () => {
+  function setUp() {
+    const runtime = new ManualRuntime();
+    const counts = { invalidations: 0, reused: 0 };
+    const admission = new NearAdmission(directAdmission, counts, runtime);
+    /** Each entry begins with a miss, and is invalidated after `hits` hits. */
+    const invalidate = (count: number, hits: number, name = (_i: number) => "hot") => {
+      for (let i = 0; i < count; i++) {
+        admission.admits("", name(i));
+        counts.reused += hits;
+        counts.invalidations++;
+        admission.invalidated("", name(i), hits);
+      }
+    };
+    const admitted = (name: string, reads: number) =>
+      Array.from({ length: reads }, () => admission.admits("", name)).filter(Boolean).length;
+    let next = 0;
+    const admittedOfNew = (reads: number) =>
+      Array.from({ length: reads }, () => admitted(`new:${next++}`, 1)).filter(Boolean).length;
+    return { admission, invalidate, admitted, admittedOfNew, runtime, counts };
   }
-  expect(admitted("stable", 2_048)).toBe(2_048 / 2 ** 4);
-  for (let second = 0; second < 10; second++) {
-    invalidate(20, 1);
-    reader.hits += 1_000;
-    admitted("stable", 1);
-    due.pop()?.();
-  }
-  expect(admitted("stable", 10)).toBe(10);
-});
 
-test("admission rises before a restriction ends if hits outweigh the waste", () => {
-  const { invalidate, admitted, due, reader } = setUp();
-  invalidate(3_000, 1);
-  due.pop()!();
-  reader.hits += 1_000;
-  admitted("stable", 1);
-  due.pop()!();
-  expect(admitted("stable", 2_048)).toBe(4);
-});
+  test("near-cache admission is unaffected by occasional writes and by entries with enough hits", () => {
+    const { invalidate, admitted, runtime } = setUp();
+    for (let second = 0; second < 20; second++) {
+      runtime.stall(1_000);
+      invalidate(90, 0);
+      expect(admitted("hot", 10)).toBe(10);
+    }
+    invalidate(10_000, usefulHits);
+    expect(admitted("hot", 10)).toBe(10);
+  });
 
-test("renewed waste resumes a restriction at half its last interval", () => {
-  const { admission, admitted, due } = setUp();
-  for (let i = 0; i < 3_000; i++) admission.ended(0);
-  while (due.length > 0) due.pop()!();
-  expect(admitted("next", 10)).toBe(10);
-  for (let i = 0; i < 200; i++) admission.ended(0);
-  expect(admitted("next", 2_048)).toBe(4);
-});
+  test("a key that is written too often bypasses the near cache for a while, and others don't if hits outweigh the waste", () => {
+    const { invalidate, admitted, counts } = setUp();
+    counts.reused += 100_000;
+    invalidate(512, 1);
+    expect([admitted("stable", 10), admitted("hot", 1_000), admitted("hot", 1)]).toEqual([10, 0, 1]);
+  });
 
-test("values that are evicted before they are read again reduce admission", () => {
-  const { admission, admitted } = setUp();
-  for (let i = 0; i < 3_000; i++) admission.ended(0);
-  expect(admitted("next", 2_048)).toBe(2);
-});
+  test("a key whose entries usually get enough hits stays admitted when some are invalidated early", () => {
+    const { invalidate, admitted } = setUp();
+    for (let i = 0; i < 1_000; i++) {
+      invalidate(1, 100);
+      invalidate(3, 0);
+    }
+    expect(admitted("hot", 10)).toBe(10);
+  });
 
-test("waste that many hits outweigh doesn't reduce admission of other keys", () => {
-  const { invalidate, admitted, reader } = setUp();
-  invalidate(1, 1);
-  reader.hits += 100_000;
-  invalidate(3_000, 1);
-  expect(admitted("stable", 10)).toBe(10);
+  test("wasted entries on many keys restrict admission to repeated keys for five seconds, and again if the waste resumes", async () => {
+    const { invalidate, admitted, admittedOfNew, runtime } = setUp();
+    for (const repeated of ["session:1", "session:2"]) {
+      invalidate(512, 1, (i) => `key:${i}`);
+      await runtime.advance(4_999);
+      expect([admittedOfNew(2_048), admitted(repeated, usefulHits + 1) > 0]).toEqual([0, true]);
+      await runtime.advance(1);
+      expect([admittedOfNew(10), admitted("key:200", 10)]).toEqual([10, 10]);
+    }
+  });
+
+  test("admission rises before a restriction ends if hits outweigh the waste", () => {
+    const { invalidate, admittedOfNew, counts } = setUp();
+    invalidate(512, 1, (i) => `key:${i}`);
+    counts.reused += 512 * usefulHits;
+    expect([admittedOfNew(511), admittedOfNew(2_048)]).toEqual([0, 2_048]);
+  });
+
+  test("values that are evicted before they are read again reduce admission", () => {
+    const { admission, admittedOfNew, runtime } = setUp();
+    for (let i = 0; i < 3_000; i++) if (admittedOfNew(1) === 1) admission.ended(runtime.nowMs);
+    expect(admittedOfNew(2_048)).toBe(0);
+  });
 });
 
 interface Load {
@@ -110,10 +133,10 @@ interface Load {
 const zipf = (keys: number) => (random: number) => `key:${Math.floor(keys ** random)}`;
 const coldKey = (random: number) => `cold:${random}`;
 
-/** A FIFO near cache on a virtual clock. Like the real one, it notices a write only at the key's next read. */
+/** A FIFO near cache on a virtual clock. Like the real one, it counts a write at once, but removes the entry only at the key's next read. */
 class Model {
-  readonly #reader = { hits: 0 };
-  readonly #entries = new Map<string, { hits: number; isValid: boolean }>();
+  readonly #reader = { invalidations: 0, reused: 0 };
+  readonly #entries = new Map<string, { hits: number; isValid: boolean; atMs: number }>();
   readonly #oldest = this.#entries.entries();
   readonly #admission: NearAdmission;
   readonly #capacity: number;
@@ -127,7 +150,10 @@ class Model {
       this.#timers.push({ atMs: this.#nowMs + ms, run });
       return { cancel() {} };
     };
-    this.#admission = new NearAdmission({ after }, this.#reader);
+    this.#admission = new NearAdmission(directAdmission, this.#reader, {
+      after,
+      monotonicMs: () => this.#nowMs,
+    });
     this.#capacity = capacity;
   }
 
@@ -138,7 +164,7 @@ class Model {
       for (let i = 0; i < (reads + writes) / 20; i++) {
         const name = key(this.#random());
         if (this.#random() * (reads + writes) < reads) this.#read(name);
-        else if (this.#entries.has(name)) this.#entries.get(name)!.isValid = false;
+        else this.#write(name);
       }
       this.#nowMs += 50;
       const due = this.#timers.filter(({ atMs }) => atMs <= this.#nowMs);
@@ -148,11 +174,18 @@ class Model {
     return this.#counts;
   }
 
+  #write(name: string): void {
+    const entry = this.#entries.get(name);
+    if (!entry?.isValid) return;
+    entry.isValid = false;
+    this.#reader.invalidations++;
+  }
+
   #read(name: string): void {
     const entry = this.#entries.get(name);
     if (entry?.isValid) {
       entry.hits++;
-      this.#reader.hits++;
+      this.#reader.reused++;
       return;
     }
     if (entry !== undefined) this.#admission.invalidated("", name, entry.hits);
@@ -162,11 +195,11 @@ class Model {
       return;
     }
     this.#counts.admitted++;
-    this.#entries.set(name, { hits: 0, isValid: true });
+    this.#entries.set(name, { hits: 0, isValid: true, atMs: this.#nowMs });
     if (this.#entries.size <= this.#capacity) return;
-    const [oldestName, { hits }] = this.#oldest.next().value!;
+    const [oldestName, { atMs }] = this.#oldest.next().value!;
     this.#entries.delete(oldestName);
-    this.#admission.ended(hits);
+    this.#admission.ended(atMs);
   }
 
   #random(): number {

@@ -1,181 +1,185 @@
 /**
- * The admission policy for a node on the application's thread. It excludes values that would cost more than they save: those of
- * frequently written keys, and most values while the near cache as a whole costs more than its hits save.
+ * Decides which values are worth keeping in the near cache, whose entries each slow the next write of their key.
  *
- * A restricted near cache can't tell what full admission would gain, because it lacks the entries that would
- * be hit. So every restriction expires, and a load that is still wasteful starts the next one. Entries are
- * reported only when a read finds them invalid or needs their memory, which can be long after the load that
- * admitted them. The *leftovers*, entries that predate the end of the last restriction, therefore don't count.
+ * 1. A key bypasses the near cache for some reads once several of its entries in a row were invalidated before they paid.
+ * 2. While the near cache as a whole costs more than it saves, only keys that are being read repeatedly are admitted, as in
+ *    TinyLFU (Einziger et al., 2017). This covers keys that are read too rarely for the first rule.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import type { NearReader } from "../../cache/near/near-reader.ts";
-import { nameCounters, nameHashOf } from "./name-hash.ts";
-import type { Admission } from "./near-tracker.ts";
 
-/**
- * Fetching, keeping and invalidating a value costs about as much as this many hits save. An entry with fewer
- * hits counts as wasted.
- */
+export interface AdmissionParameters {
+  /** An entry has paid for itself after this many hits. At most 23, so that a shortfall fits in a byte. */
+  readonly usefulHits: number;
+  /** With more dropped entries than this per reuse, the near cache costs more than it saves. */
+  readonly dropsPerReuseMax: number;
+  /** Whether evictions and expiries count as drops, as invalidations do. */
+  readonly countsEvictions: boolean;
+  /** The length of a key's first bypass. Further ones double, up to 8 times this. */
+  readonly bypassedReadsMin: number;
+  /**
+   * If present, the rules apply only for `durationMs` after drops have exceeded this rate. A restricted near cache lacks the
+   * entries that would show what full admission gains, so it has to try.
+   */
+  readonly restriction?: { readonly dropsPerSecond: number; readonly durationMs: number };
+}
+
+/** For a node on its own thread, where a hit saves a thread switch and usually a round trip. An entry's first hit is its reuse. */
+export const threadAdmission: AdmissionParameters = {
+  usefulHits: 1,
+  dropsPerReuseMax: 3,
+  countsEvictions: false,
+  bypassedReadsMin: 8,
+};
+
+/** On the application's thread, fetching, keeping and invalidating a value costs about as much as this many hits save. */
 export const usefulHits = 16;
+
+/** For a node on the application's thread, where a hit often saves only a local look-up. Every hit is a reuse. */
+export const directAdmission: AdmissionParameters = {
+  usefulHits,
+  dropsPerReuseMax: 1 / usefulHits,
+  countsEvictions: true,
+  bypassedReadsMin: 125,
+  restriction: { dropsPerSecond: 100, durationMs: 5_000 },
+};
+
+/** Running totals. */
+export interface ReuseCounts {
+  readonly invalidations: number;
+  readonly reused: number;
+}
+
 /**
- * A key bypasses the near cache once its entries have fallen short by this many hits in total. A few unlucky
- * writes don't reach that.
+ * A strike is a shortfall of `usefulHits`. Fewer would often bypass keys that are worth caching: with 10% writes in eight
+ * processes, half of all entries end unread.
  */
-const shortfallMax = 8 * usefulHits;
-/** Up to this many wasted entries per second don't justify the extra misses of restricting admission. */
-const toleratedPerSecond = 100;
-/** A restriction lasts at most this long. Each new start costs a wasteful load some entries. */
-const restrictionSecondsMax = 5;
-/** A bypassed key is admitted again after this many reads, or when the restriction ends. */
-const bypassedReads = 1_000;
-/** While the near cache costs more than it saves, admission drops as low as one in this many misses. */
-const intervalMax = 1_024;
-/**
- * Admission increases again only while savings exceed costs by this factor. Otherwise it would converge on
- * the break-even point.
- */
-const gainMin = 1.5;
-/** A load with more drops per hit is a scan, which gains nothing by replacing leftovers. */
-const dropsPerHitMax = 16;
-/** Bounds the estimated number of entries, which is too high by the admitted reads that found no value. */
-const entriesMax = 65_536;
-/**
- * Once all leftovers have been replaced, evictions count in full for this long. Otherwise a near cache that is
- * too small for its load would replace all its entries after every restriction.
- */
+const strikesMin = 8;
+const strikesMax = 11;
+/** Costs and savings are compared once per this many misses. */
+const windowMisses = 512;
+/** Drops per window that are too few to matter. */
+const toleratedDrops = 48;
+/** Keeps a near cache that is too small for its load from replacing all its entries after every restriction. */
 const replacementPauseMs = 60_000;
+/** Keys that share a counter are treated alike. */
+const counters = 65_536;
 
-export class NearAdmission implements Admission {
-  /** By key hash: how many more reads bypass the near cache. Undefined unless admission is restricted. */
-  #bypasses: Uint16Array | undefined;
-  /** By key hash: how far recent entries fell short of `usefulHits`. */
-  readonly #shortfalls = new Uint8Array(nameCounters);
-  /** By key hash: 1 if no value has been admitted since the last restriction. Undefined until one has ended. */
-  #isLeftover: Uint8Array | undefined;
-  readonly #runtime: Pick<Runtime, "after">;
-  readonly #reader: Pick<NearReader, "hits">;
-  /** The entries dropped in the current second, how many of them were wasted, and the totals at its start. */
-  #ended = 0;
-  #wasted = 0;
-  #before = { hits: 0, misses: 0 };
+export class NearAdmission {
+  readonly #parameters: AdmissionParameters;
+  readonly #counts: ReuseCounts;
+  readonly #runtime: Pick<Runtime, "after" | "monotonicMs">;
+  /** By key hash, as are the next three: the hits that the key's last entries lacked. */
+  readonly #shortfalls = new Uint8Array(counters);
+  /** How many more reads bypass the near cache. */
+  readonly #bypasses = new Uint16Array(counters);
+  /** The window of the last read, modulo 2^16, and the reads since a window without one. */
+  readonly #readIn = new Uint16Array(counters);
+  readonly #reads = new Uint8Array(counters);
+  #window = 1;
   #misses = 0;
-  /** One in this many misses is admitted. */
-  #interval = 1;
-  /** Half the last restriction's interval. The next one skips the steps up to it, which each waste entries. */
-  #resumedInterval = 1;
-  #isCounting = false;
-  #restrictedSeconds = 0;
-  /** Estimates. Evictions and expiries name no key, so the oldest entries are assumed to go first. */
-  #entries = 0;
-  #leftovers = 0;
-  #isReplacementPaused = false;
-  /** The evictions and expiries of the current second that were attributed to leftovers. */
-  #replaced = 0;
+  #evictions = 0;
+  #start = { atMs: 0, invalidations: 0, reused: 0 };
+  #appliesRules: boolean;
+  #needsRepeatedReads = false;
+  /** Older entries are leftovers of the load that caused a restriction. */
+  #leftoversUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(runtime: Pick<Runtime, "after">, reader: Pick<NearReader, "hits">) {
+  constructor(
+    parameters: AdmissionParameters,
+    counts: ReuseCounts,
+    runtime: Pick<Runtime, "after" | "monotonicMs">,
+  ) {
+    this.#parameters = parameters;
+    this.#counts = counts;
     this.#runtime = runtime;
-    this.#reader = reader;
+    this.#appliesRules = parameters.restriction === undefined;
+    this.#startWindow();
   }
 
+  /** Whether to cache the value. Call it once per miss. */
   admits(prefix: string, name: string): boolean {
-    if (this.#bypasses !== undefined && !this.#passes(this.#bypasses, prefix, name)) return false;
-    if (this.#isLeftover !== undefined) this.#isLeftover[nameHashOf(prefix, name)] = 0;
-    if (this.#entries < entriesMax) this.#entries++;
-    return true;
+    if (++this.#misses === windowMisses) this.#review();
+    if (!this.#appliesRules) return true;
+    const { usefulHits } = this.#parameters;
+    const hash = hashOf(prefix, name);
+    const reads = ((this.#window - this.#readIn[hash]!) & 0xffff) <= 1 ? this.#reads[hash]! : 0;
+    this.#readIn[hash] = this.#window;
+    this.#reads[hash] = Math.min(reads + 1, usefulHits);
+    if (this.#bypasses[hash] === 0) return reads === usefulHits || !this.#needsRepeatedReads;
+    this.#bypasses[hash]!--;
+    return false;
   }
 
+  /** Records that a read found the key's entry invalidated, after `hits` hits. */
   invalidated(prefix: string, name: string, hits: number): void {
-    if (this.#entries > 0) this.#entries--;
-    const counter = nameHashOf(prefix, name);
-    if (this.#isLeftover?.[counter] === 1) return;
-    const shortfall = Math.min(Math.max(this.#shortfalls[counter]! + usefulHits - hits, 0), shortfallMax);
-    this.#shortfalls[counter] = shortfall;
-    this.#countDrop(hits);
-    if (shortfall === shortfallMax && this.#bypasses !== undefined) this.#bypasses[counter] = bypassedReads;
-  }
-
-  ended(hits: number): void {
-    if (this.#entries > 0) this.#entries--;
-    if (this.#mayReplaceLeftover()) this.#replaceLeftover();
-    else this.#countDrop(hits);
-  }
-
-  #passes(bypasses: Uint16Array, prefix: string, name: string): boolean {
-    if (++this.#misses % this.#interval !== 0) return false;
-    const counter = nameHashOf(prefix, name);
-    const left = bypasses[counter]!;
-    bypasses[counter] = Math.max(left - this.#interval, 0);
-    return left === 0;
-  }
-
-  #mayReplaceLeftover(): boolean {
-    if (this.#leftovers === 0 || this.#bypasses !== undefined || !this.#isCounting) return false;
-    return this.#hits * dropsPerHitMax > this.#ended + this.#replaced;
-  }
-
-  #replaceLeftover(): void {
-    this.#replaced++;
-    if (--this.#leftovers > 0) return;
-    this.#isReplacementPaused = true;
-    this.#runtime.after(replacementPauseMs, () => {
-      this.#isReplacementPaused = false;
-    });
-  }
-
-  #countDrop(hits: number): void {
-    const isWasted = hits < usefulHits;
-    if (isWasted && !this.#isCounting) this.#countSecond();
-    this.#ended++;
-    if (!isWasted || ++this.#wasted <= toleratedPerSecond) return;
-    this.#bypasses ??= new Uint16Array(nameCounters);
-    if (this.#wasted % toleratedPerSecond === 0 && !this.#saves(1)) this.#admitLess();
-  }
-
-  /** The hits of the current second. */
-  get #hits(): number {
-    return this.#reader.hits - this.#before.hits;
-  }
-
-  /** Whether this second's hits saved at least `factor` times the cost of its dropped entries. */
-  #saves(factor: number): boolean {
-    return this.#hits >= factor * this.#ended * usefulHits;
-  }
-
-  #admitLess(): void {
-    this.#interval = Math.min(Math.max(2 * this.#interval, this.#resumedInterval), intervalMax);
-    this.#resumedInterval = 1;
-  }
-
-  #countSecond(): void {
-    this.#before = { hits: this.#reader.hits, misses: this.#misses };
-    this.#ended = 0;
-    this.#wasted = 0;
-    this.#replaced = 0;
-    this.#isCounting = true;
-    this.#runtime.after(1_000, () => this.#endSecond());
-  }
-
-  #endSecond(): void {
-    this.#isCounting = false;
-    if (this.#bypasses === undefined) return;
-    if (++this.#restrictedSeconds === restrictionSecondsMax) {
-      this.#endRestriction();
+    const { usefulHits, bypassedReadsMin } = this.#parameters;
+    const hash = hashOf(prefix, name);
+    if (hits >= usefulHits) {
+      this.#shortfalls[hash] = 0;
+      this.#readIn[hash] = this.#window;
+      this.#reads[hash] = usefulHits;
       return;
     }
-    if (!this.#saves(1)) this.#admitLess();
-    else if (this.#misses > this.#before.misses && this.#saves(gainMin))
-      this.#interval = Math.ceil(this.#interval / 2);
-    this.#countSecond();
+    // Only the reads since the previous write show whether the key is read often enough.
+    this.#reads[hash] = Math.min(this.#reads[hash]!, hits + 1);
+    const shortfall = Math.min(this.#shortfalls[hash]! + usefulHits - hits, strikesMax * usefulHits);
+    this.#shortfalls[hash] = shortfall;
+    const strikes = Math.floor(shortfall / usefulHits);
+    if (strikes >= strikesMin && this.#appliesRules)
+      this.#bypasses[hash] = bypassedReadsMin << (strikes - strikesMin);
+  }
+
+  /** Records the eviction or expiry of an entry that was requested at that monotonic time. */
+  ended(askedAtMs: number): void {
+    const { countsEvictions, usefulHits } = this.#parameters;
+    if (!countsEvictions) return;
+    // A new load must be able to replace leftovers. A scan, which has almost no hits, gains nothing by that.
+    const isScan = (this.#counts.reused - this.#start.reused) * usefulHits < this.#misses;
+    if (isScan || askedAtMs >= this.#leftoversUntilMs) this.#evictions++;
+  }
+
+  #review(): void {
+    const { dropsPerReuseMax, restriction } = this.#parameters;
+    const drops = this.#counts.invalidations - this.#start.invalidations + this.#evictions;
+    const dropsMax = dropsPerReuseMax * (this.#counts.reused - this.#start.reused) + toleratedDrops;
+    // A restriction prevents drops, so it is lifted early only if the hits would pay for dropping every miss.
+    const isHeld = restriction !== undefined && this.#needsRepeatedReads && windowMisses > dropsMax;
+    if (restriction !== undefined && !this.#appliesRules) {
+      const elapsedMs = this.#runtime.monotonicMs() - this.#start.atMs;
+      // Admission can prevent only one drop per miss.
+      this.#appliesRules = 1_000 * Math.min(drops, windowMisses) > restriction.dropsPerSecond * elapsedMs;
+      if (this.#appliesRules)
+        this.#runtime.after(Math.max(restriction.durationMs - elapsedMs, 0), () => this.#endRestriction());
+    }
+    this.#needsRepeatedReads = this.#appliesRules && (drops > dropsMax || isHeld);
+    this.#startWindow();
   }
 
   /** Keeps the shortfalls, so that the next restriction finds frequently written keys at once. */
   #endRestriction(): void {
-    this.#bypasses = undefined;
-    this.#resumedInterval = Math.ceil(this.#interval / 2);
-    this.#interval = 1;
-    this.#restrictedSeconds = 0;
-    this.#isLeftover ??= new Uint8Array(nameCounters);
-    this.#isLeftover.fill(1);
-    this.#leftovers = this.#isReplacementPaused ? 0 : this.#entries;
+    const nowMs = this.#runtime.monotonicMs();
+    if (nowMs - this.#leftoversUntilMs >= replacementPauseMs) this.#leftoversUntilMs = nowMs;
+    this.#appliesRules = false;
+    this.#needsRepeatedReads = false;
+    this.#bypasses.fill(0);
+    this.#startWindow();
   }
+
+  #startWindow(): void {
+    const { invalidations, reused } = this.#counts;
+    this.#start = { atMs: this.#runtime.monotonicMs(), invalidations, reused };
+    this.#misses = 0;
+    this.#evictions = 0;
+    this.#window = (this.#window + 1) & 0xffff;
+  }
+}
+
+function hashOf(prefix: string, name: string): number {
+  return (fnv1a(name, fnv1a(prefix, 0x811c9dc5)) >>> 0) % counters;
+}
+
+function fnv1a(text: string, seed: number): number {
+  let hash = seed;
+  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
+  return hash;
 }

@@ -15,8 +15,9 @@ import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";
 import type { EntryRecord } from "../encoding/entry-record.ts";
 import { requireKey } from "../encoding/keys.ts";
 import { freezeAndMeasure } from "../encoding/sharing.ts";
+import type { NearAdmission } from "./near-admission.ts";
 import { type Content, Detail, type Group, NearEntry, type Registry } from "./near-entry.ts";
-import { type Admission, EntryState, type NearTracker, type PendingRead } from "./near-tracker.ts";
+import { EntryState, type NearTracker, type PendingRead } from "./near-tracker.ts";
 
 /** The overhead of a Buffer with memory of its own. */
 const bufferBytes = 200;
@@ -28,7 +29,7 @@ const tagBytes = 32;
 
 export interface NearCacheOptions {
   readonly tracker: NearTracker;
-  readonly admission: Admission;
+  readonly admission: NearAdmission;
   readonly runtime: Runtime;
   readonly namespaces: Namespaces;
   readonly sizeBytesMax: number;
@@ -120,7 +121,7 @@ export class NearCache {
       entry = entry.newer ?? this.#oldest!;
     }
     this.#hand = entry.newer;
-    this.options.admission.ended(entry.hits);
+    this.options.admission.ended(entry.askedAtMs);
     this.remove(entry);
   }
 }
@@ -129,7 +130,7 @@ export class NearCache {
 export class NearValues<V> {
   readonly #near: NearCache;
   readonly #tracker: NearTracker;
-  readonly #admission: Admission;
+  readonly #admission: NearAdmission;
   readonly #runtime: Runtime;
   readonly #prefix: string;
   readonly #codec: Codec<V>;
@@ -206,7 +207,7 @@ export class NearValues<V> {
 
   #miss(entry: NearEntry<V>, state: EntryState, hasExpired: boolean): void {
     if (state === EntryState.overwritten) this.#admission.invalidated(this.#prefix, entry.name, entry.hits);
-    else if (hasExpired) this.#admission.ended(entry.hits);
+    else if (hasExpired) this.#admission.ended(entry.askedAtMs);
     if (hasExpired || state !== EntryState.suspended) this.#near.remove(entry as NearEntry<unknown>);
   }
 

@@ -40,13 +40,3 @@ export interface NearTracker {
    */
   beginRead(key: Buffer, isRead: boolean): PendingRead | undefined;
 }
-
-/** Decides which values are worth caching. */
-export interface Admission {
-  /** Whether to cache the value. Call it once per miss. */
-  admits(prefix: string, name: string): boolean;
-  /** Records that a write invalidated the key's entry after `hits` hits. */
-  invalidated(prefix: string, name: string, hits: number): void;
-  /** Records that an entry was dropped after `hits` hits, for example by expiry or eviction. */
-  ended(hits: number): void;
-}

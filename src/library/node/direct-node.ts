@@ -3,6 +3,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
+import type { NearReader } from "../../cache/near/near-reader.ts";
 import type { CacheNode } from "../../cache/node.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import { withHolder } from "../../cache/operations/types/loads.ts";
@@ -17,7 +18,7 @@ import { type Log, silentLog } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import type { Spans } from "../../telemetry/tracing.ts";
 import { DirectTracker } from "../near/direct-tracker.ts";
-import { NearAdmission } from "../near/near-admission.ts";
+import { directAdmission, NearAdmission, type ReuseCounts } from "../near/near-admission.ts";
 import { NearCache } from "../near/near-cache.ts";
 import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
@@ -228,7 +229,7 @@ export class DirectNode implements NodeHandle {
     if (node.near !== undefined && nearBytesMax !== undefined) {
       this.near = new NearCache({
         tracker: new DirectTracker(node.near, runtime, this.#invalidations),
-        admission: new NearAdmission(runtime, node.near),
+        admission: new NearAdmission(directAdmission, reuseCountsOf(node.near), runtime),
         runtime,
         namespaces,
         sizeBytesMax: nearBytesMax,
@@ -239,4 +240,15 @@ export class DirectNode implements NodeHandle {
     this.onJoinChange?.();
     joining?.succeed();
   }
+}
+
+function reuseCountsOf(reader: NearReader): ReuseCounts {
+  return {
+    get invalidations(): number {
+      return reader.invalidations;
+    },
+    get reused(): number {
+      return reader.hits;
+    },
+  };
 }

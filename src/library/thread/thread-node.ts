@@ -13,7 +13,7 @@ import type { Log } from "../../telemetry/log.ts";
 import { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import type { OpenSpan, Spans } from "../../telemetry/tracing.ts";
-import { KeyAdmission } from "../near/key-admission.ts";
+import { NearAdmission, threadAdmission } from "../near/near-admission.ts";
 import { NearCache, type NearCacheOptions } from "../near/near-cache.ts";
 import { Joining, notJoinedMessage } from "../node/joining.ts";
 import type { KeyWatcher, NodeFacts, NodeHandle } from "../node/node-handle.ts";
@@ -91,7 +91,7 @@ export class ThreadNode implements NodeHandle {
       new NearCache({
         ...near,
         tracker,
-        admission: new KeyAdmission(tracker),
+        admission: new NearAdmission(threadAdmission, tracker, runtime),
         runtime,
         namespaces: this.namespaces,
       });

@@ -8,7 +8,7 @@ import { mayChange } from "../../cache/operations/execute.ts";
 import { hitReportEveryMs } from "../../cache/protocol/leases.ts";
 import { hashOf, libraryCaller } from "../../cache/routing/key-order.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
-import type { ReuseCounts } from "../near/key-admission.ts";
+import type { ReuseCounts } from "../near/near-admission.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "../near/near-tracker.ts";
 import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import type { Usage } from "./messages.ts";
