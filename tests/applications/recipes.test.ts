@@ -88,7 +88,8 @@ test("the recipe without a session library keeps concurrent changes and a logout
     user: "alice",
     cart: Array(4).fill("book"),
   });
-  await expectTtl(one, add, `sessions:${id}`, 1_800_000);
+  // Reading the entry renews it with a slack of an eighth, unless that is within the millisecond of the write.
+  await expectTtl(one, add, `sessions:${id}`, 1_800_000, 2_025_000);
   // The logout is sent between the change's read and its write.
   await one.evaluate(`Promise.all([${add}, logOut("${id}")])`);
   expect([await other.evaluate(add), await other.keys()]).toEqual([undefined, []]);
