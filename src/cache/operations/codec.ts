@@ -66,8 +66,9 @@ function flagsOf(operations: readonly Operation[]): number {
   return flags;
 }
 
-function formOf({ code }: { readonly code: Code }): string {
-  return operationTable[code]!.form;
+function formOf({ code, flags }: Operation): string {
+  const { form } = operationTable[code]!;
+  return form.endsWith("o") ? form.slice(0, -1) + (flags === 0 ? "" : "f") : form;
 }
 
 function letterAt(form: string, i: number): string {
@@ -121,7 +122,7 @@ export function decodeOperations(bytes: Buffer): Operation[] {
 }
 
 function fromArguments(code: Code, keys: Key[], args: readonly Span[]): Operation {
-  const form = formOf({ code });
+  const { form } = operationTable[code]!;
   const numbers: number[] = [];
   const values: Span[] = [];
   let flags = 0;
@@ -129,7 +130,7 @@ function fromArguments(code: Code, keys: Key[], args: readonly Span[]): Operatio
     const letter = letterAt(form, i);
     if (letter === "v") values.push(arg);
     else if (letter === "n") numbers.push(arg.buffer.readDoubleBE(0));
-    else if (letter === "f") flags = arg.buffer.readUInt8(0);
+    else if (letter === "f" || letter === "o") flags = arg.buffer.readUInt8(0);
     else {
       const given = deltaOf(arg.buffer.readBigInt64BE(0));
       numbers.push(given.numbers[0]!);

@@ -12,7 +12,7 @@ import { Span } from "../../storage/span.ts";
 import { atomicBatchOf, Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
 import { decodeResult, type Result } from "../keyspace/result.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
-import { decodeOperations } from "./codec.ts";
+import { decodeOperations, operationsSizeBytes, putOperations } from "./codec.ts";
 import { mayAdd, mayChange } from "./execute.ts";
 import { operationsLevelMax, operationTable } from "./table.ts";
 import { addDecimals } from "./types/decimal.ts";
@@ -300,4 +300,18 @@ test("an atomic batch with an operation from a later release is rejected entirel
 
 test("operations that only the library uses don't stop the Redis server from batching beside 0.5.0", () => {
   expect(operationsLevelMax).toBeLessThanOrEqual(5);
+});
+
+test.each([0, 3])("a find keeps the flags %i in a message of its own, as when it is relayed", (flags) => {
+  const finds = [
+    operation(Code.find, [bytes("k")], { flags }),
+    operation(Code.nearFind, [bytes("k")], { flags, numbers: [7] }),
+  ];
+  const encoded = Buffer.alloc(operationsSizeBytes(finds));
+  // Without flags, it has the size that earlier releases expect.
+  expect([putOperations(encoded, 0, finds), encoded.length]).toEqual(flags === 0 ? [45, 45] : [55, 55]);
+  expect(decodeOperations(encoded)).toMatchObject([
+    { flags, numbers: [] },
+    { flags, numbers: [7] },
+  ]);
 });

@@ -40,7 +40,8 @@ export interface Row {
   readonly may: May;
   /**
    * The arguments after the keys, in wire order: `f` is the flags (u8), `n` a number (f64), `v` a value, and
-   * `i` the increment of `add` (i64). The last letter applies to all further arguments.
+   * `i` the increment of `add` (i64). The last letter applies to all further arguments. A final `o` is flags that a
+   * later release has added, which are omitted if they are 0.
    */
   readonly form: string;
   /** The kind that it is counted as in metrics. */
@@ -138,13 +139,13 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   entry: { ...row("read", "", strings.entry, cost.ofValue, Kind.get), level: 2 },
   setEach: { ...row("add", "v", keys.setEach, cost.ofSetEach), level: setEachLevel },
   put: { ...row("add", "fnnnnnnnv", entries.put, cost.ofPut, Kind.set), level: 2 },
-  find: { ...row("read", "", entries.find, cost.ofFind, Kind.get), level: 2 },
+  find: { ...row("read", "o", entries.find, cost.ofFind, Kind.get), level: 2 },
   invalidate: { ...row("free", "fv", invalidate), level: invalidateLevel },
   invalidateTags: { ...row("free", "fv", invalidateTags), level: invalidateTagsLevel },
   load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), level: 2 },
   abandon: { ...row("read", "fnnnv", loads.abandon), level: 2 },
   outdate: { ...row("free", "", entries.outdate, cost.ofKeys), level: 2 },
-  nearFind: { ...row("read", "n", entries.nearFind, cost.ofFind, Kind.get), level: 2 },
+  nearFind: { ...row("read", "no", entries.nearFind, cost.ofFind, Kind.get), level: 2 },
   dump: ofCollection("read", "", dumps.dump),
   restore: { ...row("add", "fnv", dumps.restore, cost.ofRestore), level: collectionsLevel },
   members: ofCollection("read", "f", collections.members),
