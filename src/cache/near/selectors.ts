@@ -16,7 +16,8 @@ export function selectorsOf(key: Uint8Array, tags: readonly Uint8Array[]): numbe
     hash = fnv1a(hash, key[i]!);
     if (key[i] === separator) selectors.push(hash);
   }
-  return selectors;
+  // Near-cache entries keep the array, and a copy has no spare capacity.
+  return selectors.slice();
 }
 
 /** `name` is the tag or key prefix. Undefined if the invalidation may affect any entry. */

@@ -56,7 +56,7 @@ class DirectValidity implements Validity, EntryValidity {
   readonly requestedAt: number;
   readonly #reader: NearReader;
   readonly #pending: PendingInvalidations;
-  readonly #selectors: readonly number[];
+  readonly selectors: readonly number[];
   /** See `NearNeighbours.orderOf`. */
   readonly #order: number;
   readonly #hash: number | undefined;
@@ -78,7 +78,7 @@ class DirectValidity implements Validity, EntryValidity {
     this.#reader = reader;
     this.#pending = pending;
     this.#order = order;
-    this.#selectors = selectors;
+    this.selectors = selectors;
   }
 
   stateAt(nowMs: number): EntryState {
@@ -86,7 +86,7 @@ class DirectValidity implements Validity, EntryValidity {
     if (reader.isValid(this, nowMs)) {
       const isBehind =
         reader.neighbours?.hasEarlier(this.partition, this.#order) === true ||
-        this.#pending.mayAffect(this.#selectors);
+        this.#pending.mayAffect(this.selectors);
       return isBehind ? EntryState.suspended : EntryState.valid;
     }
     if (reader.isOverwritten(this)) return EntryState.overwritten;

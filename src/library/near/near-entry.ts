@@ -5,7 +5,7 @@ import type { EntryRecord } from "../encoding/entry-record.ts";
 import type { Validity } from "./near-tracker.ts";
 
 /** An entry's overhead beyond its key and value: the object, its validity and its map slot. */
-const entryBytes = 340;
+const entryBytes = 400;
 /** Allows for 2% clock drift between nodes, so that a near-cache entry never outlives the owner's entry. */
 const lifeShare = 0.98;
 
@@ -70,7 +70,7 @@ export class NearEntry<V> implements Content<V> {
     this.value = value;
     this.encoded = encoded;
     this.record = record;
-    this.sizeBytes = entryBytes + 2 * name.length + sizeBytes;
+    this.sizeBytes = entryBytes + 2 * name.length + 8 * validity.selectors.length + sizeBytes;
     this.askedAtMs = askedAtMs;
     this.endsAtMs = askedAtMs + usableMsOf(found) * lifeShare;
     this.#ageMs = found.ageMs ?? 0;

@@ -113,7 +113,7 @@ class StampedValidity implements Validity {
   readonly #partitionGeneration: number;
   readonly #hash: number | undefined;
   readonly #slot: number;
-  readonly #selectors: readonly number[];
+  readonly selectors: readonly number[];
   readonly #endsAtMs: number;
   #reportedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -131,14 +131,14 @@ class StampedValidity implements Validity {
     [this.#bucket, this.#bucketGeneration, this.#partition, this.#partitionGeneration] = stamp;
     this.#hash = hash;
     this.#slot = slot;
-    this.#selectors = selectors;
+    this.selectors = selectors;
     this.#endsAtMs = askedAtMs + stampMsMax;
   }
 
   stateAt(nowMs: number): EntryState {
     if (nowMs >= this.#endsAtMs) return EntryState.dropped;
     const { pending, writes } = this.#tracker;
-    const isBehind = writes[this.#slot]! > 0 || pending.mayAffect(this.#selectors);
+    const isBehind = writes[this.#slot]! > 0 || pending.mayAffect(this.selectors);
     if (isBehind && !mutants.nearReadOvertakes) return EntryState.suspended;
     return this.#table.stateOf(
       this.#bucket,
