@@ -29,6 +29,8 @@ export interface Runtime {
    * for display.
    */
   wallMs(): number;
+  /** The wall time at which the monotonic clock was 0. It aligns periodic work across threads and processes. Absent in a simulation. */
+  readonly originMs?: number;
   /** Runs `fn` once after `delayMs` (at least 0). A pending timer doesn't keep the process alive. */
   after(delayMs: number, fn: () => void): Timer;
   /** Runs `fn` at the end of this tick, after pending I/O has been read. */
@@ -101,6 +103,7 @@ class SystemTimer implements Timer {
 export const systemRuntime: Runtime = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
+  originMs: performance.timeOrigin,
   after: (delayMs, fn) => new SystemTimer(delayMs, fn),
   soon: (fn) => void setImmediate(fn),
   randomBytes: (size) => randomBytes(size),
@@ -143,12 +146,24 @@ export function keptAlive<T>(runtime: Runtime, work: Promise<T>): Promise<T> {
 }
 
 /**
- * Milliseconds until the next multiple of `everyMs` on the monotonic clock, skipping one that is imminent.
- * Periodic tasks are aligned this way so that an idle process wakes up once for all of them.
+ * Milliseconds until `offsetMs` after the next multiple of `everyMs`, skipping one that is imminent. Waking an idle thread
+ * costs more than most periodic tasks, so they are aligned: with each other, and with the messages of other processes.
  */
-export function untilNext(runtime: Runtime, everyMs: number): number {
-  const leftMs = everyMs - (runtime.monotonicMs() % everyMs);
+export function untilNext(runtime: Runtime, everyMs: number, offsetMs = 0): number {
+  const leftMs = everyMs - ((runtime.monotonicMs() + (runtime.originMs ?? 0) + everyMs - offsetMs) % everyMs);
   return leftMs < everyMs / 8 ? leftMs + everyMs : leftMs;
+}
+
+/** A node that is in use wakes at the multiples of this time, to renew its near-cache leases. */
+export const wakeEveryMs: number = 1_000 / 3;
+
+/**
+ * The delay for a timer that checks a timeout which is `leftMs` away and rarely reached: the last wake-up before it, if there
+ * is one. The timer must then be set again if its work is still pending.
+ */
+export function untilCheck(runtime: Runtime, leftMs: number): number {
+  const firstMs = untilNext(runtime, wakeEveryMs);
+  return leftMs <= firstMs ? leftMs : leftMs - ((leftMs - firstMs) % wakeEveryMs);
 }
 
 /** Calls `fn` soon after garbage collections of any kind, for the rest of the process's life. */

@@ -4,7 +4,7 @@
  */
 
 import { messageOf, type Outcome, RingcacheError } from "../base/errors.ts";
-import type { Timer } from "../base/runtime.ts";
+import { type Timer, untilCheck } from "../base/runtime.ts";
 import { formatAddress } from "../net/addresses.ts";
 import { CallQueue } from "./call-queue.ts";
 import { type Carrier, type CarrierUser, deliverAnswer, failSoon, unexpectedFrame } from "./carrier.ts";
@@ -407,7 +407,10 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     const { runtime } = this.#context;
     this.#sweepTimer?.cancel();
     this.#sweepAtMs = deadlineMs + sweepMs;
-    this.#sweepTimer = runtime.after(this.#sweepAtMs - runtime.monotonicMs(), this.#sweepSoon);
+    this.#sweepTimer = runtime.after(
+      untilCheck(runtime, this.#sweepAtMs - runtime.monotonicMs()),
+      this.#sweepSoon,
+    );
   }
 
   #disarmSweep(): void {

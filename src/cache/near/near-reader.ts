@@ -7,7 +7,7 @@
  */
 
 import { mutants } from "../../base/mutants.ts";
-import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
+import { microtask, type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
 import { threadLevel } from "../../config/release.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -15,7 +15,7 @@ import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { Hint } from "../protocol/hint-wire.ts";
-import { readLeaseMs, renewEveryMs, threadRenewalMs } from "../protocol/leases.ts";
+import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
 import {
   allBuckets,
   decodeRenewal,
@@ -31,8 +31,8 @@ const nearLevel = 2;
 /** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
 const never = Number.NEGATIVE_INFINITY;
-/** A renewal may be this early, so that several share a timer. */
-const earlyMs = 50;
+/** Renewals follow the round of peer heartbeats, which would ping every member that has a call pending. */
+const renewalOffsetMs = 2;
 /** Per renewal. Further hits are not reported. */
 const hintsMax = 32_768;
 
@@ -50,8 +50,6 @@ export class Source {
   usedAtMs: number;
   /** The hits that have not been reported yet. */
   readonly hints: Hint[] = [];
-  /** When the last renewal was requested. */
-  askedAtMs = never;
 
   constructor(session: number, owner: PeerAddress | undefined, nowMs: number) {
     this.session = session;
@@ -227,12 +225,6 @@ export class NearReader implements LocalReader {
     return requestedAt < this.#droppedAt[bucket % trackedBucketsMax]!;
   }
 
-  /** Renews the lease early if that is worthwhile, because a request is about to be sent to its owner. */
-  renewWithRequest(source: Source): void {
-    const ageMs = this.#options.runtime.monotonicMs() - source.askedAtMs;
-    if (source.owner !== undefined && ageMs >= threadRenewalMs.withRequest) void this.#renew(source);
-  }
-
   /** Reports a near-cache hit to the entry's owner: to a remote one with the next renewal. */
   reportHit(source: Source, partition: number, hash: number): void {
     if (source === this.#own) this.#options.used(partition, hash);
@@ -299,25 +291,20 @@ export class NearReader implements LocalReader {
 
   #untilRenewalMs(): number {
     const { isThread, runtime } = this.#options;
-    if (!isThread) return renewEveryMs;
-    const nowMs = runtime.monotonicMs();
-    let oldestMs = nowMs;
-    for (const { askedAtMs } of this.#sources.values()) oldestMs = Math.min(oldestMs, askedAtMs);
-    return Math.max(oldestMs + threadRenewalMs.alone - nowMs, 0);
+    return isThread ? untilNext(runtime, wakeEveryMs, renewalOffsetMs) : renewEveryMs;
   }
 
   #schedule(): Timer {
     return this.#options.runtime.after(this.#untilRenewalMs(), () => {
       this.#timer = undefined;
-      const { isThread, ring, runtime } = this.#options;
+      const { ring, runtime } = this.#options;
       const nowMs = runtime.monotonicMs();
       const members = new Set(ring.map.members.map(({ incarnation }) => incarnation));
       for (const [incarnation, source] of [...this.#sources]) {
         if (!members.has(incarnation) || nowMs - source.usedAtMs > idleMs) {
           this.#end(source);
           this.#sources.delete(incarnation);
-        } else if (!isThread || nowMs - source.askedAtMs >= threadRenewalMs.alone - earlyMs)
-          void this.#renew(source);
+        } else void this.#renew(source);
       }
       this.#renewOwn(nowMs);
       if (this.#sources.size > 0 || nowMs - this.#own.usedAtMs <= idleMs) this.#timer ??= this.#schedule();
@@ -330,7 +317,6 @@ export class NearReader implements LocalReader {
     const { incarnation } = owner!;
     const request = encodeRenewRequest({ session, isNew, isEventual, hints: hints.splice(0) });
     const askedAtMs = runtime.monotonicMs();
-    source.askedAtMs = askedAtMs;
     let leaseMs: number;
     try {
       leaseMs = decodeRenewal(await ring.peers.requestPromise(owner!, PeerKind.near, request, readLeaseMs));

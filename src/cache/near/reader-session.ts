@@ -1,6 +1,6 @@
 /** An owner's state for one near cache: the end of its lease and its unacknowledged invalidations. */
 import { mutants } from "../../base/mutants.ts";
-import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
+import { microtask, type Runtime, type Timer, untilCheck } from "../../base/runtime.ts";
 import { driftFactor } from "../protocol/leases.ts";
 import type { Gate } from "./gate.ts";
 
@@ -123,7 +123,8 @@ export class RemoteSession implements ReaderSession {
   #watch(): Timer | undefined {
     if (this.#unconfirmed.size === 0 || this.#isOver) return undefined;
     const { runtime } = this.#options;
-    return runtime.after(Math.max(this.#leaseEndsAtMs - runtime.monotonicMs(), 0) + 1, () => {
+    const leftMs = Math.max(this.#leaseEndsAtMs - runtime.monotonicMs(), 0) + 1;
+    return runtime.after(untilCheck(runtime, leftMs), () => {
       this.#timer = undefined;
       if (this.#unconfirmed.size > 0 && runtime.monotonicMs() >= this.#leaseEndsAtMs) this.end(true);
       else this.#timer = this.#watch();

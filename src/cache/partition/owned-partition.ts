@@ -484,10 +484,11 @@ export class OwnedPartition implements StreamOwner {
 
   /**
    * When {@link sweep} or {@link expire} next has work, on this node's wall clock. In the past if that is
-   * unknown.
+   * unknown. Deadlines of replies count only if they are before the monotonic time `horizonMs`.
    */
-  get dueAtMs(): number {
-    if (this.waiting > 0 || !this.#space.loads.isEmpty || !this.locks.isEmpty) return 0;
+  dueAtMs(horizonMs: number): number {
+    if (this.#uncommitted.mayExpireBefore(horizonMs) || !this.#space.loads.isEmpty || !this.locks.isEmpty)
+      return 0;
     return Math.min(this.data.store.dueAtMs, this.#lazyFree.dueAtMs) - this.data.clockOffsetMs;
   }
 

@@ -3,11 +3,11 @@
  * only every few seconds, and a stream of writes can replace a whole cache in less. So the evictor skips an entry until
  * its next report is due.
  */
-import type { Runtime } from "../../base/runtime.ts";
+import { type Runtime, untilCheck } from "../../base/runtime.ts";
 import { hitReportEveryMs } from "../protocol/leases.ts";
 
 /** A key is remembered for one or two of these periods. Reports also wait for the next lease renewal. */
-const periodMs = 2 * hitReportEveryMs;
+const periodMs = 2.5 * hitReportEveryMs;
 const bits = 2 ** 20;
 /** Each eviction pays for this many skipped entries, so it continues even if all entries are in use. */
 const skipsPerEviction = 3;
@@ -64,7 +64,7 @@ class RecentHashes {
   }
 
   #beginPeriod(): void {
-    this.#runtime.after(periodMs, () => {
+    this.#runtime.after(untilCheck(this.#runtime, periodMs), () => {
       this.#previous = this.#current;
       this.#current = undefined;
       if (this.#previous !== undefined) this.#beginPeriod();

@@ -82,3 +82,11 @@ test("a wait that starts while the sweeper sleeps lasts its full timeout", async
   expect(reported).toHaveLength(2);
   expect(reported[1]! - askedAtMs).toBeGreaterThanOrEqual(500);
 });
+
+test("occasional requests that leave nothing due start no further sweeps", async () => {
+  for (let i = 0; i < 100; i++) {
+    set("lasts", 0);
+    await runtime.advance(100);
+  }
+  expect(runtime.runs).toBeLessThanOrEqual(11);
+});

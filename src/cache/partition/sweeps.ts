@@ -10,6 +10,8 @@ const sweepEveryMs = 50;
 const sweepAgainMs = 2;
 /** Sleeps are bounded, because the wall clock may jump forward. */
 const sleepMsMax = 1_000;
+/** Requests that are closer together keep the sweeper awake, which then costs less than checking after each. */
+const busyMs = 2;
 /** Limits on the entries examined and the time spent in one tick. */
 const sweepEntriesMax = 10_000;
 const sweepMs = 1;
@@ -23,6 +25,10 @@ export class Sweeps {
   readonly #partitions: readonly (OwnedPartition | undefined)[];
   #at = 0;
   #timer: Timer;
+  /** On the monotonic clock. */
+  #timerDueMs = 0;
+  #wokeAtMs = Number.NEGATIVE_INFINITY;
+  #isClosed = false;
 
   constructor(runtime: Runtime, partitions: readonly (OwnedPartition | undefined)[]) {
     this.#runtime = runtime;
@@ -31,16 +37,35 @@ export class Sweeps {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#timer.cancel();
   }
 
   wake(): void {
-    this.#timer.cancel();
-    this.#timer = this.#schedule(sweepEveryMs);
+    const nowMs = this.#runtime.monotonicMs();
+    const isBusy = nowMs - this.#wokeAtMs < busyMs;
+    this.#wokeAtMs = nowMs;
+    this.isSleeping = false;
+    if (isBusy) this.#reschedule(sweepEveryMs);
+    else this.#runtime.soon(this.#review);
     this.#expire();
   }
 
+  /** Most requests leave nothing that is due soon, so the sleep continues and no timer wakes the thread. */
+  readonly #review = (): void => {
+    const delayMs = this.#sleepMs(this.#runtime.wallMs());
+    const leftMs = this.#timerDueMs - this.#runtime.monotonicMs();
+    if (delayMs < leftMs - busyMs) this.#reschedule(delayMs);
+    else this.isSleeping = leftMs > sweepEveryMs;
+  };
+
+  #reschedule(delayMs: number): void {
+    this.#timer.cancel();
+    if (!this.#isClosed) this.#timer = this.#schedule(delayMs);
+  }
+
   #schedule(delayMs: number): Timer {
+    this.#timerDueMs = this.#runtime.monotonicMs() + delayMs;
     this.isSleeping = delayMs > sweepEveryMs;
     return this.#runtime.after(delayMs, () => this.#sweep());
   }
@@ -75,9 +100,11 @@ export class Sweeps {
 
   /** The delay until the next work is due. */
   #sleepMs(nowMs: number): number {
-    let dueAtMs = nowMs + untilNext(this.#runtime, sleepMsMax);
+    const longestMs = untilNext(this.#runtime, sleepMsMax);
+    const horizonMs = this.#runtime.monotonicMs() + longestMs;
+    let dueAtMs = nowMs + longestMs;
     for (const owned of this.#partitions) {
-      if (owned !== undefined) dueAtMs = Math.min(dueAtMs, owned.dueAtMs);
+      if (owned !== undefined) dueAtMs = Math.min(dueAtMs, owned.dueAtMs(horizonMs));
     }
     return Math.max(dueAtMs - nowMs, sweepEveryMs);
   }

@@ -94,6 +94,14 @@ export class Uncommitted {
     }
   }
 
+  /** Whether a reply's deadline may pass before this monotonic time. */
+  mayExpireBefore(atMs: number): boolean {
+    if (this.waiting > searchedMax) return true;
+    for (let item = this.#first; item !== undefined; item = item.next)
+      if (item.listener !== undefined && item.deadlineAtMs < atMs) return true;
+    return false;
+  }
+
   /** Fails the replies whose deadline has passed. Their writes stay queued until they commit. */
   expire(nowMs: number, error: () => RingcacheError): void {
     const late: [Listener, number][] = [];

@@ -2,12 +2,8 @@
 
 /** How long a reader may serve reads locally without renewing its lease. */
 export const readLeaseMs = 500;
+/** A node on its own thread renews its near-cache leases less often, because no application delays its timers. */
 export const renewEveryMs = 150;
-/**
- * A node on its own thread renews later, because no application delays its timers. After the shorter time, a renewal
- * accompanies the next request to that owner, which saves waking both nodes.
- */
-export const threadRenewalMs = { withRequest: 200, alone: 400 } as const;
 /** A near-cache entry's hits are reported to its owner at most this often. */
 export const hitReportEveryMs = 2_000;
 /**

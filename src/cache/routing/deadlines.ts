@@ -1,5 +1,5 @@
 /** One timer for the deadlines of many operations. */
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import { type Runtime, type Timer, untilCheck } from "../../base/runtime.ts";
 
 /** Operations end within this time after their deadline. */
 const sweepMs = 10;
@@ -52,7 +52,9 @@ export class Deadlines {
     this.#sweepAtMs = Math.max(dueAtMs, nowMs) + sweepMs;
     this.#timer?.cancel();
     // After a stall, replies that are ready to be read come first.
-    this.#timer = runtime.after(this.#sweepAtMs - nowMs, () => runtime.soon(() => this.#sweep()));
+    this.#timer = runtime.after(untilCheck(runtime, this.#sweepAtMs - nowMs), () =>
+      runtime.soon(() => this.#sweep()),
+    );
   }
 
   #sweep(): void {

@@ -1,6 +1,6 @@
 /** The application's operations that its node's thread has not answered yet. */
 import { RingcacheError } from "../../base/errors.ts";
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
@@ -160,7 +160,7 @@ export class PendingRequests {
   };
 
   #scheduleReview(): Timer {
-    return this.#runtime.after(reviewEveryMs, () => {
+    return this.#runtime.after(untilNext(this.#runtime, reviewEveryMs), () => {
       for (const pending of this.#pending.values()) {
         const deadlineMs = pending.deadlineMs || this.#defaultDeadlineMs;
         // The first review may come at once, and the node needs a moment to report its own timeout.

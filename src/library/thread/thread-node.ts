@@ -1,6 +1,6 @@
 /** The handle to a node on its own thread. The near cache and the counters of namespaces stay on the application's. */
 import { RingcacheError } from "../../base/errors.ts";
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
 import { atomicBatchCode, type Request } from "../../cache/keyspace/operation.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
@@ -29,7 +29,7 @@ import { ThreadWatcher } from "./thread-watcher.ts";
 import { ValidityTable } from "./validity-table.ts";
 
 /** How far the node's metrics may lag behind the application's reads. */
-const usageEveryMs = 500;
+const usageEveryMs = 1_000;
 
 export interface ThreadNodeOptions {
   readonly runtime: Runtime;
@@ -268,7 +268,7 @@ export class ThreadNode implements NodeHandle {
 
   /** One more report follows the last use, because a call is counted when it ends. */
   #scheduleUsage(): Timer {
-    return this.runtime.after(usageEveryMs, () => {
+    return this.runtime.after(untilNext(this.runtime, usageEveryMs), () => {
       this.#reportUsage();
       this.#usageTimer = this.#hasNewUsage ? this.#scheduleUsage() : undefined;
       this.#hasNewUsage = false;

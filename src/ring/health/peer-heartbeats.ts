@@ -89,6 +89,8 @@ export class PeerHeartbeats {
   readonly clocks: Clocks;
   readonly #options: PeerHeartbeatsOptions;
   readonly #intervalMs: number;
+  /** The interval of checks while all earlier calls were answered. By default, the node wakes then anyway: see `wakeEveryMs`. */
+  readonly #calmIntervalMs: number;
   readonly #request = Buffer.alloc(4);
   readonly #requestedMs: number;
   readonly #states = new Map<string, PeerState>();
@@ -113,6 +115,7 @@ export class PeerHeartbeats {
     this.clocks = new Clocks(options.runtime, options.log);
     const { heartbeatMs, leaseMs, peers, runtime } = options;
     this.#intervalMs = pingIntervalMs(heartbeatMs, leaseMs);
+    this.#calmIntervalMs = Math.max(this.#intervalMs, heartbeatMs / 3);
     this.#requestedMs = Math.min(Math.floor(leaseMs), peerLeaseMsMax);
     this.#request.writeUInt32BE(this.#requestedMs);
     peers.handle(PeerKind.peerLease, (request) => {
@@ -250,7 +253,7 @@ export class PeerHeartbeats {
     if (nowMs - this.#timerDueMs > leaseMs / 8) this.#discardStrikes();
     this.#advanceRunTime();
     this.#isResting = false;
-    this.#schedule(this.#intervalMs);
+    this.#schedule(this.#isCalm ? this.#calmIntervalMs : this.#intervalMs);
     const isHeartbeat = nowMs > this.#heartbeatDueMs - this.#intervalMs / 2;
     if (isHeartbeat) this.#heartbeatDueMs = nowMs + untilNext(runtime, heartbeatMs);
     for (const [incarnation, untilMs] of this.#grantedLeases) {
@@ -286,10 +289,15 @@ export class PeerHeartbeats {
     return (!isPartner || grantedUntilMs > runtime.monotonicMs()) && peers.waitingFor(member) === 0;
   }
 
+  get #isCalm(): boolean {
+    if (!this.#mayRest) return false;
+    for (const state of this.#states.values()) if (!this.#isHealthyAndIdle(state)) return false;
+    return true;
+  }
+
   /** Sleeps until the next heartbeat if everything is healthy and idle. */
   #rest(): void {
-    if (this.#isResting || !this.#mayRest || this.#stopped) return;
-    for (const state of this.#states.values()) if (!this.#isHealthyAndIdle(state)) return;
+    if (this.#isResting || this.#stopped || !this.#isCalm) return;
     this.#schedule(this.#options.heartbeatMs);
     this.#isResting = true;
   }
@@ -299,7 +307,7 @@ export class PeerHeartbeats {
     if (!this.#isResting) return;
     this.#isResting = false;
     this.#advanceRunTime();
-    this.#schedule(this.#intervalMs);
+    this.#schedule(this.#calmIntervalMs);
   }
 
   #advanceRunTime(): void {

@@ -74,6 +74,11 @@ export class MembershipView {
     this.#options = options;
   }
 
+  /** The number of known IDs, including those of departed nodes. */
+  get size(): number {
+    return this.#byId.size;
+  }
+
   get(id: string): SeenRecord | undefined {
     return this.#byId.get(id);
   }

@@ -33,6 +33,7 @@ const renewalAttempts = 5;
 const staleReadDelayMs = 10;
 /** After this many leases without a renewal, a record that can't be found counts as purged. */
 const purgedAfterLeases = 10;
+const spreadMsPerNode = 1;
 
 export interface MembershipOptions extends MembershipViewOptions, SharingOptions {
   readonly leaseMs: number;
@@ -408,7 +409,12 @@ export class Membership {
     if (this.#stopped) return;
     this.#timer?.cancel();
     const { heartbeatMs, runtime } = this.#options;
-    this.#timer = runtime.after(untilNext(runtime, heartbeatMs), () => {
+    // Aligned heartbeats wake their watchers together, but simultaneous ones would contend for the store.
+    const earlyMs =
+      runtime.originMs === undefined
+        ? 0
+        : runtime.random() * Math.min(this.view.size * spreadMsPerNode, heartbeatMs / 10);
+    this.#timer = runtime.after(untilNext(runtime, heartbeatMs, -earlyMs), () => {
       this.#scheduleBeat();
       this.#missedBeats++;
       // While the store doesn't answer, beats that wait for one another would pile up.
