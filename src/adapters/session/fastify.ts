@@ -10,6 +10,8 @@ interface Request {
 }
 
 const source = Symbol("ringcache.source");
+/** The last private symbol found for each description, because every request needs them and the search is slow. */
+const symbols = new Map<string, symbol>();
 
 /**
  * Lets {@link sourceOf} find `data` without adding a field that the application sees. A session copies `cookie.toJSON()`
@@ -60,6 +62,10 @@ export function withoutOriginalExpires(data: SessionData): SessionData {
 }
 
 function privateField<T>(session: object, name: string): T | undefined {
-  const key = Object.getOwnPropertySymbols(session).find(({ description }) => description === name);
+  let key = symbols.get(name);
+  if (key === undefined || !Object.hasOwn(session, key)) {
+    key = Object.getOwnPropertySymbols(session).find(({ description }) => description === name);
+    if (key !== undefined) symbols.set(name, key);
+  }
   return key && Reflect.get(session, key);
 }
