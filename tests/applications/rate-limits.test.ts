@@ -97,20 +97,14 @@ test("local counters don't retain the strings that their keys were sliced from",
 test("the rate limit recipe sends few requests for its general limit, allowed or denied, and one for each login", async () => {
   const [app] = await twoProcesses(recipe("Rate limits and feature flags"));
   const origin = await app.listen();
-  const operations = async (): Promise<number> => {
-    const lines = (await app.evaluate<string>("cache.metrics()")).matchAll(
-      /^ringcache_operations_total\S* (\d+)$/gm,
-    );
-    return sum([...lines].map(([, count]) => Number(count)));
-  };
   const costOf = async (count: number, method: string, path: string, status: number): Promise<number> => {
-    const before = await operations();
+    const before = await app.operations();
     for (let i = 0; i < count; i++) {
       const response = await fetch(origin + path, { method });
       await response.text();
       expect(response.status).toBe(status);
     }
-    return (await operations()) - before;
+    return (await app.operations()) - before;
   };
   expect(await costOf(1, "GET", "/", 200)).toBe(1);
   expect([await costOf(5, "POST", "/login", 200), await costOf(5, "POST", "/login", 429)]).toEqual([5, 5]);

@@ -52,6 +52,14 @@ export class RecipeProcess {
     return `http://127.0.0.1:${port}`;
   }
 
+  /** The number of operations that the application has passed to its node. */
+  async operations(): Promise<number> {
+    const lines = (await this.evaluate<string>("cache.metrics()")).matchAll(
+      /^ringcache_operations_total\S* (\d+)$/gm,
+    );
+    return [...lines].reduce((sum, [, count]) => sum + Number(count), 0);
+  }
+
   keys(): Promise<string[]> {
     return this.evaluate("(await import('node:stream')).Readable.from(cache.keys()).toArray()");
   }
