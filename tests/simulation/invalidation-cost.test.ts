@@ -167,3 +167,46 @@ test("clearing a namespace whose name is too long for a marker fails instead of 
   expect(() => caches[0].namespace("n".repeat(255)).clear()).toThrow("less than 255 bytes");
   await settle(caches[0].namespace("n".repeat(254)).clear());
 });
+
+test.each([
+  { entries: 8_000, tags: 5 },
+  { entries: 100, tags: 60 },
+])(
+  "a clear is exact among $entries near-cached entries of one partition with $tags tags each",
+  async ({ entries, tags }) => {
+    const {
+      caches: [cache],
+      settle,
+    } = await quietCluster(1, { partitions: 1, backups: 0, threads: true });
+    const keys = range(entries).map((i) => `user:${i}:profile`);
+    await settle(
+      Promise.all(keys.map((key) => cache.set(key, "", { tags: range(tags).map((i) => key + i) }))),
+    );
+    await settle(cache.getMany(keys));
+    for (const i of range(5)) await settle(cache.namespace(`empty${i}`).clear());
+    expect(keys.filter((key) => cache.peek(key) === undefined)).toEqual([]);
+    await settle(cache.namespace("user:7").clear());
+    expect(cache.peek(keys[7]!)).toBeUndefined();
+  },
+);
+
+test.each(["none", "s3-fifo"] as const)(
+  "a namespace that is refilled and cleared leaves room with eviction %s",
+  async (eviction) => {
+    const options = { partitions: 4, backups: 0, memoryBytes: 2 ** 25, eviction };
+    const {
+      caches: [cache],
+      settle,
+      wait,
+    } = await quietCluster(1, options);
+    const others = range(10_000).map(String);
+    await settle(cache.setMany(others.map((key) => [key, "kept"])));
+    const pages = cache.namespace("pages");
+    for (const round of range(5)) {
+      await settle(Promise.all(range(900).map((i) => pages.set(`${round}-${i}`, "v".repeat(20_000)))));
+      await settle(pages.clear());
+      await wait(700);
+    }
+    expect((await settle(cache.getMany(others))).size).toBe(others.length);
+  },
+);

@@ -1,32 +1,33 @@
 /**
- * The buckets of a partition that near caches have read. It finds those that an invalidation's marker affects, so that
- * readers keep the others.
- *
- * Each bucket has a one-word Bloom filter of the selectors that were read in it. A bucket is a range of the store's index, so
- * a match can be verified against its few entries.
+ * The buckets of a partition that near caches have read, each with the selectors of the entries that were read in it. It finds
+ * the buckets that an invalidation's marker affects, so that readers keep the others.
  */
 import { mutants } from "../../base/mutants.ts";
-import { decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
+import { clearKinds, decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key } from "../../storage/span.ts";
 import { bucketsPerPartition } from "./near-wire.ts";
 import { selectorOf, selectorsOf } from "./selectors.ts";
 
+/** A bucket is a range of the store's index, so its entries can be examined. */
 const hashesPerBucket = 2 ** 32 / bucketsPerPartition;
-/** If verifying would take more entries than this, a large part of the partition matches, and the filters decide. */
-const verifiedEntriesMax = 2_048;
+/** A bucket with more selectors keeps none, and each marker examines its entries instead. */
+const selectorsMax = 48;
+/** If a marker would examine more entries than this, it drops their buckets unexamined. */
+const examinedEntriesMax = 2_048;
+const noSelectors: readonly number[] = [];
 
 export class CachedBuckets {
   readonly #store: PartitionStore;
   /** By bucket. */
-  readonly #filters = new Map<number, number>();
+  readonly #selectors = new Map<number, readonly number[] | "many">();
 
   constructor(store: PartitionStore) {
     this.#store = store;
   }
 
   get isEmpty(): boolean {
-    return this.#filters.size === 0;
+    return this.#selectors.size === 0;
   }
 
   bucketOf(key: Key): number {
@@ -36,19 +37,21 @@ export class CachedBuckets {
   /** Records a read of the key's current entry, and returns its bucket. */
   add(key: Key): number {
     const bucket = this.bucketOf(key);
-    let filter = this.#filters.get(bucket) ?? 0;
-    for (const selector of selectorsOf(key.buffer, this.#store.tagsOf(key))) filter |= this.#bitsOf(selector);
-    this.#filters.set(bucket, filter);
+    const known = this.#selectors.get(bucket) ?? noSelectors;
+    if (known === "many") return bucket;
+    const added = selectorsOf(key.buffer, this.#store.tagsOf(key)).filter((one) => !known.includes(one));
+    const all = added.length === 0 ? known : known.concat(added);
+    this.#selectors.set(bucket, all.length > selectorsMax ? "many" : all);
     return bucket;
   }
 
   /** Call it when all readers are told to drop the bucket. Returns whether it had been read. */
   delete(bucket: number): boolean {
-    return this.#filters.delete(bucket);
+    return this.#selectors.delete(bucket);
   }
 
   clear(): void {
-    this.#filters.clear();
+    this.#selectors.clear();
   }
 
   /** The store must have applied the marker. Undefined means the whole partition. */
@@ -60,18 +63,22 @@ export class CachedBuckets {
     if (kind === Invalidation.clearDatabase) return name[0] === 0 ? undefined : [];
     const selector = selectorOf(kind, name);
     if (selector === undefined || store.invalidations.endsWithWildcard(kind)) return undefined;
-    const bits = this.#bitsOf(selector);
-    const buckets: number[] = [];
-    this.#filters.forEach((filter, bucket) => {
-      if ((filter & bits) === bits) buckets.push(bucket);
-    });
-    if ((buckets.length * store.size) / bucketsPerPartition > verifiedEntriesMax) return buckets;
-    return buckets.filter((one) => store.hasInvalidated(one * hashesPerBucket, (one + 1) * hashesPerBucket));
+    const listed = clearKinds.includes(kind) ? undefined : store.keysWithTag(name);
+    return listed?.map((key) => this.bucketOf(key)) ?? this.#selectedBy(selector);
   }
 
-  /** Depends on the store's seed, so that a false positive doesn't repeat in every partition. */
-  #bitsOf(selector: number): number {
-    const hash = Math.imul(selector ^ this.#store.seed.low, 0x9e3779b1);
-    return (1 << (hash >>> 27)) | (1 << ((hash >>> 22) & 31)) | (1 << ((hash >>> 17) & 31));
+  #selectedBy(selector: number): number[] {
+    const store = this.#store;
+    const selected: number[] = [];
+    const unknown: number[] = [];
+    this.#selectors.forEach((selectors, bucket) => {
+      if (selectors === "many") unknown.push(bucket);
+      else if (selectors.includes(selector)) selected.push(bucket);
+    });
+    if ((unknown.length * store.size) / bucketsPerPartition > examinedEntriesMax)
+      return selected.concat(unknown);
+    return selected.concat(
+      unknown.filter((one) => store.hasInvalidated(one * hashesPerBucket, (one + 1) * hashesPerBucket)),
+    );
   }
 }

@@ -10,6 +10,8 @@ import type { Keyspace } from "../keyspace/keyspace.ts";
 /** The pause between passes. After a clear it is shorter in a small partition, whose scan costs little. */
 const pauseMsMax = 10_000;
 const pauseMsPerEntry = 4;
+/** A clear ends the pause once writes have added this share of the partition, because they may evict live entries. */
+const urgentGrowth = 1 / 16;
 /** This many markers start a pass at once, so that they don't overflow. */
 const urgentMarkers = invalidationsMax / 8;
 const noName = Buffer.alloc(0);
@@ -23,6 +25,9 @@ interface Pass {
 }
 
 export class LazyFree {
+  /** What requests have written since the last pass. */
+  addedBytes = 0;
+  readonly #mayRefuseWrites: () => boolean;
   readonly #space: Keyspace;
   readonly #write: (nowMs: number, change: () => void) => void;
   #pass: Pass | undefined;
@@ -30,7 +35,12 @@ export class LazyFree {
   #ended = { atMs: Number.NEGATIVE_INFINITY, size: 0 };
 
   /** `write` applies a change to the keyspace as one owner-initiated write. */
-  constructor(space: Keyspace, write: (nowMs: number, change: () => void) => void) {
+  constructor(
+    space: Keyspace,
+    write: (nowMs: number, change: () => void) => void,
+    mayRefuseWrites: () => boolean = () => false,
+  ) {
+    this.#mayRefuseWrites = mayRefuseWrites;
     this.#space = space;
     this.#write = write;
   }
@@ -45,11 +55,14 @@ export class LazyFree {
     if (!invalidations.hasCleared) return atMs + pauseMsMax;
     const flushed = invalidations.flushedDatabases.reduce((sum, one) => sum + store.sizeOf(one).keys, 0);
     const isMuchFlushed = 4 * flushed >= store.size - store.fragments;
-    return isMuchFlushed ? 0 : atMs + Math.min(size * pauseMsPerEntry, pauseMsMax);
+    const needsMemory = this.addedBytes >= urgentGrowth * store.liveBytes || this.#mayRefuseWrites();
+    return isMuchFlushed || needsMemory ? 0 : atMs + Math.min(size * pauseMsPerEntry, pauseMsMax);
   }
 
   /** Returns roughly how many entries were examined, or 0 if there was nothing to do. */
   step(nowMs: number, limit: number): number {
+    // The wall clock may have been set back.
+    this.#ended.atMs = Math.min(this.#ended.atMs, nowMs);
     if (nowMs < this.dueAtMs) return 0;
     const space = this.#space;
     const { store } = space;
@@ -65,6 +78,7 @@ export class LazyFree {
     });
     if (pass.cursor === cursorEnd || pass.tags?.length === 0) {
       this.#pass = undefined;
+      this.addedBytes = 0;
       this.#ended = { atMs: nowMs, size: store.size };
       this.#write(nowMs, () => space.invalidate(Invalidation.forget, noName, pass.upTo));
     }

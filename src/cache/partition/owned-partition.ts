@@ -43,6 +43,8 @@ import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
  * congest the link.
  */
 const deferredBytesMax = 4 * 1024 * 1024;
+/** With less room in the exempt share, an ordinary write may soon be refused. */
+const ampleRoomBytes = 1024 * 1024;
 
 /** What a partition needs from the node that owns it. */
 export interface OwnerHost {
@@ -134,7 +136,11 @@ export class OwnedPartition implements StreamOwner {
         this.#progress.step();
       },
     });
-    this.#lazyFree = new LazyFree(this.#space, (nowMs, change) => this.#write(nowMs, change, "tidying"));
+    this.#lazyFree = new LazyFree(
+      this.#space,
+      (nowMs, change) => this.#write(nowMs, change, "tidying"),
+      () => this.isFull() || host.exemptRoomBytes(this) < ampleRoomBytes,
+    );
   }
 
   /** Whether writes that add data must be refused for lack of memory. */
@@ -392,6 +398,7 @@ export class OwnedPartition implements StreamOwner {
     const waits = this.#committedLsn < data.lsn && (hasChanged || this.#isDirty(request));
     // Read these before replying, because the reply's callback may submit another request synchronously.
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
+    this.#lazyFree.addedBytes += addedBytes;
     const { used, completedLoads } = space;
     const isAnswered = commitsLater
       ? answerNow(to, number, result)
