@@ -137,6 +137,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         const isEventual = options.near === "eventual";
         const near = options.near && new NearReader({ ring: joining, runtime, isEventual, isThread, used });
         readers.local = near;
+        partitions.remoteReads.hasLocalHit = (hash) => near?.observer?.hasUnreportedHit(hash) === true;
         const watches = new Watches(joining, runtime, partitions, budget);
         const host = new CacheHost({
           buffersBytes: budget.sizeBytesMax,

@@ -32,6 +32,12 @@ function isWalked(queue: Queue): queue is Walked {
   return queue === Queue.small || queue === Queue.main;
 }
 
+/**
+ * May save an entry that is about to be evicted, given its key's hash and the store's number of evictable entries. A saved entry
+ * doesn't count as visited, so that eviction keeps up with writes, and the function must therefore limit their number.
+ */
+export type Spares = (hash: number, evictable: number) => boolean;
+
 export class Evictor {
   readonly #entries: Entries;
   readonly #policy: EvictionPolicy;
@@ -78,15 +84,14 @@ export class Evictor {
   /**
    * Visits up to `limit` records and returns how many; 0 if there are none or eviction is disabled. Stops at
    * an entry for which `isPinned` returns true, and requeues it without counting it. `isPinned` is
-   * independent of `Flag.pinned`. `spares` gets the hash of each entry that is about to be evicted, and may save it.
-   * Such an entry isn't counted, so that eviction keeps up with writes, and `spares` must limit their number.
+   * independent of `Flag.pinned`.
    */
   step(
     limit: number,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
     isPinned?: (key: Buffer) => boolean,
-    spares?: (hash: number) => boolean,
+    spares?: Spares,
   ): number {
     if (this.#policy === "none") return 0;
     let visited = 0;
@@ -143,7 +148,7 @@ export class Evictor {
     queue: Walked,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
-    spares: ((hash: number) => boolean) | undefined,
+    spares: Spares | undefined,
   ): boolean {
     const { segments, index } = this.#entries;
     const ref = segments.refAt(number, at);
@@ -163,7 +168,7 @@ export class Evictor {
       this.#entries.move(ref, Queue.main, this.#policy === "lru" ? 0 : frequency - 1);
     } else {
       const hash = this.#entries.hashAt(ref);
-      if (maySpare && spares?.(hash) === true) {
+      if (maySpare && spares?.(hash, evictable) === true) {
         this.#entries.move(ref, Queue.main, 0);
         return false;
       }

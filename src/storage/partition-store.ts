@@ -10,7 +10,7 @@ import { Compactor } from "./compactor.ts";
 import { CounterEvictor } from "./counter-evictor.ts";
 import type { DatabaseSize } from "./databases.ts";
 import { Entries } from "./entries.ts";
-import { Evictor } from "./evictor.ts";
+import { Evictor, type Spares } from "./evictor.ts";
 import type { ExemptKeys } from "./exemptions.ts";
 import { compressionOf, decodeExtension, Flag, typeOf } from "./extension.ts";
 import type { HashSeed } from "./hash.ts";
@@ -387,14 +387,14 @@ export class PartitionStore {
   /**
    * Visits up to `limit` of the oldest entries and evicts the least valuable, calling `evicted` with each key
    * (a view, valid during the call). Returns the number visited; 0 if there are none, eviction is disabled,
-   * or `isPinned` returns true for the first. For `spares`, see `Evictor.step`.
+   * or `isPinned` returns true for the first.
    */
   evict(
     limit: number,
     nowMs: number,
     evicted: (key: Buffer, hasExpired: boolean) => void,
     isPinned?: (key: Buffer) => boolean,
-    spares?: (hash: number) => boolean,
+    spares?: Spares,
   ): number {
     return this.#evictor.step(limit, nowMs, evicted, isPinned, spares);
   }

@@ -35,6 +35,18 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     },
   );
 
+  test("large values that were read once don't push out the newest ones", async () => {
+    const {
+      caches: [cache],
+      settle,
+    } = await quietCluster(2, { threads, backups: 0, partitions: 64, memoryBytes: 2 ** 25 });
+    for (let round = 0; round < 100; round++) {
+      const keys = Array.from({ length: 10 }, (_, i) => `${round}-${i}`);
+      for (const key of keys) await settle(cache.set(key, "v".repeat(100_000)));
+      expect((await settle(cache.getMany(keys))).size).toBe(keys.length);
+    }
+  });
+
   test("a cache whose entries are all in use still evicts", async () => {
     const {
       caches: [cache],

@@ -97,6 +97,8 @@ export interface ValidityObserver {
   partitionDropped(partition: number): void;
   /** The lease has been renewed, or the session is over. */
   sourceChanged(source: Source): void;
+  /** Whether the entry with this key hash may have a hit that hasn't reached {@link NearReader.reportHit} yet. */
+  hasUnreportedHit(hash: number): boolean;
 }
 
 /** A key that this node's replica tracks. */

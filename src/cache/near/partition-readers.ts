@@ -26,7 +26,7 @@ export interface PartitionReadersOptions {
   reserveBitmap(): boolean;
   releaseBitmap(): void;
   /** Called when a reader caches the entry with this key hash. Returns its `Found.place`. */
-  cached(bucketId: number, hash: number): number;
+  cached(session: ReaderSession, bucketId: number, hash: number): number;
   /** Called when a reply has to wait for readers. */
   waits(): void;
 }
@@ -80,7 +80,7 @@ export class PartitionReaders {
     const bucket = this.#buckets.add(key);
     const buckets = this.#readers.get(session);
     if (buckets !== undefined) buckets[bucket >>> 5]! |= 1 << (bucket & 31);
-    return cached(bucketIdOf(partition, bucket), store.hash(key));
+    return cached(session, bucketIdOf(partition, bucket), store.hash(key));
   }
 
   /**

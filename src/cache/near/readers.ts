@@ -93,7 +93,9 @@ export class Readers {
       session: (id) => this.#sessionOf(id),
       reserveBitmap: () => this.#bitmaps < bitmapsMax && ++this.#bitmaps > 0,
       releaseBitmap: () => this.#bitmaps--,
-      cached: (bucketId, hash) => {
+      cached: (session, bucketId, hash) => {
+        // This process's own hits are known at once, and are not sent.
+        if (session === this.local) return placeOf(bucketId, hash);
         usage.cached(hash);
         return ring.featureLevel < nearHintsLevel ? bucketId : placeOf(bucketId, hash);
       },

@@ -12,8 +12,12 @@ const bits = 2 ** 20;
 /** Each eviction pays for this many skipped entries, so it continues even if all entries are in use. */
 const skipsPerEviction = 3;
 const creditMax = 2 ** 16;
+/** Among fewer entries of a partition, skipping those that were merely fetched would leave only the newest to evict. */
+const evictableMin = 32;
 
 export class RemoteReads {
+  /** Whether this process's near cache has served the entry since its last report. */
+  hasLocalHit = (_hash: number): boolean => false;
   readonly #reported: RecentHashes;
   readonly #cached: RecentHashes;
   #credit = creditMax;
@@ -23,7 +27,7 @@ export class RemoteReads {
     this.#cached = new RecentHashes(runtime);
   }
 
-  /** A near cache has fetched the entry, and has had no time to report hits. */
+  /** Another process's near cache has fetched the entry, and has had no time to report hits. */
   cached(hash: number): void {
     this.#cached.add(hash);
   }
@@ -33,10 +37,11 @@ export class RemoteReads {
   }
 
   /** Whether to skip an entry that the policy would evict. Half of the credit is reserved for entries with reported reads. */
-  readonly spares = (hash: number): boolean => {
+  readonly spares = (hash: number, evictable: number): boolean => {
     const credit = this.#credit;
     const isSpared =
-      (credit > 0 && this.#reported.has(hash)) || (credit > creditMax / 2 && this.#cached.has(hash));
+      (credit > 0 && (this.#reported.has(hash) || this.hasLocalHit(hash))) ||
+      (credit > creditMax / 2 && evictable >= evictableMin && this.#cached.has(hash));
     this.#credit = isSpared ? credit - 1 : Math.min(credit + skipsPerEviction, creditMax);
     return isSpared;
   };

@@ -68,14 +68,16 @@ export class RequestServer {
   /** Adds the application's counters to the node's metrics, and passes its hits on to the owners. */
   record({ namespaces, partitions, hashes }: Usage): void {
     for (const reading of namespaces) Object.assign(this.#handle.namespaces.of(reading.namespace), reading);
-    const reader = this.#near?.reader;
-    if (reader === undefined) return;
+    if (this.#near === undefined) return;
+    const { publisher, reader } = this.#near;
     reader.hits = namespaces.reduce((sum, { nearHits }) => sum + nearHits, 0);
     const sources = new Map<number, Source | undefined>();
     for (const [i, partition] of partitions.entries()) {
       if (!sources.has(partition)) sources.set(partition, reader.sourceOf(partition));
       const [source, hash] = [sources.get(partition), hashes[i]];
-      if (source !== undefined && hash !== undefined) reader.reportHit(source, partition, hash);
+      if (hash === undefined) continue;
+      publisher.hitReported(hash);
+      if (source !== undefined) reader.reportHit(source, partition, hash);
     }
   }
 

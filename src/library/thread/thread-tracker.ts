@@ -90,6 +90,7 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
     if (this.#used.hashes.length === usedMax) return false;
     this.#used.partitions.push(partition);
     this.#used.hashes.push(hash);
+    if (hash !== undefined) this.table?.markHit(hash);
     return true;
   }
 

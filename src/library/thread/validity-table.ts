@@ -25,10 +25,13 @@ export type Stamp = readonly [
  */
 export const stampMsMax = 3_600_000;
 
-/** The layout: the number of invalidations, the buckets' generations, and each partition's generation and lease end. */
+/** The layout: the number of invalidations, the buckets' generations, a bitmap of unreported hits by key hash, and each partition's generation and lease end. */
 const invalidationsAt = 0;
 const bucketsAt = 1;
-const partitionsAt = bucketsAt + trackedBucketsMax;
+const hitsAt = bucketsAt + trackedBucketsMax;
+const hitCells = 16_384;
+const hitAt = (hash: number): number => hitsAt + ((hash >>> 5) % hitCells);
+const partitionsAt = hitsAt + hitCells;
 const generationAt = (partition: number): number => partitionsAt + 2 * partition;
 const leaseEndAt = (partition: number): number => partitionsAt + 2 * partition + 1;
 
@@ -62,6 +65,11 @@ export class ValidityTable {
     if (Atomics.load(cells, bucketsAt + bucket) !== bucketGeneration) return EntryState.overwritten;
     if (Atomics.load(cells, generationAt(partition)) !== partitionGeneration) return EntryState.dropped;
     return leftMs > 0 || mutants.nearWithoutLease ? EntryState.valid : EntryState.suspended;
+  }
+
+  /** Shows a hit to the node's evictor until it has been reported. */
+  markHit(hash: number): void {
+    Atomics.or(this.#cells, hitAt(hash), 1 << (hash & 31));
   }
 
   /** Drops all entries, because the node's thread has ended. */
@@ -107,6 +115,14 @@ export class ValidityPublisher implements ValidityObserver {
     // The table's lease end may be so old that it has wrapped.
     this.#publishLease(partition, source);
     return [bucket, this.#cells[bucketsAt + bucket]!, partition, this.#cells[generationAt(partition)]!];
+  }
+
+  hasUnreportedHit(hash: number): boolean {
+    return (Atomics.load(this.#cells, hitAt(hash)) & (1 << (hash & 31))) !== 0;
+  }
+
+  hitReported(hash: number): void {
+    Atomics.and(this.#cells, hitAt(hash), ~(1 << (hash & 31)));
   }
 
   bucketDropped(index: number): void {
