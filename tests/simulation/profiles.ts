@@ -254,6 +254,12 @@ const replicaReads: RunProfile = {
   faultsMs: [4_000, 8_000],
 };
 
+/** Replicas that are dropped from their partitions while they still answer reads. */
+const droppedReplicas: RunProfile = {
+  ...replicaReads,
+  weights: { join: 6, "cut-one-way": 8, "cut-pair": 8, "break-link": 4 },
+};
+
 /** Writes that reach one of two replicas long before the other. */
 const unevenReplicas: RunProfile = {
   ...replicaReads,
@@ -475,6 +481,7 @@ export const profiles = {
   pipelines,
   nearCaches,
   replicaReads,
+  droppedReplicas,
   unevenReplicas,
   quickFailovers,
   clientNearCaches,
