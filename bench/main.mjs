@@ -59,7 +59,7 @@ function usage() {
     "",
     "  --json       one line of JSON per comparison",
     "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3)",
-    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 10)",
+    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27)",
     "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, revisions: run only the cases whose names match",
     "               web: 'near hits' and 'tags' run only if selected",
     "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
@@ -79,7 +79,7 @@ function refuse(sentence) {
 
 /** @param {string | undefined} name */
 function defaultsOf(name) {
-  return name === "web" ? { rounds: "3", seconds: "10" } : { rounds: "5", seconds: "2" };
+  return name === "web" ? { rounds: "3", seconds: "27" } : { rounds: "5", seconds: "2" };
 }
 
 /** @type {(name: string, values: Record<string, string>) => { release: string, warmUpRequests: number }} */

@@ -47,7 +47,7 @@ async function measureAmong(title, count, { release, seconds }) {
   const read = async (duration) => (await fleet.callAll("read", keyCount, perSecond, duration)).flat();
   await read(warmUpSeconds);
   await fleet.callAll("takeNearRatio");
-  const figures = await measurePaced(title, fleet, () => read(seconds));
+  const figures = await measurePaced(title, fleet, seconds, read);
   const nearRatioMin = Math.min(...(await fleet.callAll("takeNearRatio")));
   await fleet.stop();
   return { ...figures, nearRatioMin };

@@ -105,7 +105,7 @@ async function measureStore(title, { framework, workers, users }, store, plan) {
   const perSecond = await load.call("saturate", Math.ceil(seconds * saturatingRequestsPerSecond));
   await load.call("fastForward", fastForwardRequests);
   await load.call("pace", pacedWarmUpSeconds);
-  const paced = await measurePaced(title, fleet, () => load.call("pace", seconds));
+  const paced = await measurePaced(title, fleet, seconds, (duration) => load.call("pace", duration));
   const rssMb = sum([...(await fleet.callAll("rssBytes")), ...fleet.servers.map(rssBytesOf)]) / 1e6;
   const missRatio = await load.call("missRatio");
   // Loading is free here, so a store that doesn't cache, or doesn't invalidate, would look fast.

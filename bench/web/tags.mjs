@@ -43,7 +43,7 @@ async function measureAmong(title, entries, { release, seconds }) {
   const invalidate = async (duration) =>
     (await fleet.callAll("invalidate", perSecond / count, duration)).flat();
   await invalidate(warmUpSeconds);
-  const figures = await measurePaced(title, fleet, () => invalidate(seconds));
+  const figures = await measurePaced(title, fleet, seconds, invalidate);
   await fleet.callAll("verifyInvalidations");
   await fleet.stop();
   return figures;
