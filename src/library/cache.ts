@@ -197,7 +197,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Invalidates all entries with any of the tags, using one write per tag and partition. Tags are global: it affects
+   * Invalidates all entries with any of the tags, at a cost that depends on the matching entries. Tags are global: it affects
    * all namespaces. Once it resolves, no read returns those entries again. Rejects if a partition is unreachable;
    * retrying is safe.
    */
@@ -208,7 +208,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Removes all entries of the cache or namespace, with the same guarantees as `invalidateTag`. That includes sessions,
    * rate-limit counters and locks, so on the cache itself it logs everyone out. `{ only: "cached" }` keeps those; below
-   * feature level 5 it throws UPGRADE_INCOMPLETE and removes nothing.
+   * feature level 5 it throws UPGRADE_INCOMPLETE and removes nothing. Throws OPTION_INVALID if the namespace's full name exceeds 254 bytes.
    */
   clear(options?: ClearOptions): Promise<void> {
     return this.#keptAlive(clear(this.#scope, options));
