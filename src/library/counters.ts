@@ -1,10 +1,11 @@
 /** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
 import { hasMetadata, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
 import { ExpireFlag } from "../cache/operations/types/keys.ts";
-import { addToWindowLevel, deltaOf } from "../cache/operations/types/strings.ts";
+import { countCallsLevel, countOf, windowCountOf } from "../cache/operations/types/rate-limits.ts";
+import { deltaOf } from "../cache/operations/types/strings.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
 import { firstReleases } from "../config/release.ts";
 import { opaqueFlags } from "../storage/extension.ts";
@@ -13,8 +14,8 @@ import { structuredSerializer } from "./encoding/serializers.ts";
 import { find, preservedOptionsOf, tooManyConflicts, updateAttemptsMax } from "./entries.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
-import { exactly, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
-import type { Addition, Counted, LocalCounter } from "./rate-limits/local-counter.ts";
+import { exactly, putFrom, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
+import type { Counted, LocalCounter } from "./rate-limits/local-counter.ts";
 import type { Scope } from "./scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
@@ -110,9 +111,13 @@ function localCounterOf(
 ): LocalCounter | undefined {
   if (timeout !== undefined) timeoutMsOf(timeout);
   throwIfAborted(signal);
-  const { counters, handle } = scope.host;
-  if (handle.joining !== undefined || handle.facts.featureLevel < addToWindowLevel) return undefined;
+  if (!hasCountCalls(scope)) return undefined;
+  const { counters } = scope.host;
   return counters.find(scope.prefix + key) ?? counters.create(scope.key(key));
+}
+
+function hasCountCalls({ host: { handle } }: Scope<unknown>): boolean {
+  return handle.joining === undefined && handle.facts.featureLevel >= countCallsLevel;
 }
 
 function countOnOwner(
@@ -121,16 +126,24 @@ function countOnOwner(
   options: RateLimitOptions,
   local: LocalCounter | undefined,
 ): Promise<Counted> {
-  const key = scope.key(name);
+  if (!hasCountCalls(scope)) return countInBatch(scope, scope.key(name), options);
+  const { runtime } = scope.host;
+  const expiry = putFrom({ ttl: options.window }, runtime).expiry!;
+  if (local !== undefined) return local.add(expiry, (request) => scope.run(request, windowCountOf, options));
+  const counted = (result: Result): Counted => {
+    const { sum, ttlMs } = windowCountOf(result);
+    return { sum, resetAt: Math.round(runtime.wallMs() + ttlMs) };
+  };
+  return scope.run(countOf(scope.key(name), expiry), counted, options);
+}
+
+/** For a cluster that has members of earlier releases, or that this process hasn't joined yet. */
+function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOptions): Promise<Counted> {
   const { handle, runtime } = scope.host;
   // The first feature level has no put. The router adapts the request to the others.
   const isCounter = handle.joining !== undefined || handle.facts.featureLevel > firstReleases.level;
   const put = scope.put({ ...exactly(options.window), tags: [] }, "rateLimit");
   const one = addition(key, 1, { ...put, isCounter });
-  if (local !== undefined)
-    return local.add(one, (request) =>
-      scope.run(request, (results) => results as readonly Result[], options),
-    );
   const counted = (result: Result): Counted => {
     const results = result as readonly Result[];
     return { sum: results[one.at]!, resetAt: Math.round(runtime.wallMs() + (results.at(-1) as number)) };
@@ -148,8 +161,8 @@ function suffixOf(name: string | undefined): string {
   );
 }
 
-/** The operations that add to a counter, and create it with `put` if need be. */
-function addition(key: Buffer, by: number, put: Put): Addition {
+/** The operations that add to a counter, and create it with `put` if need be. The sum is the result at index `at`. */
+function addition(key: Buffer, by: number, put: Put): { parts: readonly Operation[]; at: number } {
   const { expiry = 0 } = put;
   const create = hasMetadata(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
   const add = operation(Code.add, [key], deltaOf(BigInt(by)));

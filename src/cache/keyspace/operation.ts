@@ -136,7 +136,7 @@ export const Code = {
   /** See `cache/operations/types/restore-log.ts`. */
   logRestore: 126,
   /** Adds to a rate-limit counter, unless its window has ended. */
-  addToWindow: 127,
+  countCalls: 127,
   /** See `cache/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,

@@ -95,7 +95,7 @@ const anyOperation = fc.oneof(
     ),
   any(Code.find, 1),
   any(Code.outdate, 1),
-  any(Code.addToWindow, 1, fc.record({ numbers: numbers(fc.nat(), fc.nat(1)) })),
+  any(Code.countCalls, 1, fc.record({ numbers: numbers(fc.constantFrom(0, -60_000), fc.nat(), fc.nat(1)) })),
   any(Code.delete, 2),
   any(Code.exists, 2),
   any(Code.expire, 1, fc.record({ numbers: numbers(expiry), flags })),

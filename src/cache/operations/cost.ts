@@ -141,6 +141,9 @@ export const ofKeys: Cost = (lengths, { keys }) => {
   for (const key of keys) sizeBytes += headerBytes + key.length + lengths.ofFragments(key);
   return sizeBytes;
 };
+/** A count writes its key at most twice, and one of the writes may set its expiry. */
+export const ofCount: Cost = (lengths, operation) =>
+  ofKeys(lengths, operation) + ofExpire(lengths, operation);
 export const ofDescription: Cost = (_, { numbers }) => tagsMax * (headerBytes + tagBytesMax) + numbers[0]!;
 export const ofGiven: Cost = (_, { values }) => headerBytes + values[0]!.length;
 export const ofFound: Cost = () => foundBytesMax;

@@ -21,6 +21,7 @@ import { label } from "./types/label.ts";
 import * as lists from "./types/lists.ts";
 import * as loads from "./types/loads.ts";
 import { randomMembers } from "./types/random-members.ts";
+import { countCalls, countCallsLevel } from "./types/rate-limits.ts";
 import { logRestore, restoreLogLevel } from "./types/restore-log.ts";
 import * as scans from "./types/scan-members.ts";
 import * as sets from "./types/sets.ts";
@@ -111,7 +112,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   getRange: row("read", "nn", strings.getRange, cost.ofGetRange),
   setRange: row("add", "nv", strings.setRange, cost.ofSetRange),
   add: row("add", "i", strings.add, cost.ofKeys),
-  addToWindow: { ...row("add", "nn", strings.addToWindow, cost.ofKeys), level: strings.addToWindowLevel },
+  countCalls: { ...row("add", "n", countCalls, cost.ofCount), level: countCallsLevel },
   addFloat: row("add", "v", strings.addFloat, cost.ofAddFloat),
   delete: row("free", "", keys.remove, cost.ofKeys, Kind.delete),
   exists: row("read", "", keys.exists, cost.small, Kind.has),
@@ -223,7 +224,7 @@ export const operationTable: readonly (Row | undefined)[] = Object.entries(Code)
 );
 
 /** No Redis command uses these, so the Redis server batches requests without waiting for their feature level. */
-const libraryCodes: readonly number[] = [Code.addToWindow, Code.invalidateTags];
+const libraryCodes: readonly number[] = [Code.countCalls, Code.invalidateTags];
 
 /** The feature level from which every operation of a Redis command is available. */
 export const operationsLevelMax: number = operationTable.reduce(

@@ -186,10 +186,9 @@ export class OperationReader {
     }
     if (this.#bytes[this.at] !== atomicBatchCode) return this.#operation();
     this.skip(1);
-    return atomicBatchOf(
-      Array.from({ length: this.uint16() }, () => this.#operation()),
-      partition,
-    );
+    const parts = new Array<Operation>(this.uint16());
+    for (let i = 0; i < parts.length; i++) parts[i] = this.#operation();
+    return atomicBatchOf(parts, partition);
   }
 
   /** Reads the part of an operation that follows its header. */

@@ -17,7 +17,7 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
   [Code.put, "set"],
   [Code.load, "getOrSet"],
   [Code.add, "increment"],
-  [Code.addToWindow, "increment"],
+  [Code.countCalls, "rateLimit"],
   [Code.exists, "has"],
 ]);
 

@@ -17,7 +17,6 @@ const names: Readonly<Partial<Record<Code, string>>> = {
   [Code.sketchAdd]: "pfadd",
   [Code.sketchMerge]: "pfadd",
   [Code.add]: "incrby",
-  [Code.addToWindow]: "incrby",
   [Code.addFloat]: "incrbyfloat",
   [Code.copy]: "copy_to",
   [Code.restore]: "restore",

@@ -1,25 +1,12 @@
 /** One process's exchanges with the owner of a rate-limit counter. Each request reports the calls answered locally. */
 import { RingcacheError } from "../../base/errors.ts";
-import {
-  atomicBatchOf,
-  Code,
-  type Operation,
-  ofKey,
-  operation,
-  type Request,
-} from "../../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../cache/keyspace/result.ts";
-import { asTime } from "../../cache/operations/types/keys.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
+import { countOf, type WindowCount, windowCountOf } from "../../cache/operations/types/rate-limits.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
 
 export type CounterNode = Pick<NodeHandle, "runtime" | "nodeCount" | "execute">;
-
-/** Operations that add to a counter. The sum is the result at index `at`. */
-export interface Addition {
-  readonly parts: readonly Operation[];
-  readonly at: number;
-}
 
 export interface Counted {
   /** The call's position in its window, or the owner's failure. */
@@ -28,11 +15,7 @@ export interface Counted {
   readonly resetAt: number;
 }
 
-/** Executes an atomic batch and resolves with its results. */
-export type Send = (request: Request) => Promise<readonly Result[]>;
-
-/** Without a call of its own, the sum is the result of the report. */
-const onlyReport: Addition = { parts: [], at: -1 };
+export type Send = (request: Request) => Promise<WindowCount>;
 
 export class LocalCounter {
   /** The latest window that the owner has named. Unreported calls of earlier ones are dropped. */
@@ -53,21 +36,18 @@ export class LocalCounter {
     return sum === undefined ? undefined : { sum, resetAt: resetAtOf(window!.reading) };
   }
 
-  /** Counts a call on the owner, after this process's unsent calls. Calls `send` synchronously. */
-  async add({ parts, at }: Addition, send: Send): Promise<Counted> {
+  /** Counts a call on the owner, after this process's unsent calls. Calls `send` synchronously. For `expiry`, see `countOf`. */
+  async add(expiry: number, send: Send): Promise<Counted> {
     const { window } = this;
     const known = window?.reading;
-    const key = Buffer.from(this.#key);
     const calls = window?.unsent ?? 0;
-    const report =
-      calls === 0 ? [] : [operation(Code.addToWindow, [key], { numbers: [calls, known!.windowId] })];
-    const expiries = [ofKey(Code.expiry, key), operation(Code.expiry, [key], { flags: asTime })];
+    const report = calls === 0 ? undefined : { calls, windowId: known!.windowId };
     const sent = instantOf(this.#node.runtime);
     markSent(window, calls);
     this.inFlight++;
-    let results: readonly Result[];
+    let counted: WindowCount;
     try {
-      results = await send(atomicBatchOf([...report, ...parts, ...expiries]));
+      counted = await send(countOf(Buffer.from(this.#key), expiry, report));
     } catch (error) {
       // Repeating a report that may have been counted could deny a call that is within the limit.
       if (wasRefused(error)) markSent(window, -calls);
@@ -75,14 +55,13 @@ export class LocalCounter {
     } finally {
       this.inFlight--;
     }
-    const sum = results[report.length + at]!;
-    const [ttlMs, windowId] = results.slice(-2) as [number, number];
+    const { sum, ttlMs, windowId, isSameWindow } = counted;
     const { runtime, nodeCount } = this.#node;
     const reading = { windowId, count: Number(sum), ttlMs, sent, received: instantOf(runtime), nodeCount };
-    if (calls > 0 && results[0] === null) window!.isGone = true;
+    if (calls > 0 && !isSameWindow) window!.isGone = true;
     if (sum !== null && Number.isSafeInteger(reading.count)) {
       // The allowance is freed in the same step that learns the count, or it could be spent beyond the limit again.
-      if (calls > 0 && !isFailure(results[0]!)) window!.unconfirmed -= calls;
+      if (calls > 0) window!.unconfirmed -= calls;
       this.#learn(reading, known);
     }
     return { sum, resetAt: resetAtOf(reading) };
@@ -93,11 +72,11 @@ export class LocalCounter {
     if (this.window === undefined || this.window.unsent === 0) return;
     const send: Send = (request) =>
       new Promise((resolve, reject) => {
-        this.#node.execute(request, (error, results) =>
-          error === undefined ? resolve(results as readonly Result[]) : reject(error),
+        this.#node.execute(request, (error, result) =>
+          error === undefined ? resolve(windowCountOf(result)) : reject(error),
         );
       });
-    this.add(onlyReport, send).catch(() => {});
+    this.add(0, send).catch(() => {});
   }
 
   /** `known` is the reading at the time of the request. If another has arrived since, either of them may be the later. */

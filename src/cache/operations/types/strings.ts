@@ -160,16 +160,6 @@ export const add: Execute = (space, { keys, values, numbers }) => {
   return sum === "not-an-integer" ? notAnInteger : sum;
 };
 
-/** Until all members know {@link addToWindow}, rate limits are exact. */
-export const addToWindowLevel = 6;
-
-/**
- * Numbers: the increment, and the expiry time that identifies a counter's window. Like {@link add}, but returns null and
- * changes nothing if the key is missing or expires at another time.
- */
-export const addToWindow: Execute = (space, operation) =>
-  space.peek(operation.keys[0]!)?.expiresAtMs === operation.numbers[1]! ? add(space, operation) : null;
-
 /** Builds the arguments of {@link add}. */
 export function deltaOf(delta: bigint): { numbers: number[]; values?: Buffer[] } {
   const isSmall = delta > -(10n ** 15n) && delta < 10n ** 15n;
