@@ -44,6 +44,8 @@ export class Source {
   readonly owner: PeerAddress | undefined;
   /** On the monotonic clock. The lease counts from before it was requested. */
   leaseEndsAtMs = never;
+  /** When the last renewal was requested. */
+  askedAtMs = never;
   isNew = true;
   /** If true, the session's entries are permanently invalid. */
   isOver = false;
@@ -203,6 +205,15 @@ export class NearReader implements LocalReader {
   }
 
   /**
+   * Adds a renewal between the periodic ones, in the message of a request that is about to be sent. On a saturated machine, a
+   * renewal may be late or refused, and the misses of a lapsed lease would add to the load.
+   */
+  renewWithRequest(source: Source): void {
+    const ageMs = this.#options.runtime.monotonicMs() - source.askedAtMs;
+    if (source.owner !== undefined && ageMs > wakeEveryMs / 2) void this.#renew(source);
+  }
+
+  /**
    * Whether the entry equals the owner's value. `nowMs` is the monotonic time of the current tick. An entry
    * for which {@link isInvalidated} is true never becomes valid again.
    */
@@ -319,6 +330,7 @@ export class NearReader implements LocalReader {
     const { incarnation } = owner!;
     const request = encodeRenewRequest({ session, isNew, isEventual, hints: hints.splice(0) });
     const askedAtMs = runtime.monotonicMs();
+    source.askedAtMs = askedAtMs;
     let leaseMs: number;
     try {
       leaseMs = decodeRenewal(await ring.peers.requestPromise(owner!, PeerKind.near, request, readLeaseMs));

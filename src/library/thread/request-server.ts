@@ -127,6 +127,7 @@ export class RequestServer {
     const source = near?.reader.sourceOf(partition);
     if (near === undefined || source === undefined)
       return [isLoad ? withReader(request) : { ...request, code: Code.find, numbers: [] }, done];
+    near.reader.renewWithRequest(source);
     const requestedAt = near.reader.now;
     const stamp = (found: Result): Result =>
       withStamp(found, (bucket) => near.publisher.stampOf({ source, partition, bucket, requestedAt }));
