@@ -42,15 +42,15 @@ export function windowCountOf(result: Result): WindowCount {
 export const countCalls: Execute = (space, { keys, numbers }) => {
   const key = keys[0]!;
   const [expiry, reported, windowId] = numbers as readonly [number, number, number];
-  const before = space.peek(key)?.expiresAtMs;
-  const isSameWindow = before === windowId;
+  const foundId = space.peek(key)?.expiresAtMs;
+  const isSameWindow = foundId === windowId;
   if (expiry === 0 && !isSameWindow) return [null, 0, 0, 0];
   const calls = (isSameWindow ? reported : 0) + (expiry === 0 ? 0 : 1);
-  if (before === undefined) step(space, put, putOf(key.buffer, zero, { expiry, isCounter: true }));
+  if (foundId === undefined) step(space, put, putOf(key.buffer, zero, { expiry, isCounter: true }));
   const sum = step(space, add, { code: Code.add, keys, values: [], numbers: [calls], flags: 0 });
   // Another command has stored the counter without an expiry.
-  if (before === 0) step(space, expire, operation(Code.expire, [key.buffer], { numbers: [expiry] }));
-  const expiresAtMs = before || (space.peek(key)?.expiresAtMs ?? 0);
+  if (foundId === 0) step(space, expire, operation(Code.expire, [key.buffer], { numbers: [expiry] }));
+  const expiresAtMs = space.peek(key)?.expiresAtMs ?? 0;
   return [sum, ttlMsAt(expiresAtMs, space.nowMs), expiresAtMs, Number(isSameWindow)];
 };
 
