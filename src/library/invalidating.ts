@@ -2,6 +2,7 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import { Code, type Operation, operation } from "../cache/keyspace/operation.ts";
+import { selectorOf } from "../cache/near/selectors.ts";
 import { invalidateTagsLevel } from "../cache/operations/invalidate.ts";
 import { everyPartition } from "../cache/routing/all-partitions.ts";
 import { defaultNodeConfig } from "../config/config.ts";
@@ -84,6 +85,8 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
 /** The request is sent even if a circuit is open, so that it reaches the partitions that are available. */
 async function inAll({ host, policy }: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
   const { breaker, handle, runtime } = host;
+  if (host.isCompressing)
+    host.unsent.sendBefore(part.values.map(({ buffer }) => selectorOf(part.flags, buffer)));
   const request = inEveryPartition(part);
   const sent = run(handle, request, nothing, call);
   const answer = call.timeout === undefined ? sent : withCallTimeout(runtime, sent, call.timeout, request);

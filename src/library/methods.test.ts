@@ -272,6 +272,25 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     ]);
   });
 
+  test.each(["invalidateTag", "clear", "clear of the whole cache"])(
+    "%s removes earlier values that are still being compressed, and keeps later ones",
+    async (method) => {
+      const packed = a!.namespace<string>("packed", { compress: { aboveBytes: 100 } });
+      const long = "long ".repeat(20_000);
+      const tags = ["packed"];
+      const invalidate = () =>
+        method === "invalidateTag" ? a!.invalidateTag(tags) : (method === "clear" ? packed : a!).clear();
+      await Promise.all([
+        packed.set("earlier", long, { tags }),
+        invalidate(),
+        packed.set("later", long, { tags }),
+      ]);
+      expect([await packed.has("earlier"), await packed.has("later")]).toEqual([false, true]);
+      await Promise.all([packed.set("queued", long), packed.set("queued", "short", { tags }), invalidate()]);
+      expect(await packed.has("queued")).toBe(false);
+    },
+  );
+
   test("the JSON and structured serializers read each other's values, and any reader can read compressed ones", async () => {
     const value = {
       map: new Map([[1, new Set(["a"])]]),

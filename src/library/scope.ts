@@ -12,6 +12,7 @@ import {
   type Result,
   wrongTypeError,
 } from "../cache/keyspace/result.ts";
+import { selectorsOf } from "../cache/near/selectors.ts";
 import { mayChange } from "../cache/operations/execute.ts";
 import { hasMetadata, type Put, putOf } from "../cache/operations/types/entries.ts";
 import { blockingMsOf } from "../cache/operations/types/loads.ts";
@@ -152,7 +153,7 @@ export class Scope<V> {
     const before = this.host.pendingWrite(request.keys[0]);
     return before === undefined
       ? this.#run(request, of, call, waitMs)
-      : this.host.unsent.after(before, () => this.#run(request, of, call, waitMs));
+      : this.host.unsent.after(before, () => this.#run(request, of, call, waitMs), "unknown");
   }
 
   /**
@@ -169,14 +170,16 @@ export class Scope<V> {
     const compressing = this.codec.compress(encoded);
     if (compressing === undefined) return this.run(storing(key, encoded, put), of, call);
     const span = spanOf(key);
-    // An exiting process can't wait, and sends the value uncompressed.
+    // An exiting process or an invalidation can't wait, and sends the value uncompressed.
     let stored = encoded;
     const compressed = compressing.then((smaller) => {
       stored = smaller;
     });
-    const sent = this.host.unsent.after(Promise.all([compressed, this.host.pendingWrite(span)]), () => {
-      return { answer: this.#run(storing(key, stored, put), of, call) };
-    });
+    const sent = this.host.unsent.after(
+      Promise.all([compressed, this.host.pendingWrite(span)]),
+      () => ({ answer: this.#run(storing(key, stored, put), of, call) }),
+      selectorsOf(key, put.tags ?? []),
+    );
     this.host.trackPendingWrite(span, sent);
     return sent.then(({ answer }) => answer);
   }

@@ -4,10 +4,13 @@
  */
 import { type Runtime, settledWithin } from "../../base/runtime.ts";
 
+/** For a request that waits for compression: the selectors of the entry that it stores. See `cache/near/selectors.ts`. */
+type Selectors = readonly number[] | "unknown";
+
 export class UnsentRequests {
   readonly #runtime: Runtime;
   /** In the order of the calls. */
-  readonly #senders = new Set<() => void>();
+  readonly #senders = new Map<() => void, Selectors | undefined>();
   #onEmpty: (() => void) | undefined;
 
   constructor(runtime: Runtime) {
@@ -18,8 +21,8 @@ export class UnsentRequests {
     return this.#senders.size === 0;
   }
 
-  /** Like `ready.then(send)`, except that {@link sendAll} may call `send` earlier. */
-  after<T>(ready: Promise<unknown>, send: () => T | Promise<T>): Promise<T> {
+  /** Like `ready.then(send)`, except that {@link sendAll} and {@link sendBefore} may call `send` earlier. */
+  after<T>(ready: Promise<unknown>, send: () => T | Promise<T>, selectors?: Selectors): Promise<T> {
     return new Promise((resolve, reject) => {
       const end = (outcome: typeof send): void => {
         if (!this.#senders.delete(sender)) return;
@@ -32,9 +35,20 @@ export class UnsentRequests {
         if (this.isEmpty) this.#onEmpty?.();
       };
       const sender = (): void => end(send);
-      this.#senders.add(sender);
+      this.#senders.set(sender, selectors);
       ready.then(sender, (error: unknown) => end(() => Promise.reject(error)));
     });
+  }
+
+  /**
+   * Keeps an invalidation from overtaking a write that it may affect. If there is one, all requests that wait for compression
+   * are sent now, in order. An undefined selector stands for all entries.
+   */
+  sendBefore(invalidated: readonly (number | undefined)[]): void {
+    const waiting = [...this.#senders].filter(([, selectors]) => selectors !== undefined);
+    const isAffected = (selectors: Selectors): boolean =>
+      selectors === "unknown" || invalidated.some((one) => one === undefined || selectors.includes(one));
+    if (waiting.some(([, selectors]) => isAffected(selectors!))) for (const [sender] of waiting) sender();
   }
 
   /** Resolves when the last request has been sent, or after `timeoutMs`. Supports one caller, and requires a request. */
@@ -49,7 +63,7 @@ export class UnsentRequests {
   sendAll(timeoutMs: number): void {
     const untilMs = this.#runtime.monotonicMs() + timeoutMs;
     // The loop also visits the senders that are added meanwhile.
-    for (const sender of this.#senders) {
+    for (const sender of this.#senders.keys()) {
       if (this.#runtime.monotonicMs() >= untilMs) return;
       sender();
     }
