@@ -65,6 +65,34 @@ test("five members and three clients allow all of a limit, and at most its toler
   ]).toEqual([8, 992, 84]);
 });
 
+test("each call is counted once although an owner is killed during reports and exact calls", async () => {
+  const [victim, ...callers] = await fleetOf(4, 0);
+  const counting = callers.map((child) =>
+    child.run<number[]>(`
+      return Promise.all(Array.from({ length: 32 }, async (_, i) => {
+        const options = { limit: 1e7, window: "1h", tolerance: i % 2 === 0 ? 0 : 2e-6 };
+        let calls = 0;
+        while (!globalThis.isOver) {
+          await cache.rateLimit("ip-" + i, options);
+          if (++calls === 50) say("counting");
+        }
+        return calls;
+      }));`),
+  );
+  await Promise.all(callers.map((child) => child.said("counting")));
+  await victim!.kill();
+  await Promise.all(callers.map((child) => child.run("globalThis.isOver = true")));
+  const calls = await Promise.all(counting);
+  for (const child of callers.slice(1)) await child.run("await cache.close()");
+  for (const i of calls[0]!.keys()) {
+    // This tolerance gives no allowance, so the call carries the process's last report.
+    const options = JSON.stringify({ limit: 1e7, window: "1h", tolerance: 1e-9 });
+    expect(await callers[0]!.run(`return cache.rateLimit("ip-${i}", ${options})`)).toMatchObject({
+      remaining: 1e7 - 1 - sum(calls.map((counts) => counts[i]!)),
+    });
+  }
+});
+
 test("a process reports its calls however it ends, except by kill -9", async () => {
   const ends = [
     ["process.exit()", 10],

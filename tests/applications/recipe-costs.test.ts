@@ -1,6 +1,6 @@
 /**
  * The operations that a repeated use of each recipe passes to its node. A call without one sends no message.
- * `rate-limits.test.ts` counts those of the rate limits.
+ * `rate-limits.test.ts` counts those of the rate limits, and `redis-libraries.test.ts` those of Redis libraries.
  */
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -155,6 +155,25 @@ test("Redis libraries lose nothing and see no error in a rolling deployment, a k
   }
 });
 
+test("a Redis library costs one operation for each of its commands on keys", async () => {
+  const app = new RecipeProcess(createProject());
+  const costs = {
+    'fetch(origin + "/limited")': 1,
+    'app.inject("/").then(() => 0)': 1,
+    'logins.consume("alice")': 1,
+    'withLock("job", async () => {})': 2,
+    "visit()": 2,
+    'io.emit("other")': 0,
+    'pubsub.publish("other", 1)': 0,
+  };
+  for (const [use, operations] of Object.entries(costs)) {
+    await app.evaluate(use);
+    const before = await app.operations();
+    await app.evaluate(use);
+    expect.soft((await app.operations()) - before, use).toBe(operations);
+  }
+});
+
 test("the queue recipe runs BullMQ on the cache's database, and its jobs survive a stop of all processes", async () => {
   const postgres = await PostgresServer.start();
   onTestFinished(() => postgres.stop());
