@@ -90,7 +90,7 @@ export class OwnedPartition implements StreamOwner {
   /** Shared by the node's partitions. Undefined if hot keys are not tracked. */
   hotKeys: HotKeys | undefined;
   remoteReads: RemoteReads | undefined;
-  sweeps: { readonly isSleeping: boolean; wake(): void } | undefined;
+  sweeps: { readonly isSleeping: boolean; wake(owned: OwnedPartition): void } | undefined;
   /** Counts of expired and evicted entries. */
   expired = 0;
   evicted = 0;
@@ -259,7 +259,7 @@ export class OwnedPartition implements StreamOwner {
     isAdmitted = false,
   ): boolean {
     const { data } = this;
-    if (this.sweeps?.isSleeping === true) this.sweeps.wake();
+    if (this.sweeps?.isSleeping === true) this.sweeps.wake(this);
     if (this.locks.blocks(request)) return this.#refuse(to, number, "OVERLOADED");
     const locking = lockOperationOf(request);
     if (locking !== undefined && partsOf(request).length === 1)

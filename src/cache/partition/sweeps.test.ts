@@ -1,5 +1,5 @@
 /** Tests that expired entries are removed promptly, and that idle partitions rarely wake the node. */
-import { beforeEach, expect, test } from "vitest";
+import { beforeEach, expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { testHost } from "../../../tests/support/owner-host.ts";
 import { testStores } from "../../../tests/support/stores.ts";
@@ -30,13 +30,18 @@ class CountingRuntime extends ManualRuntime {
 beforeEach(async () => {
   runtime = new CountingRuntime();
   partitions = new Partitions(runtime, 4);
-  const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
-  owned = new OwnedPartition(testHost("a"), 2, 1, data);
-  owned.serving = true;
-  partitions.open(owned);
+  owned = open(2);
   await runtime.advance(60_000);
   runtime.runs = 0;
 });
+
+function open(partition: number): OwnedPartition {
+  const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  const opened = new OwnedPartition(testHost("a"), partition, 1, data);
+  opened.serving = true;
+  partitions.open(opened);
+  return opened;
+}
 
 function submit(request: Request, done = (): void => {}): void {
   const failed = (_: number, error: Error): void => {
@@ -89,4 +94,16 @@ test("occasional requests that leave nothing due start no further sweeps", async
     await runtime.advance(100);
   }
   expect(runtime.runs).toBeLessThanOrEqual(11);
+});
+
+test("a request wakes only its own partition, and each partition of a tick is swept in time", async () => {
+  const first = owned;
+  owned = open(3);
+  const expire = vi.spyOn(first, "expire");
+  set("lasts", 0);
+  expect(expire).not.toHaveBeenCalled();
+  owned = first;
+  set("brief", 10);
+  await runtime.advance(110);
+  expect(first.expired).toBe(1);
 });

@@ -23,6 +23,8 @@ export class Sweeps {
   isSleeping = false;
   readonly #runtime: Runtime;
   readonly #partitions: readonly (OwnedPartition | undefined)[];
+  /** The partitions that have had a request in this tick, during a sleep. */
+  readonly #woken = new Set<OwnedPartition>();
   #at = 0;
   #timer: Timer;
   /** On the monotonic clock. */
@@ -41,22 +43,26 @@ export class Sweeps {
     this.#timer.cancel();
   }
 
-  wake(): void {
+  /** A lone request touches no other partition, because its reply would wait for that. */
+  wake(owned: OwnedPartition): void {
+    if (this.#woken.has(owned)) return;
     const nowMs = this.#runtime.monotonicMs();
-    const isBusy = nowMs - this.#wokeAtMs < busyMs;
+    if (this.#woken.size === 0 && nowMs - this.#wokeAtMs < busyMs) {
+      this.#reschedule(sweepEveryMs);
+      this.#expire();
+      return;
+    }
     this.#wokeAtMs = nowMs;
-    this.isSleeping = false;
-    if (isBusy) this.#reschedule(sweepEveryMs);
-    else this.#runtime.soon(this.#review);
-    this.#expire();
+    if (this.#woken.add(owned).size === 1) this.#runtime.soon(this.#review);
+    owned.expire(nowMs);
   }
 
   /** Most requests leave nothing that is due soon, so the sleep continues and no timer wakes the thread. */
   readonly #review = (): void => {
-    const delayMs = this.#sleepMs(this.#runtime.wallMs());
-    const leftMs = this.#timerDueMs - this.#runtime.monotonicMs();
-    if (delayMs < leftMs - busyMs) this.#reschedule(delayMs);
-    else this.isSleeping = leftMs > sweepEveryMs;
+    const stillOwned = [...this.#woken].map(({ partition }) => this.#partitions[partition]);
+    const delayMs = this.#sleepMs(stillOwned, this.#runtime.wallMs());
+    this.#woken.clear();
+    if (delayMs < this.#timerDueMs - this.#runtime.monotonicMs() - busyMs) this.#reschedule(delayMs);
   };
 
   #reschedule(delayMs: number): void {
@@ -95,15 +101,15 @@ export class Sweeps {
       if (!isBehind) this.#at = (this.#at + 1) % this.#partitions.length;
     }
     this.#expire();
-    this.#timer = this.#schedule(isBehind ? sweepAgainMs : this.#sleepMs(nowMs));
+    this.#timer = this.#schedule(isBehind ? sweepAgainMs : this.#sleepMs(this.#partitions, nowMs));
   }
 
   /** The delay until the next work is due. */
-  #sleepMs(nowMs: number): number {
+  #sleepMs(partitions: readonly (OwnedPartition | undefined)[], nowMs: number): number {
     const longestMs = untilNext(this.#runtime, sleepMsMax);
     const horizonMs = this.#runtime.monotonicMs() + longestMs;
     let dueAtMs = nowMs + longestMs;
-    for (const owned of this.#partitions) {
+    for (const owned of partitions) {
       if (owned !== undefined) dueAtMs = Math.min(dueAtMs, owned.dueAtMs(horizonMs));
     }
     return Math.max(dueAtMs - nowMs, sweepEveryMs);
