@@ -16,7 +16,7 @@
  *
  * Each store runs alone, in new processes for each round, and gets the same requests: the logins, every row twice at
  * every worker, and `--warm-up` requests per worker. Throughput is then measured over 600 requests for each of
- * `--seconds`. Another 2,000 requests and 3 s of the paced load precede the measurement of CPU time and latency.
+ * `--seconds`. Another 2,000 requests and 30 s of the paced load precede the measurement of CPU time and latency.
  *
  * The `near hits` and `tags` cases run only if `--only` selects them.
  *

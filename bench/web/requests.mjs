@@ -52,7 +52,8 @@ const columns = [
 /** Throughput is measured over a fixed count, so that a faster store doesn't end up with warmer caches. */
 const saturatingRequestsPerSecond = 600;
 const fastForwardRequests = 2_000;
-const pacedWarmUpSeconds = 3;
+/** After full load, V8 shrinks its heaps and recompiles for about this long, which raises the CPU time of any store. */
+const pacedWarmUpSeconds = 30;
 /** One load per invalidation would be 0.004. */
 const missRatioMax = 0.05;
 
