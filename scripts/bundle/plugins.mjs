@@ -68,7 +68,9 @@ const compactLibraries = {
     for (const file of Object.values(bundle)) {
       const removeWhitespace =
         /^(nats|postgres|migrate|prom-client|pino-pretty|program|redis-endpoint)$/.test(file.name);
-      const isServer = /^cli\/(node|redis-server)\./.test(file.fileName);
+      const isServer = /^cli\/(node|slots|exported-partition|store-options|redis-server)\./.test(
+        file.fileName,
+      );
       if (!removeWhitespace && !isServer && !file.fileName.startsWith("commonjs/")) continue;
       const options = {
         ...minifyOptions,
