@@ -65,6 +65,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/http": ". openapi handlers keys auth connection json",
   "src/peers": ". framing",
   "src/library": ". thread lifecycle|pool|rate-limits node near options|encoding",
+  "src/library/thread": ". application|node shared",
   "src/net": "tls .",
   "src/redis": "server commands scripting lua|execution cluster registry resp",
   "src/redis/commands": ". connection admin transactions data pubsub",
@@ -121,9 +122,25 @@ test("only the library's Redis endpoint imports the Redis server from outside th
     .filter(({ path }) => !/^src\/(cli|redis)\//.test(path))
     .filter((source) => importsOf(source).some((target) => target.startsWith("src/redis/")));
   expect(importers.map(({ path }) => path).sort()).toEqual([
-    "src/library/thread/redis-endpoint.ts",
-    "src/library/thread/redis-port.ts",
+    "src/library/thread/node/redis-endpoint.ts",
+    "src/library/thread/node/redis-port.ts",
   ]);
+});
+
+test("each file of library/thread runs on the thread that its folder names", () => {
+  const thread = "src/library/thread";
+  const imports = new Map(shipped.map((source) => [source.path, importsOf(source)]));
+  const reachedFrom = (entries: string[]): Set<string> => {
+    const reached = new Set(entries);
+    for (const path of reached) for (const target of imports.get(path) ?? []) reached.add(target);
+    return reached;
+  };
+  const application = reachedFrom([...imports.keys()].filter((path) => !path.startsWith(thread)));
+  const node = reachedFrom([`${thread}/node/program.ts`]);
+  const sideOf = (path: string) =>
+    !node.has(path) ? "application" : application.has(path) ? "shared" : "node";
+  const files = [...imports.keys()].filter((path) => path.startsWith(thread));
+  expect(files).toEqual(files.map((path) => `${thread}/${sideOf(path)}/${basename(path)}`));
 });
 
 /** The strongly connected components of the import graph, by Tarjan's algorithm. */
@@ -234,8 +251,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push("src/redis/scripting/runners/thread.ts", "src/redis/scripting/runners/thread-program.ts");
   // A thread that can't be started is replaced by the application's. The others only read their own thread's state.
   prepared.push(
-    "src/library/thread/worker.ts",
-    "src/library/thread/program.ts",
+    "src/library/thread/application/worker.ts",
+    "src/library/thread/node/program.ts",
     "src/library/lifecycle/process-exit.ts",
   );
   // It uses only a constant of `os`.
@@ -252,7 +269,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   // A dynamic import fails if file descriptors have run out, and Node doesn't retry it.
   const importing = linesThatMatch(elsewhere, /\bawait import\(|[^.\w]import\([^)]*\)\.then/);
   // The first handles the failure, and the second imports a chunk that is already in memory.
-  const redisImports = /^src\/library\/thread\/(worker|serve-port)\.ts:.*redis-(program|endpoint)/;
+  const redisImports =
+    /^src\/library\/thread\/(application\/worker|node\/serve-port)\.ts:.*redis-(program|endpoint)/;
   expect(
     importing.filter(
       (line) =>

@@ -70,7 +70,7 @@ function load(chunks, main) {
 export async function buildPrograms(quality) {
   const { build } = await import("rolldown");
   const { output } = await build({
-    input: fileURLToPath(new URL("../../src/library/thread/program.ts", import.meta.url)),
+    input: fileURLToPath(new URL("../../src/library/thread/node/program.ts", import.meta.url)),
     platform: "node",
     write: false,
     checks: { pluginTimings: false },

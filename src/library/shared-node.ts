@@ -13,9 +13,9 @@ import { onProcessExit } from "./lifecycle/process-exit.ts";
 import { DirectNode } from "./node/direct-node.ts";
 import { checkedConfigOf, type NodeOptions, nearOf, type SharedNodeOptions } from "./node/node-options.ts";
 import { unstartedNode } from "./node/start-node.ts";
-import { newRedisAddress } from "./thread/redis-address.ts";
-import { ThreadNode } from "./thread/thread-node.ts";
-import { startThread } from "./thread/worker.ts";
+import { ThreadNode } from "./thread/application/thread-node.ts";
+import { startThread } from "./thread/application/worker.ts";
+import { newRedisAddress } from "./thread/shared/redis-address.ts";
 import { scopeOptionsOf, type ValueOptions } from "./value-options.ts";
 
 const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, consistency: "linearizable" } as const;

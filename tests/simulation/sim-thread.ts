@@ -5,10 +5,10 @@
  */
 import type { Runtime } from "../../src/base/runtime.ts";
 import type { DirectNode } from "../../src/library/node/direct-node.ts";
-import { type FromNode, newFlags } from "../../src/library/thread/messages.ts";
-import { NodeServer } from "../../src/library/thread/node-server.ts";
-import type { Thread, ThreadListener } from "../../src/library/thread/thread.ts";
-import { ThreadNode } from "../../src/library/thread/thread-node.ts";
+import type { Thread, ThreadListener } from "../../src/library/thread/application/thread.ts";
+import { ThreadNode } from "../../src/library/thread/application/thread-node.ts";
+import { NodeServer } from "../../src/library/thread/node/node-server.ts";
+import { type FromNode, newFlags } from "../../src/library/thread/shared/messages.ts";
 import type { Random } from "./random.ts";
 import type { SimNode, Simulation } from "./sim-runtime.ts";
 

@@ -3,7 +3,7 @@ import { vi } from "vitest";
 import { mayChange } from "../../src/cache/operations/execute.ts";
 import { LocalReads } from "../../src/cache/routing/local-reads.ts";
 import { DirectNode } from "../../src/library/node/direct-node.ts";
-import { ThreadNode } from "../../src/library/thread/thread-node.ts";
+import { ThreadNode } from "../../src/library/thread/application/thread-node.ts";
 import { until } from "./recorder.ts";
 
 /** Counts for all caches of this process. */

@@ -1,7 +1,8 @@
 import { expect, test } from "vitest";
 import { silentLog } from "../../telemetry/log.ts";
-import { type Notice, newFlags } from "./messages.ts";
-import { deliver, NoticeSender } from "./notices.ts";
+import { deliver } from "./application/notice-delivery.ts";
+import { NoticeSender } from "./node/notice-sender.ts";
+import { type Notice, newFlags } from "./shared/messages.ts";
 
 test("log lines for a blocked application are dropped beyond a limit, and counted once it reads again", () => {
   const flags = newFlags();

@@ -2,7 +2,9 @@ import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { type NearReader, Source } from "../../cache/near/near-reader.ts";
 import { EntryState } from "../near/near-tracker.ts";
-import { ApplicationClock, type Stamp, ValidityPublisher, ValidityTable } from "./validity-table.ts";
+import { ValidityTable } from "./application/validity-table.ts";
+import { ApplicationClock, ValidityPublisher } from "./node/validity-publisher.ts";
+import type { Stamp } from "./shared/validity-layout.ts";
 
 /** `aheadMs`: how far the application's clock is ahead of the node's. */
 function setUp(aheadMs = 0) {

@@ -296,7 +296,7 @@ export interface Found {
    * the reader may not cache it.
    */
   readonly place?: number | undefined;
-  /** Follows `place` in a result that a node's thread passes to its application: see `library/thread/validity-table.ts`. */
+  /** Follows `place` in a result that a node's thread passes to its application: see `library/thread/application/validity-table.ts`. */
   readonly stamp?: readonly number[] | undefined;
 }
 

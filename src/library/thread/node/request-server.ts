@@ -1,20 +1,20 @@
 /** Executes the application's operations on the node's thread, and stamps the values that it may cache. */
-import type { Runtime } from "../../base/runtime.ts";
-import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
-import type { NearReader, Source } from "../../cache/near/near-reader.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
-import { withStamp } from "../../cache/operations/types/entries.ts";
-import { hasReader, withFound, withReader } from "../../cache/operations/types/loads.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
-import { InFlight } from "../../cache/routing/in-flight.ts";
-import type { DirectNode } from "../node/direct-node.ts";
-import { isInEveryPartition } from "../node/invalidation.ts";
-import type { FromNode, Usage } from "./messages.ts";
-import { RequestReader, type SentRequest, writeResult } from "./operations-wire.ts";
-import { Outbox } from "./outbox.ts";
-import type { SpanRecorder } from "./span-records.ts";
-import { ApplicationClock, ValidityPublisher } from "./validity-table.ts";
+import type { Runtime } from "../../../base/runtime.ts";
+import { Code, type Operation, type Request } from "../../../cache/keyspace/operation.ts";
+import type { Result } from "../../../cache/keyspace/result.ts";
+import type { NearReader, Source } from "../../../cache/near/near-reader.ts";
+import { mayChange } from "../../../cache/operations/execute.ts";
+import { withStamp } from "../../../cache/operations/types/entries.ts";
+import { hasReader, withFound, withReader } from "../../../cache/operations/types/loads.ts";
+import type { Done } from "../../../cache/protocol/answers.ts";
+import { InFlight } from "../../../cache/routing/in-flight.ts";
+import type { DirectNode } from "../../node/direct-node.ts";
+import { isInEveryPartition } from "../../node/invalidation.ts";
+import type { FromNode, Usage } from "../shared/messages.ts";
+import { RequestReader, type SentRequest, writeResult } from "../shared/operations-wire.ts";
+import { Outbox } from "../shared/outbox.ts";
+import type { SpanRecorder } from "./span-recorder.ts";
+import { ApplicationClock, ValidityPublisher } from "./validity-publisher.ts";
 
 export class RequestServer {
   /** The unanswered requests that change a value. */

@@ -1,7 +1,7 @@
 /** The program of a node's thread. The build embeds it, with its imports, as `#node-program` and `#redis-program`. */
 import { workerData } from "node:worker_threads";
+import type { PortSetup } from "../shared/port.ts";
 import { markLeft } from "./node-server.ts";
-import type { PortSetup } from "./port.ts";
 import { servePort } from "./serve-port.ts";
 
 export { servePort };

@@ -1,16 +1,7 @@
 /** Traces on the node's thread. The tracer belongs to the application's thread, so spans are recorded here and replayed there. */
-import type { Runtime } from "../../base/runtime.ts";
-import type { Attributes, OpenSpan, OperationSpans } from "../../telemetry/tracing.ts";
-
-/** An ended span. Times are in Unix milliseconds. */
-export interface SpanRecord {
-  readonly name: string;
-  readonly attributes: Attributes;
-  readonly error: string | undefined;
-  readonly startMs: number;
-  readonly endMs: number;
-  readonly children: readonly SpanRecord[];
-}
+import type { Runtime } from "../../../base/runtime.ts";
+import type { Attributes, OpenSpan, OperationSpans } from "../../../telemetry/tracing.ts";
+import type { SpanRecord } from "../shared/messages.ts";
 
 /** A span that the application has started for an operation. */
 export interface StartedSpan {
@@ -57,11 +48,4 @@ export class SpanRecorder implements OperationSpans {
       },
     };
   }
-}
-
-/** Ends `span` as the record says, at `endMs` or else now. */
-export function replay(span: OpenSpan, { attributes, error, children }: SpanRecord, endMs?: number): void {
-  for (const child of children)
-    replay(span.child(child.name, child.attributes, child.startMs), child, child.endMs);
-  span.end(attributes, error, endMs);
 }

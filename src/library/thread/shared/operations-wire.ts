@@ -8,24 +8,24 @@
  *     batch      u8 0, u32 kind, u32 partition + 1, u32 count, operations
  *     results    per result: u32 ID, u8 isError, and a result as between peers; an error is JSON in a `Failure`
  */
-import type { RingcacheError } from "../../base/errors.ts";
+import type { RingcacheError } from "../../../base/errors.ts";
 import {
   atomicBatchCode,
   atomicBatchOf,
   type Code,
   type Operation,
   type Request,
-} from "../../cache/keyspace/operation.ts";
+} from "../../../cache/keyspace/operation.ts";
 import {
   type Failure,
   putResult,
   type Result,
   ResultReader,
   resultSizeBytes,
-} from "../../cache/keyspace/result.ts";
-import { putUint32, uint32At } from "../../storage/big-endian.ts";
-import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
-import type { Kind } from "../../telemetry/metrics/operations.ts";
+} from "../../../cache/keyspace/result.ts";
+import { putUint32, uint32At } from "../../../storage/big-endian.ts";
+import { copyBytes, Key, Span, spanOf } from "../../../storage/span.ts";
+import type { Kind } from "../../../telemetry/metrics/operations.ts";
 import { errorOf, type SentError, sentErrorOf } from "./messages.ts";
 import type { Outbox } from "./outbox.ts";
 

@@ -2,13 +2,13 @@
  * The messages between an application's thread and its node's. Operations travel as bytes (`operations-wire.ts`), and
  * everything else as objects, all through one port and therefore in one order.
  */
-import { type ErrorCode, isError, messageOf, type Outcome, RingcacheError } from "../../base/errors.ts";
-import type { StatusReport } from "../../cache/reports/report.ts";
-import type { Change, Filter } from "../../cache/watches/change.ts";
-import type { LogLevel } from "../../telemetry/log-events.ts";
-import type { NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
-import type { NodeFacts } from "../node/node-handle.ts";
-import type { SpanRecord } from "./span-records.ts";
+import { type ErrorCode, isError, messageOf, type Outcome, RingcacheError } from "../../../base/errors.ts";
+import type { StatusReport } from "../../../cache/reports/report.ts";
+import type { Change, Filter } from "../../../cache/watches/change.ts";
+import type { LogLevel } from "../../../telemetry/log-events.ts";
+import type { NamespaceReading } from "../../../telemetry/metrics/namespaces.ts";
+import type { Attributes } from "../../../telemetry/tracing.ts";
+import type { NodeFacts } from "../../node/node-handle.ts";
 
 /** The application's calls, other than operations. Each can be repeated on a new thread. */
 export interface NodeCalls {
@@ -42,6 +42,16 @@ export type ToNode =
   | { readonly type: "call"; readonly id: number; readonly method: keyof NodeCalls; readonly args: unknown[] }
   /** The application's thread is blocked until {@link Flag.hasLeft} is set, and reads no more messages. */
   | { readonly type: "exit" };
+
+/** An ended span. Times are in Unix milliseconds. */
+export interface SpanRecord {
+  readonly name: string;
+  readonly attributes: Attributes;
+  readonly error: string | undefined;
+  readonly startMs: number;
+  readonly endMs: number;
+  readonly children: readonly SpanRecord[];
+}
 
 /** A message that is dropped if the application doesn't keep up. */
 export type Notice =

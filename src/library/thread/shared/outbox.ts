@@ -1,5 +1,5 @@
 /** Collects the records of one tick in one message for the other thread, because a message costs more than an operation. */
-import type { Runtime } from "../../base/runtime.ts";
+import type { Runtime } from "../../../base/runtime.ts";
 
 /** A larger record gets a message of its own. */
 export const messageBytesMax = 64 * 1024;

@@ -1,14 +1,14 @@
 /** The node's side of the thread boundary. It serves the application's messages in the order in which they were sent. */
-import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, settledWithin } from "../../base/runtime.ts";
-import type { Change, Filter } from "../../cache/watches/change.ts";
-import type { Watcher } from "../../cache/watches/watcher.ts";
-import type { DirectNode } from "../node/direct-node.ts";
-import { Flag, type FromNode, type NodeCalls, sentErrorOf, type ToNode } from "./messages.ts";
-import { messageBytesMax } from "./outbox.ts";
+import { RingcacheError } from "../../../base/errors.ts";
+import { type Runtime, settledWithin } from "../../../base/runtime.ts";
+import type { Change, Filter } from "../../../cache/watches/change.ts";
+import type { Watcher } from "../../../cache/watches/watcher.ts";
+import type { DirectNode } from "../../node/direct-node.ts";
+import { Flag, type FromNode, type NodeCalls, sentErrorOf, type ToNode } from "../shared/messages.ts";
+import { messageBytesMax } from "../shared/outbox.ts";
 import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { RequestServer } from "./request-server.ts";
-import type { SpanRecorder } from "./span-records.ts";
+import type { SpanRecorder } from "./span-recorder.ts";
 
 const changesPerReplyMax = 256;
 const stalledCheckMs = 100;

@@ -1,8 +1,8 @@
 /** Keeps a thread running for the node, and carries the application's calls to it. */
-import { messageOf, RingcacheError } from "../../base/errors.ts";
-import type { Runtime, Timer } from "../../base/runtime.ts";
-import type { Log } from "../../telemetry/log.ts";
-import { errorOf, type FromNode, type NodeCalls, type ToNode } from "./messages.ts";
+import { messageOf, RingcacheError } from "../../../base/errors.ts";
+import type { Runtime, Timer } from "../../../base/runtime.ts";
+import type { Log } from "../../../telemetry/log.ts";
+import { errorOf, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import type { StartThread, Thread } from "./thread.ts";
 

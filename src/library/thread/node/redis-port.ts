@@ -1,12 +1,12 @@
 /** The loopback port of the library's Redis server. */
 import { type AddressInfo, type ListenOptions, Server, type Socket } from "node:net";
-import { RingcacheError } from "../../base/errors.ts";
-import type { Runtime, Timer } from "../../base/runtime.ts";
-import { listenOn, type PortServer } from "../../net/listening.ts";
-import type { ClientSocket } from "../../redis/resp/client-socket.ts";
-import { ResetTolerantSocket } from "../../redis/resp/reset-tolerant-socket.ts";
-import { tcpOptions } from "../../redis/resp/socket-servers.ts";
-import type { Log } from "../../telemetry/log.ts";
+import { RingcacheError } from "../../../base/errors.ts";
+import type { Runtime, Timer } from "../../../base/runtime.ts";
+import { listenOn, type PortServer } from "../../../net/listening.ts";
+import type { ClientSocket } from "../../../redis/resp/client-socket.ts";
+import { ResetTolerantSocket } from "../../../redis/resp/reset-tolerant-socket.ts";
+import { tcpOptions } from "../../../redis/resp/socket-servers.ts";
+import type { Log } from "../../../telemetry/log.ts";
 
 const retryMs = 250;
 /** The application may keep sending requests, so a closing port reads them only for this long. */

@@ -1,6 +1,6 @@
 /** Where the application's Redis clients connect. The application keeps it, so that it survives the node's thread. */
-import type { Runtime } from "../../base/runtime.ts";
-import { formatAddress } from "../../net/addresses.ts";
+import type { Runtime } from "../../../base/runtime.ts";
+import { formatAddress } from "../../../net/addresses.ts";
 
 export const redisHost = "127.0.0.1";
 const passwordBytes = 24;

@@ -2,10 +2,10 @@
 import { runInThisContext } from "node:vm";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
 import { nodeProgram } from "#node-program";
-import { messageOf } from "../../base/errors.ts";
-import { keptAlive, systemRuntime } from "../../base/runtime.ts";
-import { Flag, type FromNode, newFlags } from "./messages.ts";
-import { type NodeSetup, type PortSetup, postTo } from "./port.ts";
+import { messageOf } from "../../../base/errors.ts";
+import { keptAlive, systemRuntime } from "../../../base/runtime.ts";
+import { Flag, type FromNode, newFlags } from "../shared/messages.ts";
+import { type NodeSetup, type PortSetup, postTo } from "../shared/port.ts";
 import type { Thread, ThreadListener } from "./thread.ts";
 
 /** V8's default lets the young generation grow to 48 MB, although the node keeps its entries outside the heap. */
@@ -68,7 +68,7 @@ async function importRedisProgram(): Promise<string | undefined> {
 }
 
 function serveHere(program: string, setup: PortSetup): void {
-  const { servePort } = runInThisContext(program) as typeof import("./program.ts");
+  const { servePort } = runInThisContext(program) as { servePort(setup: PortSetup): Promise<unknown> };
   void servePort(setup).then(() => setup.port.unref());
 }
 

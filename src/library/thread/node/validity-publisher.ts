@@ -1,83 +1,20 @@
-/**
- * The validity of near-cache entries, in memory that both threads share. The node records an invalidation here before
- * it acknowledges it. So a write never waits for the application's event loop, and that application's next read misses
- * even if it hasn't yielded since.
- *
- * Each bucket and each partition has a generation, which every invalidation advances. A value arrives with a stamp of
- * both generations, and is valid while they are unchanged and its partition's lease lasts.
- */
-import { mutants } from "../../base/mutants.ts";
-import type { Runtime } from "../../base/runtime.ts";
-import type { EntryValidity, NearReader, Source, ValidityObserver } from "../../cache/near/near-reader.ts";
-import { trackedBucketsMax } from "../../cache/near/near-wire.ts";
-import { EntryState } from "../near/near-tracker.ts";
-
-export type Stamp = readonly [
-  bucket: number,
-  bucketGeneration: number,
-  partition: number,
-  partitionGeneration: number,
-];
-
-/**
- * Generations and times have 32 bits, so an older stamp might be mistaken for a current one. Within this time the clock
- * can't wrap, and a generation would need more than a million invalidations a second to do so.
- */
-export const stampMsMax = 3_600_000;
-
-/** The layout: the number of invalidations, the buckets' generations, a bitmap of unreported hits by key hash, and each partition's generation and lease end. */
-const invalidationsAt = 0;
-const bucketsAt = 1;
-const hitsAt = bucketsAt + trackedBucketsMax;
-const hitCells = 16_384;
-const hitAt = (hash: number): number => hitsAt + ((hash >>> 5) % hitCells);
-const partitionsAt = hitsAt + hitCells;
-const generationAt = (partition: number): number => partitionsAt + 2 * partition;
-const leaseEndAt = (partition: number): number => partitionsAt + 2 * partition + 1;
+/** Writes the node's invalidations and leases to the shared memory. See `validity-layout.ts`. */
+import { mutants } from "../../../base/mutants.ts";
+import type { Runtime } from "../../../base/runtime.ts";
+import type { EntryValidity, NearReader, Source, ValidityObserver } from "../../../cache/near/near-reader.ts";
+import { trackedBucketsMax } from "../../../cache/near/near-wire.ts";
+import {
+  bucketsAt,
+  generationAt,
+  hitAt,
+  invalidationsAt,
+  leaseEndAt,
+  type Stamp,
+  stampMsMax,
+} from "../shared/validity-layout.ts";
 
 /** A smaller extension of a lease isn't published: a node extends the lease on its own partitions with every read. */
 const extensionMsMin = 50;
-
-/** The application's side. */
-export class ValidityTable {
-  readonly #cells: Int32Array;
-
-  constructor(memory: SharedArrayBuffer) {
-    this.#cells = new Int32Array(memory);
-  }
-
-  /** Modulo 2^32. */
-  get invalidations(): number {
-    return Atomics.load(this.#cells, invalidationsAt);
-  }
-
-  /** `nowMs` must have been read before this call, from the application's monotonic clock. */
-  stateOf(
-    bucket: number,
-    bucketGeneration: number,
-    partition: number,
-    partitionGeneration: number,
-    nowMs: number,
-  ): EntryState {
-    const cells = this.#cells;
-    // The lease comes first: it may be that of a new session, whose start has advanced the partition's generation.
-    const leftMs = (Atomics.load(cells, leaseEndAt(partition)) - Math.ceil(nowMs)) | 0;
-    if (Atomics.load(cells, bucketsAt + bucket) !== bucketGeneration) return EntryState.overwritten;
-    if (Atomics.load(cells, generationAt(partition)) !== partitionGeneration) return EntryState.dropped;
-    return leftMs > 0 || mutants.nearWithoutLease ? EntryState.valid : EntryState.suspended;
-  }
-
-  /** Shows a hit to the node's evictor until it has been reported. */
-  markHit(hash: number): void {
-    Atomics.or(this.#cells, hitAt(hash), 1 << (hash & 31));
-  }
-
-  /** Drops all entries, because the node's thread has ended. */
-  dropAll(): void {
-    for (let partition = 0; generationAt(partition) < this.#cells.length; partition++)
-      Atomics.add(this.#cells, generationAt(partition), 1);
-  }
-}
 
 /** The partitions whose entries come from one source. */
 interface Lease {
@@ -86,7 +23,6 @@ interface Lease {
   publishedMs: number;
 }
 
-/** The node's side. */
 export class ValidityPublisher implements ValidityObserver {
   readonly memory: SharedArrayBuffer;
   readonly #cells: Int32Array;

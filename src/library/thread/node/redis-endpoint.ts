@@ -1,18 +1,18 @@
 /** The Redis server of `sharedCache({ redis: true })`. It runs beside the node, and answers LOADING until that has joined. */
-import { rewordFor } from "../../base/option-names.ts";
-import { systemRuntime } from "../../base/runtime.ts";
-import type { CacheNodeOptions } from "../../cache/assembly.ts";
-import type { CacheNode } from "../../cache/node.ts";
-import { ServiceSlot } from "../../cache/service-slot.ts";
-import { BufferBudget, buffersBytesOf } from "../../net/buffer-budget.ts";
-import { defaultScriptTimeoutMs } from "../../redis/resp/limits.ts";
-import { type RedisServer, startRedis } from "../../redis/server/server.ts";
-import { loggerOf } from "../../ring/member-options.ts";
-import { Via } from "../../telemetry/metrics/operations.ts";
-import { defaultUser } from "../../users/user.ts";
-import { Users } from "../../users/users.ts";
-import { checkedConfigOf, type NodeOptions } from "../node/node-options.ts";
-import { type RedisAddress, redisHost } from "./redis-address.ts";
+import { rewordFor } from "../../../base/option-names.ts";
+import { systemRuntime } from "../../../base/runtime.ts";
+import type { CacheNodeOptions } from "../../../cache/assembly.ts";
+import type { CacheNode } from "../../../cache/node.ts";
+import { ServiceSlot } from "../../../cache/service-slot.ts";
+import { BufferBudget, buffersBytesOf } from "../../../net/buffer-budget.ts";
+import { defaultScriptTimeoutMs } from "../../../redis/resp/limits.ts";
+import { type RedisServer, startRedis } from "../../../redis/server/server.ts";
+import { loggerOf } from "../../../ring/member-options.ts";
+import { Via } from "../../../telemetry/metrics/operations.ts";
+import { defaultUser } from "../../../users/user.ts";
+import { Users } from "../../../users/users.ts";
+import { checkedConfigOf, type NodeOptions } from "../../node/node-options.ts";
+import { type RedisAddress, redisHost } from "../shared/redis-address.ts";
 import { RedisPort } from "./redis-port.ts";
 
 export class RedisEndpoint {

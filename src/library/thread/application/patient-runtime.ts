@@ -1,4 +1,4 @@
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import type { Runtime, Timer } from "../../../base/runtime.ts";
 
 /** A timer that is later than this was held up by the application. */
 const blockedMsMin = 10;

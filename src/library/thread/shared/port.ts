@@ -1,7 +1,7 @@
 /** The message port between an application and its node, and the setup that accompanies it. */
 import type { MessagePort } from "node:worker_threads";
-import type { NearConsistency } from "../../config/release.ts";
-import type { NodeOptions } from "../node/node-options.ts";
+import type { NearConsistency } from "../../../config/release.ts";
+import type { NodeOptions } from "../../node/node-options.ts";
 import type { FromNode, ToNode } from "./messages.ts";
 import { messageBytesMax } from "./outbox.ts";
 import type { RedisAddress } from "./redis-address.ts";

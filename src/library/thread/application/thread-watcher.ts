@@ -1,6 +1,6 @@
 /** A watch whose `Watcher` is on the node's thread. If that thread is replaced, the new watcher begins with a gap. */
-import type { Change, Filter } from "../../cache/watches/change.ts";
-import type { KeyWatcher } from "../node/node-handle.ts";
+import type { Change, Filter } from "../../../cache/watches/change.ts";
+import type { KeyWatcher } from "../../node/node-handle.ts";
 import { type ThreadLink, unlessClosed } from "./thread-link.ts";
 
 export class ThreadWatcher implements KeyWatcher {

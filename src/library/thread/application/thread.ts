@@ -1,5 +1,5 @@
 /** The application's view of a running node's thread. The simulator has its own implementation. */
-import type { FromNode, ToNode } from "./messages.ts";
+import type { FromNode, ToNode } from "../shared/messages.ts";
 
 export interface Thread {
   /** See `Flag`. */

@@ -1,15 +1,12 @@
 /** Carries the node's log lines, warnings and spans to the application, without growing while that is blocked. */
-import { isError } from "../../base/errors.ts";
-import type { Log, UntypedLog } from "../../telemetry/log.ts";
-import type { LogLevel } from "../../telemetry/log-events.ts";
-import type { Spans } from "../../telemetry/tracing.ts";
-import { Flag, type Notice } from "./messages.ts";
-import { replay } from "./span-records.ts";
+import { isError } from "../../../base/errors.ts";
+import type { Log } from "../../../telemetry/log.ts";
+import type { LogLevel } from "../../../telemetry/log-events.ts";
+import { Flag, type Notice } from "../shared/messages.ts";
 
 /** Spans stop at half of this, so that they don't crowd out log lines. */
 const unreadMax = 4_096;
 
-/** The node's side. */
 export class NoticeSender {
   readonly log: Log;
   readonly #flags: Int32Array;
@@ -42,19 +39,5 @@ export class NoticeSender {
     // Anything can be thrown, but not everything can be cloned.
     const fields = "err" in given && !isError(given.err) ? { ...given, err: String(given.err) } : given;
     if (!this.send({ type: "log", level, fields, message })) this.#droppedLines++;
-  }
-}
-
-/** The application's side. */
-export function deliver(notice: Notice, flags: Int32Array, log: Log, spans: Spans | undefined): void {
-  Atomics.sub(flags, Flag.unreadNotices, 1);
-  if (notice.type === "log") (log as UntypedLog)[notice.level](notice.fields, notice.message);
-  else if (notice.type === "warning") {
-    const { message, name, code } = notice;
-    process.emitWarning(message, { type: name, ...(code !== undefined && { code }) });
-  } else {
-    const { name, attributes, startMs, endMs } = notice.span;
-    const span = spans?.server(name, attributes, notice.context, startMs);
-    if (span !== undefined) replay(span, notice.span, endMs);
   }
 }

@@ -1,18 +1,19 @@
 /** Tracks near-cache entries for a node on its own thread, through the `ValidityTable`. */
-import { mutants } from "../../base/mutants.ts";
-import type { Runtime } from "../../base/runtime.ts";
-import { Code, type Request } from "../../cache/keyspace/operation.ts";
-import { hashInPlace } from "../../cache/near/near-wire.ts";
-import { selectorsOf } from "../../cache/near/selectors.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
-import { hitReportEveryMs } from "../../cache/protocol/leases.ts";
-import { hashOf, libraryCaller } from "../../cache/routing/key-order.ts";
-import { type Span, spanOf } from "../../storage/span.ts";
-import type { ReuseCounts } from "../near/near-admission.ts";
-import { EntryState, type NearTracker, type PendingRead, type Validity } from "../near/near-tracker.ts";
-import { PendingInvalidations } from "../near/pending-invalidations.ts";
-import type { Usage } from "./messages.ts";
-import { type Stamp, stampMsMax, type ValidityTable } from "./validity-table.ts";
+import { mutants } from "../../../base/mutants.ts";
+import type { Runtime } from "../../../base/runtime.ts";
+import { Code, type Request } from "../../../cache/keyspace/operation.ts";
+import { hashInPlace } from "../../../cache/near/near-wire.ts";
+import { selectorsOf } from "../../../cache/near/selectors.ts";
+import { mayChange } from "../../../cache/operations/execute.ts";
+import { hitReportEveryMs } from "../../../cache/protocol/leases.ts";
+import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";
+import { type Span, spanOf } from "../../../storage/span.ts";
+import type { ReuseCounts } from "../../near/near-admission.ts";
+import { EntryState, type NearTracker, type PendingRead, type Validity } from "../../near/near-tracker.ts";
+import { PendingInvalidations } from "../../near/pending-invalidations.ts";
+import type { Usage } from "../shared/messages.ts";
+import { type Stamp, stampMsMax } from "../shared/validity-layout.ts";
+import type { ValidityTable } from "./validity-table.ts";
 
 /** Keys that share a slot wait for each other's writes. */
 const writeSlots = 4_096;

@@ -1,20 +1,21 @@
 /** The application's operations that its node's thread has not answered yet. */
-import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
-import type { OpenSpan } from "../../telemetry/tracing.ts";
+import { RingcacheError } from "../../../base/errors.ts";
+import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
+import type { Request } from "../../../cache/keyspace/operation.ts";
+import type { Result } from "../../../cache/keyspace/result.ts";
+import { mayChange } from "../../../cache/operations/execute.ts";
+import type { Done } from "../../../cache/protocol/answers.ts";
+import type { OpenSpan } from "../../../telemetry/tracing.ts";
+import type { SpanRecord } from "../shared/messages.ts";
 import {
   readResults,
   requestsHeadBytes,
   type SentRequest,
   sentSizeBytes,
   writeRequest,
-} from "./operations-wire.ts";
-import { Outbox } from "./outbox.ts";
-import { replay, type SpanRecord } from "./span-records.ts";
+} from "../shared/operations-wire.ts";
+import { Outbox } from "../shared/outbox.ts";
+import { replay } from "./notice-delivery.ts";
 import type { Thread } from "./thread.ts";
 import type { ThreadTracker } from "./thread-tracker.ts";
 

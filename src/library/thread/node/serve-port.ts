@@ -1,19 +1,19 @@
 /** Runs a node behind a message port. */
 
-import { systemRuntime } from "../../base/runtime.ts";
-import { unreferencedTcpTransport } from "../../peers/tcp.ts";
-import { Embedded, storeOf } from "../../ring/member-options.ts";
-import { DirectNode } from "../node/direct-node.ts";
-import type { NodeOptions } from "../node/node-options.ts";
-import { startNode, type ThreadSetup, unstartedNode } from "../node/start-node.ts";
-import { startWorker } from "../pool/start-worker.ts";
-import type { FromNode, ToNode } from "./messages.ts";
+import { systemRuntime } from "../../../base/runtime.ts";
+import { unreferencedTcpTransport } from "../../../peers/tcp.ts";
+import { Embedded, storeOf } from "../../../ring/member-options.ts";
+import { DirectNode } from "../../node/direct-node.ts";
+import type { NodeOptions } from "../../node/node-options.ts";
+import { startNode, type ThreadSetup, unstartedNode } from "../../node/start-node.ts";
+import { startWorker } from "../../pool/start-worker.ts";
+import type { FromNode, ToNode } from "../shared/messages.ts";
+import { type PortSetup, postTo } from "../shared/port.ts";
+import type { RedisAddress } from "../shared/redis-address.ts";
 import { NodeServer } from "./node-server.ts";
-import { NoticeSender } from "./notices.ts";
-import { type PortSetup, postTo } from "./port.ts";
-import type { RedisAddress } from "./redis-address.ts";
+import { NoticeSender } from "./notice-sender.ts";
 import type { RedisEndpoint } from "./redis-endpoint.ts";
-import { SpanRecorder } from "./span-records.ts";
+import { SpanRecorder } from "./span-recorder.ts";
 
 /** Resolves with the sender for the thread's warnings. */
 export async function servePort(setup: PortSetup): Promise<NoticeSender> {
