@@ -25,14 +25,13 @@ export {
   structuredSerializer,
 } from "./library/encoding/serializers.ts";
 export type { Entry, Stored } from "./library/entries.ts";
-export type { FactoryContext } from "./library/factory-call.ts";
 export type { ClearOptions, InvalidateOptions } from "./library/invalidating.ts";
 export type { IterationOptions } from "./library/iteration.ts";
 export type { BindOptions } from "./library/lifecycle/process-binding.ts";
-export type { Factory } from "./library/loading.ts";
-export type { ManyContext, ManyFactory, Pairs } from "./library/loading-many.ts";
+export type { FactoryContext } from "./library/loads/factory-call.ts";
+export type { Factory } from "./library/loads/loading.ts";
+export type { ManyContext, ManyFactory, Pairs } from "./library/loads/loading-many.ts";
 export type { Lease, LockOptions } from "./library/locks.ts";
-export type { Results } from "./library/many.ts";
 export type { NamespaceOptions } from "./library/namespaces.ts";
 export type { CacheDataOptions, NearOptions, NodeOptions } from "./library/node/node-options.ts";
 export type { CallOptions } from "./library/options/calls.ts";
@@ -40,7 +39,8 @@ export type { Duration } from "./library/options/durations.ts";
 export type { Condition, EntryOptions, SetOptions } from "./library/options/entry-options.ts";
 export type { ErrorContext, ErrorHandler } from "./library/options/hidden-errors.ts";
 export type { DefaultOptions, LoadOptions } from "./library/options/load-options.ts";
-export type { NamespacePolicy } from "./library/scope.ts";
+export type { Results } from "./library/requests/many.ts";
+export type { NamespacePolicy } from "./library/requests/scope.ts";
 export { type SharedCache, type SharedCacheOptions, sharedCache } from "./library/shared-cache.ts";
 export type { ValueOptions } from "./library/value-options.ts";
 export type {

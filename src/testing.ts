@@ -18,11 +18,11 @@ import { requireOptions } from "./config/options.ts";
 import { MemoryCoordination, MemoryStore } from "./coordination/memory.ts";
 import { Cache } from "./library/cache.ts";
 import { Codec } from "./library/encoding/codec.ts";
-import { Host } from "./library/host.ts";
 import { type NamespaceOptions, namespaceOptionNames, policyOf } from "./library/namespaces.ts";
 import { DirectNode } from "./library/node/direct-node.ts";
 import { type Duration, requireDuration } from "./library/options/durations.ts";
 import { checkDefaults } from "./library/options/load-options.ts";
+import { Host } from "./library/requests/host.ts";
 import { MemoryTransport } from "./peers/memory-transport.ts";
 import { silentLog } from "./telemetry/log.ts";
 

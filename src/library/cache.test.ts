@@ -10,8 +10,8 @@ import { silentLog } from "../telemetry/log.ts";
 import { Cache } from "./cache.ts";
 import { Codec } from "./encoding/codec.ts";
 import { bytesSerializer, jsonSerializer, type Serializer } from "./encoding/serializers.ts";
-import { Host } from "./host.ts";
 import { DirectNode } from "./node/direct-node.ts";
+import { Host } from "./requests/host.ts";
 
 const nodes: CacheNode[] = [];
 

@@ -19,24 +19,24 @@ import {
   storedAs,
   update,
 } from "./entries.ts";
-import type { FactoryContext } from "./factory-call.ts";
-import { getOrSet } from "./get-or-set.ts";
-import type { Host } from "./host.ts";
 import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { entriesOf, type IterationOptions, keysOf } from "./iteration.ts";
 import { type BindOptions, bindToProcess } from "./lifecycle/process-binding.ts";
-import type { Factory } from "./loading.ts";
-import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loading-many.ts";
+import type { FactoryContext } from "./loads/factory-call.ts";
+import { getOrSet } from "./loads/get-or-set.ts";
+import type { Factory } from "./loads/loading.ts";
+import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loads/loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
-import { deleteMany, getMany, type Results, setMany } from "./many.ts";
 import { type NamespaceOptions, namespaceOf } from "./namespaces.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { Duration } from "./options/durations.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import type { LoadOptions } from "./options/load-options.ts";
-import { exists, read, readRecord, readRecordMethod } from "./reading.ts";
-import { Scope, type ScopeOptions } from "./scope.ts";
+import type { Host } from "./requests/host.ts";
+import { deleteMany, getMany, type Results, setMany } from "./requests/many.ts";
+import { exists, read, readRecord, readRecordMethod } from "./requests/reading.ts";
+import { Scope, type ScopeOptions } from "./requests/scope.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
 /** A cache of type `V` returns that type, and an untyped one the type `T` of the factory's result. */

@@ -16,7 +16,7 @@ import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "
 import { type Duration, requireDuration } from "./options/durations.ts";
 import { exactly, putFrom, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
 import type { Counted, LocalCounter } from "./rate-limits/local-counter.ts";
-import type { Scope } from "./scope.ts";
+import type { Scope } from "./requests/scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
   /** Separates this limit from others with the same key and window, such as `"login"`. Default: none. */

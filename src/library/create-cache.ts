@@ -3,10 +3,10 @@ import { keptAlive, systemRuntime } from "../base/runtime.ts";
 import { requireChoice } from "../config/options.ts";
 import { memberOptionsOf } from "../ring/member-options.ts";
 import { Cache } from "./cache.ts";
-import { Host } from "./host.ts";
 import { DirectNode } from "./node/direct-node.ts";
 import { checkedNodeOptions, type NodeOptions, nodeOptionNames } from "./node/node-options.ts";
 import { startNode, unstartedNode } from "./node/start-node.ts";
+import { Host } from "./requests/host.ts";
 import { scopeOptionsOf, type ValueOptions, valueOptionNames } from "./value-options.ts";
 
 export interface CreateCacheOptions<V> extends NodeOptions, ValueOptions<V> {

@@ -16,8 +16,8 @@ import { structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { Condition, SetOptions } from "./options/entry-options.ts";
-import { readRecord } from "./reading.ts";
-import type { Scope } from "./scope.ts";
+import { readRecord } from "./requests/reading.ts";
+import type { Scope } from "./requests/scope.ts";
 
 export interface Entry<V> {
   readonly value: V;

@@ -9,11 +9,11 @@ import { defaultNodeConfig } from "../config/config.ts";
 import { described, requireOptions } from "../config/options.ts";
 import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
-import { inChunks } from "./chunks.ts";
 import { clearEverything, inEveryPartition } from "./node/invalidation.ts";
 import { type CallOptions, callOptionNames, run, withCallTimeout } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
-import type { Scope } from "./scope.ts";
+import { inChunks } from "./requests/chunks.ts";
+import type { Scope } from "./requests/scope.ts";
 
 export interface InvalidateOptions extends CallOptions {
   /** `delete` (the default) removes the entries; `expire` keeps those stored with `stale` as stale values. */

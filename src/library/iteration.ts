@@ -12,7 +12,7 @@ import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
 import { withoutLocks } from "./locks.ts";
 import { type CallOptions, callOptionNames } from "./options/calls.ts";
-import type { Scope } from "./scope.ts";
+import type { Scope } from "./requests/scope.ts";
 
 export interface IterationOptions extends CallOptions {
   /** Limits iteration to keys with this prefix. */

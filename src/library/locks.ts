@@ -20,7 +20,7 @@ import { versionText } from "./encoding/versions.ts";
 import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames, throwIfAborted } from "./options/calls.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
-import { type Scope, separator } from "./scope.ts";
+import { type Scope, separator } from "./requests/scope.ts";
 
 export interface LockOptions extends CallOptions {
   /** Time after which the lock expires unless it is renewed. */

@@ -5,7 +5,7 @@ import { described, requireBoolean, requireOptions, withDefaults } from "../conf
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
-import { type NamespacePolicy, type Scope, type ScopeOptions, separator } from "./scope.ts";
+import { type NamespacePolicy, type Scope, type ScopeOptions, separator } from "./requests/scope.ts";
 
 export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
   /**

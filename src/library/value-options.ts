@@ -4,7 +4,7 @@ import { requireFunction, withDefaults } from "../config/options.ts";
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
 import type { ErrorHandler } from "./options/hidden-errors.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
-import type { ScopeOptions } from "./scope.ts";
+import type { ScopeOptions } from "./requests/scope.ts";
 
 /** The options of `sharedCache` and `createCache` that concern values and calls. */
 export interface ValueOptions<V> extends CodecOptions<V> {

@@ -8,7 +8,7 @@ import { hasPrefix } from "../storage/databases.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
 import type { KeyWatcher } from "./node/node-handle.ts";
 import { throwIfAborted, unlessAborted } from "./options/calls.ts";
-import type { Scope } from "./scope.ts";
+import type { Scope } from "./requests/scope.ts";
 
 export interface WatchOptions {
   /** Watches only this key. */

@@ -1,4 +1,4 @@
-/** Checks the rule of `src/library/load-model.test.ts` across concurrent processes. */
+/** Checks the rule of `src/library/loads/load-model.test.ts` across concurrent processes. */
 import { expect, onTestFinished, test } from "vitest";
 import { Program } from "../support/node-process.ts";
 import { fileOf, ownNats } from "./application.ts";

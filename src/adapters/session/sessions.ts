@@ -11,7 +11,7 @@ import type { Cache } from "../../library/cache.ts";
 import type { EntryRecord } from "../../library/encoding/entry-record.ts";
 import { tooManyConflicts, updateAttemptsMax } from "../../library/entries.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
-import { type Read, type RecordReader, readRecordMethod } from "../../library/reading.ts";
+import { type Read, type RecordReader, readRecordMethod } from "../../library/requests/reading.ts";
 import { PendingWrites } from "../shared/pending-writes.ts";
 import {
   extendedTo,

@@ -13,11 +13,11 @@ import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { Cache } from "../cache.ts";
 import { Codec } from "../encoding/codec.ts";
-import { Host } from "../host.ts";
 import type { NamespaceOptions } from "../namespaces.ts";
 import { DirectNode } from "../node/direct-node.ts";
 import type { CallOptions } from "../options/calls.ts";
 import type { EntryOptions } from "../options/entry-options.ts";
+import { Host } from "../requests/host.ts";
 
 /** One node with a near cache, whose clocks move only with `runtime.advance`. */
 async function clockedCache() {

@@ -9,8 +9,8 @@ import { NodeDisk } from "../../disk/node-disk.ts";
 import { Embedded } from "../../ring/member-options.ts";
 import { Cache } from "../cache.ts";
 import { createCache } from "../create-cache.ts";
-import { Host } from "../host.ts";
 import { DirectNode } from "../node/direct-node.ts";
+import { Host } from "../requests/host.ts";
 import { scopeOptionsOf } from "../value-options.ts";
 import { startWorker } from "./start-worker.ts";
 

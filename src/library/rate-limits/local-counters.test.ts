@@ -9,8 +9,8 @@ import { createTestCache, type TestCache } from "../../testing.ts";
 import { Cache } from "../cache.ts";
 import type { RateLimitOptions } from "../counters.ts";
 import { Codec } from "../encoding/codec.ts";
-import { Host } from "../host.ts";
 import { DirectNode } from "../node/direct-node.ts";
+import { Host } from "../requests/host.ts";
 import { localCountersMax } from "./local-counters.ts";
 
 const fates = ["answered", "refused", "request lost", "reply lost"] as const;

@@ -1,8 +1,12 @@
 /** `getOrSetMany`: reads the cached values, and loads the missing ones with one factory call per batch. */
-import { RingcacheError } from "../base/errors.ts";
-import { type Runtime, raceTimeout, type Timer } from "../base/runtime.ts";
-import { described, requireFunction, requireIterable } from "../config/options.ts";
-import { inChunks } from "./chunks.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { type Runtime, raceTimeout, type Timer } from "../../base/runtime.ts";
+import { described, requireFunction, requireIterable } from "../../config/options.ts";
+import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
+import { inChunks } from "../requests/chunks.ts";
+import { Results, readMany } from "../requests/many.ts";
+import { type Negative, negative } from "../requests/reading.ts";
+import type { Scope } from "../requests/scope.ts";
 import {
   enclosingFactories,
   type FactoryContext,
@@ -10,10 +14,6 @@ import {
   runWithinFactories,
 } from "./factory-call.ts";
 import { Loading, loadTargetOf } from "./loading.ts";
-import { Results, readMany } from "./many.ts";
-import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
-import { type Negative, negative } from "./reading.ts";
-import type { Scope } from "./scope.ts";
 
 export interface ManyContext<V> {
   /** The missing keys that no other caller in the cluster is loading. */

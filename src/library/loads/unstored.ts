@@ -2,10 +2,10 @@
  * Counts and logs loaded values that could not be stored. Otherwise the only symptom would be that the
  * factory runs again for every caller.
  */
-import { messageOf } from "../base/errors.ts";
-import type { Runtime } from "../base/runtime.ts";
-import { type Log, silentLog } from "../telemetry/log.ts";
-import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
+import { messageOf } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { type Log, silentLog } from "../../telemetry/log.ts";
+import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 
 const logEveryMs = 60_000;
 

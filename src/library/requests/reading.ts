@@ -3,8 +3,8 @@
  * locally return without a promise.
  */
 
-import { Code, getOf, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
-import type { Result } from "../cache/keyspace/result.ts";
+import { Code, getOf, type Operation, ofKey, operation } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
 import {
   copyOfFound,
   FindFlag,
@@ -12,16 +12,16 @@ import {
   findFlagsLevel,
   foundOf,
   isNegative,
-} from "../cache/operations/types/entries.ts";
-import { notLocal } from "../cache/routing/local-reads.ts";
-import { Type, typeOf } from "../storage/extension.ts";
-import type { Span } from "../storage/span.ts";
-import { isPacked } from "./encoding/codec.ts";
-import { type EntryRecord, metadataOf } from "./encoding/entry-record.ts";
-import { keySpan, requireKey } from "./encoding/keys.ts";
-import { Detail } from "./near/near-entry.ts";
-import type { PendingRead } from "./near/near-tracker.ts";
-import { type CallOptions, isOne } from "./options/calls.ts";
+} from "../../cache/operations/types/entries.ts";
+import { notLocal } from "../../cache/routing/local-reads.ts";
+import { Type, typeOf } from "../../storage/extension.ts";
+import type { Span } from "../../storage/span.ts";
+import { isPacked } from "../encoding/codec.ts";
+import { type EntryRecord, metadataOf } from "../encoding/entry-record.ts";
+import { keySpan, requireKey } from "../encoding/keys.ts";
+import { Detail } from "../near/near-entry.ts";
+import type { PendingRead } from "../near/near-tracker.ts";
+import { type CallOptions, isOne } from "../options/calls.ts";
 import type { Scope } from "./scope.ts";
 
 /** Undefined means a miss. */

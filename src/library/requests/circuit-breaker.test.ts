@@ -1,6 +1,12 @@
 /** Tests loads during an outage and during a failover. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { type Cache, type CreateCacheOptions, createCache, Embedded, type ErrorHandler } from "../index.ts";
+import {
+  type Cache,
+  type CreateCacheOptions,
+  createCache,
+  Embedded,
+  type ErrorHandler,
+} from "../../index.ts";
 
 const keys = Array.from({ length: 32 }, (_, i) => `key ${i}`);
 

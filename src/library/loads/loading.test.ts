@@ -1,7 +1,7 @@
 /** Tests the guarantees of `getOrSet` and tags on a three-node cluster. */
 import { beforeAll, describe, expect, test } from "vitest";
-import { entryPoints } from "../../tests/support/entry-points.ts";
-import type { Cache } from "../index.ts";
+import { entryPoints } from "../../../tests/support/entry-points.ts";
+import type { Cache } from "../../index.ts";
 
 /** A factory that blocks until `open` is called. */
 function held(value: string | undefined): {

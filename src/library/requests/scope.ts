@@ -3,30 +3,30 @@
  * sends requests.
  */
 
-import { RingcacheError } from "../base/errors.ts";
-import { Code, type Operation, operation, type Request, setOf } from "../cache/keyspace/operation.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { Code, type Operation, operation, type Request, setOf } from "../../cache/keyspace/operation.ts";
 import {
   type Failure,
   isFailure,
   isWrongType,
   type Result,
   wrongTypeError,
-} from "../cache/keyspace/result.ts";
-import { selectorsOf } from "../cache/near/selectors.ts";
-import { mayChange } from "../cache/operations/execute.ts";
-import { hasMetadata, type Put, putOf } from "../cache/operations/types/entries.ts";
-import { blockingMsOf } from "../cache/operations/types/loads.ts";
-import { notLocal } from "../cache/routing/local-reads.ts";
-import { spanOf } from "../storage/span.ts";
-import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
-import type { Codec, Encoded } from "./encoding/codec.ts";
-import { keyBytes, requireKey } from "./encoding/keys.ts";
+} from "../../cache/keyspace/result.ts";
+import { selectorsOf } from "../../cache/near/selectors.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
+import { hasMetadata, type Put, putOf } from "../../cache/operations/types/entries.ts";
+import { blockingMsOf } from "../../cache/operations/types/loads.ts";
+import { notLocal } from "../../cache/routing/local-reads.ts";
+import { spanOf } from "../../storage/span.ts";
+import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
+import type { Codec, Encoded } from "../encoding/codec.ts";
+import { keyBytes, requireKey } from "../encoding/keys.ts";
+import type { NearValues } from "../near/near-cache.ts";
+import type { Detail, NearEntry } from "../near/near-entry.ts";
+import { type CallOptions, run, throwIfAborted, timeoutMsOf, withCallTimeout } from "../options/calls.ts";
+import { putWith, type SetOptions } from "../options/entry-options.ts";
+import type { DefaultOptions } from "../options/load-options.ts";
 import type { Host } from "./host.ts";
-import type { NearValues } from "./near/near-cache.ts";
-import type { Detail, NearEntry } from "./near/near-entry.ts";
-import { type CallOptions, run, throwIfAborted, timeoutMsOf, withCallTimeout } from "./options/calls.ts";
-import { putWith, type SetOptions } from "./options/entry-options.ts";
-import type { DefaultOptions } from "./options/load-options.ts";
 
 /** Separates a namespace from its keys. */
 export const separator = ":";

@@ -6,12 +6,12 @@
  * closes a circuit again, so no application call serves as a trial.
  */
 
-import { type Outcome, RingcacheError } from "../base/errors.ts";
-import type { Runtime, Timer } from "../base/runtime.ts";
-import { atomicBatchOf, Code, operation } from "../cache/keyspace/operation.ts";
-import { everyPartition } from "../cache/routing/all-partitions.ts";
-import { partitionOf, slotOf } from "../ring/partition-map/slots.ts";
-import type { NodeHandle } from "./node/node-handle.ts";
+import { type Outcome, RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { atomicBatchOf, Code, operation } from "../../cache/keyspace/operation.ts";
+import { everyPartition } from "../../cache/routing/all-partitions.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import type { NodeHandle } from "../node/node-handle.ts";
 
 const slowMsMax = 250;
 const outageMsMax = 1_000;

@@ -1,12 +1,12 @@
 /** `getOrSet`. A hit is a plain read: only a miss, a stale entry or a due refresh enters the single-flight code. */
-import { keptAlive } from "../base/runtime.ts";
-import { requireFunction } from "../config/options.ts";
+import { keptAlive } from "../../base/runtime.ts";
+import { requireFunction } from "../../config/options.ts";
+import { Detail } from "../near/near-entry.ts";
+import { timeoutMsOf } from "../options/calls.ts";
+import { checkLoad, type LoadOptions } from "../options/load-options.ts";
+import { type Negative, negative, type Read, read } from "../requests/reading.ts";
+import type { Scope } from "../requests/scope.ts";
 import { type Factory, load } from "./loading.ts";
-import { Detail } from "./near/near-entry.ts";
-import { timeoutMsOf } from "./options/calls.ts";
-import { checkLoad, type LoadOptions } from "./options/load-options.ts";
-import { type Negative, negative, type Read, read } from "./reading.ts";
-import type { Scope } from "./scope.ts";
 
 const noOptions: LoadOptions = {};
 

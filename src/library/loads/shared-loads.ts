@@ -3,19 +3,19 @@
  * Local callers of the same key share one request and one wait.
  */
 
-import { RingcacheError } from "../base/errors.ts";
-import { microtask } from "../base/runtime.ts";
-import { nameOf } from "../cache/keyspace/key-name.ts";
-import { Code, type Operation, ofKey, type Request } from "../cache/keyspace/operation.ts";
-import type { Result } from "../cache/keyspace/result.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { microtask } from "../../base/runtime.ts";
+import { nameOf } from "../../cache/keyspace/key-name.ts";
+import { Code, type Operation, ofKey, type Request } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
 import {
   copyOfFound,
   type Found,
   removalOf,
   storedOf,
   wasRemoved,
-} from "../cache/operations/types/entries.ts";
-import { Status, type Token } from "../cache/operations/types/load-completion.ts";
+} from "../../cache/operations/types/entries.ts";
+import { Status, type Token } from "../../cache/operations/types/load-completion.ts";
 import {
   type Abandonment,
   abandonOf,
@@ -25,11 +25,11 @@ import {
   type LoadRequest,
   loadedOf,
   loadOf,
-} from "../cache/operations/types/loads.ts";
-import type { CircuitBreaker } from "./circuit-breaker.ts";
-import { decodeThrown, encodeThrown } from "./encoding/thrown.ts";
-import type { NodeHandle } from "./node/node-handle.ts";
-import { type CallOptions, run } from "./options/calls.ts";
+} from "../../cache/operations/types/loads.ts";
+import { decodeThrown, encodeThrown } from "../encoding/thrown.ts";
+import type { NodeHandle } from "../node/node-handle.ts";
+import { type CallOptions, run } from "../options/calls.ts";
+import type { CircuitBreaker } from "../requests/circuit-breaker.ts";
 
 /**
  * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its

@@ -2,13 +2,13 @@
  * One call of a `getOrSet` factory: its timeout, its context argument, and the tracking of nested factories.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { messageOf, RingcacheError } from "../base/errors.ts";
-import type { Runtime } from "../base/runtime.ts";
-import { fromNow } from "../cache/keyspace/expiry.ts";
-import type { Put } from "../cache/operations/types/entries.ts";
-import { Flag } from "../storage/extension.ts";
-import { type Duration, requireDuration } from "./options/durations.ts";
-import { type EntryOptions, putFrom, tagBytes } from "./options/entry-options.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { fromNow } from "../../cache/keyspace/expiry.ts";
+import type { Put } from "../../cache/operations/types/entries.ts";
+import { Flag } from "../../storage/extension.ts";
+import { type Duration, requireDuration } from "../options/durations.ts";
+import { type EntryOptions, putFrom, tagBytes } from "../options/entry-options.ts";
 
 /** A running factory, tracked in the async context. */
 export interface RunningFactory {

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
 import { inChunks } from "./chunks.ts";
-import { UnsentRequests } from "./lifecycle/unsent-requests.ts";
 
 function* endless(closed = () => {}) {
   try {

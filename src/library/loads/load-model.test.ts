@@ -4,7 +4,7 @@
  */
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type Cache, createCache, Embedded, type LoadOptions } from "../index.ts";
+import { type Cache, createCache, Embedded, type LoadOptions } from "../../index.ts";
 
 const caches: Cache<number>[] = [];
 beforeAll(async () => {

@@ -1,11 +1,11 @@
 /** `getMany`, `setMany` and `deleteMany`. Each key succeeds or fails independently. */
 
-import { Code, ofKey } from "../cache/keyspace/operation.ts";
-import { requireIterable } from "../config/options.ts";
+import { Code, ofKey } from "../../cache/keyspace/operation.ts";
+import { requireIterable } from "../../config/options.ts";
+import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
+import type { SetOptions } from "../options/entry-options.ts";
 import { inChunks } from "./chunks.ts";
 import type { Host } from "./host.ts";
-import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
-import type { SetOptions } from "./options/entry-options.ts";
 import { type ReadRules, read } from "./reading.ts";
 import type { Scope } from "./scope.ts";
 

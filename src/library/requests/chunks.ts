@@ -1,7 +1,7 @@
 /** Splits a call with many keys or tags, which limits the requests that it has in flight. */
-import { batchOperationsMax } from "../cache/keyspace/limits.ts";
-import type { UnsentRequests } from "./lifecycle/unsent-requests.ts";
-import { throwIfAborted, unlessAborted } from "./options/calls.ts";
+import { batchOperationsMax } from "../../cache/keyspace/limits.ts";
+import type { UnsentRequests } from "../lifecycle/unsent-requests.ts";
+import { throwIfAborted, unlessAborted } from "../options/calls.ts";
 
 export interface ChunkOptions {
   /** Items per chunk. Default: as many as fit in one frame. */

@@ -1,6 +1,6 @@
 /** Refreshes, forced refreshes and failures of `getOrSet`, across nodes. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { type Cache, createCache, Embedded, type LoadOptions } from "../index.ts";
+import { type Cache, createCache, Embedded, type LoadOptions } from "../../index.ts";
 
 let nats: Embedded;
 let one: Cache;

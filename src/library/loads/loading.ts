@@ -4,20 +4,21 @@
  * it.
  */
 
-import { messageOf, RingcacheError } from "../base/errors.ts";
-import { type Runtime, raceTimeout, sleep } from "../base/runtime.ts";
-import { type Found, putOf } from "../cache/operations/types/entries.ts";
-import { Status, type Token } from "../cache/operations/types/load-completion.ts";
-import type { Loaded } from "../cache/operations/types/loads.ts";
-import { Flag } from "../storage/extension.ts";
-import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
-import { isUnavailable } from "./circuit-breaker.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { type Runtime, raceTimeout, sleep } from "../../base/runtime.ts";
+import { type Found, putOf } from "../../cache/operations/types/entries.ts";
+import { Status, type Token } from "../../cache/operations/types/load-completion.ts";
+import type { Loaded } from "../../cache/operations/types/loads.ts";
+import { Flag } from "../../storage/extension.ts";
+import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
+import { throwIfAborted, unlessAborted } from "../options/calls.ts";
+import type { EntryOptions } from "../options/entry-options.ts";
+import { type ErrorContext, reportHidden } from "../options/hidden-errors.ts";
+import { type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
+import { isUnavailable } from "../requests/circuit-breaker.ts";
+import type { Scope } from "../requests/scope.ts";
 import { enclosingFactories, FactoryCall, type FactoryContext, runWithinFactories } from "./factory-call.ts";
-import { throwIfAborted, unlessAborted } from "./options/calls.ts";
-import type { EntryOptions } from "./options/entry-options.ts";
-import { type ErrorContext, reportHidden } from "./options/hidden-errors.ts";
-import { type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
-import type { Scope } from "./scope.ts";
+import { loadStateOf } from "./load-state.ts";
 import type { Outcome, SharedLoads } from "./shared-loads.ts";
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
@@ -452,6 +453,7 @@ export async function load<V>(
 /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
 export function loadTargetOf<V>(scope: Scope<V>, key: string): LoadTarget<V> {
   const { codec, host, near } = scope;
+  const { loads, unstored } = loadStateOf(host);
   const bytes = scope.key(key);
   const pendingRead = near?.admits(key) === true ? near.beginRead(bytes) : undefined;
   return {
@@ -460,10 +462,10 @@ export function loadTargetOf<V>(scope: Scope<V>, key: string): LoadTarget<V> {
     key: bytes,
     reader: pendingRead?.session,
     runtime: host.runtime,
-    loads: host.loads,
+    loads,
     counts: scope.counts,
     isExempt: scope.policy.evict === false,
-    unstored: (why) => host.unstored.add(scope.counts, why),
+    unstored: (why) => unstored.add(scope.counts, why),
     encode: (value) => {
       const encoded = codec.encode(value);
       return codec.compress(encoded) ?? encoded;

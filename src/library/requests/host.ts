@@ -1,15 +1,13 @@
-/** The state shared by a cache and all its namespaces: the node, the circuit breaker and the loads in progress. */
-import { RingcacheError } from "../base/errors.ts";
-import { keptAlive, type Runtime } from "../base/runtime.ts";
-import type { Span } from "../storage/span.ts";
+/** The state shared by a cache and all its namespaces: the node, the circuit breaker and the unsent requests. */
+import { RingcacheError } from "../../base/errors.ts";
+import { keptAlive, type Runtime } from "../../base/runtime.ts";
+import type { Span } from "../../storage/span.ts";
+import { ShutdownSignals } from "../lifecycle/shutdown-signals.ts";
+import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
+import type { NodeHandle } from "../node/node-handle.ts";
+import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
+import { LocalCounters } from "../rate-limits/local-counters.ts";
 import { CircuitBreaker } from "./circuit-breaker.ts";
-import { ShutdownSignals } from "./lifecycle/shutdown-signals.ts";
-import { UnsentRequests } from "./lifecycle/unsent-requests.ts";
-import type { NodeHandle } from "./node/node-handle.ts";
-import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "./options/calls.ts";
-import { LocalCounters } from "./rate-limits/local-counters.ts";
-import { SharedLoads } from "./shared-loads.ts";
-import { Unstored } from "./unstored.ts";
 
 export class Host {
   readonly handle: NodeHandle;
@@ -17,10 +15,8 @@ export class Host {
   readonly isShared: boolean;
   readonly runtime: Runtime;
   readonly breaker: CircuitBreaker;
-  readonly loads: SharedLoads;
   readonly counters: LocalCounters;
   readonly unsent: UnsentRequests;
-  readonly unstored: Unstored;
   readonly closed: Promise<void>;
   /** Writes whose values are still being compressed, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
@@ -36,10 +32,8 @@ export class Host {
       this.#onClosed = resolve;
     });
     this.breaker = new CircuitBreaker(handle);
-    this.loads = new SharedLoads(this);
     this.counters = new LocalCounters(handle);
     this.unsent = new UnsentRequests(handle.runtime);
-    this.unstored = new Unstored(handle.runtime, handle.log);
   }
 
   /** Waits for the node to join, with the same deadline as an operation. */

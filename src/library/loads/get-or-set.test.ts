@@ -1,7 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { Code } from "../cache/keyspace/operation.ts";
-import { type Cache, createCache, Embedded } from "../index.ts";
+import { Code } from "../../cache/keyspace/operation.ts";
+import { type Cache, createCache, Embedded } from "../../index.ts";
 
 let member: Cache;
 let client: Cache;
