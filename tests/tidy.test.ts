@@ -255,6 +255,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
     "src/library/thread/node/program.ts",
     "src/library/lifecycle/process-exit.ts",
   );
+  // It handles each setting's failure.
+  prepared.push("src/library/thread/shared/network-defaults.ts");
   // It uses only a constant of `os`.
   prepared.push("src/library/lifecycle/shutdown-signals.ts");
   // It uses only the serializer of `v8`.

@@ -272,3 +272,7 @@ export function messageOf(thrown: unknown): string {
     return "unknown error";
   }
 }
+
+export function stackOf(thrown: unknown): string | undefined {
+  return isError(thrown) && typeof thrown.stack === "string" ? thrown.stack : undefined;
+}

@@ -21,6 +21,7 @@ import {
 import { connect, createServer, type Server } from "node:net";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { hasPermissionLimits, tolerateDeniedSync } from "../base/permissions.ts";
 import { codeOf, type Disk, type DiskFile, type ListedFile, type OpenMode } from "./disk.ts";
 
 const closeFile = promisify(close);
@@ -31,10 +32,12 @@ const writeBytes = promisify(write);
 const syncData = promisify(fdatasync);
 const syncAll = promisify(fsync);
 
-const newFile = constants.O_CREAT | constants.O_TRUNC | constants.O_WRONLY;
+/** Without `fsync`, each write has to be durable by itself. */
+const durability = hasPermissionLimits ? constants.O_DSYNC : 0;
+const newFile = constants.O_CREAT | constants.O_TRUNC | constants.O_WRONLY | durability;
 const flags = {
   read: constants.O_RDONLY,
-  change: constants.O_RDWR,
+  change: constants.O_RDWR | durability,
   write: newFile,
   create: newFile | constants.O_EXCL,
   synced: newFile | constants.O_DSYNC,
@@ -85,7 +88,7 @@ class NodeFile implements DiskFile {
   }
 
   sync(): Promise<void> {
-    return syncData(this.#fd);
+    return syncData(this.#fd).catch(tolerateDeniedSync);
   }
 
   close(): Promise<void> {
@@ -143,7 +146,7 @@ export class NodeDisk implements Disk {
     if (process.platform === "win32") return;
     const fd = await openFile(this.#path(folder), constants.O_RDONLY);
     try {
-      await syncAll(fd);
+      await syncAll(fd).catch(tolerateDeniedSync);
     } finally {
       await closeFile(fd);
     }

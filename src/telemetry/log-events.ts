@@ -124,13 +124,13 @@ export const logEvents = {
   },
   "thread-failed": {
     level: "error",
-    fields: { error: "cause of the failure" },
+    fields: { error: "cause of the failure", err },
     meaning:
       "The thread of a `sharedCache` node has died. Its unanswered writes fail with outcome `unknown`, and a new thread joins.",
   },
   "thread-unavailable": {
     level: "warn",
-    fields: { error: "cause of the failure" },
+    fields: { error: "cause of the failure", err },
     meaning: "`sharedCache` could not start a thread, so its node runs on the application's event loop.",
   },
   "redis-port-failed": {

@@ -65,6 +65,7 @@ export function behindThread(
     return {
       flags,
       post: (message) => toNode.send(message, 0, (arrived) => server.receive(arrived)),
+      updateNetworkDefaults() {},
       receive: () => undefined,
       waitUntilLeft() {},
       close() {},

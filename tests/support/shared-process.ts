@@ -11,8 +11,13 @@ export class SharedProcess extends Program {
   #calls = 0;
 
   /** `folder`: this checkout or the build of a release. */
-  constructor(options: Readonly<Record<string, unknown>>, launcher?: readonly string[], folder = checkout) {
-    super([JSON.stringify(options)], join(folder, "tests/support/shared-child.mjs"), launcher);
+  constructor(
+    options: Readonly<Record<string, unknown>>,
+    launcher?: readonly string[],
+    folder = checkout,
+    binary?: string,
+  ) {
+    super([JSON.stringify(options)], join(folder, "tests/support/shared-child.mjs"), launcher, binary);
   }
 
   /** Executes the body of an asynchronous function that sees `cache`, `seen`, `block(ms)` and `say(message)`. */
@@ -27,6 +32,24 @@ export class SharedProcess extends Program {
     const [, result, error] = JSON.parse(line);
     if (error !== undefined) throw new ChildError(error);
     return result as R;
+  }
+
+  /** Evaluates an expression on the node's thread, which must have started, as a debugger would. */
+  runInThread<R = unknown>(expression: string): Promise<R> {
+    const request = { id: 1, method: "Runtime.evaluate", params: { expression, returnByValue: true } };
+    return this.run(`
+      const { once } = process.getBuiltinModule("node:events");
+      const session = new (process.getBuiltinModule("node:inspector").Session)();
+      session.connect();
+      const attached = once(session, "NodeWorker.attachedToWorker");
+      session.post("NodeWorker.enable", { waitForDebuggerOnStart: false });
+      const [{ params: { sessionId } }] = await attached;
+      const answered = once(session, "NodeWorker.receivedMessageFromWorker");
+      session.post("NodeWorker.sendMessageToWorker", { sessionId, message: JSON.stringify(${JSON.stringify(request)}) });
+      const [{ params }] = await answered;
+      await new Promise(setImmediate);
+      session.disconnect();
+      return JSON.parse(params.message).result.result.value;`);
   }
 
   async ready(): Promise<this> {

@@ -4,6 +4,7 @@
  */
 import { closeSync, fsync, openSync, readdirSync, readFileSync, rmSync, statSync, unlinkSync } from "node:fs";
 import { promisify } from "node:util";
+import { tolerateDeniedSync } from "../../base/permissions.ts";
 
 /** The folder holds the peer secret. */
 export const fileMode = 0o600;
@@ -55,7 +56,7 @@ export async function syncFolder(path: string): Promise<void> {
   const fd = process.platform === "win32" ? undefined : unlessMissing(() => openSync(path, "r"));
   if (fd === undefined) return;
   try {
-    await promisify(fsync)(fd);
+    await promisify(fsync)(fd).catch(tolerateDeniedSync);
   } finally {
     closeSync(fd);
   }

@@ -22,5 +22,7 @@ export function ownOrigin(): Origin {
 }
 
 export function isSameOrigin(a: Origin, b: Origin): boolean {
+  // On Linux, Node's permission model may hide /proc from one of the two.
+  if (a.network === "" || b.network === "") return a.host === b.host;
   return a.machine === b.machine && a.network === b.network;
 }

@@ -16,6 +16,7 @@ const causes: Readonly<Record<string, string>> = {
   EACCES: "permission denied; choose a folder that this user can write",
   EPERM:
     "operation not permitted; choose a folder that this user can write, on a file system with hard links",
+  ERR_ACCESS_DENIED: "Node's permission model must allow reading and writing it",
   EROFS: "its file system is read-only",
   ENOSPC: "its file system is full",
   EDQUOT: "the disk quota is exhausted",

@@ -1,5 +1,6 @@
 /** Decides whether a failed attempt to join needs an operator. */
 import { type ErrorCode, isError, RingcacheError } from "../../base/errors.ts";
+import { denialOf } from "../../base/permissions.ts";
 
 /**
  * - `permanent`: only an operator can help. All calls fail at once, and the node retries slowly.
@@ -71,6 +72,7 @@ const unsuitableStore = /^(JetStreamNotEnabled|ReadOnlyError)$/;
 
 /** `isClusterAtFault`: see `JoinAttempt`. */
 export function joinFailureOf(error: unknown, isClusterAtFault = false): JoinFailure {
+  if (denialOf(error) !== undefined) return "blocking";
   if (!(error instanceof RingcacheError))
     return isError(error) && "code" in error && unusablePath.test(String(error.code))
       ? "blocking"

@@ -1,5 +1,6 @@
 /** A node that has not joined yet, as its callers see it. It holds their calls until then. */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { denialOf } from "../../base/permissions.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 
 /** A script may issue all its calls before the node has joined. */
@@ -22,7 +23,8 @@ export interface JoinStatus {
 type Waiter = (error?: RingcacheError) => void;
 
 export function notJoinedError(cause?: unknown): RingcacheError {
-  const why = cause === undefined ? "" : `: ${messageOf(cause)}`;
+  const denial = denialOf(cause);
+  const why = cause === undefined ? "" : `: ${messageOf(cause)}${denial === undefined ? "" : ` (${denial})`}`;
   return new RingcacheError("NOT_READY", `the cache has not joined its cluster${why}`, { cause });
 }
 

@@ -20,3 +20,17 @@ test("log lines for a blocked application are dropped beyond a limit, and counte
   read();
   expect(lines).toEqual([{ event: "log-dropped", lines: 904 }]);
 });
+
+test("a logged error keeps its name, code, stack and cause", () => {
+  const flags = newFlags();
+  const lines: object[] = [];
+  const application = { ...silentLog, error: (fields: object) => lines.push(fields) };
+  const { log } = new NoticeSender(flags, (notice) =>
+    deliver(structuredClone(notice), flags, application, undefined),
+  );
+  const cause = new Error("inner", { cause: () => "can't be cloned" });
+  const err = Object.assign(new RangeError("outer", { cause }), { code: "ERR_OUT_OF_RANGE" });
+  log.error({ event: "defect", err }, "");
+  const { name, code, stack } = err;
+  expect(lines).toMatchObject([{ err: { name, code, stack, cause: { stack: cause.stack } } }]);
+});

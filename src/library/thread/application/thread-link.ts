@@ -1,8 +1,9 @@
 /** Keeps a thread running for the node, and carries the application's calls to it. */
-import { messageOf, RingcacheError } from "../../../base/errors.ts";
+import { messageOf, RingcacheError, stackOf } from "../../../base/errors.ts";
 import type { Runtime, Timer } from "../../../base/runtime.ts";
 import type { Log } from "../../../telemetry/log.ts";
-import { errorOf, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
+import type { FromNode, NodeCalls, ToNode } from "../shared/messages.ts";
+import { errorOf } from "../shared/sent-error.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import type { StartThread, Thread } from "./thread.ts";
 
@@ -85,6 +86,10 @@ export class ThreadLink {
     }) as ReturnType<NodeCalls[M]>;
   }
 
+  updateNetworkDefaults(): void {
+    this.#thread?.updateNetworkDefaults();
+  }
+
   /** See `NodeHandle.poll`. */
   poll(): void {
     this.#options.requests.flush();
@@ -154,8 +159,12 @@ export class ThreadLink {
     }
     const message = `the node's thread has died: ${messageOf(cause)}`;
     const error = new RingcacheError("LINK_LOST", message, { cause, outcome: "unknown" });
-    log.error({ event: "thread-failed", error: messageOf(cause) }, message);
-    process.emitWarning(message, { type: "RingcacheWarning", code: "RINGCACHE_THREAD" });
+    log.error({ event: "thread-failed", error: messageOf(cause), err: cause }, message);
+    process.emitWarning(message, {
+      type: "RingcacheWarning",
+      code: "RINGCACHE_THREAD",
+      detail: stackOf(cause),
+    });
     died(error);
     requests.detach(error);
     if (runtime.monotonicMs() - this.#startedAtMs >= stableMs) this.#restartMs = restartMsMin;
@@ -166,7 +175,7 @@ export class ThreadLink {
 
   #fallBack(cause: unknown): void {
     const message = `ringcache could not start a thread, so its node shares this event loop, and needs close() before the process exits: ${messageOf(cause)}`;
-    this.#options.log.warn({ event: "thread-unavailable", error: messageOf(cause) }, message);
+    this.#options.log.warn({ event: "thread-unavailable", error: messageOf(cause), err: cause }, message);
     process.emitWarning(message, { type: "RingcacheWarning", code: "RINGCACHE_THREAD" });
     this.#isFallback = true;
     this.start();

@@ -17,8 +17,8 @@ import { NearAdmission, threadAdmission } from "../../near/near-admission.ts";
 import { NearCache, type NearCacheOptions } from "../../near/near-cache.ts";
 import { Joining, notJoinedError } from "../../node/joining.ts";
 import type { KeyWatcher, NodeFacts, NodeHandle } from "../../node/node-handle.ts";
-import { errorOf } from "../shared/messages.ts";
 import { type RedisAddress, redisUrlOf } from "../shared/redis-address.ts";
+import { errorOf } from "../shared/sent-error.ts";
 import { deliver } from "./notice-delivery.ts";
 import { patientRuntime } from "./patient-runtime.ts";
 import { PendingRequests } from "./pending-requests.ts";
@@ -220,6 +220,7 @@ export class ThreadNode implements NodeHandle {
     switch (event.type) {
       case "joining": {
         const { isStuck, error, refusal, obstacle } = event;
+        thread.updateNetworkDefaults();
         this.joining?.update({
           isOverdue: true,
           isStuck,
@@ -281,6 +282,7 @@ export class ThreadNode implements NodeHandle {
   #scheduleUsage(): Timer {
     return this.runtime.after(untilNext(this.runtime, usageEveryMs), () => {
       this.#reportUsage();
+      this.#link.updateNetworkDefaults();
       this.#usageTimer = this.#hasNewUsage ? this.#scheduleUsage() : undefined;
       this.#hasNewUsage = false;
     });

@@ -5,6 +5,8 @@ export interface Thread {
   /** See `Flag`. */
   readonly flags: Int32Array;
   post(message: ToNode): void;
+  /** Sends the process's `NetworkDefaults` if they have changed. Node has no event for that. */
+  updateNetworkDefaults(): void;
   /** Takes the next message without waiting for the event loop. Undefined if none has arrived. */
   receive(): FromNode | undefined;
   /** Blocks the application's thread until the node has left, or for at most `timeoutMs`. */

@@ -1,10 +1,13 @@
 /** Runs a node in a worker thread. */
+import { isDeepStrictEqual } from "node:util";
 import { runInThisContext } from "node:vm";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
 import { nodeProgram } from "#node-program";
 import { messageOf } from "../../../base/errors.ts";
 import { keptAlive, systemRuntime } from "../../../base/runtime.ts";
+import { threadFlags } from "../../../base/thread-flags.ts";
 import { Flag, type FromNode, newFlags } from "../shared/messages.ts";
+import { type NetworkDefaults, readNetworkDefaults } from "../shared/network-defaults.ts";
 import { type NodeSetup, type PortSetup, postTo } from "../shared/port.ts";
 import type { Thread, ThreadListener } from "./thread.ts";
 
@@ -17,6 +20,7 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   const flags = newFlags();
   let isClosed = false;
   let isStarted = false;
+  let network: NetworkDefaults | undefined;
   const died = (error: unknown): void => {
     if (!isClosed) listener.died(error);
   };
@@ -26,7 +30,10 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
     const redis = redisProgram === undefined ? undefined : setup.redis;
     const program = `(${nodeProgram()})(${redisProgram ?? ""})`;
     if (isFallback) serveHere(program, { ...setup, redis, port: port2, flags });
-    else startWorker(program, { ...setup, redis, port: port2, flags }, died);
+    else {
+      network = readNetworkDefaults();
+      startWorker(program, { ...setup, redis, port: port2, flags, network }, died);
+    }
   };
   // Messages wait in the port while the Redis server's code is loaded.
   if (setup.redis === undefined) start();
@@ -40,6 +47,12 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   return {
     flags,
     post: (message) => postTo(port, message),
+    updateNetworkDefaults: () => {
+      if (network === undefined) return;
+      const defaults = readNetworkDefaults();
+      if (!isDeepStrictEqual(defaults, network)) postTo(port, { type: "network", defaults });
+      network = defaults;
+    },
     receive: () => (isClosed ? undefined : nextOf(port)),
     waitUntilLeft: (timeoutMs) => {
       if (isFallback) return;
@@ -77,15 +90,12 @@ function nextOf(port: MessagePort): FromNode | undefined {
 }
 
 function startWorker(program: string, setup: PortSetup, died: (error: unknown) => void): void {
-  // The application's flags and preloaded modules are not for this thread, and its warnings are forwarded.
-  const { NODE_OPTIONS: _, ...env } = process.env;
   const worker = new Worker(`${program}.runWorker()`, {
     eval: true,
     name: "ringcache",
     workerData: setup,
     transferList: [setup.port],
-    execArgv: [],
-    env: { ...env, NODE_NO_WARNINGS: "1" },
+    ...threadFlags(process.env),
     resourceLimits: { maxYoungGenerationSizeMb: youngGenerationMb },
   });
   let failure: unknown;

@@ -4,8 +4,10 @@ import { type Runtime, settledWithin } from "../../../base/runtime.ts";
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
-import { Flag, type FromNode, type NodeCalls, sentErrorOf, type ToNode } from "../shared/messages.ts";
+import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
+import { adoptNetworkDefaults } from "../shared/network-defaults.ts";
 import { messageBytesMax } from "../shared/outbox.ts";
+import { sentErrorOf } from "../shared/sent-error.ts";
 import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { RequestServer } from "./request-server.ts";
 import type { SpanRecorder } from "./span-recorder.ts";
@@ -63,6 +65,7 @@ export class NodeServer {
       return message.byteLength > messageBytesMax / 2;
     }
     if (message.type === "usage") this.#requests.record(message);
+    else if (message.type === "network") adoptNetworkDefaults(message.defaults);
     else if (message.type === "exit") void this.#exit();
     else void this.#call(message.id, message.method, message.args);
     return false;

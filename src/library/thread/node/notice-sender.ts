@@ -1,8 +1,9 @@
 /** Carries the node's log lines, warnings and spans to the application, without growing while that is blocked. */
-import { isError } from "../../../base/errors.ts";
+
 import type { Log } from "../../../telemetry/log.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import { Flag, type Notice } from "../shared/messages.ts";
+import { sentErrorOf } from "../shared/sent-error.ts";
 
 /** Spans stop at half of this, so that they don't crowd out log lines. */
 const unreadMax = 4_096;
@@ -36,8 +37,8 @@ export class NoticeSender {
       if (this.send({ type: "log", level: "warn", fields: { event: "log-dropped", lines }, message: text }))
         this.#droppedLines = 0;
     }
-    // Anything can be thrown, but not everything can be cloned.
-    const fields = "err" in given && !isError(given.err) ? { ...given, err: String(given.err) } : given;
-    if (!this.send({ type: "log", level, fields, message })) this.#droppedLines++;
+    const { err, ...fields } = given as { err?: unknown };
+    if (!this.send({ type: "log", level, fields, message, ...("err" in given && { err: sentErrorOf(err) }) }))
+      this.#droppedLines++;
   }
 }

@@ -1,7 +1,9 @@
 /** The program of a node's thread. The build embeds it, with its imports, as `#node-program` and `#redis-program`. */
 import { workerData } from "node:worker_threads";
+import { adoptNetworkDefaults } from "../shared/network-defaults.ts";
 import type { PortSetup } from "../shared/port.ts";
 import { markLeft } from "./node-server.ts";
+import { NoticeSender } from "./notice-sender.ts";
 import { servePort } from "./serve-port.ts";
 
 export { servePort };
@@ -9,8 +11,12 @@ export { servePort };
 export async function runWorker(): Promise<void> {
   const setup = workerData as PortSetup;
   process.on("exit", () => markLeft(setup.flags));
-  const notices = await servePort(setup);
-  process.on("warning", ({ name, message, code }: NodeJS.ErrnoException) => {
-    notices.send({ type: "warning", name, message, code });
+  const notices = new NoticeSender(setup.flags, (notice) => setup.port.postMessage(notice));
+  process.on("warning", ({ name, message, code, detail }: Error & { code?: string; detail?: string }) => {
+    // The application has had the warnings about its own flags.
+    if (name !== "SecurityWarning" && name !== "ExperimentalWarning")
+      notices.send({ type: "warning", name, message, code, detail });
   });
+  adoptNetworkDefaults(setup.network!);
+  await servePort(setup);
 }

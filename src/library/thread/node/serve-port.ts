@@ -15,8 +15,7 @@ import { NoticeSender } from "./notice-sender.ts";
 import type { RedisEndpoint } from "./redis-endpoint.ts";
 import { SpanRecorder } from "./span-recorder.ts";
 
-/** Resolves with the sender for the thread's warnings. */
-export async function servePort(setup: PortSetup): Promise<NoticeSender> {
+export async function servePort(setup: PortSetup): Promise<void> {
   const { port, flags, near, isLogged, isTraced } = setup;
   const post = (message: FromNode): void => postTo(port, message);
   const notices = new NoticeSender(flags, post);
@@ -31,7 +30,6 @@ export async function servePort(setup: PortSetup): Promise<NoticeSender> {
   const handle = nodeOf(options, { near, spans, ...redis?.nodeOptions }, redis);
   const server = new NodeServer({ handle, flags, spans, redis, post });
   port.on("message", (message: ToNode) => server.receive(message));
-  return notices;
 }
 
 async function redisEndpointOf(address: RedisAddress, options: NodeOptions): Promise<RedisEndpoint> {

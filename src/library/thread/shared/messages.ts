@@ -2,13 +2,15 @@
  * The messages between an application's thread and its node's. Operations travel as bytes (`operations-wire.ts`), and
  * everything else as objects, all through one port and therefore in one order.
  */
-import { type ErrorCode, isError, messageOf, type Outcome, RingcacheError } from "../../../base/errors.ts";
+
 import type { StatusReport } from "../../../cache/reports/report.ts";
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import type { NamespaceReading } from "../../../telemetry/metrics/namespaces.ts";
 import type { Attributes } from "../../../telemetry/tracing.ts";
 import type { NodeFacts } from "../../node/node-handle.ts";
+import type { NetworkDefaults } from "./network-defaults.ts";
+import type { SentError } from "./sent-error.ts";
 
 /** The application's calls, other than operations. Each can be repeated on a new thread. */
 export interface NodeCalls {
@@ -39,6 +41,7 @@ export interface Usage {
 export type ToNode =
   | ArrayBuffer
   | Usage
+  | { readonly type: "network"; readonly defaults: NetworkDefaults }
   | { readonly type: "call"; readonly id: number; readonly method: keyof NodeCalls; readonly args: unknown[] }
   /** The application's thread is blocked until {@link Flag.hasLeft} is set, and reads no more messages. */
   | { readonly type: "exit" };
@@ -55,12 +58,19 @@ export interface SpanRecord {
 
 /** A message that is dropped if the application doesn't keep up. */
 export type Notice =
-  | { readonly type: "log"; readonly level: LogLevel; readonly fields: object; readonly message: string }
+  | {
+      readonly type: "log";
+      readonly level: LogLevel;
+      readonly fields: object;
+      readonly err?: SentError;
+      readonly message: string;
+    }
   | {
       readonly type: "warning";
       readonly name: string;
       readonly message: string;
       readonly code: string | undefined;
+      readonly detail: string | undefined;
     }
   | { readonly type: "serverSpan"; readonly context: Uint8Array; readonly span: SpanRecord };
 
@@ -99,38 +109,4 @@ export const Flag = {
 
 export function newFlags(): Int32Array {
   return new Int32Array(new SharedArrayBuffer(Object.keys(Flag).length * Int32Array.BYTES_PER_ELEMENT));
-}
-
-/** Structured cloning would lose an error's class and properties. */
-export interface SentError {
-  readonly message: string;
-  readonly code: string | undefined;
-  /** Present for a `RingcacheError`. */
-  readonly outcome: Outcome | undefined;
-  readonly cause: SentError | undefined;
-}
-
-const causesMax = 4;
-
-export function sentErrorOf(thrown: unknown, depth = 0): SentError {
-  const { code, cause } = (isError(thrown) ? thrown : {}) as { code?: unknown; cause?: unknown };
-  return {
-    message: messageOf(thrown),
-    code: typeof code === "string" ? code : undefined,
-    outcome: thrown instanceof RingcacheError ? thrown.outcome : undefined,
-    cause: cause === undefined || depth === causesMax ? undefined : sentErrorOf(cause, depth + 1),
-  };
-}
-
-/** An error of another class becomes the cause of an INTERNAL one. */
-export function errorOf(sent: SentError): RingcacheError {
-  const error = restored(sent);
-  if (error instanceof RingcacheError) return error;
-  return new RingcacheError("INTERNAL", error.message, { cause: error, outcome: "unknown" });
-}
-
-function restored({ message, code, outcome, cause: sentCause }: SentError): Error {
-  const cause = sentCause && restored(sentCause);
-  if (outcome !== undefined) return new RingcacheError(code as ErrorCode, message, { cause, outcome });
-  return Object.assign(new Error(message, cause && { cause }), code !== undefined && { code });
 }

@@ -26,8 +26,8 @@ import {
 import { putUint32, uint32At } from "../../../storage/big-endian.ts";
 import { copyBytes, Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Kind } from "../../../telemetry/metrics/operations.ts";
-import { errorOf, type SentError, sentErrorOf } from "./messages.ts";
 import type { Outbox } from "./outbox.ts";
+import { errorOf, type SentError, sentErrorOf } from "./sent-error.ts";
 
 export interface SentRequest {
   readonly id: number;

@@ -3,6 +3,7 @@ import type { MessagePort } from "node:worker_threads";
 import type { NearConsistency } from "../../../config/release.ts";
 import type { NodeOptions } from "../../node/node-options.ts";
 import type { FromNode, ToNode } from "./messages.ts";
+import type { NetworkDefaults } from "./network-defaults.ts";
 import { messageBytesMax } from "./outbox.ts";
 import type { RedisAddress } from "./redis-address.ts";
 
@@ -20,6 +21,8 @@ export interface NodeSetup {
 export interface PortSetup extends NodeSetup {
   readonly port: MessagePort;
   readonly flags: Int32Array;
+  /** Absent if the node runs on the application's thread. */
+  readonly network?: NetworkDefaults;
 }
 
 /** Copying a small buffer is faster than transferring it. */

@@ -1,7 +1,9 @@
 /** The main thread's handle on one worker thread. */
+
 import { Worker } from "node:worker_threads";
 import { threadProgram } from "#script-thread";
 import { keptAlive, type Runtime, sleep } from "../../../base/runtime.ts";
+import { threadFlags } from "../../../base/thread-flags.ts";
 import { luaModule } from "../../lua/module.ts";
 import type { StartMessage, ThreadData, ThreadMessage } from "./thread-messages.ts";
 
@@ -68,12 +70,10 @@ export class Thread {
 
   #create(program: string): Worker {
     const workerData: ThreadData = { module: luaModule(), signal: this.#signal, stopFlag: this.#stopFlag };
-    // Without the process's options and environment, it loads no instrumentation and doesn't take the program for a module.
     const worker = new Worker(program, {
       eval: true,
       workerData,
-      execArgv: [],
-      env: {},
+      ...threadFlags({}),
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     worker.on("message", (message: ThreadMessage) => this.listener?.received(message));
