@@ -22,6 +22,8 @@ import type { ThreadTracker } from "./thread-tracker.ts";
 /** The limit on unanswered requests, each of which counts with its size and {@link overheadBytes}. */
 const pendingBytesMax = 256 * 1024 * 1024;
 const overheadBytes = 256;
+/** The node limits unread results, and is told after this many bytes that they have been read. */
+const confirmEveryBytes = 1024 * 1024;
 /** The node enforces deadlines. This only ends the requests of a thread that has stopped working. */
 const reviewEveryMs = 1_000;
 
@@ -45,6 +47,8 @@ export class PendingRequests {
   #thread: Thread | undefined;
   #lastId = 0;
   #sizeBytes = 0;
+  #readBytes = 0;
+  #hasConfirmed = false;
   #review: Timer | undefined;
 
   constructor(runtime: Runtime, tracker: ThreadTracker, defaultDeadlineMs: number) {
@@ -107,6 +111,12 @@ export class PendingRequests {
   }
 
   receive(results: ArrayBuffer): void {
+    this.#readBytes += results.byteLength;
+    if (this.#readBytes >= confirmEveryBytes) {
+      this.#thread?.post({ type: "read", sizeBytes: this.#readBytes });
+      this.#hasConfirmed = true;
+      this.#readBytes = 0;
+    }
     readResults(results, this.#end);
   }
 
@@ -120,6 +130,7 @@ export class PendingRequests {
   /** Sends all unanswered requests to a new thread. */
   attach(thread: Thread): void {
     this.#thread = thread;
+    this.#readBytes = 0;
     for (const pending of this.#pending.values()) this.#write(pending);
     this.#outbox.flush();
   }
@@ -162,17 +173,23 @@ export class PendingRequests {
 
   #scheduleReview(): Timer {
     return this.#runtime.after(untilNext(this.#runtime, reviewEveryMs), () => {
-      for (const pending of this.#pending.values()) {
-        const deadlineMs = pending.deadlineMs || this.#defaultDeadlineMs;
-        // The first review may come at once, and the node needs a moment to report its own timeout.
-        if ((++pending.reviews - 3) * reviewEveryMs < deadlineMs) continue;
-        const outcome = pending.isSent && mayChange(pending.request) ? "unknown" : "none";
-        const error = new RingcacheError("DEADLINE_EXCEEDED", "the node's thread didn't answer in time", {
-          outcome,
-        });
-        this.#end(pending.id, error, null);
-      }
+      // Requests may be waiting for the application to read a large backlog of results.
+      if (!this.#hasConfirmed) this.#endOverdue();
+      this.#hasConfirmed = false;
       this.#review = this.#pending.size === 0 ? undefined : this.#scheduleReview();
     });
+  }
+
+  #endOverdue(): void {
+    for (const pending of this.#pending.values()) {
+      const deadlineMs = pending.deadlineMs || this.#defaultDeadlineMs;
+      // The first review may come at once, and the node needs a moment to report its own timeout.
+      if ((++pending.reviews - 3) * reviewEveryMs < deadlineMs) continue;
+      const outcome = pending.isSent && mayChange(pending.request) ? "unknown" : "none";
+      const error = new RingcacheError("DEADLINE_EXCEEDED", "the node's thread didn't answer in time", {
+        outcome,
+      });
+      this.#end(pending.id, error, null);
+    }
   }
 }

@@ -65,6 +65,7 @@ export class NodeServer {
       return message.byteLength > messageBytesMax / 2;
     }
     if (message.type === "usage") this.#requests.record(message);
+    else if (message.type === "read") this.#requests.window.release(message.sizeBytes);
     else if (message.type === "network") adoptNetworkDefaults(message.defaults);
     else if (message.type === "exit") void this.#exit();
     else void this.#call(message.id, message.method, message.args);
@@ -157,6 +158,7 @@ export class NodeServer {
   }
 
   #leave(): Promise<void> {
+    this.#requests.window.lift("closing");
     void this.#whenStalled();
     this.#left ??= this.#finishWrites()
       .then(() => this.#closeRedis())
@@ -193,6 +195,7 @@ export class NodeServer {
   }
 
   async #exit(): Promise<void> {
+    this.#requests.window.lift("exiting");
     await Promise.race([this.#leave(), this.#whenStalled()]).catch(() => {});
     markLeft(this.#flags);
   }

@@ -13,12 +13,14 @@ import { isInEveryPartition } from "../../node/invalidation.ts";
 import type { FromNode, Usage } from "../shared/messages.ts";
 import { RequestReader, type SentRequest, writeResult } from "../shared/operations-wire.ts";
 import { Outbox } from "../shared/outbox.ts";
+import { type Attempt, ResultWindow } from "./result-window.ts";
 import type { SpanRecorder } from "./span-recorder.ts";
 import { ApplicationClock, ValidityPublisher } from "./validity-publisher.ts";
 
 export class RequestServer {
   /** The unanswered requests that change a value. */
   readonly writes: InFlight = new InFlight();
+  readonly window: ResultWindow;
   readonly #handle: DirectNode;
   readonly #runtime: Runtime;
   readonly #spans: SpanRecorder | undefined;
@@ -36,6 +38,7 @@ export class RequestServer {
     this.#spans = spans;
     this.#post = post;
     this.#outbox = new Outbox(handle.runtime, 0, post);
+    this.window = new ResultWindow(handle.runtime, (attempt) => this.#begin(attempt));
   }
 
   /** Call it when the node has joined. Returns the memory of the `ValidityTable`, if the node has a near cache. */
@@ -60,7 +63,7 @@ export class RequestServer {
     const reader = new RequestReader(message);
     this.#clock.observe(reader.sentAtMs, this.#runtime.monotonicMs());
     this.#isReading = true;
-    for (let sent = reader.next(); sent !== undefined; sent = reader.next()) this.#begin(sent);
+    for (let sent = reader.next(); sent !== undefined; sent = reader.next()) this.window.add(sent);
     this.#isReading = false;
     this.#outbox.flush();
   }
@@ -81,13 +84,15 @@ export class RequestServer {
     }
   }
 
-  #begin(sent: SentRequest): void {
+  #begin(attempt: Attempt): void {
+    const { sent } = attempt;
     const { id, request } = sent;
     const isWrite = request.code !== Code.load && mayChange(request);
     if (isWrite) this.writes.count++;
     this.#unanswered++;
     const done: Done = (error, result) => {
-      writeResult(this.#outbox, id, error, result);
+      if (this.window.accepts(attempt, result))
+        this.window.take(writeResult(this.#outbox, id, error, result));
       this.#answered();
       if (isWrite) this.writes.ended();
     };

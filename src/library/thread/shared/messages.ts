@@ -41,6 +41,8 @@ export interface Usage {
 export type ToNode =
   | ArrayBuffer
   | Usage
+  /** The application has read results of this size since its last such message. */
+  | { readonly type: "read"; readonly sizeBytes: number }
   | { readonly type: "network"; readonly defaults: NetworkDefaults }
   | { readonly type: "call"; readonly id: number; readonly method: keyof NodeCalls; readonly args: unknown[] }
   /** The application's thread is blocked until {@link Flag.hasLeft} is set, and reads no more messages. */

@@ -161,17 +161,20 @@ export class RequestReader {
   }
 }
 
+/** Returns the size of the record. */
 export function writeResult(
   outbox: Outbox,
   id: number,
   error: RingcacheError | undefined,
   result: Result,
-): void {
+): number {
   const content = error === undefined ? result : { failure: JSON.stringify(sentErrorOf(error)) };
-  const at = outbox.reserve(resultHeadBytes + resultSizeBytes(content));
+  const sizeBytes = resultHeadBytes + resultSizeBytes(content);
+  const at = outbox.reserve(sizeBytes);
   const { bytes } = outbox;
   bytes[putUint32(bytes, at, id)] = error === undefined ? 0 : 1;
   putResult(bytes, at + resultHeadBytes, content);
+  return sizeBytes;
 }
 
 export function readResults(
