@@ -253,12 +253,12 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push(
     "src/library/thread/application/worker.ts",
     "src/library/thread/node/program.ts",
-    "src/library/lifecycle/process-exit.ts",
+    "src/library/shared-node.ts",
   );
   // It handles each setting's failure.
   prepared.push("src/library/thread/shared/network-defaults.ts");
-  // It uses only a constant of `os`.
-  prepared.push("src/library/lifecycle/shutdown-signals.ts");
+  // They use only a constant of `os`.
+  prepared.push("src/library/lifecycle/fatal-signals.ts", "src/library/lifecycle/shutdown-signals.ts");
   // It uses only the serializer of `v8`.
   prepared.push("src/library/encoding/serializers.ts");
   // A failed adoption is reported and tried again.

@@ -4,7 +4,12 @@ import { requireChoice } from "../config/options.ts";
 import { memberOptionsOf } from "../ring/member-options.ts";
 import { Cache } from "./cache.ts";
 import { DirectNode } from "./node/direct-node.ts";
-import { checkedNodeOptions, type NodeOptions, nodeOptionNames } from "./node/node-options.ts";
+import {
+  checkedNodeOptions,
+  type NodeOptions,
+  nodeOptionNames,
+  outlivesProcess,
+} from "./node/node-options.ts";
 import { startNode, unstartedNode } from "./node/start-node.ts";
 import { Host } from "./requests/host.ts";
 import { scopeOptionsOf, type ValueOptions, valueOptionNames } from "./value-options.ts";
@@ -36,5 +41,7 @@ async function openCache<V>(given: CreateCacheOptions<V>): Promise<Cache<V>> {
   const scopeOptions = scopeOptionsOf(options);
   const handle = new DirectNode(isBackground ? unstartedNode(options) : await startNode(options));
   handle.joining?.start();
-  return new Cache(new Host(handle), scopeOptions);
+  const host = new Host(handle);
+  if (outlivesProcess(options)) host.followExit();
+  return new Cache(host, scopeOptions);
 }

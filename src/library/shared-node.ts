@@ -1,5 +1,6 @@
 /** A node that several caches of one process share. It starts when it is first needed, and follows the process's life. */
 import { isDeepStrictEqual } from "node:util";
+import { isMainThread } from "node:worker_threads";
 import { machineName } from "../base/machine.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { warnOnce } from "../config/options.ts";
@@ -7,10 +8,17 @@ import { unreferencedTcpTransport } from "../peers/tcp.ts";
 import { Embedded, loggerOf, storeOf } from "../ring/member-options.ts";
 import { findSpans, hasTracer } from "../telemetry/tracing.ts";
 import { Cache } from "./cache.ts";
+import { watchFatalSignals } from "./lifecycle/fatal-signals.ts";
 import { onFirstServer } from "./lifecycle/first-server.ts";
-import { onProcessExit } from "./lifecycle/process-exit.ts";
+import type { ExitStep } from "./lifecycle/process-exit.ts";
 import { DirectNode } from "./node/direct-node.ts";
-import { checkedConfigOf, type NodeOptions, nearOf, type SharedNodeOptions } from "./node/node-options.ts";
+import {
+  checkedConfigOf,
+  type NodeOptions,
+  nearOf,
+  outlivesProcess,
+  type SharedNodeOptions,
+} from "./node/node-options.ts";
 import { unstartedNode } from "./node/start-node.ts";
 import { Host } from "./requests/host.ts";
 import { ThreadNode } from "./thread/application/thread-node.ts";
@@ -97,7 +105,7 @@ export class SharedNode {
     const setup = storeOf(this.#options) instanceof Embedded ? { transport: unreferencedTcpTransport } : {};
     return new DirectNode({
       ...unstartedNode(named(this.#options), setup),
-      starting: () => this.#host.closeOnSignals(),
+      starting: () => this.#followProcess(),
     });
   }
 
@@ -123,20 +131,36 @@ export class SharedNode {
       starting: () => {
         // The tracer may have been registered since the cache was created.
         if (handle.spans === undefined) trace();
-        this.#host.closeOnSignals();
-        if (!staysHere) void this.closed.then(onProcessExit((timeoutMs) => this.#exit(handle, timeoutMs)));
+        this.#followProcess(staysHere ? undefined : handle);
       },
     });
     trace();
     return handle;
   }
 
-  #exit(handle: ThreadNode, timeoutMs: number): void {
+  /** Only a node on its own `thread` can hand over while the process exits. */
+  #followProcess(thread?: ThreadNode): void {
+    this.#host.closeOnSignals();
+    if (thread === undefined) {
+      if (outlivesProcess(this.#options)) this.#host.followExit();
+      return;
+    }
+    this.#host.followExit((step, timeoutMs) => this.#exit(thread, step, timeoutMs));
+    void this.closed.then(watchFatalSignals());
+    if (isMainThread) return;
+    warnOnce(
+      "sharedCache.thread",
+      () =>
+        "sharedCache is used in a worker thread: unless that thread calls close(), its entries may not be handed over when it ends",
+    );
+  }
+
+  #exit(handle: ThreadNode, step: ExitStep, timeoutMs: number): void {
     const untilMs = systemRuntime.monotonicMs() + timeoutMs;
     this.#host.counters.close();
     // Most of the time is for the handover, which protects acknowledged writes.
     this.#host.unsent.sendAll(timeoutMs / 4);
-    handle.exit(untilMs - systemRuntime.monotonicMs());
+    handle.exit(step, untilMs - systemRuntime.monotonicMs());
   }
 }
 

@@ -128,6 +128,12 @@ export const logEvents = {
     meaning:
       "The thread of a `sharedCache` node has died. Its unanswered writes fail with outcome `unknown`, and a new thread joins.",
   },
+  "writes-unconfirmed": {
+    level: "warn",
+    fields: { writes: "minimum number of writes" },
+    meaning:
+      "The process ended before these writes of the library had succeeded, so they may be lost. Await them, or `close()`.",
+  },
   "thread-unavailable": {
     level: "warn",
     fields: { error: "cause of the failure", err },

@@ -67,7 +67,8 @@ export function behindThread(
       post: (message) => toNode.send(message, 0, (arrived) => server.receive(arrived)),
       updateNetworkDefaults() {},
       receive: () => undefined,
-      waitUntilLeft() {},
+      isSeparate: true,
+      waitFor() {},
       close() {},
     };
   };

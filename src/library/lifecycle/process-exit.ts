@@ -1,49 +1,66 @@
-/** Hands a node's partitions over when its process ends without a shutdown, which only a node on its own thread can do. */
-import { isMainThread } from "node:worker_threads";
-import { microtask } from "../../base/runtime.ts";
-import { warnOnce } from "../../config/options.ts";
+/** Finishes the work of the process's nodes when it ends without a shutdown. Nothing asynchronous runs any more by then. */
+import { systemRuntime } from "../../base/runtime.ts";
 
 /** Shorter than the 10 s after which Docker kills a container. */
 const exitMsMax = 8_000;
-/**
- * A closed terminal and a restart by nodemon. Unlike SIGTERM and SIGINT, they mean a shutdown only if the application
- * has no listener.
- */
-const fatalSignals = process.platform === "win32" ? (["SIGHUP"] as const) : (["SIGHUP", "SIGUSR2"] as const);
 
 const isDeno = process.versions.deno !== undefined;
 
-/** One per cluster. Module-level because a signal ends all nodes of the process. */
-const handOvers = new Set<(timeoutMs: number) => void>();
-
 /**
- * Calls `handOver`, which must block until it is done, on `process.exit()`, an uncaught exception, an empty event loop
- * and fatal signals other than those of `ShutdownSignals`. Returns a function that undoes this.
+ * `drain` precedes the application's `exit` listeners, any of which may end the process at once. `leave` follows those that
+ * were added before the node started, so that their writes arrive.
  */
-export function onProcessExit(handOver: (timeoutMs: number) => void): () => void {
-  if (!isMainThread) {
-    warnOnce(
-      "sharedCache.thread",
-      () =>
-        "sharedCache is used in a worker thread: unless that thread calls close(), its entries may not be handed over when it ends",
-    );
-  }
-  if (handOvers.size === 0) {
-    process.on("exit", exiting);
+export type ExitStep = "drain" | "leave";
+
+/** Blocks until the step is done, or for at most `timeoutMs`. */
+export type ExitHandler = (step: ExitStep, timeoutMs: number) => void;
+
+/** One per node, with the time that it has used. Module-level because an exit ends all nodes of the process. */
+const handlers = new Map<ExitHandler, number>();
+let extendedUntilMs = 0;
+
+/** Calls `handler` on `process.exit()`, an uncaught exception and an empty event loop. Returns a function that undoes this. */
+export function onProcessExit(handler: ExitHandler): () => void {
+  if (handlers.size === 0) {
+    process.prependListener("exit", drain);
+    process.on("exit", leave);
     if (isDeno) process.on("uncaughtExceptionMonitor", failing);
-    for (const signal of fatalSignals) process.prependListener(signal, signalled);
   }
-  handOvers.add(handOver);
+  handlers.set(handler, 0);
   return () => {
-    if (!handOvers.delete(handOver) || handOvers.size > 0) return;
-    process.off("exit", exiting);
+    if (!handlers.delete(handler) || handlers.size > 0) return;
+    process.off("exit", drain);
+    process.off("exit", leave);
     process.off("uncaughtExceptionMonitor", failing);
-    for (const signal of fatalSignals) process.off(signal, signalled);
   };
 }
 
-function exiting(): void {
-  for (const handOver of handOvers) handOver(exitMsMax);
+/** Adds the rest of `durationMs`, counted from now, to the time for which an exit may block. */
+export function extendExit(durationMs: number): void {
+  extendedUntilMs = systemRuntime.monotonicMs() + durationMs;
+}
+
+/** For a process that is about to end without an `exit` event. Unless it `mayBlock`, lost writes are only reported. */
+export function prepareToDie(mayBlock: boolean): void {
+  run("leave", mayBlock);
+  handlers.clear();
+}
+
+function drain(): void {
+  run("drain", true);
+}
+
+function leave(): void {
+  run("leave", true);
+}
+
+function run(step: ExitStep, mayBlock: boolean): void {
+  for (const [handler, usedMs] of handlers) {
+    const nowMs = systemRuntime.monotonicMs();
+    const countedFromMs = Math.max(nowMs, extendedUntilMs);
+    handler(step, mayBlock ? countedFromMs - nowMs + Math.max(exitMsMax - usedMs, 0) : 0);
+    handlers.set(handler, usedMs + Math.max(systemRuntime.monotonicMs() - countedFromMs, 0));
+  }
 }
 
 /**
@@ -53,18 +70,5 @@ function exiting(): void {
 function failing(_: Error, origin: NodeJS.UncaughtExceptionOrigin): void {
   const isHandled =
     process.listenerCount("uncaughtException") > 0 || process.hasUncaughtExceptionCaptureCallback?.();
-  if (origin === "unhandledRejection" && !isHandled) exiting();
-}
-
-function signalled(signal: NodeJS.Signals): void {
-  // Nodemon's recipe is a `once` listener that raises the signal again, which then comes back here.
-  if (process.rawListeners(signal).some((listener) => "listener" in listener)) return;
-  // Libraries such as signal-exit end the process only if theirs is the last listener, so step aside for this signal.
-  process.off(signal, signalled);
-  if (process.listenerCount(signal) > 0) {
-    microtask(() => handOvers.size > 0 && process.prependListener(signal, signalled));
-    return;
-  }
-  exiting();
-  process.kill(process.pid, signal);
+  if (origin === "unhandledRejection" && !isHandled) prepareToDie(true);
 }

@@ -7,6 +7,9 @@
  */
 import { constants } from "node:os";
 import { keptAlive, microtask, type Runtime } from "../../base/runtime.ts";
+import type { NodeHandle } from "../node/node-handle.ts";
+import { interceptRaisedSignals } from "./fatal-signals.ts";
+import { extendExit, prepareToDie } from "./process-exit.ts";
 
 const signals = ["SIGTERM", "SIGINT"] as const;
 type Signal = (typeof signals)[number];
@@ -15,7 +18,9 @@ type Signal = (typeof signals)[number];
 const delayMsMax = 10_000;
 /** After this long, a stalled handover is abandoned. */
 const stalledAfterMs = 3_000;
-const stalledCheckMs = 250;
+/** The application's shutdown begins after this long without progress, if the handover can continue. PM2 allows it 1.6 s. */
+const idleMsMax = 400;
+const checkEveryMs = 50;
 /**
  * A repeated signal within this time is ignored, because process managers and `npm run` forward signals that
  * the terminal has also sent.
@@ -38,18 +43,19 @@ export interface Stoppable {
   /** Hands over the node's partitions but keeps executing operations. */
   drain(): Promise<void>;
   close(): Promise<void>;
-  /** The handover can't continue, because the node has lost the coordination store. */
-  readonly isStalled: boolean;
+  readonly closed: Promise<void>;
+  readonly handle: Pick<NodeHandle, "isStalled" | "backgroundProgress">;
 }
 
 export class ShutdownSignals {
   readonly #target: Stoppable;
+  readonly #listeners = { SIGTERM: this.#listenerOf("SIGTERM"), SIGINT: this.#listenerOf("SIGINT") };
   #state: "listening" | "handing over" | "released" = "listening";
   #signalledAtMs = 0;
 
   constructor(target: Stoppable) {
     this.#target = target;
-    for (const signal of signals) process.on(signal, this.#onSignal);
+    for (const signal of signals) process.on(signal, this.#listeners[signal]);
     process.on("newListener", this.#onNewListener);
     this.#holdListeners();
   }
@@ -64,34 +70,54 @@ export class ShutdownSignals {
     if (signals.includes(event as Signal)) microtask(() => this.#holdListeners());
   };
 
-  readonly #onSignal: Listener = Object.assign(
-    (signal: Signal): void => {
+  #listenerOf(signal: Signal): Listener {
+    const listener = (name: Signal | undefined): void => {
+      // An application's `process.emit("SIGINT")` passes no name, and doesn't end a process without listeners.
+      if (name === undefined && applicationListeners(signal).length === 0) return;
       const nowMs = this.#target.runtime.monotonicMs();
       if (this.#state === "listening") {
         this.#state = "handing over";
         this.#signalledAtMs = nowMs;
         this.#handOver(signal);
-      } else if (nowMs - this.#signalledAtMs >= duplicateMs) this.#passOn(signal);
-    },
-    { [isOwn]: true } as const,
-  );
+      } else if (nowMs - this.#signalledAtMs >= duplicateMs) this.#passOn(signal, false);
+    };
+    return Object.assign(listener, { [isOwn]: true } as const);
+  }
 
   #handOver(signal: Signal): void {
     const { runtime } = this.#target;
     const hasOwnShutdown = applicationListeners(signal).length > 0;
     // Not in a promise reaction, so that a listener's exception stays an uncaught exception.
-    const passOn = (): void => runtime.soon(() => this.#passOn(signal));
-    if (hasOwnShutdown) runtime.after(delayMsMax, passOn);
-    const check = (): void => {
-      if (this.#target.isStalled) passOn();
-      else if (this.#state !== "released") runtime.after(stalledCheckMs, check);
-    };
-    runtime.after(stalledAfterMs, check);
+    const passOn = (): void => runtime.soon(() => this.#passOn(signal, true));
     keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, passOn);
+    this.#supervise(hasOwnShutdown, passOn);
   }
 
-  #passOn(signal: Signal): void {
-    if (this.#state === "released" || !this.#release() || process.emit(signal, signal)) return;
+  /** Calls `passOn` if the signal shouldn't wait for the handover any longer. */
+  #supervise(hasOwnShutdown: boolean, passOn: () => void): void {
+    const { runtime, handle } = this.#target;
+    let last = { progress: handle.backgroundProgress, atMs: 0 };
+    const check = (): void => {
+      if (this.#state === "released") return;
+      const waitedMs = runtime.monotonicMs() - this.#signalledAtMs;
+      const progress = handle.backgroundProgress;
+      if (progress === undefined || progress !== last.progress) last = { progress, atMs: waitedMs };
+      if (handle.isStalled && waitedMs >= stalledAfterMs) passOn();
+      else if (hasOwnShutdown && (waitedMs >= delayMsMax || waitedMs - last.atMs >= idleMsMax)) {
+        // The handover loses no time, even if the application exits at once.
+        extendExit(delayMsMax - waitedMs);
+        passOn();
+      } else runtime.after(checkEveryMs, check);
+    };
+    check();
+  }
+
+  /** `mayBlock`: whether a listener that raises the signal again waits for the rest of the handover. */
+  #passOn(signal: Signal, mayBlock: boolean): void {
+    if (this.#state === "released") return;
+    void this.#target.closed.then(interceptRaisedSignals(mayBlock));
+    if (!this.#release() || process.emit(signal, signal)) return;
+    prepareToDie(false);
     process.kill(process.pid, signal);
     // The first process of a container ignores signals that it has no listener for.
     process.exit(128 + constants.signals[signal]);
@@ -101,11 +127,12 @@ export class ShutdownSignals {
   #release(): boolean {
     this.#state = "released";
     process.off("newListener", this.#onNewListener);
-    const isOther = (listener: Listener): boolean => listener[isOwn] === true && listener !== this.#onSignal;
+    const isOther = (listener: Listener): boolean =>
+      listener[isOwn] === true && !Object.values(this.#listeners).includes(listener);
     const isLast = !signals.some((signal) => listenersOf(signal).some(isOther));
     for (const signal of signals) {
       if (isLast) replaceListeners(signal, (listener) => listener[replaced] ?? listener);
-      process.off(signal, this.#onSignal);
+      process.off(signal, this.#listeners[signal]);
     }
     return isLast;
   }
@@ -113,7 +140,7 @@ export class ShutdownSignals {
   #holdListeners(): void {
     for (const signal of signals) {
       // The application may have removed all listeners, including this one.
-      if (!listenersOf(signal).includes(this.#onSignal)) continue;
+      if (!listenersOf(signal).includes(this.#listeners[signal])) continue;
       if (applicationListeners(signal).every((listener) => replaced in listener)) continue;
       replaceListeners(signal, (listener) => (replaced in listener ? listener : placeholderOf(listener)));
     }

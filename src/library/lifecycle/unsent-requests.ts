@@ -17,6 +17,11 @@ export class UnsentRequests {
     this.#runtime = runtime;
   }
 
+  /** The remaining chunks of a call count as one. */
+  get count(): number {
+    return this.#senders.size;
+  }
+
   get isEmpty(): boolean {
     return this.#senders.size === 0;
   }

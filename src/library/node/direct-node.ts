@@ -22,6 +22,7 @@ import { DirectTracker } from "../near/direct-tracker.ts";
 import { directAdmission, NearAdmission, type ReuseCounts } from "../near/near-admission.ts";
 import { NearCache } from "../near/near-cache.ts";
 import { PendingInvalidations } from "../near/pending-invalidations.ts";
+import { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
 import { forLevel, isInEveryPartition } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
@@ -64,6 +65,7 @@ export class DirectNode implements NodeHandle {
   readonly log: Log;
   readonly requestDeadlineMs: number;
   readonly namespaces: Namespaces;
+  readonly writes: UnconfirmedWrites = new UnconfirmedWrites();
   joining: Joining | undefined;
   ownReads: LocalReads | undefined;
   near: NearCache | undefined;
@@ -109,6 +111,12 @@ export class DirectNode implements NodeHandle {
   get isStalled(): boolean {
     const ring = this.#started?.node.ring;
     return ring?.state === "leaving" && ring.inside().isCutOff;
+  }
+
+  /** Grows while partitions are being copied or reassigned. */
+  get progress(): number {
+    const snapshot = this.#started?.node.snapshot();
+    return snapshot === undefined ? 0 : snapshot.epoch + snapshot.copyBytesSent;
   }
 
   execute(request: Request, done: Done, deadlineMs?: number): void {

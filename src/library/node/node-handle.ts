@@ -14,6 +14,7 @@ import type { Log } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import type { Spans } from "../../telemetry/tracing.ts";
 import type { NearCache } from "../near/near-cache.ts";
+import type { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import type { Joining } from "./joining.ts";
 
 /** What the library needs to know about its node without waiting. */
@@ -35,6 +36,7 @@ export interface NodeHandle {
   readonly log: Log;
   readonly requestDeadlineMs: number;
   readonly namespaces: Namespaces;
+  readonly writes: UnconfirmedWrites;
   /** Undefined once the node has joined. */
   readonly joining: Joining | undefined;
   /** Absent if the node is on another thread. Throws NOT_READY until it has joined. */
@@ -45,6 +47,8 @@ export interface NodeHandle {
   readonly spans: Spans | undefined;
   /** The handover can't continue, because the node has lost the coordination store. */
   readonly isStalled: boolean;
+  /** Changes whenever the handover advances. Undefined if an exit would end it, because the node runs on this thread. */
+  readonly backgroundProgress?: number | undefined;
 
   /** Like `CacheNode.execute`, but waits for the node to join. Names the node as the holder of a load. */
   execute(request: Request, done: Done, deadlineMs?: number): void;

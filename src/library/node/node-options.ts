@@ -232,3 +232,8 @@ export function checkedConfigOf(options: NodeOptions): NodeConfig {
   if (!(store instanceof Embedded)) checkStoreAddress(store);
   return config;
 }
+
+/** Whether the node's entries may outlive this process. */
+export function outlivesProcess(options: NodeOptions): boolean {
+  return !(storeOf(options) instanceof Embedded) || options.data !== undefined;
+}

@@ -2,14 +2,15 @@
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, raceTimeout } from "../../base/runtime.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
+import { Code, type Request } from "../../cache/keyspace/operation.ts";
+import { isFailure, type Result } from "../../cache/keyspace/result.ts";
 import type { CacheNode } from "../../cache/node.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import { described, requireOptions } from "../../config/options.ts";
 import { onAbort } from "./abort-listeners.ts";
 import { type Duration, durationMs, requireDuration } from "./durations.ts";
+import type { UnconfirmedWrites } from "./unconfirmed-writes.ts";
 
 /** Limits how long the caller waits. An operation that was already sent may still be executed. */
 export interface CallOptions {
@@ -37,6 +38,7 @@ export function checkCall(call: CallOptions | undefined, method: string): void {
 
 export interface Executor extends Pick<CacheNode, "execute" | "tryRead"> {
   readonly runtime: Runtime;
+  readonly writes: UnconfirmedWrites;
 }
 
 /**
@@ -70,8 +72,12 @@ function execute<T>(
   return new Promise((resolve, reject) => {
     let isDone = false;
     let release: (() => void) | undefined;
+    let writes: UnconfirmedWrites | undefined;
     const done: Done = (error, result) => {
-      if (!isDone) release?.();
+      if (!isDone) {
+        release?.();
+        writes?.ended(error !== undefined || isFailure(result));
+      }
       isDone = true;
       if (error !== undefined) return reject(error);
       try {
@@ -82,8 +88,11 @@ function execute<T>(
     };
     if (waitMs === undefined) host.execute(request, done, deadlineMs);
     else host.tryRead(request, done, waitMs);
+    if (isDone) return;
     // The hot path: `keptAlive` would add promises, even to operations that complete synchronously.
-    if (!isDone) release = host.runtime.keepAlive?.();
+    release = host.runtime.keepAlive?.();
+    if (request.code !== Code.load && mayChange(request)) writes = host.writes;
+    writes?.began();
   });
 }
 

@@ -2,6 +2,8 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 import type { Span } from "../../storage/span.ts";
+import { reportingLostWrites } from "../lifecycle/exit-report.ts";
+import { type ExitHandler, onProcessExit } from "../lifecycle/process-exit.ts";
 import { ShutdownSignals } from "../lifecycle/shutdown-signals.ts";
 import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
@@ -84,15 +86,16 @@ export class Host {
     if (this.#closing === undefined) this.#signals ??= new ShutdownSignals(this);
   }
 
+  /** Until the cache closes, calls `finish` when the process exits, and reports the writes that haven't arrived by then. */
+  followExit(finish?: ExitHandler): void {
+    void this.closed.then(onProcessExit(reportingLostWrites(this, finish)));
+  }
+
   /** See `NodeHandle.drain`. */
   drain(): Promise<void> {
     // The process may end at any moment after the handover.
     this.counters.close();
     return this.#closing ?? this.handle.drain();
-  }
-
-  get isStalled(): boolean {
-    return this.handle.isStalled;
   }
 
   get isClosing(): boolean {

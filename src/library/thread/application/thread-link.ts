@@ -2,7 +2,8 @@
 import { messageOf, RingcacheError, stackOf } from "../../../base/errors.ts";
 import type { Runtime, Timer } from "../../../base/runtime.ts";
 import type { Log } from "../../../telemetry/log.ts";
-import type { FromNode, NodeCalls, ToNode } from "../shared/messages.ts";
+import type { ExitStep } from "../../lifecycle/process-exit.ts";
+import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
 import { errorOf } from "../shared/sent-error.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import type { StartThread, Thread } from "./thread.ts";
@@ -52,6 +53,12 @@ export class ThreadLink {
 
   get isClosed(): boolean {
     return this.#isClosed;
+  }
+
+  /** See `NodeHandle.backgroundProgress`. */
+  get backgroundProgress(): number | undefined {
+    const thread = this.#thread;
+    return thread?.isSeparate === true ? Atomics.load(thread.flags, Flag.progress) : undefined;
   }
 
   start(): void {
@@ -105,11 +112,11 @@ export class ThreadLink {
     if (this.#thread === undefined) this.close();
   }
 
-  /** Blocks until the node has handed over, for a process that can no longer wait asynchronously. */
-  exit(timeoutMs: number): void {
-    this.post({ type: "exit" });
-    this.#thread?.waitUntilLeft(timeoutMs);
-    // Deliver the log lines of the handover.
+  /** Blocks until the node has taken the step, for a process that can no longer wait asynchronously. */
+  exit(step: ExitStep, timeoutMs: number): void {
+    this.post({ type: "exit", step });
+    this.#thread?.waitFor(step, timeoutMs);
+    // Deliver the last results, and the log lines of the handover.
     this.poll();
   }
 

@@ -13,10 +13,12 @@ import type { Log } from "../../../telemetry/log.ts";
 import { Namespaces } from "../../../telemetry/metrics/namespaces.ts";
 import { Via } from "../../../telemetry/metrics/operations.ts";
 import type { OpenSpan, Spans } from "../../../telemetry/tracing.ts";
+import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import { NearAdmission, threadAdmission } from "../../near/near-admission.ts";
 import { NearCache, type NearCacheOptions } from "../../near/near-cache.ts";
 import { Joining, notJoinedError } from "../../node/joining.ts";
 import type { KeyWatcher, NodeFacts, NodeHandle } from "../../node/node-handle.ts";
+import { UnconfirmedWrites } from "../../options/unconfirmed-writes.ts";
 import { type RedisAddress, redisUrlOf } from "../shared/redis-address.ts";
 import { errorOf } from "../shared/sent-error.ts";
 import { deliver } from "./notice-delivery.ts";
@@ -52,6 +54,7 @@ export class ThreadNode implements NodeHandle {
   readonly log: Log;
   readonly requestDeadlineMs: number;
   readonly namespaces: Namespaces = new Namespaces();
+  readonly writes: UnconfirmedWrites = new UnconfirmedWrites();
   readonly ownReads: undefined;
   readonly near: NearCache | undefined;
   readonly redisUrl: (() => Promise<string>) | undefined;
@@ -111,6 +114,10 @@ export class ThreadNode implements NodeHandle {
       starting?.();
       this.#link.start();
     });
+  }
+
+  get backgroundProgress(): number | undefined {
+    return this.#link.backgroundProgress;
   }
 
   execute(request: Request, done: Done, deadlineMs = 0): void {
@@ -175,8 +182,8 @@ export class ThreadNode implements NodeHandle {
   }
 
   /** See `ThreadLink.exit`. */
-  exit(timeoutMs: number): void {
-    this.#link.exit(timeoutMs);
+  exit(step: ExitStep, timeoutMs: number): void {
+    this.#link.exit(step, timeoutMs);
   }
 
   async #redisUrlOf(address: RedisAddress): Promise<string> {

@@ -46,6 +46,7 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   port.unref();
   return {
     flags,
+    isSeparate: !isFallback,
     post: (message) => postTo(port, message),
     updateNetworkDefaults: () => {
       if (network === undefined) return;
@@ -54,11 +55,11 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
       network = defaults;
     },
     receive: () => (isClosed ? undefined : nextOf(port)),
-    waitUntilLeft: (timeoutMs) => {
+    waitFor: (step, timeoutMs) => {
       if (isFallback) return;
       // An import can no longer finish, and the last writes need no Redis server.
       start();
-      Atomics.wait(flags, Flag.hasLeft, 0, timeoutMs);
+      Atomics.wait(flags, Flag[step], 0, timeoutMs);
     },
     close: () => {
       isClosed = true;

@@ -3,6 +3,7 @@ import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, settledWithin } from "../../../base/runtime.ts";
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
+import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
 import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
 import { adoptNetworkDefaults } from "../shared/network-defaults.ts";
@@ -36,6 +37,7 @@ export class NodeServer {
   /** Messages that wait for the next tick, so that a burst of requests doesn't delay heartbeats. */
   #backlog: ToNode[] | undefined;
   #left: Promise<void> | undefined;
+  #hasLeft = false;
   #stalled: Promise<void> | undefined;
 
   /** Starts the node, unless it has joined already. */
@@ -67,7 +69,7 @@ export class NodeServer {
     if (message.type === "usage") this.#requests.record(message);
     else if (message.type === "read") this.#requests.window.release(message.sizeBytes);
     else if (message.type === "network") adoptNetworkDefaults(message.defaults);
-    else if (message.type === "exit") void this.#exit();
+    else if (message.type === "exit") void this.#exit(message.step);
     else void this.#call(message.id, message.method, message.args);
     return false;
   }
@@ -162,7 +164,10 @@ export class NodeServer {
     void this.#whenStalled();
     this.#left ??= this.#finishWrites()
       .then(() => this.#closeRedis())
-      .then(() => this.#handle.leave());
+      .then(() => this.#handle.leave())
+      .finally(() => {
+        this.#hasLeft = true;
+      });
     return this.#left;
   }
 
@@ -194,16 +199,28 @@ export class NodeServer {
     if (this.#handle.joining === undefined) await settledWithin(this.#runtime, finished, requestDeadlineMs);
   }
 
-  async #exit(): Promise<void> {
+  async #exit(step: ExitStep): Promise<void> {
     this.#requests.window.lift("exiting");
-    await Promise.race([this.#leave(), this.#whenStalled()]).catch(() => {});
-    markLeft(this.#flags);
+    const work = step === "drain" ? this.#drainAtExit() : this.#leave();
+    await Promise.race([work, this.#whenStalled()]).catch(() => {});
+    // The application counts a write without a result as lost.
+    this.#requests.flush();
+    markDone(this.#flags, step);
   }
 
-  /** Resolves, and tells the application, if the handover can't continue. */
+  async #drainAtExit(): Promise<void> {
+    if (this.#left !== undefined) return await this.#left;
+    await this.#finishWrites();
+    // Draining would stop the join, which the writes of `exit` listeners need.
+    if (this.#handle.joining === undefined) await this.#handle.drain();
+  }
+
+  /** Publishes the handover's progress. Resolves, and tells the application, if it can't continue. */
   #whenStalled(): Promise<void> {
     this.#stalled ??= new Promise((resolve) => {
       const check = (): void => {
+        if (this.#hasLeft) return;
+        Atomics.store(this.#flags, Flag.progress, this.#handle.progress);
         if (this.#handle.isStalled) {
           this.#requests.post({ type: "stalled" });
           resolve();
@@ -216,7 +233,7 @@ export class NodeServer {
 }
 
 /** Wakes an application that is waiting to exit. */
-export function markLeft(flags: Int32Array): void {
-  Atomics.store(flags, Flag.hasLeft, 1);
-  Atomics.notify(flags, Flag.hasLeft);
+export function markDone(flags: Int32Array, step: ExitStep): void {
+  Atomics.store(flags, Flag[step], 1);
+  Atomics.notify(flags, Flag[step]);
 }

@@ -2,7 +2,7 @@
 import { workerData } from "node:worker_threads";
 import { adoptNetworkDefaults } from "../shared/network-defaults.ts";
 import type { PortSetup } from "../shared/port.ts";
-import { markLeft } from "./node-server.ts";
+import { markDone } from "./node-server.ts";
 import { NoticeSender } from "./notice-sender.ts";
 import { servePort } from "./serve-port.ts";
 
@@ -10,7 +10,10 @@ export { servePort };
 
 export async function runWorker(): Promise<void> {
   const setup = workerData as PortSetup;
-  process.on("exit", () => markLeft(setup.flags));
+  process.on("exit", () => {
+    markDone(setup.flags, "drain");
+    markDone(setup.flags, "leave");
+  });
   const notices = new NoticeSender(setup.flags, (notice) => setup.port.postMessage(notice));
   process.on("warning", ({ name, message, code, detail }: Error & { code?: string; detail?: string }) => {
     // The application has had the warnings about its own flags.

@@ -53,6 +53,11 @@ export class RequestServer {
     return this.#near.publisher.memory;
   }
 
+  /** Sends the results that are ready. */
+  flush(): void {
+    this.#outbox.flush();
+  }
+
   /** Sends a message after the results that are ready. */
   post(message: FromNode): void {
     this.#outbox.flush();

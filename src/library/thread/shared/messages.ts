@@ -8,6 +8,7 @@ import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import type { NamespaceReading } from "../../../telemetry/metrics/namespaces.ts";
 import type { Attributes } from "../../../telemetry/tracing.ts";
+import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { NodeFacts } from "../../node/node-handle.ts";
 import type { NetworkDefaults } from "./network-defaults.ts";
 import type { SentError } from "./sent-error.ts";
@@ -45,8 +46,8 @@ export type ToNode =
   | { readonly type: "read"; readonly sizeBytes: number }
   | { readonly type: "network"; readonly defaults: NetworkDefaults }
   | { readonly type: "call"; readonly id: number; readonly method: keyof NodeCalls; readonly args: unknown[] }
-  /** The application's thread is blocked until {@link Flag.hasLeft} is set, and reads no more messages. */
-  | { readonly type: "exit" };
+  /** The application's thread is blocked until the step's {@link Flag} is set. */
+  | { readonly type: "exit"; readonly step: ExitStep };
 
 /** An ended span. Times are in Unix milliseconds. */
 export interface SpanRecord {
@@ -103,10 +104,13 @@ export type FromNode =
 
 /** Indexes of the shared integers that work without an event loop. */
 export const Flag = {
-  /** The node's thread sets it to 1 when waiting for it at exit is no longer useful. */
-  hasLeft: 0,
+  /** The node's thread sets these to 1 when waiting for that `ExitStep` is no longer useful. */
+  drain: 0,
+  leave: 1,
+  /** Changes whenever the handover advances. */
+  progress: 2,
   /** The number of notices that have been sent and not yet read. */
-  unreadNotices: 1,
+  unreadNotices: 3,
 } as const;
 
 export function newFlags(): Int32Array {

@@ -1,0 +1,34 @@
+/** Reports the writes that may not have arrived when the process ends. */
+import type { NodeHandle } from "../node/node-handle.ts";
+import type { ExitHandler } from "./process-exit.ts";
+import type { UnsentRequests } from "./unsent-requests.ts";
+
+interface Writer {
+  readonly handle: Pick<NodeHandle, "log" | "writes">;
+  readonly unsent: UnsentRequests;
+}
+
+/** Wraps `finish`, which only a node on its own thread has. */
+export function reportingLostWrites({ handle, unsent }: Writer, finish?: ExitHandler): ExitHandler {
+  const { log, writes } = handle;
+  let hasReported = false;
+  const report = (count: number): void => {
+    if (count === 0 || hasReported) return;
+    hasReported = true;
+    const what = count === 1 ? "1 write" : `${count} writes`;
+    const message = `the process is ending without a confirmation of at least ${what}, which may be lost: await writes or cache.close() before exiting`;
+    log.warn({ event: "writes-unconfirmed", writes: count }, message);
+    // `emitWarning` waits for the next tick, and so may a logger.
+    process.emit(
+      "warning",
+      Object.assign(new Error(message), { name: "RingcacheWarning", code: "RINGCACHE_EXIT" }),
+    );
+  };
+  return (step, timeoutMs) => {
+    const failedBefore = writes.failed;
+    finish?.(step, timeoutMs);
+    report(writes.pending + writes.failed - failedBefore + unsent.count);
+    // Further `exit` listeners may follow.
+    if (step === "leave") writes.onBegin = () => report(1);
+  };
+}
