@@ -1,4 +1,5 @@
 /** `sharedCache` in real processes: blocked event loops, dying threads, and every way in which a process ends. */
+import { execFileSync } from "node:child_process";
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -320,6 +321,45 @@ test.each(["sharedCache", "createCache"])(
     expect(await found).toBe(entries - 1);
   },
 );
+
+test.each(["its own node", "another process"])(
+  "350 unread results of 1 MiB from %s take little memory",
+  async (owner) => {
+    const store = await storeOf(folder);
+    const member = await spawn(store).ready();
+    const reader = owner === "its own node" ? member : await spawn(store, { role: "client" }).ready();
+    const [grownBytes, lengths] = await reader.run<[number, number[]]>(`
+    await cache.set("large", "x".repeat(2 ** 20));
+    const before = process.memoryUsage.rss();
+    const reads = Array.from({ length: 350 }, () => cache.get("large").then(({ length }) => length));
+    await new Promise(setImmediate);
+    block(2_000);
+    const grownBytes = process.memoryUsage.rss() - before;
+    return [grownBytes, await Promise.all(reads)];`);
+    expect(lengths).toEqual(Array(350).fill(2 ** 20));
+    expect(grownBytes).toBeLessThan(175 * 2 ** 20);
+  },
+);
+
+test("the near cache of a suspended machine serves no value that was deleted meanwhile", async () => {
+  const store = await storeOf(folder);
+  const member = await spawn(store).ready();
+  const reader = await spawn(store, { role: "client" }).ready();
+  await member.fill(1);
+  // The process stops with a valid lease, and its monotonic clock advances by only 2 ms.
+  const peeked = reader.run(`
+    while (cache.peek("key:0") === undefined) await cache.get("key:0");
+    const resumedAtMs = performance.now() + 2;
+    performance.now = () => resumedAtMs;
+    process.kill(process.pid, "SIGSTOP");
+    return cache.peek("key:0");`);
+  await expect
+    .poll(() => execFileSync("ps", ["-o", "stat=", "-p", `${reader.pid}`], { encoding: "utf8" }))
+    .toContain("T");
+  await member.run("await cache.delete('key:0')");
+  reader.signal("SIGCONT");
+  expect(await peeked).toBe(null);
+});
 
 describe("a script", () => {
   async function run(

@@ -18,6 +18,7 @@ import { freezeAndMeasure } from "../encoding/sharing.ts";
 import type { NearAdmission } from "./near-admission.ts";
 import { type Content, Detail, type Group, NearEntry, type Registry } from "./near-entry.ts";
 import { EntryState, type NearTracker, type PendingRead } from "./near-tracker.ts";
+import { ResumeGuard } from "./resume-guard.ts";
 
 /** The overhead of a Buffer with memory of its own. */
 const bufferBytes = 200;
@@ -49,6 +50,7 @@ function sizeBytesOf(encoded: Retained): number {
 
 export class NearCache {
   readonly options: NearCacheOptions;
+  readonly resumes: ResumeGuard;
   readonly #registries = new WeakMap<object, Registry<unknown>>();
   #newest: NearEntry<unknown> | undefined;
   #oldest: NearEntry<unknown> | undefined;
@@ -59,6 +61,7 @@ export class NearCache {
 
   constructor(options: NearCacheOptions) {
     this.options = options;
+    this.resumes = new ResumeGuard(options.runtime);
   }
 
   get size(): number {
@@ -182,6 +185,7 @@ export class NearValues<V> {
     const entry = this.#group?.entries.get(name);
     if (entry === undefined || !this.#serves(detail)) return undefined;
     const nowMs = atMs ?? this.#runtime.monotonicMs();
+    if (!this.#near.resumes.trustsLeases(nowMs)) return undefined;
     const state = entry.validity.stateAt(nowMs);
     if (state !== EntryState.valid || nowMs >= entry.endsAtMs) {
       this.#miss(entry, state, nowMs >= entry.endsAtMs);
