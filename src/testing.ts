@@ -24,7 +24,7 @@ import { type Duration, requireDuration } from "./library/options/durations.ts";
 import { checkDefaults } from "./library/options/load-options.ts";
 import { Host } from "./library/requests/host.ts";
 import { MemoryTransport } from "./peers/memory-transport.ts";
-import { silentLog } from "./telemetry/log.ts";
+import { defaultLog } from "./telemetry/default-log.ts";
 
 export type TestCacheOptions<V> = NamespaceOptions<V>;
 
@@ -52,7 +52,7 @@ export class TestCache<V = unknown> extends Cache<V> {
   readonly #clock: TestClock;
 
   constructor(node: CacheNode, clock: TestClock, options: TestCacheOptions<V>) {
-    const host = new Host(new DirectNode({ node, runtime: clock, release: async () => {} }));
+    const host = new Host(new DirectNode({ node, runtime: clock, log: defaultLog, release: async () => {} }));
     // Rate limits are exact, because a frozen clock can't tell a window from the one that follows a reset.
     host.counters.close();
     super(host, { codec: new Codec(options), defaults: options.defaults, policy: policyOf(options) });
@@ -84,7 +84,7 @@ export async function createTestCache<V = unknown>(options: TestCacheOptions<V> 
     coordination: new MemoryCoordination(new MemoryStore(clock)),
     runtime: clock,
     transport: new MemoryTransport(clock),
-    log: silentLog,
+    log: defaultLog,
   });
   return new TestCache(await start, clock, options);
 }

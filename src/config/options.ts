@@ -58,7 +58,7 @@ function unknownOption(name: string, known: readonly string[], whose: string): s
 const warningsMax = 100;
 const warned = new Set<string>();
 
-/** Emits one process warning per `topic`. The logger is no alternative: it is silent by default. */
+/** Emits one process warning per `topic`, whether or not there is a logger. */
 export function warnOnce(topic: string, message: () => string): void {
   if (warned.has(topic) || warned.size >= warningsMax) return;
   warned.add(topic);

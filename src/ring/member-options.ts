@@ -29,6 +29,7 @@ import { type NatsFiles, natsFileNames } from "../coordination/nats/files.ts";
 import { parseBoolean, parseChoice } from "../input/choice.ts";
 import type { CertificateFiles } from "../net/tls/certificates.ts";
 import { type PeerTls, peerTlsModes } from "../peers/links.ts";
+import { defaultLog } from "../telemetry/default-log.ts";
 import { guarded, type Log, reworded, silentLog } from "../telemetry/log.ts";
 import { generateNodeId } from "./node-id.ts";
 
@@ -233,9 +234,9 @@ function checkLinks({ peerTls = "secret", tlsFiles, secretFile = "" }: MemberOpt
 
 const levels = ["debug", "info", "warn", "error"] as const;
 
-/** The application's logger, or a silent one. Levels that it lacks are silent. Throws OPTION_INVALID if it has none. */
+/** The application's logger, or the default one. Levels that it lacks are silent. Throws OPTION_INVALID if it has none. */
 export function loggerOf({ log, ...settings }: MemberOptions): Log {
-  return log === undefined ? silentLog : reworded(checkedLog(log), rewordFor(settings));
+  return log === undefined ? defaultLog : reworded(checkedLog(log), rewordFor(settings));
 }
 
 function checkedLog(log: Log): Log {

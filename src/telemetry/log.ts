@@ -1,7 +1,7 @@
 /** The logger interface that ringcache uses. It is compatible with pino: fields first, then the message. */
 
 import { messageOf } from "../base/errors.ts";
-import { type Reword, rewordFor } from "../base/option-names.ts";
+import type { Reword } from "../base/option-names.ts";
 import type { LogEvent, LogLevel, logEvents } from "./log-events.ts";
 
 type Events = typeof logEvents;
@@ -37,17 +37,6 @@ export interface LogControl {
 }
 
 export const silentLog: Log = { debug() {}, info() {}, warn() {}, error() {} };
-
-/** Logs a warning that must not be missed. Without a logger, as in the library by default, it is a process warning. */
-export function warnVisibly(log: Log, fields: LogFields<"warn">, message: string, code: string): void {
-  log.warn(fields, message);
-  warnUnlessLogged(log, message, code);
-}
-
-/** Like {@link warnVisibly}, for a problem that is logged elsewhere. */
-export function warnUnlessLogged(log: Log, message: string, code: string): void {
-  if (log === silentLog) process.emitWarning(rewordFor()(message), { type: "RingcacheWarning", code });
-}
 
 /** The `error` of these events was thrown by the application. */
 const applicationFailures: readonly LogEvent[] = ["hook-failed", "listener-failed"];

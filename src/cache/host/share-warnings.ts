@@ -1,6 +1,6 @@
 /** Warns, in the status and the log, before the exempt share is full and while counters exceed theirs. */
 import type { Runtime } from "../../base/runtime.ts";
-import { type Log, warnVisibly } from "../../telemetry/log.ts";
+import type { Log } from "../../telemetry/log.ts";
 import type { Stores } from "../partition/stores.ts";
 
 const exemptPercent = 80;
@@ -71,6 +71,6 @@ export class ShareWarnings {
     const nowMs = runtime.monotonicMs();
     if (nowMs - loggedAtMs < logEveryMs) return;
     warning.loggedAtMs = nowMs;
-    warnVisibly(log, { event, maxMemoryBytes: stores.memory.limitBytes }, text, "RINGCACHE_MEMORY");
+    log.warn({ event, maxMemoryBytes: stores.memory.limitBytes }, text);
   }
 }

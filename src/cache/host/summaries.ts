@@ -16,7 +16,7 @@ import { Verdict } from "../../storage/invalidations.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
-import { type Log, warnVisibly } from "../../telemetry/log.ts";
+import type { Log } from "../../telemetry/log.ts";
 import { headUnder, storedIn, visitFragments } from "../keyspace/fragments.ts";
 import { noBytes } from "../keyspace/limits.ts";
 import type { Partition } from "../partition/partition.ts";
@@ -113,7 +113,7 @@ export class Summaries {
     this.#hasWarned = true;
     const message =
       "The entries that were written while no member with a data folder was running are lost. The others have been restored.";
-    warnVisibly(this.#options.log, { event: "unsaved-entries-lost" }, message, "RINGCACHE_DATA");
+    this.#options.log.warn({ event: "unsaved-entries-lost" }, message);
   }
 
   #dataOf(partition: number): Partition | undefined {

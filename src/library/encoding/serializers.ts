@@ -31,7 +31,9 @@ export const jsonSerializer: Serializer<unknown> = {
       cause = thrown;
     }
     if (text !== undefined) return Buffer.from(text);
-    throw new RingcacheError("FIELD_INVALID", "the value can't be serialized as JSON", { cause });
+    const remedy =
+      cause === undefined ? "" : ': a BigInt or a circular reference needs serializer: "structured"';
+    throw new RingcacheError("FIELD_INVALID", `the value can't be serialized as JSON${remedy}`, { cause });
   },
   decode: (bytes) =>
     bytes[0] === structuredMark ? decodeStructured(bytes) : JSON.parse(bytes.toString("utf8")),

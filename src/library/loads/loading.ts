@@ -46,6 +46,7 @@ export interface LoadTarget<V> {
   decode(found: Found): V | Promise<V>;
   /** Reports a loaded value that could not be stored in the cluster. */
   unstored(why: unknown): void;
+  undecodable(found: Found, why: unknown): void;
   /** Called when this load starts waiting for another caller's factory. */
   waits?(): void;
 }
@@ -211,6 +212,7 @@ export class Loading<V> {
       return { value: await this.#useCached(found) };
     } catch (error) {
       this.#report(error, "decode");
+      this.#target.undecodable(found, error);
       const { key, loads } = this.#target;
       await loads.removeIfUnchanged(key, found);
       return undefined;
@@ -466,6 +468,8 @@ export function loadTargetOf<V>(scope: Scope<V>, key: string): LoadTarget<V> {
     counts: scope.counts,
     isExempt: scope.policy.evict === false,
     unstored: (why) => unstored.add(scope.counts, why),
+    undecodable: ({ version: { lsn } }, why) =>
+      unstored.addUndecodable(scope.counts, scope.prefix + key, lsn, why),
     encode: (value) => {
       const encoded = codec.encode(value);
       return codec.compress(encoded) ?? encoded;

@@ -1,22 +1,37 @@
 /**
- * Counts and logs loaded values that could not be stored. Otherwise the only symptom would be that the
+ * Reports loaded values that could not be stored or read back. Otherwise the only symptom would be that the
  * factory runs again for every caller.
  */
-import { messageOf } from "../../base/errors.ts";
+import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { type Log, silentLog } from "../../telemetry/log.ts";
+import { defaultLog, warnUnlessLogged } from "../../telemetry/default-log.ts";
+import type { Log } from "../../telemetry/log.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
+import { isUnavailable } from "../requests/circuit-breaker.ts";
 
 const logEveryMs = 60_000;
+/** One failure is normal after a change of the serializer, because the value is then loaded again. */
+const undecodableTimes = 3;
+const undecodableKeysMax = 256;
+
+const remedies: Readonly<Record<string, string>> = {
+  FIELD_INVALID: `For rows with dates or decimals, see "ORM rows" in ringcache's docs/recipes.md.`,
+  VALUE_TOO_LARGE: "Split the value over several keys.",
+  VALUE_UNDECODABLE: "All processes need the same serializer, which must decode what it encodes.",
+  MEMORY_FULL: "Raise maxMemory, or shorten the TTLs.",
+};
 
 export class Unstored {
   readonly #runtime: Runtime;
   readonly #log: Log;
+  readonly #warnedCodes = new Set<string>();
+  /** By key: how many of its values could not be decoded, and the version of the last. */
+  readonly #undecodable = new Map<string, { readonly times: number; readonly lsn: number }>();
   /** The count since the last log message. */
   #values = 0;
   #loggedAtMs = Number.NEGATIVE_INFINITY;
 
-  constructor(runtime: Runtime, log: Log = silentLog) {
+  constructor(runtime: Runtime, log: Log) {
     this.#runtime = runtime;
     this.#log = log;
   }
@@ -24,6 +39,14 @@ export class Unstored {
   /** Records one value that was not stored. Logs at most once a minute. */
   add(counts: NamespaceCounts, why: unknown): void {
     counts.unstored++;
+    const code = why instanceof RingcacheError ? why.code : "";
+    const isLasting = isError(why) && !isUnavailable(why) && code !== "CLOSED";
+    // To the default log, recurring lines would look like an outage.
+    if (isLasting && this.#log === defaultLog) this.#warn(code, counts, why);
+    else this.#logSeldom(counts, why);
+  }
+
+  #logSeldom(counts: NamespaceCounts, why: unknown): void {
     this.#values++;
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs - this.#loggedAtMs < logEveryMs) return;
@@ -34,5 +57,24 @@ export class Unstored {
     );
     this.#values = 0;
     this.#loggedAtMs = nowMs;
+  }
+
+  /** Records that this version of a key's value was stored, but could not be decoded. */
+  addUndecodable(counts: NamespaceCounts, key: string, lsn: number, why: unknown): void {
+    const earlier = this.#undecodable.get(key);
+    if (earlier?.lsn === lsn) return;
+    if (this.#undecodable.size >= undecodableKeysMax) this.#undecodable.clear();
+    const times = (earlier?.times ?? 0) + 1;
+    this.#undecodable.set(key, { times, lsn });
+    if (times === undecodableTimes) this.#warn("VALUE_UNDECODABLE", counts, why);
+  }
+
+  #warn(code: string, { namespace }: NamespaceCounts, why: unknown): void {
+    if (this.#warnedCodes.has(code)) return;
+    this.#warnedCodes.add(code);
+    const where = namespace === "" ? "" : ` of namespace ${JSON.stringify(namespace)}`;
+    const remedy = remedies[code] ?? "Pass onError to find the keys.";
+    const message = `a loaded value${where} can't be cached, so its factory runs for every call: ${messageOf(why)}. ${remedy}`;
+    warnUnlessLogged(this.#log, message, "RINGCACHE_VALUE");
   }
 }

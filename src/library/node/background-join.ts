@@ -123,8 +123,7 @@ export class BackgroundJoin<Started> {
     if (this.#reported.has(code)) return;
     this.#reported.add(code);
     this.#options.log.warn({ event: "join-failed", code, error: messageOf(error) }, message);
-    // Also emit a process warning: the log is silent by default, and the application works without its cache,
-    // so the failure could go unnoticed.
+    // Even with a logger: the application works without its cache, so the failure could go unnoticed.
     process.emitWarning(message, { type: "RingcacheWarning", code });
   }
 

@@ -152,7 +152,7 @@ export class Adoptions {
     }
   }
 
-  /** Also emits a process warning, because the log is silent by default. */
+  /** Also emits a process warning, even with a logger. */
   #warn(error: string): void {
     if (this.#hasWarned || this.#state !== "open") return;
     this.#hasWarned = true;

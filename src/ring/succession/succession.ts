@@ -1,6 +1,6 @@
 /** Runs the checks on which the succession of members depends, and takes this node out of the cluster when it yields or is removed. */
 import type { Bucket } from "../../coordination/coordination.ts";
-import { warnUnlessLogged } from "../../telemetry/log.ts";
+import { warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Isolation } from "../health/isolation.ts";
 import { Removals } from "../membership/removals.ts";
 import { includes, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
