@@ -1,6 +1,7 @@
 /**
  * Bundles the modules in `build` into the package in `dist`: the library as ES modules and as CommonJS, and the command.
- * Loading each module and dependency from its own file would double the startup time.
+ * Loading each module and dependency from its own file would double the startup time. Nothing is minified, so that stack
+ * traces have names and lines.
  */
 import { readFileSync } from "node:fs";
 import { basename } from "node:path";
@@ -8,10 +9,11 @@ import { fileURLToPath } from "node:url";
 import { defineConfig } from "rolldown";
 import { declarations } from "./scripts/bundle/declarations.mjs";
 import { embeddedLua, embeddedThread } from "./scripts/bundle/embedded-scripting.mjs";
+import { embeddedPositions } from "./scripts/bundle/embedded-text.mjs";
 import { commonJsScope, functionScope } from "./scripts/bundle/function-scope.mjs";
-import { buildPrograms } from "./scripts/bundle/node-program.mjs";
 import { copyPageLibraries } from "./scripts/bundle/page-libraries.mjs";
 import { commonPlugins, onlyWhatIsUsed, startupPlugins } from "./scripts/bundle/plugins.mjs";
+import { importedPrograms, readPrograms } from "./scripts/bundle/shared-programs.mjs";
 import { thirdParty } from "./scripts/bundle/third-party.mjs";
 
 const manifest = JSON.parse(readFileSync(new URL("package.json", import.meta.url), "utf8"));
@@ -28,20 +30,6 @@ const redisClientOnly = {
     filter: { id: /^redis$/ },
     async handler(id, importer) {
       return this.resolve("@redis/client", (await this.resolve(id, importer)).id);
-    },
-  },
-};
-
-/** @type {ReturnType<typeof buildPrograms> | undefined} */
-let programs;
-const embeddedNode = {
-  name: "embedded-node",
-  load: {
-    filter: { id: /(node|redis)-program\.mjs$/ },
-    async handler(id) {
-      programs ??= buildPrograms(10);
-      const name = basename(id, "-program.mjs");
-      return `export const ${name}Program = () => ${JSON.stringify((await programs)[name])};`;
     },
   },
 };
@@ -80,8 +68,6 @@ function commandChunkOf(id, context) {
   const runsNode = (name) => closureOf(name, context).has(moduleAt("ring/ring"));
   if (commands.filter((name) => !runsNode(name)).some(isIn)) return null;
   if (isIn("cli/commands/start")) return "node";
-  // Two modules import the PostgreSQL client on demand. The bundler would give it a chunk that isn't minified.
-  if (isIn("coordination/postgres/postgres") && !isIn("coordination/nats/nats")) return "postgres";
   return isIn("redis/server/server") ? "redis-server" : null;
 }
 
@@ -99,6 +85,7 @@ const common = defineConfig({
   experimental: { attachDebugInfo: "none" },
   checks: { pluginTimings: false },
   preserveEntrySignatures: "allow-extension",
+  makeAbsoluteExternalsRelative: false,
   external: (id, importer) => id === "@opentelemetry/api" && !importer?.includes("prom-client"),
 });
 
@@ -108,7 +95,13 @@ const comments = { jsdoc: false };
 const esm = defineConfig({
   ...common,
   input: inputOf(libraryEntries),
-  plugins: [...commonPlugins, ...startupPlugins, embeddedNode, functionScope, declarations(libraryEntries)],
+  plugins: [
+    ...commonPlugins,
+    ...startupPlugins,
+    importedPrograms,
+    functionScope,
+    declarations(libraryEntries),
+  ],
   output: {
     dir: "dist",
     format: "esm",
@@ -131,7 +124,6 @@ const executable = defineConfig({
       resolveId: (id) => (id === "./run.js" ? { id: "./run.cjs", external: true } : null),
     },
   ],
-  makeAbsoluteExternalsRelative: false,
   output: { dir: "dist", format: "esm", comments },
 });
 
@@ -144,6 +136,7 @@ const command = defineConfig({
     redisClientOnly,
     embeddedLua,
     embeddedThread,
+    embeddedPositions,
     commonJsScope,
     copyPageLibraries,
     thirdParty,
@@ -166,7 +159,7 @@ const command = defineConfig({
 const commonjs = defineConfig({
   ...common,
   input: inputOf(libraryEntries),
-  plugins: [...commonPlugins, embeddedNode],
+  plugins: [...commonPlugins, readPrograms],
   output: {
     dir: "dist",
     format: "cjs",

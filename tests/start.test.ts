@@ -39,7 +39,9 @@ afterEach(async () => {
 const loads = (): string[] => readFileSync(loadsFile, "utf8").split("\n");
 
 function partsIn(files: readonly string[]): string[] {
-  const texts = files.filter((file) => file.startsWith(dist)).map((file) => readFileSync(file, "utf8"));
+  // The thread's program is a string, which the importing thread doesn't compile.
+  const isCode = (file: string) => file.startsWith(dist) && file !== join(dist, "thread", "node-program.js");
+  const texts = files.filter(isCode).map((file) => readFileSync(file, "utf8"));
   expect(texts.join("")).toContain("class CacheNode");
   return Object.entries(markers).flatMap(([part, marker]) =>
     texts.some((text) => text.includes(marker)) ? [part] : [],

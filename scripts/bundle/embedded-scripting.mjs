@@ -1,5 +1,6 @@
 /** The bundler plugins that embed what a Redis server needs for scripts. */
 import { deflateSync } from "node:zlib";
+import { embedded } from "./embedded-text.mjs";
 import { luaBinary } from "./lua-binary.mjs";
 import { threadProgram } from "./script-thread.mjs";
 
@@ -17,6 +18,7 @@ export const embeddedThread = {
   name: "embedded-thread",
   load: {
     filter: { id: /script-thread\.mjs$/ },
-    handler: async () => `export const threadProgram = async () => ${JSON.stringify(await threadProgram())};`,
+    handler: async () =>
+      `export const threadProgram = async () => (${embedded((await threadProgram()).code)});`,
   },
 };

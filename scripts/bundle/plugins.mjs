@@ -1,5 +1,4 @@
 /** The bundler plugins that several builds share. */
-import { minifySync } from "rolldown/utils";
 import { pgClientOnly } from "./pg-client-only.mjs";
 
 /** prom-client can add traces to its metrics, and loads OpenTelemetry's API for it at once. Here it isn't asked to. */
@@ -54,35 +53,5 @@ const withoutMutants = {
   },
 };
 
-const keepNames = { function: true, class: true };
-const minifyOptions = { compress: { target: "node20", keepNames }, mangle: { keepNames } };
-
-/**
- * Minifies the chunks that are nearly all third-party code, and the program of a node's thread, whose text stays in
- * memory. Second copies of the code are minified too, but keep their lines: the CommonJS build of the library, and the
- * command's node and Redis server, in which only local names change. Functions and classes keep their names for stack traces.
- */
-const compactLibraries = {
-  name: "compact-libraries",
-  generateBundle(_, bundle) {
-    for (const file of Object.values(bundle)) {
-      const removeWhitespace =
-        /^(nats|postgres|migrate|prom-client|pino-pretty|program|redis-endpoint)$/.test(file.name);
-      const isServer = /^cli\/(node|slots|exported-partition|store-options|redis-server)\./.test(
-        file.fileName,
-      );
-      if (!removeWhitespace && !isServer && !file.fileName.startsWith("commonjs/")) continue;
-      const options = {
-        ...minifyOptions,
-        ...(isServer && { compress: false }),
-        codegen: { removeWhitespace },
-      };
-      const { code, errors } = minifySync(file.fileName, file.code, options);
-      if (errors.length > 0) this.error(errors[0].message);
-      file.code = code;
-    }
-  },
-};
-
-export const commonPlugins = [withoutExemplars, pgClientOnly, withoutMutants, compactLibraries, onlyAscii];
+export const commonPlugins = [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii];
 export const startupPlugins = [onlyWhatIsUsed, constantClasses, requireAnywhere];

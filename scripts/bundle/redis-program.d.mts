@@ -1,2 +1,4 @@
-/** The text of the argument that adds the Redis server to `#node-program`. */
-export function redisProgram(): string;
+import type { Chunks } from "./node-program.mjs";
+
+/** The chunks that add the Redis server to `#node-program`. */
+export function redisProgram(): Chunks;

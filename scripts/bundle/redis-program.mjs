@@ -1,4 +1,4 @@
-/** The sources import this module as `#redis-program`. The bundle contains only its result. */
-import { builtPrograms } from "./node-program.mjs";
+/** The sources import this module as `#redis-program`. The package contains only its result. */
+import { builtPrograms, evaluateProgram } from "./build-programs.mjs";
 
-export const redisProgram = () => builtPrograms().redis;
+export const redisProgram = () => evaluateProgram(builtPrograms().redis.source);

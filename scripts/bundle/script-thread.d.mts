@@ -1,2 +1,9 @@
-/** `src/redis/scripting/runners/thread-program.ts` with its imports, as the text of a CommonJS script. */
-export function threadProgram(): Promise<string>;
+/** The text of a CommonJS script. In the package, it also has its position there. */
+export interface ThreadProgram {
+  readonly code: string;
+  readonly filename?: string;
+  readonly lineOffset?: number;
+}
+
+/** `src/redis/scripting/runners/thread-program.ts` with its imports. */
+export function threadProgram(): Promise<ThreadProgram>;

@@ -7,15 +7,16 @@
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
 
-/** @type {Promise<string> | undefined} */
+/** @type {Promise<{ code: string }> | undefined} */
 let program;
 
 export function threadProgram() {
   program ??= build({
     input: fileURLToPath(new URL("../../src/redis/scripting/runners/thread-program.ts", import.meta.url)),
     platform: "node",
+    experimental: { attachDebugInfo: "none" },
     write: false,
     output: { format: "cjs", strict: true, comments: false },
-  }).then(({ output }) => output[0].code);
+  }).then(({ output }) => ({ code: output[0].code }));
   return program;
 }

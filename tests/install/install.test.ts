@@ -5,13 +5,16 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { transform } from "esbuild";
+import { Redis } from "ioredis";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
+import { redisPort } from "../support/redis-subject.ts";
 import { beforeAllWith } from "../support/requirements.ts";
 import { bin, createProject, createRepository, installTools, pack, root, run } from "./projects.ts";
+import { framesOf } from "./stack-traces.ts";
 
 const folder = mkdtempSync(join(realpathSync(tmpdir()), "ringcache-install-"));
 const fromGit = join(folder, "git");
@@ -176,6 +179,76 @@ test("instanceof and Embedded work across import and require, with and without r
   const canRequireEsm = process.features.require_module;
   expect(await copies()).toBe(canRequireEsm ? 1 : 2);
   if (canRequireEsm) expect(await copies("--no-experimental-require-module")).toBe(2);
+});
+
+describe("a stack trace names the function, and the line in the installed package,", () => {
+  const preload = `--require=${join(fromTarball, "faults.cjs")}`;
+  const longScript = "for i = 1, 1e8 do end";
+  const faultOfScript = { name: "receive", statement: expect.stringContaining("receiveMessageOnPort") };
+
+  /** Checks the stacks of the calls that opened a port, and returns their files. */
+  function expectListenersIn(cwd: string): string[] {
+    const frames = framesOf(readFileSync(join(cwd, "stacks.txt"), "utf8"), fromTarball);
+    const statement = expect.stringContaining("listenOn(");
+    expect(frames).toContainEqual(expect.objectContaining({ statement }));
+    expect(frames.map(({ name }) => name)).toContainEqual(expect.stringMatching(/#\w{4,}$/));
+    return frames.map(({ file }) => file);
+  }
+
+  describe.each([
+    { build: "ESM", flags: [], load: 'await import("ringcache")', chunks: /^chunks\// },
+    {
+      build: "CommonJS",
+      flags: process.features.require_module ? ["--no-experimental-require-module"] : [],
+      load: 'require("ringcache")',
+      chunks: /^commonjs\//,
+    },
+  ])("with $build", ({ flags, load, chunks }) => {
+    async function runProgram(code: string): Promise<{ cwd: string; stdout: string }> {
+      const cwd = mkdtempSync(join(fromTarball, "stacks-"));
+      writeFileSync(join(cwd, "main.cjs"), `(async () => { const ringcache = ${load}; ${code} })();`);
+      return { cwd, stdout: await run(cwd, process.execPath, [...flags, preload, "main.cjs"]) };
+    }
+
+    test("on the application's thread", async () => {
+      const { cwd } = await runProgram(
+        'await (await ringcache.createCache({ coordination: "./store" })).close();',
+      );
+      expect(expectListenersIn(cwd)).toContainEqual(expect.stringMatching(chunks));
+    });
+
+    test("on the threads of the node and of a script", async () => {
+      const { cwd, stdout } = await runProgram(`
+        const quiet = () => {};
+        const log = { debug: quiet, info: quiet, warn: quiet, error: ({ err }) => console.log(err.stack), child: () => log };
+        const cache = ringcache.sharedCache({ coordination: "./store", redis: true, log });
+        const redis = new (require(${JSON.stringify(join(root, "node_modules", "ioredis"))}))(await cache.redisUrl());
+        await redis.eval("${longScript}", 0).catch(quiet);
+        await redis.quit();
+        await cache.close();`);
+      expect(new Set(expectListenersIn(cwd))).toEqual(
+        new Set(["thread/node-program.js", "thread/redis-program.js"]),
+      );
+      expect(framesOf(stdout, fromTarball)[0]).toEqual({ ...faultOfScript, file: "thread/redis-program.js" });
+    });
+  });
+
+  test("in the command and on its script's thread", async () => {
+    const cwd = mkdtempSync(join(fromTarball, "stacks-"));
+    const cluster = new Cluster(join(cwd, "store"));
+    onTestFinished(() => cluster.end());
+    const launcher = ["env", `STACKS_FILE=${join(cwd, "stacks.txt")}`, `NODE_OPTIONS=${preload}`];
+    const script = bin("ringcache", fromTarball);
+    const node = await cluster
+      .spawn("node-1", { launcher, script, args: ["--redis", "127.0.0.1:0"] })
+      .serving();
+    const redis = new Redis(redisPort(node), "127.0.0.1");
+    await expect(redis.eval(longScript, 0)).rejects.toThrow("injected fault");
+    await redis.quit();
+    expect(expectListenersIn(cwd)).toContain("cli/node.cjs");
+    const { stack } = (await node.logged("defect-survived")).err as Error;
+    expect(framesOf(stack!, fromTarball)[0]).toEqual({ ...faultOfScript, file: "cli/redis-server.cjs" });
+  });
 });
 
 test("the SBOM lists the shipped libraries with their versions, and no build tool", () => {

@@ -133,3 +133,20 @@ test.each(backends)(
     }
   },
 );
+
+test("sharedCache runs on its thread in a bundle of the CommonJS build", async () => {
+  const outfile = filesIn(join(folder, "commonjs")).cjs;
+  const { metafile, warnings } = await esbuild({
+    ...{ stdin: { contents: sharedScripts.cjs, resolveDir: application }, outfile, metafile: true },
+    external: ["@opentelemetry/api"],
+    // Any list of conditions removes esbuild's default `module`, which selects the ESM build.
+    ...{ bundle: true, minify: true, conditions: [], platform: "node", logLevel: "silent" },
+  });
+  expect(warnings).toEqual([]);
+  expect(Object.keys(metafile!.inputs)).toContainEqual(expect.stringMatching(/dist\/index\.cjs$/));
+  await expectScriptToShare({
+    command: [process.execPath, outfile],
+    coordination: join(folder, "store"),
+    ending: "process.exit()",
+  });
+});

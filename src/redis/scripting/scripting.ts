@@ -58,7 +58,7 @@ export class Scripting {
 
   constructor(environment: Environment) {
     this.#environment = environment;
-    this.#threads = new ThreadPool(environment.context.runtime);
+    this.#threads = new ThreadPool(environment.context.runtime, environment.context.log);
     this.cache = new ScriptCache(this.#engine, environment.definitions);
     environment.context.service.serveScripts?.((ring) => {
       ring.handle<string | null, null>(cacheMethod, (payload) => this.#receive(payload));

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { runInThisContext } from "node:vm";
 import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "node:worker_threads";
-import { nodeProgram } from "#node-program";
+import { type Chunks, nodeProgram, type Program } from "#node-program";
 import { messageOf } from "../../../base/errors.ts";
 import { keptAlive, systemRuntime } from "../../../base/runtime.ts";
 import { threadFlags } from "../../../base/thread-flags.ts";
@@ -24,11 +24,12 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   const died = (error: unknown): void => {
     if (!isClosed) listener.died(error);
   };
-  const start = (redisProgram?: string): void => {
+  const start = (redisProgram?: Chunks): void => {
     if (isStarted || isClosed) return;
     isStarted = true;
     const redis = redisProgram === undefined ? undefined : setup.redis;
-    const program = `(${nodeProgram()})(${redisProgram ?? ""})`;
+    const { loader, chunks } = nodeProgram();
+    const program = { loader, chunks: { ...chunks, ...redisProgram } };
     if (isFallback) serveHere(program, { ...setup, redis, port: port2, flags });
     else {
       network = readNetworkDefaults();
@@ -71,7 +72,7 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
 }
 
 /** Undefined if it can't be loaded. The cache then works without it. */
-async function importRedisProgram(): Promise<string | undefined> {
+async function importRedisProgram(): Promise<Chunks | undefined> {
   try {
     return (await import("#redis-program")).redisProgram();
   } catch (error) {
@@ -81,8 +82,10 @@ async function importRedisProgram(): Promise<string | undefined> {
   }
 }
 
-function serveHere(program: string, setup: PortSetup): void {
-  const { servePort } = runInThisContext(program) as { servePort(setup: PortSetup): Promise<unknown> };
+function serveHere({ loader, chunks }: Program, setup: PortSetup): void {
+  const { servePort } = runInThisContext(`(${loader})`)(chunks) as {
+    servePort(setup: PortSetup): Promise<unknown>;
+  };
   void servePort(setup).then(() => setup.port.unref());
 }
 
@@ -90,11 +93,11 @@ function nextOf(port: MessagePort): FromNode | undefined {
   return receiveMessageOnPort(port)?.message;
 }
 
-function startWorker(program: string, setup: PortSetup, died: (error: unknown) => void): void {
-  const worker = new Worker(`${program}.runWorker()`, {
+function startWorker({ loader, chunks }: Program, setup: PortSetup, died: (error: unknown) => void): void {
+  const worker = new Worker(`(${loader})().runWorker()`, {
     eval: true,
     name: "ringcache",
-    workerData: setup,
+    workerData: { ...setup, chunks },
     transferList: [setup.port],
     ...threadFlags(process.env),
     resourceLimits: { maxYoungGenerationSizeMb: youngGenerationMb },

@@ -1,5 +1,6 @@
 /** A node's worker threads for scripts. They start on demand, and end after a while without work. */
 import type { Runtime, Timer } from "../../../base/runtime.ts";
+import type { Log } from "../../../telemetry/log.ts";
 import { Thread } from "./thread.ts";
 
 const idleMs = 30_000;
@@ -42,17 +43,19 @@ export class ThreadPool {
   /** Only one script at a time may use more than the initial 16 MiB of Lua memory. */
   readonly largeMemory: Permits = new Permits(1);
   readonly runtime: Runtime;
+  readonly #log: Log;
   readonly #idle: { readonly thread: Thread; readonly timer: Timer }[] = [];
   #isClosed = false;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, log: Log) {
     this.runtime = runtime;
+    this.#log = log;
   }
 
   take(): Thread {
     const idle = this.#idle.pop();
     idle?.timer.cancel();
-    return idle === undefined || idle.thread.isTerminated ? new Thread() : idle.thread;
+    return idle === undefined || idle.thread.isTerminated ? new Thread(this.#log) : idle.thread;
   }
 
   /** Takes back a thread whose script has finished. */

@@ -1,9 +1,11 @@
 /** The main thread's handle on one worker thread. */
 
 import { Worker } from "node:worker_threads";
-import { threadProgram } from "#script-thread";
+import { type ThreadProgram, threadProgram } from "#script-thread";
+import { messageOf } from "../../../base/errors.ts";
 import { keptAlive, type Runtime, sleep } from "../../../base/runtime.ts";
 import { threadFlags } from "../../../base/thread-flags.ts";
+import type { Log } from "../../../telemetry/log.ts";
 import { luaModule } from "../../lua/module.ts";
 import type { StartMessage, ThreadData, ThreadMessage } from "./thread-messages.ts";
 
@@ -12,6 +14,11 @@ import type { StartMessage, ThreadData, ThreadMessage } from "./thread-messages.
  * never terminated to stop a script, and is left alone for this long first.
  */
 const quietMs = 250;
+
+/** Compiles the program with its position in the package, which stack frames then show. */
+const loader = `
+  const { code, ...position } = require("node:worker_threads").workerData.program;
+  require("node:vm").compileFunction(code, ["require"], position)(require);`;
 
 export interface ThreadListener {
   received(message: ThreadMessage): void;
@@ -26,9 +33,11 @@ export class Thread {
   readonly #stopFlag = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   /** Resolves with undefined if the thread could not be created. */
   readonly #started: Promise<Worker | undefined>;
+  readonly #log: Log;
   #worker: Worker | undefined;
 
-  constructor() {
+  constructor(log: Log) {
+    this.#log = log;
     this.#started = threadProgram()
       .then((program) => this.#create(program))
       .catch((thrown) => void this.#crashed(thrown));
@@ -68,11 +77,11 @@ export class Thread {
     await (await this.#started)?.terminate();
   }
 
-  #create(program: string): Worker {
+  #create(program: ThreadProgram): Worker {
     const workerData: ThreadData = { module: luaModule(), signal: this.#signal, stopFlag: this.#stopFlag };
-    const worker = new Worker(program, {
+    const worker = new Worker(loader, {
       eval: true,
-      workerData,
+      workerData: { ...workerData, program },
       ...threadFlags({}),
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
@@ -85,6 +94,10 @@ export class Thread {
 
   #crashed(thrown: unknown): void {
     this.isTerminated = true;
+    this.#log.error(
+      { event: "defect-survived", where: "redis", err: thrown },
+      `a script's thread failed: ${messageOf(thrown)}`,
+    );
     this.listener?.crashed(thrown);
   }
 }
