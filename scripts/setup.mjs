@@ -1,6 +1,9 @@
 /**
  * Makes a fresh clone ready to run, with nothing but Node's own modules: dependencies, then the build in `dist`.
  * Does nothing, quickly and quietly, if both are up to date. `--force` builds in any case.
+ *
+ * npm runs it as `prepack` for a tarball, and as `preprepare` in the clone that it makes for a git URL. `prepare` would
+ * cover both, but npm 11 then asks the users of the tarball to approve a script that it never runs.
  */
 import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -84,9 +87,9 @@ function dependenciesInstalled(folder) {
 export function ensureDependencies(folder) {
   if (dependenciesInstalled(folder)) return;
   console.error("Installing dependencies ...");
-  // Without --ignore-scripts, `prepare` would start a second set-up that waits for this one's lock.
+  // Without --ignore-scripts, `preprepare` would start a second set-up that waits for this one's lock.
   const args = ["ci", "--ignore-scripts", "--include=dev", "--no-audit", "--no-fund", "--loglevel=error"];
-  // As `prepare`, this script inherits the flags of the outer npm command through the environment.
+  // As a lifecycle script, this one inherits the flags of the outer npm command through the environment.
   run("npm ci", "npm", [...args, "--global=false", "--dry-run=false"], {
     cwd: folder,
     // On Windows npm is a script that only a shell can start.

@@ -69,6 +69,17 @@ describe.each([
   });
 });
 
+test("the tarball has no install script, and npm doesn't warn of one", async () => {
+  const project = mkdtempSync(join(folder, "strict-"));
+  writeFileSync(join(project, "package.json"), "{}");
+  const args = ["install", "--offline", "--no-audit", "--loglevel=warn", tarball];
+  const { stdout, stderr } = await promisify(execFile)("npm", args, { cwd: project });
+  expect(stdout + stderr).not.toMatch(/scripts/);
+  const { scripts } = JSON.parse(readFileSync(join(project, "node_modules/ringcache/package.json"), "utf8"));
+  for (const name of ["preinstall", "install", "postinstall", "prepare"])
+    expect(scripts).not.toHaveProperty(name);
+});
+
 const entryPoints = Object.keys(manifest.exports).filter((entry) => entry !== "./package.json");
 const typedProgram = `
   ${entryPoints.map((entry, i) => `export * as entry${i} from "ringcache${entry.slice(1)}";`).join("\n")}
