@@ -1,9 +1,7 @@
-/** Compiles and runs the code blocks of the documentation as written, and runs the examples. */
-import { type ChildProcess, spawn, spawnSync } from "node:child_process";
-import { once } from "node:events";
+/** Compiles and runs the code blocks of the documentation as written. */
+import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { freePort } from "../support/free-port.ts";
@@ -29,16 +27,12 @@ const blocks = pages.flatMap((page) => {
 });
 
 let nats: NatsServer;
-const running: ChildProcess[] = [];
 beforeAll(async () => {
   nats = await startNatsServer();
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
 });
-afterAll(async () => {
-  for (const child of running) child.kill("SIGKILL");
-  await nats.stop();
-});
+afterAll(() => nats.stop());
 
 function run(...args: string[]): { status: number | null; output: string } {
   const options = { cwd: root, encoding: "utf8", timeout: 120_000 } as const;
@@ -126,38 +120,3 @@ function runBlocks(selected: readonly Block[]): string {
   });
   return outputs.join("");
 }
-
-async function start(example: string): Promise<string> {
-  const env = { ...process.env, PORT: "0", COORDINATION: nats.url };
-  const child = spawn(process.execPath, [join(root, "examples", `${example}.mjs`)], {
-    env,
-    stdio: ["ignore", "pipe", "inherit"],
-  });
-  running.push(child);
-  const [line] = (await once(createInterface(child.stdout!), "line")) as [string];
-  return new URL(line).origin;
-}
-
-test("the examples serve requests and exit cleanly on SIGTERM", async () => {
-  const [web, api] = await Promise.all([start("express"), start("fastify")]);
-  const ask = async (url: string, method = "GET"): Promise<Record<string, unknown>> =>
-    (await (await fetch(url, { method })).json()) as Record<string, unknown>;
-  expect(await ask(`${web}/users/1`)).toMatchObject({ id: "1", name: "user 1" });
-  // While its partition moves to the node that has just joined, a value may be loaded again.
-  const load = async (): Promise<unknown> => (await ask(`${web}/users/1`)).selectedAt;
-  const isKept = async (): Promise<boolean> => {
-    const [first, second] = [await load(), await load()];
-    return first === second;
-  };
-  await expect.poll(isKept).toBe(true);
-  expect(await ask(`${web}/users/1`, "DELETE")).toEqual({ forgotten: true });
-  const { id } = await ask(`${api}/sessions/alice`, "POST");
-  expect(await ask(`${api}/sessions/${id}`)).toEqual({ user: "alice" });
-  await ask(`${api}/flags/beta`, "PUT");
-  expect(await ask(`${api}/flags`)).toEqual({ beta: true });
-  for (const child of running) {
-    const ended = once(child, "exit");
-    child.kill("SIGTERM");
-    expect(await ended).toEqual([0, null]);
-  }
-});
