@@ -224,6 +224,36 @@ describe("the table", () => {
   });
 });
 
+it.each([
+  { kind: "a logged", walLevel: "replica", persistence: "p" },
+  { kind: "an unlogged", walLevel: "logical", persistence: "u" },
+])(
+  "with $kind table, nodes try the next host when their pooler switches to a standby",
+  async ({ walLevel, persistence }) => {
+    const primary = await own(PostgresServer.start({ settings: [`wal_level = ${walLevel}`] }));
+    await (await connect(primary.url)).close();
+    expect(await primary.sql(`SELECT relpersistence FROM pg_class WHERE oid = '${table}'::regclass`)).toEqual(
+      [{ relpersistence: persistence }],
+    );
+    const standby = await own(primary.startStandby());
+    const pooler = await startPgBouncer(primary, "transaction");
+    onTestFinished(() => pooler.stop());
+    const url = `postgres://app:${password}@127.0.0.1:${pooler.port},127.0.0.1:${primary.port}/app?pgbouncer=true`;
+    const reader = await (await connect(url)).openBucket("b");
+    const writer = await (await connect(url)).openBucket("b");
+    const revision = await writeTimes(writer, 1);
+
+    pooler.redirect(standby);
+    const attempt = <T>(request: Promise<T>): Promise<T | string> => request.catch(String);
+    const polling = { timeout: 15_000 };
+    await expect.poll(() => attempt(connect(`${pooler.url}?pgbouncer=true`)), polling).toContain("standby");
+    await expect
+      .poll(() => attempt(writer.update("a", bytes("2"), revision)), polling)
+      .toMatchObject({ written: true });
+    await expect.poll(() => attempt(reader.get("a")), polling).toMatchObject({ value: bytes("2") });
+  },
+);
+
 describe("a server that", () => {
   it.each(["terminate", "kill"] as const)("restarts after %s keeps its generation", async (end) => {
     const restarting = await own(PostgresServer.start());

@@ -229,6 +229,8 @@ export interface PgBouncer {
   /** Holds the Unix socket. */
   readonly folder: string;
   readonly output: string;
+  /** Soon leads to another server. Its clients stay connected. */
+  redirect(server: PostgresServer): void;
   stop(): Promise<void>;
 }
 
@@ -239,8 +241,6 @@ export async function startPgBouncer(
   const folder = new ServerFolder("pgbouncer");
   const port = await freePort();
   const config = [
-    "[databases]",
-    `app = host=127.0.0.1 port=${server.port}`,
     "[pgbouncer]",
     "listen_addr = 127.0.0.1",
     `listen_port = ${port}`,
@@ -250,13 +250,22 @@ export async function startPgBouncer(
     `pool_mode = ${mode}`,
     "server_login_retry = 1",
   ];
-  await folder.start([folder.write("pgbouncer.ini", `${config.join("\n")}\n`)], /process up/);
+  const configure = (target: PostgresServer): string =>
+    folder.write(
+      "pgbouncer.ini",
+      ["[databases]", `app = host=127.0.0.1 port=${target.port}`, ...config, ""].join("\n"),
+    );
+  await folder.start([configure(server)], /process up/);
   return {
     url: urlOf(port),
     folder: folder.path,
     port,
     get output() {
       return folder.output;
+    },
+    redirect(target) {
+      configure(target);
+      process.kill(folder.pid, "SIGHUP");
     },
     async stop() {
       await folder.end("SIGKILL");

@@ -4,6 +4,7 @@ import { keptAlive, type Runtime, sleep, type Timer } from "../../base/runtime.t
 import type { Log } from "../../telemetry/log.ts";
 import type { CoordinationStatus } from "../coordination.ts";
 import { closedError, ReadOnlyError, SqlState, sqlStateOf, statementErrorOf } from "./errors.ts";
+import { isFromReadOnlyServer } from "./read-only.ts";
 import { ensureTable } from "./schema.ts";
 import { openSession, type Session } from "./session.ts";
 import type { PostgresTarget } from "./url.ts";
@@ -124,8 +125,7 @@ export class Connection {
       try {
         await this.#execute(request, session);
       } catch (error) {
-        if (error instanceof ReadOnlyError || sqlStateOf(error) === SqlState.readOnlyTransaction)
-          session.client.destroy(new ReadOnlyError());
+        if (await isFromReadOnlyServer(error, session.client)) session.client.destroy(new ReadOnlyError());
         request.fail(statementErrorOf(error, this.target.location));
         // Lets the end of the session be noticed before the next request is given to it.
         await undefined;

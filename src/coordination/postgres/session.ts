@@ -4,6 +4,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { PostgresClient } from "./client.ts";
 import { connectErrorOf, ReadOnlyError, refused, sqlStateOf } from "./errors.ts";
 import { hasOwnSession } from "./pooler.ts";
+import { isReadOnly } from "./read-only.ts";
 import { ensureTable, limitLockWait, lockTimeout, tableIn } from "./schema.ts";
 import { applicationSchemaOf, searchPathColumns } from "./search-path.ts";
 import { changesChannel, type Statements, serverHistory, statementsFor } from "./statements.ts";
@@ -26,7 +27,7 @@ const prepareMsMax = 5_000;
 
 const describeServer = `
   SELECT current_setting('server_version_num') AS version, pg_backend_pid() AS pid,
-    pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean AS read_only,
+    ${isReadOnly} AS read_only,
     extract(epoch FROM now() - pg_postmaster_start_time()) * 1000 AS uptime_ms, ${searchPathColumns}`;
 
 /**
