@@ -14,7 +14,7 @@ import { commonJsScope, functionScope } from "./scripts/bundle/function-scope.mj
 import { copyPageLibraries } from "./scripts/bundle/page-libraries.mjs";
 import { commonPlugins, onlyWhatIsUsed, startupPlugins } from "./scripts/bundle/plugins.mjs";
 import { importedPrograms, readPrograms } from "./scripts/bundle/shared-programs.mjs";
-import { thirdParty } from "./scripts/bundle/third-party.mjs";
+import { recordPackages, thirdParty } from "./scripts/bundle/third-party.mjs";
 
 const manifest = JSON.parse(readFileSync(new URL("package.json", import.meta.url), "utf8"));
 /** @param {string} file */
@@ -119,6 +119,7 @@ const executable = defineConfig({
   input: inputOf(Object.values(manifest.bin).map(moduleName)),
   plugins: [
     onlyWhatIsUsed,
+    recordPackages,
     {
       name: "command-chunk",
       resolveId: (id) => (id === "./run.js" ? { id: "./run.cjs", external: true } : null),

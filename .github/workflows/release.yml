@@ -27,8 +27,12 @@ jobs:
     with:
       fixed-seeds: true
 
+  audit:
+    needs: version
+    uses: ./.github/workflows/audit.yml
+
   image:
-    needs: test
+    needs: [test, audit]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:

@@ -1,5 +1,6 @@
 /** The bundler plugins that several builds share. */
 import { pgClientOnly } from "./pg-client-only.mjs";
+import { recordPackages } from "./third-party.mjs";
 
 /** prom-client can add traces to its metrics, and loads OpenTelemetry's API for it at once. Here it isn't asked to. */
 const withoutExemplars = {
@@ -53,5 +54,5 @@ const withoutMutants = {
   },
 };
 
-export const commonPlugins = [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii];
+export const commonPlugins = [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii, recordPackages];
 export const startupPlugins = [onlyWhatIsUsed, constantClasses, requireAnywhere];

@@ -6,6 +6,7 @@
  */
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
+import { recordPackages } from "./third-party.mjs";
 
 /** @type {Promise<{ code: string }> | undefined} */
 let program;
@@ -15,6 +16,7 @@ export function threadProgram() {
     input: fileURLToPath(new URL("../../src/redis/scripting/runners/thread-program.ts", import.meta.url)),
     platform: "node",
     experimental: { attachDebugInfo: "none" },
+    plugins: [recordPackages],
     write: false,
     output: { format: "cjs", strict: true, comments: false },
   }).then(({ output }) => ({ code: output[0].code }));

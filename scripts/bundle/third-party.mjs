@@ -21,23 +21,32 @@ Copyright (c) 2022-2023, Redis, inc.
 /** @type {Record<string, string>} */
 const notices = { [luaPackage]: luaNotice, "@redis/client": redisNotice };
 
-/**
- * Emits `LICENCES.txt` and a CycloneDX SBOM, `sbom.cdx.json`.
- *
- * @type {import("rolldown").Plugin}
- */
-export const thirdParty = {
-  name: "third-party",
+/** The folders of the packages in all builds so far. */
+const found = new Set(
+  [...Object.keys(pageLibraries), luaPackage].map((name) => resolve("node_modules", name)),
+);
+
+/** @type {import("rolldown").Plugin} */
+export const recordPackages = {
+  name: "record-packages",
   generateBundle(_, bundle) {
-    const found = new Set(
-      [...Object.keys(pageLibraries), luaPackage].map((name) => resolve("node_modules", name)),
-    );
     for (const { moduleIds = [] } of Object.values(bundle)) {
       for (const id of moduleIds) {
         const folder = /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/.exec(id.replaceAll("\\", "/"))?.[0];
         if (folder !== undefined && existsSync(join(folder, "package.json"))) found.add(folder);
       }
     }
+  },
+};
+
+/**
+ * Emits `LICENCES.txt` and a CycloneDX SBOM, `sbom.cdx.json`. It must be in the last build, after {@link recordPackages}.
+ *
+ * @type {import("rolldown").Plugin}
+ */
+export const thirdParty = {
+  name: "third-party",
+  generateBundle() {
     const folders = [...found].sort();
     const licences = folders.map(licenceOf).join(`\n${"-".repeat(80)}\n\n`);
     this.emitFile({ type: "asset", fileName: "LICENCES.txt", source: licences });

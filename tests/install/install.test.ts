@@ -284,8 +284,9 @@ test("the SBOM lists the shipped libraries with their versions, and no build too
   expect(names).toEqual(expect.arrayContaining(shipped));
   for (const name of ["typescript", "rolldown", "vitest", "ioredis"]) expect(names).not.toContain(name);
   for (const name of ["@nats-io/jetstream", "pino", "preact"] as const) {
+    const version = manifest.devDependencies[name];
     expect(components).toContainEqual(
-      expect.objectContaining({ name, version: manifest.devDependencies[name] }),
+      expect.objectContaining({ name, version, purl: `pkg:npm/${name.replace("@", "%40")}@${version}` }),
     );
   }
 });
