@@ -68,7 +68,7 @@ function commandChunkOf(id, context) {
   const runsNode = (name) => closureOf(name, context).has(moduleAt("ring/ring"));
   if (commands.filter((name) => !runsNode(name)).some(isIn)) return null;
   if (isIn("cli/commands/start")) return "node";
-  return isIn("redis/server/server") ? "redis-server" : null;
+  return isIn("redis/server/endpoint") ? "redis-server" : null;
 }
 
 /** @param {(id: string, context: unknown) => string | null} chunkOf */

@@ -127,6 +127,11 @@ test("only the library's Redis endpoint imports the Redis server from outside th
   ]);
 });
 
+test("the command line and the library leave a node's Redis server and buffer budget to one assembly", () => {
+  const callers = shipped.filter(({ path }) => /^src\/(cli|library)\//.test(path));
+  expect(linesThatMatch(callers, /\bstartRedis\(|new (BufferBudget|ServiceSlot)\(/)).toEqual([]);
+});
+
 test("each file of library/thread runs on the thread that its folder names", () => {
   const thread = "src/library/thread";
   const imports = new Map(shipped.map((source) => [source.path, importsOf(source)]));

@@ -2,12 +2,12 @@
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { CacheNode } from "../../build/cache/node.js";
-import { slotsOf } from "../../build/cache/service-slot.js";
+import { NodeSlot } from "../../build/cache/node-slot.js";
 import { defaultNodeConfig } from "../../build/config/config.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
 import { startHttp } from "../../build/http/server.js";
 import { tcpTransport } from "../../build/peers/tcp.js";
-import { startRedis } from "../../build/redis/server/server.js";
+import { startRedisEndpoint } from "../../build/redis/server/endpoint.js";
 import { silentLog as log } from "../../build/telemetry/log.js";
 import { ProcessExposition } from "../../build/telemetry/metrics/process.js";
 import { serve } from "../support/serve.mjs";
@@ -18,18 +18,13 @@ let node;
 
 serve({
   async start(metrics) {
-    const slots = slotsOf("node-1");
+    const slot = new NodeSlot({ ...defaultNodeConfig, runtime, log });
     ofProcess = metrics
       ? new ProcessExposition(runtime, { log: { dropped: 0, internalErrors: { count: 0 } }, servers: [] })
       : undefined;
-    const http = await startHttp({ ...address, service: slots.http, log, runtime });
-    const redis = await startRedis({
-      ...address,
-      service: slots.redis,
-      ring: () => node?.ring,
-      log,
-      runtime,
-    });
+    const http = await startHttp({ ...address, service: slot.http, budget: slot.budget, log, runtime });
+    const { requestDeadlineMs } = defaultNodeConfig;
+    const redis = await startRedisEndpoint(slot, { ...address, requestDeadlineMs, log, runtime });
     const own = { node: "node-1", backups: 0, peerHost: "127.0.0.1", advertiseHost: "127.0.0.1" };
     const coordination = new MemoryCoordination(new MemoryStore(runtime));
     const config = { ...defaultNodeConfig, ...own };
@@ -40,9 +35,9 @@ serve({
       transport: tcpTransport,
       log,
       counts: metrics,
-      scripts: slots.redis.scripts,
+      ...slot.nodeOptions,
     });
-    slots.attach(node);
+    slot.attach(node);
     return { http: http.port, redis: redis.port };
   },
   /** Renders the Prometheus metrics `times` times in sequence. */

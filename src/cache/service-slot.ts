@@ -1,5 +1,5 @@
 import { RingcacheError } from "../base/errors.ts";
-import { Via } from "../telemetry/metrics/operations.ts";
+import type { Via } from "../telemetry/metrics/operations.ts";
 import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
 import type { Request } from "./keyspace/operation.ts";
 import type { Done } from "./protocol/answers.ts";
@@ -162,29 +162,4 @@ export class ServiceSlot implements CacheService {
     const joining = awaited === "" ? "joining the ring" : `joining the ring: waiting for ${awaited}`;
     return new RingcacheError("NOT_READY", `${this.nodeId} is still ${this.#describeStartup() ?? joining}.`);
   }
-}
-
-/** The placeholder services for a node's HTTP and Redis servers. */
-export interface ServiceSlots {
-  readonly http: ServiceSlot;
-  readonly redis: ServiceSlot;
-  explain(describeStartup: () => string | undefined): void;
-  attach(service: CacheService): void;
-}
-
-export function slotsOf(nodeId: string, awaited?: () => string): ServiceSlots {
-  const http = new ServiceSlot(nodeId, Via.http, awaited);
-  const redis = new ServiceSlot(nodeId, Via.redis, awaited);
-  return {
-    http,
-    redis,
-    explain(describeStartup) {
-      http.explain(describeStartup);
-      redis.explain(describeStartup);
-    },
-    attach(service) {
-      http.attach(service);
-      redis.attach(service);
-    },
-  };
 }

@@ -7,7 +7,7 @@ import { RingcacheError } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/runtime.ts";
 import { fragmentation } from "../../src/cache/keyspace/fragments.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import { slotsOf } from "../../src/cache/service-slot.ts";
+import { ServiceSlot } from "../../src/cache/service-slot.ts";
 import {
   defaultNodeConfig,
   type EvictionPolicy,
@@ -24,6 +24,7 @@ import { Host } from "../../src/library/requests/host.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { StoreMemory } from "../../src/storage/memory.ts";
 import type { Log } from "../../src/telemetry/log.ts";
+import { Via } from "../../src/telemetry/metrics/operations.ts";
 import { Disks } from "./disks.ts";
 import type { Hooks } from "./hooks.ts";
 import { latin1 } from "./library.ts";
@@ -260,11 +261,11 @@ export class Cluster {
       const { runtime } = process;
       const log = this.#log(id);
       try {
-        const services = slotsOf(id);
+        const service = new ServiceSlot(id, Via.redis);
         // As in production, the server listens before the node has joined.
         node.redis = await startRedis({
           ...{ host: id, port: redisPort, cluster: { host: id, port: clusterPort } },
-          ...{ service: services.redis, ring: () => node.cache?.ring, runtime, log },
+          ...{ service, ring: () => node.cache?.ring, runtime, log },
           // Clients connect from other hosts, without a password.
           isInsecure: true,
           createServer: simServer(this.clientNetwork.transportOf(process)),
@@ -273,7 +274,7 @@ export class Cluster {
         const config = this.#config(node);
         node.memory = new StoreMemory(config.maxMemoryBytes);
         node.cache = await CacheNode.start({
-          scripts: services.redis.scripts,
+          scripts: service.scripts,
           spareBytes: () =>
             (this.#options.containerBytes ?? Number.POSITIVE_INFINITY) - node.memory!.costBytes,
           ...{ config, memory: node.memory, coordination, runtime, log },
@@ -289,7 +290,7 @@ export class Cluster {
         this.#openLibrary(node, node.cache);
         const { ring } = node.cache;
         ring.on("fenced", () => this.fenced.add(ring.incarnation));
-        services.attach(node.cache);
+        service.attach(node.cache);
         node.state = "up";
         node.upSinceMs = this.sim.nowMs;
         this.onUp?.(node);

@@ -1,13 +1,11 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
-import { type ServiceSlots, slotsOf } from "../../cache/service-slot.ts";
+import { NodeSlot } from "../../cache/node-slot.ts";
 import { defaultNodeConfig, maxMemoryBytesMin } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import { type Address, formatAddress } from "../../net/addresses.ts";
-import { BufferBudget, buffersBytesOf } from "../../net/buffer-budget.ts";
 import { TlsTransport } from "../../peers/tls.ts";
-import type { RingView } from "../../redis/cluster/ring-view.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";
@@ -108,26 +106,20 @@ async function startNodes(
   const tls = await openServerTls(values, runtime, log);
   if (tls !== undefined) reloads.push(tls.certificates);
   const clientsMax = clientsPerPort(values.nodes * (values.redis === undefined ? 1 : 2));
+  const memoryLimits = {
+    maxMemoryBytes: Math.max(Math.floor(values["max-memory"] / values.nodes), maxMemoryBytesMin),
+    maxBuffersBytes: values["max-buffers"],
+  };
   // Bind all ports first, so that no node starts if one of them is in use.
   for (let i = 0; i < values.nodes; i++) {
-    const slots = slotsOf(`node-${i + 1}`);
+    const slot = new NodeSlot({ node: `node-${i + 1}`, ...memoryLimits, runtime, log });
     const { host, port } = values.http;
-    const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"] / values.nodes);
-    const budget = new BufferBudget({ sizeBytesMax, runtime, log });
-    const endpointsOfNode: Endpoints = {
-      slots,
-      budget,
-      port: 0,
-      redis: undefined,
-      node: undefined,
-      closers: [],
-    };
-    const node = (): CacheNode | undefined => endpointsOfNode.node;
+    const endpointsOfNode: Endpoints = { slot, port: 0, redis: undefined, closers: [] };
     const http = await startHttp({
       host,
       port: port === 0 ? 0 : port + i,
-      budget,
-      service: slots.http,
+      budget: slot.budget,
+      service: slot.http,
       log,
       runtime,
       users,
@@ -139,8 +131,8 @@ async function startNodes(
       pages,
       control: nodeControl(
         values,
-        node,
-        () => void leave(endpointsOfNode, log.child({ node: slots.http.nodeId })),
+        () => slot.node,
+        () => void leave(endpointsOfNode, log.child({ node: slot.http.nodeId })),
       ),
       spans,
       tls,
@@ -150,18 +142,8 @@ async function startNodes(
     endpointsOfNode.port = http.port;
     endpointsOfNode.closers.push(() => http.close());
     endpoints.push(endpointsOfNode);
-    const ring = (): RingView | undefined => node()?.ring;
-    const redis = await openRedis(
-      values,
-      runtime,
-      log,
-      slots.redis,
-      ring,
-      { clientsMax, budget, tls, users: redisUsers },
-      i,
-    );
+    const redis = await openRedis(values, runtime, log, slot, { clientsMax, tls, users: redisUsers }, i);
     if (redis === undefined) continue;
-    slots.http.redisPort = redis.port;
     open.push(redis);
     opened.servers.push(() => redis.close());
     endpointsOfNode.closers.push(() => redis.close());
@@ -175,24 +157,23 @@ async function startNodes(
     log,
   );
   opened.store = store;
-  const start = async (endpointsOfNode: Endpoints): Promise<void> => {
-    const { slots, budget, port, redis } = endpointsOfNode;
-    const nodeLog = log.child({ node: slots.http.nodeId });
+  const start = async ({ slot, port, redis }: Endpoints): Promise<void> => {
+    const nodeLog = log.child({ node: slot.http.nodeId });
     const coordination = store.connect(nodeLog);
     // No handover, because all nodes stop together.
     opened.nodes.push(async () => {
-      await endpointsOfNode.node?.close();
+      await slot.node?.close();
       await coordination.close();
     });
     const node = await CacheNode.start({
       fileWarnings: () => reloads.flatMap((file) => file.warnings()),
       config: {
         ...defaultNodeConfig,
-        node: slots.http.nodeId,
+        node: slot.http.nodeId,
         platform: values.platform,
         partitions: values.partitions,
         backups: values.backups,
-        maxMemoryBytes: Math.max(Math.floor(values["max-memory"] / values.nodes), maxMemoryBytesMin),
+        ...memoryLimits,
         eviction: values.eviction,
         noEvict: values["no-evict"],
         peerHost: "127.0.0.1",
@@ -211,29 +192,27 @@ async function startNodes(
       runtime,
       transport: new TlsTransport({ protection: "plain", certificates: tls?.certificates }),
       spans,
-      budget,
-      scripts: slots.redis.scripts,
+      ...slot.nodeOptions,
       log: nodeLog,
       logControl: log.control,
-      data: dataOf(values, slots.http.nodeId, log, (look) => explainLoading(slots, look)),
+      data: dataOf(values, slot.http.nodeId, log, (look) => explainLoading(slot, look)),
     });
-    slots.attach(node);
-    endpointsOfNode.node = node;
+    slot.attach(node);
   };
   const returning = await returningNodes(
     values,
-    endpoints.map(({ slots }) => slots.http.nodeId),
+    endpoints.map(({ slot }) => slot.http.nodeId),
   );
   // Start the nodes that have data first: a new node would otherwise create a different cluster.
   for (const isReturning of [true, false]) {
-    const group = endpoints.filter(({ slots }) => returning.has(slots.http.nodeId) === isReturning);
+    const group = endpoints.filter(({ slot }) => returning.has(slot.http.nodeId) === isReturning);
     // Wait for every start to succeed or fail before anything is closed.
     const failed = (await Promise.allSettled(group.map(start))).find(
       (result) => result.status === "rejected",
     );
     if (failed !== undefined) throw failed.reason;
   }
-  const first = endpoints[0]?.node;
+  const first = endpoints[0]?.slot.node;
   await first?.ring.waitForNodes(values.nodes, settleMs).catch(() => undefined);
   await first?.ring.waitForPartitions(settleMs).catch(() => undefined);
   return endpoints.map(({ port, redis }) => ({
@@ -251,16 +230,14 @@ function localAddressOf(endpoint: Address | undefined): string {
 
 /** A node and its servers, which are opened before it starts. */
 interface Endpoints {
-  readonly slots: ServiceSlots;
-  readonly budget: BufferBudget;
+  readonly slot: NodeSlot;
   port: number;
   redis: RedisServer | undefined;
-  node: CacheNode | undefined;
   readonly closers: Close[];
 }
 
 /** Drains and stops one node while the others keep running. */
-async function leave({ node, closers }: Endpoints, log: Log): Promise<void> {
+async function leave({ slot: { node }, closers }: Endpoints, log: Log): Promise<void> {
   if (node === undefined || node.ring.state !== "open") return;
   log.info({ event: "stopping", by: "drain" }, "leaving the ring");
   await node.evacuate();

@@ -1,11 +1,11 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
+import { NodeSlot } from "../../cache/node-slot.ts";
 import type { DataOptions } from "../../cache/persistence/persistence.ts";
-import { slotsOf } from "../../cache/service-slot.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
-import { BufferBudget, buffersBytesOf } from "../../net/buffer-budget.ts";
+import type { BufferBudget } from "../../net/buffer-budget.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import { openHosts, partitionsOf, ringBucketOf } from "../../ring/join.ts";
 import { defaultPeerTls, openCoordination } from "../../ring/open-coordination.ts";
@@ -22,7 +22,13 @@ import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
 import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
 import { createLog } from "../node/log.ts";
-import { advertisedAddress, clientsPerPort, httpLimits, nodeConfig } from "../node/node-config.ts";
+import {
+  advertisedAddress,
+  clientsPerPort,
+  httpLimits,
+  memoryLimits,
+  nodeConfig,
+} from "../node/node-config.ts";
 import { allowsRemoteClients, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
@@ -142,7 +148,6 @@ async function startNode(
 ): Promise<Running> {
   const { reloads, runtime, log } = context;
   const opened: (() => Promise<void>)[] = [];
-  let node: CacheNode | undefined;
   try {
     const spans = await findSpans(log);
     const users = await openUsers(values.users, context);
@@ -160,16 +165,15 @@ async function startNode(
     // The store may have closed the connection because the password has just changed.
     coordination.onStatus(() => void url?.reload());
     opened.push(() => coordination.close());
-    const services = slotsOf(values.node, () => startup.awaited);
+    const awaited = (): string => startup.awaited;
+    const slot = new NodeSlot({ node: values.node, ...memoryLimits(values), runtime, log, awaited });
     const clientsMax = clientsPerPort(values.redis === undefined ? 1 : 2);
     const open: (HttpApi | RedisServer)[] = [];
     const processMetrics = new ProcessExposition(runtime, { log: sink, servers: open });
-    const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"]);
-    const budget = new BufferBudget({ sizeBytesMax, runtime, log });
     const http = await startHttp({
       ...values.http,
-      budget,
-      service: services.http,
+      budget: slot.budget,
+      service: slot.http,
       log,
       runtime,
       users,
@@ -179,7 +183,7 @@ async function startNode(
       pages: dashboardPages(),
       control: nodeControl(
         values,
-        () => node,
+        () => slot.node,
         () => leave(drainRequested),
       ),
       moreMetrics: () => processMetrics.text(),
@@ -188,13 +192,11 @@ async function startNode(
     });
     open.push(http);
     opened.push(() => http.close());
-    const redis = await openRedis(values, runtime, log, services.redis, () => node?.ring, {
+    const redis = await openRedis(values, runtime, log, slot, {
       clientsMax,
-      budget,
       tls: tls.serverTls,
       users: users ?? (await openRedisPassword(values, context)),
     });
-    services.http.redisPort = redis?.port;
     if (redis !== undefined) open.push(redis);
     opened.push(async () => redis?.close());
     const hosts = await openHosts(given, coordination, startup);
@@ -209,7 +211,7 @@ async function startNode(
       await startup.within("the list of revoked tokens", users.signOuts.follow(bucket));
     }
     const loading: DataOptions["loading"] = (look) => {
-      explainLoading(services, look);
+      explainLoading(slot, look);
       void showLoading(look, sink, runtime);
     };
     const joined = await CacheNode.start({
@@ -220,21 +222,19 @@ async function startNode(
       fileWarnings: () => reloads.flatMap((file) => file.warnings()),
       log,
       logControl: context.logControl,
-      budget,
-      scripts: services.redis.scripts,
+      ...slot.nodeOptions,
       spans,
       startup,
       data: dataOf(values, "", log, loading, () => leave(diskFailed)),
     });
-    node = joined;
-    services.attach(node);
+    slot.attach(joined);
     const { location } = coordination;
     return {
       config,
       redis,
       store: { coordination: location, ...(store.address.kind === "nats" && { nats: location }) },
       ready: joined.whenReady(),
-      budget,
+      budget: slot.budget,
       memoryLimitBytes: () => joined.runtimeConfig.memoryLimitBytes,
       async stop(isPermanent) {
         // The servers stay open while the node drains, and forward requests to the new owners.

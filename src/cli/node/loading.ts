@@ -3,8 +3,8 @@
  */
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { NodeSlot } from "../../cache/node-slot.ts";
 import { describeLoading, type LoadProgress } from "../../cache/persistence/loading.ts";
-import type { ServiceSlots } from "../../cache/service-slot.ts";
 import type { LogSink } from "../terminal/log-sink.ts";
 import { isTerminal, Progress } from "../terminal/progress.ts";
 
@@ -14,8 +14,8 @@ const mib = 1024 ** 2;
 /** See `DataOptions.loading`. */
 type ProgressSource = () => LoadProgress | undefined;
 
-export function explainLoading(services: ServiceSlots, getProgress: ProgressSource): void {
-  services.explain(() => {
+export function explainLoading(slot: NodeSlot, getProgress: ProgressSource): void {
+  slot.explain(() => {
     const progress = getProgress();
     return progress && describeLoading(progress);
   });

@@ -34,8 +34,7 @@ export function nodeConfig(
     backups: values.backups,
     zone: values.zone,
     machine: values.machine,
-    maxMemoryBytes: values["max-memory"],
-    maxBuffersBytes: values["max-buffers"],
+    ...memoryLimits(values),
     eviction: values.eviction,
     noEvict: values["no-evict"],
     requestDeadlineMs: values["request-deadline"],
@@ -48,6 +47,10 @@ export function nodeConfig(
     readyTimeoutMs: values["ready-timeout"],
     slowLogThresholdMs: values["slow-log-threshold"],
   };
+}
+
+export function memoryLimits(values: Values): Pick<NodeConfig, "maxMemoryBytes" | "maxBuffersBytes"> {
+  return { maxMemoryBytes: values["max-memory"], maxBuffersBytes: values["max-buffers"] };
 }
 
 /** The `host:port` at which others can reach a server. */

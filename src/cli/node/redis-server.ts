@@ -1,12 +1,10 @@
 /** Starts the Redis server of a node that runs from the command line. */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { ServiceSlot } from "../../cache/service-slot.ts";
+import type { NodeSlot } from "../../cache/node-slot.ts";
 import type { Address } from "../../net/addresses.ts";
-import type { BufferBudget } from "../../net/buffer-budget.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
-import type { RingView } from "../../redis/cluster/ring-view.ts";
-import { defaultRedisLimits, defaultScriptTimeoutMs } from "../../redis/resp/limits.ts";
+import { defaultRedisLimits } from "../../redis/resp/limits.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Users } from "../../users/users.ts";
@@ -15,29 +13,24 @@ import { allowsRemoteClients } from "./protected.ts";
 
 export interface SharedResources {
   readonly clientsMax: number;
-  readonly budget: BufferBudget;
   readonly tls: ServerTls | undefined;
   readonly users: Users | undefined;
 }
 
-/**
- * Returns undefined if --redis is off. `ring` returns undefined until the node has joined. `nth` is the port
- * offset when one process runs several nodes.
- */
+/** Returns undefined if --redis is off. `nth` is the port offset when one process runs several nodes. */
 export async function openRedis(
   values: Values,
   runtime: Runtime,
   log: Log,
-  service: ServiceSlot,
-  ring: () => RingView | undefined,
-  { clientsMax, budget, tls, users }: SharedResources,
+  slot: NodeSlot,
+  { clientsMax, tls, users }: SharedResources,
   nth = 0,
 ): Promise<RedisServer | undefined> {
   const { redis, "redis-cluster": cluster } = values;
   if (redis === undefined) return undefined;
   // Imported on demand, so that a node without a Redis server starts faster.
-  const [{ startRedis }, { tlsServer }] = await Promise.all([
-    import("../../redis/server/server.ts"),
+  const [{ startRedisEndpoint }, { tlsServer }] = await Promise.all([
+    import("../../redis/server/endpoint.ts"),
     import("../../redis/resp/socket-servers.ts"),
   ]);
   const above = ({ host, port }: Address): Address => ({ host, port: port === 0 ? 0 : port + nth });
@@ -47,28 +40,20 @@ export async function openRedis(
       "with --redis-cluster auto, a cluster client that scans every node sees each key once per node: omit the option to give cluster clients their own port",
     );
   }
-  const scriptTimeoutMs = values["script-timeout"] ?? defaultScriptTimeoutMs(values["request-deadline"]);
-  return startRedis({
+  return startRedisEndpoint(slot, {
     ...above(redis),
-    service,
-    ring,
     log,
     runtime,
-    budget,
     ...(tls !== undefined && { createServer: tlsServer({ tls, runtime, log }) }),
     users,
     isInsecure: allowsRemoteClients(values),
     disableLua: values["disable-lua"],
-    scriptTimeoutMs,
+    requestDeadlineMs: values["request-deadline"],
+    scriptTimeoutMs: values["script-timeout"],
     notify: values.notify,
     ...(cluster === "" && { cluster: { host: redis.host } }),
     ...(typeof cluster === "object" && { cluster: above(cluster) }),
     ...((cluster === "always" || cluster === "auto") && { cluster }),
-    limits: {
-      clientsMax: Math.min(defaultRedisLimits.clientsMax, clientsMax),
-      // Long enough to answer every command accepted before the server closes.
-      closeTimeoutMs:
-        Math.max(values["request-deadline"], scriptTimeoutMs) + defaultRedisLimits.closeTimeoutMs,
-    },
+    limits: { clientsMax: Math.min(defaultRedisLimits.clientsMax, clientsMax) },
   });
 }

@@ -4,12 +4,11 @@
  */
 import { settledWithin } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
-import { slotsOf } from "../../cache/service-slot.ts";
+import { NodeSlot } from "../../cache/node-slot.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../config/config.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { startHttp } from "../../http/server.ts";
 import { formatAddress } from "../../net/addresses.ts";
-import { BufferBudget, defaultBuffersBytesMax } from "../../net/buffer-budget.ts";
 import { generateNodeId } from "../../ring/node-id.ts";
 import { defaultPeerTls } from "../../ring/open-coordination.ts";
 import { livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";
@@ -24,7 +23,7 @@ import type { CommandLine } from "../args/parse.ts";
 import type { ClientContext } from "../client/client.ts";
 import { openTls } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
-import { clientsPerPort } from "../node/node-config.ts";
+import { clientsPerPort, memoryLimits } from "../node/node-config.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 import { catchInterruption } from "./interruption.ts";
@@ -55,8 +54,8 @@ export async function withClientNode(
   const joinAndRun = async (coordination: Coordination): Promise<number> => {
     const node = new ClientNode(line, context);
     try {
-      const ring = await node.join(coordination, startup);
-      const served = await node.serve(ring);
+      const { ring, slot } = await node.join(coordination, startup);
+      const served = await node.serve(ring, slot);
       const running = reachMember(ring, runtime, endMs - runtime.monotonicMs()).then(() => run(served));
       return await Promise.race([running, interruption.exitCode]);
     } finally {
@@ -77,15 +76,14 @@ class ClientNode {
   readonly #line: CommandLine;
   readonly #context: ClientContext;
   readonly #opened: (() => Promise<void>)[] = [];
-  /** Undefined in a `joinRing` cluster. */
-  #cache: CacheNode | undefined;
 
   constructor(line: CommandLine, context: ClientContext) {
     this.#line = line;
     this.#context = context;
   }
 
-  async join(coordination: Coordination, startup: Startup): Promise<Ring> {
+  /** The slot stays empty in a `joinRing` cluster. */
+  async join(coordination: Coordination, startup: Startup): Promise<{ ring: Ring; slot: NodeSlot }> {
     const { command, flags } = this.#line;
     const { values, runtime } = this.#context;
     const { platform } = values;
@@ -102,34 +100,32 @@ class ClientNode {
     const tls = await openTls(values, peerTls, runtime, log);
     this.#opened.push(async () => tls.close());
     const joining = { config, coordination, runtime, log, startup, transport: tls.transport };
-    this.#cache = isRing ? undefined : await CacheNode.start(joining);
-    const ring = this.#cache?.ring ?? (await Ring.join(joining));
+    const slot = new NodeSlot({ node, ...memoryLimits(values), runtime, log });
+    if (!isRing) slot.attach(await CacheNode.start({ ...joining, ...slot.nodeOptions }));
+    const ring = slot.node?.ring ?? (await Ring.join(joining));
     this.#opened.push(async () => {
       await ring.close();
-      await this.#cache?.close();
+      await slot.node?.close();
     });
-    return ring;
+    return { ring, slot };
   }
 
   /** Opens the servers, and returns the context in which the command uses them. */
-  async serve(ring: Ring): Promise<ClientContext> {
+  async serve(ring: Ring, slot: NodeSlot): Promise<ClientContext> {
     const { values, runtime } = this.#context;
     const password = runtime.randomBytes(32).toString("hex");
     const user = defaultUser(password);
     const users = new Users([user], runtime, log);
-    const budget = new BufferBudget({ sizeBytesMax: defaultBuffersBytesMax, runtime, log });
-    const services = slotsOf(ring.nodeId);
-    if (this.#cache !== undefined) services.attach(this.#cache);
     const http = await startHttp({
       ...loopback,
-      service: this.#cache === undefined ? new RingService(ring) : services.http,
+      service: slot.node === undefined ? new RingService(ring) : slot.http,
       control: nodeControl(
         values,
         () => ({ ring, evacuate: () => ring.drain() }),
         () => {},
       ),
       limits: { closeGraceMs: 0, closeTimeoutMs: 0 },
-      budget,
+      budget: slot.budget,
       users,
       runtime,
       log,
@@ -137,10 +133,9 @@ class ClientNode {
     this.#opened.push(() => http.close());
     if (options["node-redis"].commands.includes(this.#line.command)) {
       const settings: Values = { ...values, redis: loopback, "redis-cluster": "off", "disable-lua": true };
-      const shared = { clientsMax: clientsPerPort(2), budget, users, tls: undefined };
-      const redis = await openRedis(settings, runtime, log, services.redis, () => ring, shared);
+      const shared = { clientsMax: clientsPerPort(2), users, tls: undefined };
+      const redis = await openRedis(settings, runtime, log, slot, shared);
       this.#opened.push(async () => redis?.close());
-      services.http.redisPort = redis?.port;
     }
     return {
       ...this.#context,

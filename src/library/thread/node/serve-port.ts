@@ -27,7 +27,7 @@ export async function servePort(setup: PortSetup): Promise<void> {
     : undefined;
   const options = { ...setup.options, ...(isLogged && { log: notices.log }) };
   const redis = setup.redis && (await redisEndpointOf(setup.redis, options));
-  const handle = nodeOf(options, { near, spans, ...redis?.nodeOptions }, redis);
+  const handle = nodeOf(options, { near, spans, ...redis?.slot.nodeOptions }, redis);
   const server = new NodeServer({ handle, flags, spans, redis, post });
   port.on("message", (message: ToNode) => server.receive(message));
 }
@@ -48,7 +48,7 @@ function nodeOf(options: NodeOptions, thread: ThreadSetup, redis: RedisEndpoint 
   return new DirectNode(
     unstartedNode(options, setup, async (...args) => {
       const started = await start(...args);
-      redis?.attach(started.node);
+      redis?.slot.attach(started.node);
       return started;
     }),
   );
