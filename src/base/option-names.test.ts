@@ -47,6 +47,8 @@ function messagesWithFlags(): { path: string; text: string }[] {
   );
   return paths
     .filter((path) => path.endsWith(".ts") && !notShown.test(path))
+    // Its flags are Node's.
+    .filter((path) => path !== "base/thread-flags.ts")
     .sort()
     .flatMap((path) => {
       const source = readFileSync(new URL(path, root), "utf8");

@@ -1,7 +1,7 @@
 /** The node's thread has the TLS, DNS and network settings of its process, and the same permission limits. */
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import { TestAuthority } from "../support/certificates.ts";
@@ -135,6 +135,25 @@ describe("under the permission model", () => {
     }
     expect(existsSync(forbidden)).toBe(false);
   });
+
+  test.each([20, 26])(
+    "a relative path keeps its meaning after chdir on Node %i, and long scripts run",
+    async (major) => {
+      const { flags, parent, allowed, coordination } = folders(major);
+      const moved = join(parent, "sub", basename(allowed));
+      mkdirSync(moved, { recursive: true });
+      const relative = flags.replace(allowed, `./${basename(allowed)}/*`).replace(root, "'*'");
+      const launcher = ["sh", "-c", `cd ${parent} && exec "$0" ${relative} "$@"`];
+      const outside = await spawn(major, { coordination: join(moved, "store") }, launcher);
+      await expect(outside.run(`process.chdir("sub"); ${joinAndCount}`)).rejects.toThrow("permission model");
+      const inside = await spawn(major, { coordination, redis: true }, launcher);
+      const found = await inside.run(`
+      process.chdir("sub");
+      const redis = new (await import("ioredis")).Redis(await cache.redisUrl());
+      return [await redis.eval("for i = 1, 3e6 do end return 7", 0), seen.events.includes("thread-unavailable")];`);
+      expect(found).toEqual([7, false]);
+    },
+  );
 
   test("limits from a configuration file hold too", async () => {
     const { parent, forbidden } = folders(26);

@@ -5,7 +5,7 @@ import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from "
 import { type Chunks, nodeProgram, type Program } from "#node-program";
 import { messageOf } from "../../../base/errors.ts";
 import { keptAlive, systemRuntime } from "../../../base/runtime.ts";
-import { threadFlags } from "../../../base/thread-flags.ts";
+import { nodeThreadFlags } from "../../../base/thread-flags.ts";
 import { Flag, type FromNode, newFlags } from "../shared/messages.ts";
 import { type NetworkDefaults, readNetworkDefaults } from "../shared/network-defaults.ts";
 import { type NodeSetup, type PortSetup, postTo } from "../shared/port.ts";
@@ -99,7 +99,7 @@ function startWorker({ loader, chunks }: Program, setup: PortSetup, died: (error
     name: "ringcache",
     workerData: { ...setup, chunks },
     transferList: [setup.port],
-    ...threadFlags(process.env),
+    ...nodeThreadFlags(),
     resourceLimits: { maxYoungGenerationSizeMb: youngGenerationMb },
   });
   let failure: unknown;

@@ -4,7 +4,7 @@ import { Worker } from "node:worker_threads";
 import { type ThreadProgram, threadProgram } from "#script-thread";
 import { messageOf } from "../../../base/errors.ts";
 import { keptAlive, type Runtime, sleep } from "../../../base/runtime.ts";
-import { threadFlags } from "../../../base/thread-flags.ts";
+import { isolatedThreadFlags } from "../../../base/thread-flags.ts";
 import type { Log } from "../../../telemetry/log.ts";
 import { luaModule } from "../../lua/module.ts";
 import type { StartMessage, ThreadData, ThreadMessage } from "./thread-messages.ts";
@@ -82,7 +82,7 @@ export class Thread {
     const worker = new Worker(loader, {
       eval: true,
       workerData: { ...workerData, program },
-      ...threadFlags({}),
+      ...isolatedThreadFlags(),
       resourceLimits: { maxYoungGenerationSizeMb: 4 },
     });
     worker.on("message", (message: ThreadMessage) => this.listener?.received(message));
