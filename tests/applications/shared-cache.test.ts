@@ -341,6 +341,29 @@ test.each(["its own node", "another process"])(
   },
 );
 
+test("behind unread results, writes of their key keep their order and timeouts, and other writes don't wait", async () => {
+  const store = await storeOf(folder);
+  const reader = await spawn(store).ready();
+  const other = await spawn(store, { role: "client" }).ready();
+  const { wait, open } = gate();
+  const outcomes = reader.run(`
+    await cache.set("large", "x".repeat(2 ** 20));
+    const reads = Promise.all(Array.from({ length: 60 }, () => cache.get("large").then(({ length }) => length)));
+    const write = cache.set("large", "new");
+    const late = cache.set("large", "late", { timeout: "20ms" }).catch(({ code }) => code);
+    void cache.set("small", 1);
+    // Any other call sends the queued requests.
+    void cache.status();
+    for (let i = 0; i < 20; i++) await null;
+    ${wait}
+    await write;
+    return [[...new Set(await reads)], await late, await cache.get("large")];`);
+  await expect.poll(() => other.run("return cache.get('small')")).toBe(1);
+  await other.run("block(50)");
+  open();
+  expect(await outcomes).toEqual([[2 ** 20], "DEADLINE_EXCEEDED", "new"]);
+});
+
 test("the near cache of a suspended machine serves no value that was deleted meanwhile", async () => {
   const store = await storeOf(folder);
   const member = await spawn(store).ready();

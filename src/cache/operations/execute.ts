@@ -59,6 +59,11 @@ export function mayChange(request: Request): boolean {
   return operationTable[request.code]?.may !== "read";
 }
 
+/** Like {@link mayChange}, but false for a load, which changes no value until its result is stored. */
+export function changesValue(request: Request): boolean {
+  return request.code !== Code.load && mayChange(request);
+}
+
 /** Whether the request may need memory. */
 export function mayAdd(request: Request): boolean {
   if (request.code === atomicBatchCode) return request.parts.some(mayAdd);

@@ -2,10 +2,10 @@
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, raceTimeout } from "../../base/runtime.ts";
-import { Code, type Request } from "../../cache/keyspace/operation.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../../cache/keyspace/result.ts";
 import type { CacheNode } from "../../cache/node.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
+import { changesValue, mayChange } from "../../cache/operations/execute.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import { described, requireOptions } from "../../config/options.ts";
 import { onAbort } from "./abort-listeners.ts";
@@ -91,7 +91,7 @@ function execute<T>(
     if (isDone) return;
     // The hot path: `keptAlive` would add promises, even to operations that complete synchronously.
     release = host.runtime.keepAlive?.();
-    if (request.code !== Code.load && mayChange(request)) writes = host.writes;
+    if (changesValue(request)) writes = host.writes;
     writes?.began();
   });
 }

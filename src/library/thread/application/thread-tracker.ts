@@ -1,10 +1,10 @@
 /** Tracks near-cache entries for a node on its own thread, through the `ValidityTable`. */
 import { mutants } from "../../../base/mutants.ts";
 import type { Runtime } from "../../../base/runtime.ts";
-import { Code, type Request } from "../../../cache/keyspace/operation.ts";
+import type { Request } from "../../../cache/keyspace/operation.ts";
 import { hashInPlace } from "../../../cache/near/near-wire.ts";
 import { selectorsOf } from "../../../cache/near/selectors.ts";
-import { mayChange } from "../../../cache/operations/execute.ts";
+import { changesValue } from "../../../cache/operations/execute.ts";
 import { hitReportEveryMs } from "../../../cache/protocol/leases.ts";
 import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
@@ -80,8 +80,7 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
    * sent, and with -1 when it has been answered.
    */
   countRequest(request: Request, change: 1 | -1): void {
-    // A load changes no value until its result is stored.
-    if (request.code === Code.load || !mayChange(request)) return;
+    if (!changesValue(request)) return;
     if (request.keys.length === 0) this.pending.count(request, change);
     else this.writes[slotOf(request.keys[0]!)]! += change;
   }

@@ -1,9 +1,10 @@
 /** Executes the application's operations on the node's thread, and stamps the values that it may cache. */
+import { RingcacheError } from "../../../base/errors.ts";
 import type { Runtime } from "../../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../../cache/keyspace/operation.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
 import type { NearReader, Source } from "../../../cache/near/near-reader.ts";
-import { mayChange } from "../../../cache/operations/execute.ts";
+import { changesValue } from "../../../cache/operations/execute.ts";
 import { withStamp } from "../../../cache/operations/types/entries.ts";
 import { hasReader, withFound, withReader } from "../../../cache/operations/types/loads.ts";
 import type { Done } from "../../../cache/protocol/answers.ts";
@@ -90,9 +91,9 @@ export class RequestServer {
   }
 
   #begin(attempt: Attempt): void {
-    const { sent } = attempt;
+    const { sent, queued } = attempt;
     const { id, request } = sent;
-    const isWrite = request.code !== Code.load && mayChange(request);
+    const isWrite = changesValue(request);
     if (isWrite) this.writes.count++;
     this.#unanswered++;
     const done: Done = (error, result) => {
@@ -101,8 +102,16 @@ export class RequestServer {
       this.#answered();
       if (isWrite) this.writes.ended();
     };
-    const deadlineMs = sent.deadlineMs === 0 ? undefined : sent.deadlineMs;
-    if (this.#handle.joining === undefined) this.#execute(sent, done, deadlineMs);
+    // A write must not take effect long after its own timeout.
+    const waitedMs = isWrite && queued !== undefined ? this.#runtime.monotonicMs() - queued.atMs : 0;
+    const deadlineMs = sent.deadlineMs === 0 ? undefined : sent.deadlineMs - waitedMs;
+    if (deadlineMs !== undefined && deadlineMs <= 0)
+      done(
+        new RingcacheError("DEADLINE_EXCEEDED", "the write timed out behind unread results of its key"),
+        null,
+        "",
+      );
+    else if (this.#handle.joining === undefined) this.#execute(sent, done, deadlineMs);
     else this.#handle.onceJoined(deadlineMs, done, (leftMs) => this.#execute(sent, done, leftMs));
   }
 

@@ -104,8 +104,21 @@ test.each([
   const node = new Node();
   node.window.take(unreadBytesMax);
   node.add(requestOf(Code.get, "a"));
+  node.answer();
   node.add(requestOf(Code.delete, "a"));
   expect(node.inFlight).toEqual([]);
   node.window.lift(state);
   expect(node.inFlight.map(([{ sent }]) => sent.id)).toEqual(begun);
+});
+
+test("requests for other keys pass the queue, and so do their small results", () => {
+  const node = new Node();
+  node.window.take(unreadBytesMax);
+  node.add(requestOf(Code.get, "a"));
+  node.answer();
+  node.add(requestOf(Code.delete, "bb"));
+  node.add(requestOf(Code.get, "c"));
+  expect(node.inFlight.map(([attempt]) => node.window.accepts(attempt, spanOf(Buffer.alloc(8_000))))).toEqual(
+    [true, true],
+  );
 });

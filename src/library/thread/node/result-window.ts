@@ -1,44 +1,47 @@
 /**
- * Limits the bytes of results that the application has not read, as when its event loop is blocked. Above the limit,
- * requests wait in their order. The size of a result is unknown until it arrives, so that of a read which is already in
- * flight is discarded, and the read is repeated when there is room.
+ * Limits the bytes of results that the application has not read, as when its event loop is blocked. The size of a result
+ * is unknown until it arrives. If there is no room for it then, it is discarded, and its read is queued to be repeated.
+ * Later requests for that key queue behind it.
  */
 import { Queue } from "../../../base/queue.ts";
 import type { Runtime } from "../../../base/runtime.ts";
-import { atomicBatchCode, type Request } from "../../../cache/keyspace/operation.ts";
+import { atomicBatchCode, Code, type Request } from "../../../cache/keyspace/operation.ts";
 import { type Result, resultSizeBytes } from "../../../cache/keyspace/result.ts";
-import { mayChange } from "../../../cache/operations/execute.ts";
+import { changesValue } from "../../../cache/operations/execute.ts";
+import { Status } from "../../../cache/operations/types/load-completion.ts";
 import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";
 import type { SentRequest } from "../shared/operations-wire.ts";
 
 export const unreadBytesMax: number = 16 * 1024 * 1024;
-/** A smaller result takes hardly more memory than its waiting request. */
+/** Smaller results have as much room again, so that they don't wait for a burst of large ones. */
+const largeBytesMin = 64 * 1024;
+/** A smaller result takes hardly more memory than its queued request. */
 const discardedBytesMin = 1_024;
 /** So that a long queue doesn't delay heartbeats. */
 const beginsPerTickMax = 256;
 const keySlots = 16_384;
+/** The slot of a request that may concern several keys. */
+const anyKey = keySlots;
 
 /** One execution of a request. */
 export interface Attempt {
   readonly sent: SentRequest;
-  /** For a repeated read, the size of its discarded result. Otherwise 0. */
-  readonly reservedBytes: number;
-  /** For a read, the number of earlier writes that may affect it. */
-  readonly writesOfKey: number;
+  readonly slot: number;
+  /** The number of writes so far that may concern its key. */
+  readonly writes: number;
+  /** Present if it has been queued. It is then not discarded again. */
+  readonly queued?: { readonly atMs: number; readonly expectedBytes: number };
 }
 
 export class ResultWindow {
   readonly #runtime: Runtime;
   readonly #execute: (attempt: Attempt) => void;
-  /** They precede the waiting requests, which may change their keys. */
-  readonly #discarded = new Queue<readonly [sent: SentRequest, sizeBytes: number]>();
-  readonly #waiting = new Queue<SentRequest>();
-  readonly #writesBySlot = new Uint32Array(keySlots);
-  /** Such as invalidations, which count for all keys. */
-  #otherWrites = 0;
-  #writes = 0;
-  /** Unread results, and those that repeated reads will bring. */
+  readonly #queue = new Queue<Required<Attempt>>();
+  readonly #queued = new KeyCounts();
+  readonly #writes = new KeyCounts();
+  /** Unread results, and those that are expected of requests from the queue. */
   #sizeBytes = 0;
+  #lastDiscardedBytes = 0;
   #state: "limited" | "closing" | "exiting" = "limited";
   #isScheduled = false;
 
@@ -48,20 +51,27 @@ export class ResultWindow {
   }
 
   add(sent: SentRequest): void {
-    if (this.#isFull || this.#hasQueue) this.#waiting.push(sent);
-    else this.#begin(sent, 0);
+    const slot = slotOf(sent.request);
+    const isWrite = changesValue(sent.request);
+    if (isWrite) this.#writes.add(slot, 1);
+    const attempt = { sent, slot, writes: this.#writes.of(slot) };
+    if (this.#queue.length > 0 && this.#queued.of(slot) > 0)
+      this.#enqueue(attempt, isWrite ? 0 : this.#lastDiscardedBytes);
+    else this.#execute(attempt);
   }
 
   /** Ends an attempt, and returns whether its result is to be sent. */
-  accepts({ sent, reservedBytes, writesOfKey }: Attempt, result: Result): boolean {
-    const { request } = sent;
-    if (this.#state === "exiting") return mayChange(request);
-    if (reservedBytes > 0) this.release(reservedBytes);
-    if (reservedBytes > 0 || !this.#isFull || mayChange(request)) return true;
-    const sizeBytes = resultSizeBytes(result);
+  accepts(attempt: Attempt, result: Result): boolean {
+    const { sent, slot, writes, queued } = attempt;
+    if (this.#state !== "limited") return this.#state === "closing" || changesValue(sent.request);
+    if (queued !== undefined) this.release(queued.expectedBytes);
+    if (queued !== undefined || (!this.#isFull && this.#queue.length === 0)) return true;
     // A repeated read must not see a write that the application made after it.
-    if (sizeBytes < discardedBytesMin || writesOfKey !== this.#writesOf(request)) return true;
-    this.#discarded.push([sent, sizeBytes]);
+    if (!isRepeatable(sent.request, result) || writes !== this.#writes.of(slot)) return true;
+    const sizeBytes = resultSizeBytes(result);
+    if (sizeBytes < (this.#sizeBytes < 2 * unreadBytesMax ? largeBytesMin : discardedBytesMin)) return true;
+    this.#lastDiscardedBytes = sizeBytes;
+    this.#enqueue(attempt, sizeBytes);
     return false;
   }
 
@@ -76,60 +86,69 @@ export class ResultWindow {
     this.#continueSoon();
   }
 
-  /** Begins all waiting requests, because the node is about to leave. An exiting application has no use for reads. */
+  /** Begins all queued requests, because the node is about to leave. An exiting application has no use for reads. */
   lift(state: "closing" | "exiting"): void {
     if (this.#state !== "exiting") this.#state = state;
-    while (this.#hasQueue) this.#beginNext();
+    while (this.#queue.length > 0) this.#beginNext();
   }
 
   get #isFull(): boolean {
-    return this.#sizeBytes >= unreadBytesMax && this.#state === "limited";
+    return this.#sizeBytes >= unreadBytesMax;
   }
 
-  get #hasQueue(): boolean {
-    return this.#discarded.length + this.#waiting.length > 0;
+  get #mayContinue(): boolean {
+    return this.#queue.length > 0 && !this.#isFull;
+  }
+
+  #enqueue(attempt: Attempt, expectedBytes: number): void {
+    this.#queued.add(attempt.slot, 1);
+    this.#queue.push({ ...attempt, queued: { atMs: this.#runtime.monotonicMs(), expectedBytes } });
   }
 
   #continueSoon(): void {
-    if (this.#isScheduled || this.#isFull || !this.#hasQueue) return;
+    if (this.#isScheduled || !this.#mayContinue) return;
     this.#isScheduled = true;
     this.#runtime.soon(() => {
-      for (let i = 0; i < beginsPerTickMax && this.#hasQueue && !this.#isFull; i++) this.#beginNext();
+      for (let i = 0; i < beginsPerTickMax && this.#mayContinue; i++) this.#beginNext();
       this.#isScheduled = false;
       this.#continueSoon();
     });
   }
 
   #beginNext(): void {
-    const [sent, reservedBytes] = this.#discarded.shift() ?? [this.#waiting.shift()!, 0];
-    if (this.#state !== "exiting" || mayChange(sent.request)) this.#begin(sent, reservedBytes);
-  }
-
-  #begin(sent: SentRequest, reservedBytes: number): void {
-    const { request } = sent;
-    const isWrite = mayChange(request);
-    if (isWrite) this.#countWrite(request);
-    this.#sizeBytes += reservedBytes;
-    this.#execute({ sent, reservedBytes, writesOfKey: isWrite ? 0 : this.#writesOf(request) });
-  }
-
-  #countWrite(request: Request): void {
-    this.#writes++;
-    if (hasOneKey(request)) this.#writesBySlot[slotOf(request)]!++;
-    else this.#otherWrites++;
-  }
-
-  /** Changes whenever a write begins that may affect the read. */
-  #writesOf(read: Request): number {
-    return hasOneKey(read) ? this.#writesBySlot[slotOf(read)]! + this.#otherWrites : this.#writes;
+    const attempt = this.#queue.shift()!;
+    this.#queued.add(attempt.slot, -1);
+    this.#sizeBytes += attempt.queued.expectedBytes;
+    if (this.#state !== "exiting" || changesValue(attempt.sent.request)) this.#execute(attempt);
   }
 }
 
-/** A batch names only its first key. */
-function hasOneKey({ code, keys }: Request): boolean {
-  return code !== atomicBatchCode && keys.length === 1;
+/** Counts requests by the slots of their keys. */
+class KeyCounts {
+  readonly #bySlot = new Uint32Array(keySlots + 1);
+  #total = 0;
+
+  add(slot: number, change: 1 | -1): void {
+    this.#bySlot[slot]! += change;
+    this.#total += change;
+  }
+
+  /** The number of requests that may share a key with one in this slot. */
+  of(slot: number): number {
+    return slot === anyKey ? this.#total : this.#bySlot[slot]! + this.#bySlot[anyKey]!;
+  }
 }
 
-function slotOf({ keys }: Request): number {
-  return hashOf(keys[0]!, libraryCaller) % keySlots;
+function slotOf(request: Request): number {
+  if (request.code === atomicBatchCode) {
+    const [slot = anyKey, ...others] = request.parts.map(slotOf);
+    return others.every((other) => other === slot) ? slot : anyKey;
+  }
+  return request.keys.length === 1 ? hashOf(request.keys[0]!, libraryCaller) % keySlots : anyKey;
+}
+
+function isRepeatable(request: Request, result: Result): boolean {
+  return request.code === Code.load
+    ? Array.isArray(result) && result[0] === Status.hit
+    : !changesValue(request);
 }
