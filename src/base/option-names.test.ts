@@ -45,23 +45,25 @@ function messagesWithFlags(): { path: string; text: string }[] {
   const paths = readdirSync(root, { recursive: true, encoding: "utf8" }).map((path) =>
     path.replaceAll("\\", "/"),
   );
-  return paths
-    .filter((path) => path.endsWith(".ts") && !notShown.test(path))
-    // Its flags are Node's.
-    .filter((path) => path !== "base/thread-flags.ts")
-    .sort()
-    .flatMap((path) => {
-      const source = readFileSync(new URL(path, root), "utf8");
-      if (!source.includes("--")) return [];
-      const texts: string[] = [];
-      new Visitor({
-        Literal: ({ value }) => void (typeof value === "string" && texts.push(value)),
-        TemplateLiteral: ({ quasis }) => void texts.push(quasis.map(({ value }) => value.cooked).join("x")),
-      }).visit(parseSync(path, source).program);
-      return texts
-        .map((text) => ({ path, text: text.replace(/^ringcache \w+ --.*|`ringcache [^`]*`/g, "") }))
-        .filter(({ text }) => /--[a-z]/.test(text));
-    });
+  return (
+    paths
+      .filter((path) => path.endsWith(".ts") && !notShown.test(path))
+      // Its flags are Node's.
+      .filter((path) => path !== "base/thread-flags.ts")
+      .sort()
+      .flatMap((path) => {
+        const source = readFileSync(new URL(path, root), "utf8");
+        if (!source.includes("--")) return [];
+        const texts: string[] = [];
+        new Visitor({
+          Literal: ({ value }) => void (typeof value === "string" && texts.push(value)),
+          TemplateLiteral: ({ quasis }) => void texts.push(quasis.map(({ value }) => value.cooked).join("x")),
+        }).visit(parseSync(path, source).program);
+        return texts
+          .map((text) => ({ path, text: text.replace(/^ringcache \w+ --.*|`ringcache [^`]*`/g, "") }))
+          .filter(({ text }) => /--[a-z]/.test(text));
+      })
+  );
 }
 
 test("every flag in a message that the library may show has an option of the library", () => {

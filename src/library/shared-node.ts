@@ -44,6 +44,8 @@ export class SharedNode {
     // Only the thread's program has a Redis server, but it can run on this thread too.
     const isDirect = staysHere && options.redis !== true;
     this.#host = new Host(isDirect ? this.#directNode() : this.#threadNode(staysHere), true);
+    // Even the first call may come from an `exit` listener.
+    if (outlivesProcess(options)) this.#host.followExit();
   }
 
   get isClosing(): boolean {
@@ -141,10 +143,7 @@ export class SharedNode {
   /** Only a node on its own `thread` can hand over while the process exits. */
   #followProcess(thread?: ThreadNode): void {
     this.#host.closeOnSignals();
-    if (thread === undefined) {
-      if (outlivesProcess(this.#options)) this.#host.followExit();
-      return;
-    }
+    if (thread === undefined) return;
     this.#host.followExit((step, timeoutMs) => this.#exit(thread, step, timeoutMs));
     void this.closed.then(watchFatalSignals());
     if (isMainThread) return;

@@ -16,13 +16,16 @@ interface Fields {
   readonly error?: unknown;
   readonly err?: unknown;
   readonly members?: unknown;
+  readonly setting?: unknown;
+  readonly what?: unknown;
+  readonly bucket?: unknown;
 }
 
 export class FaultWarnings implements Log {
   readonly #runtime: Runtime;
   readonly #warned = new Set<LogEvent>();
-  /** By the event that ends the fault. */
-  readonly #timers = new Map<LogEvent, Timer>();
+  /** By the event that ends the fault, and its subject. */
+  readonly #timers = new Map<string, Timer>();
   readonly #series = new Map<LogEvent, { readonly firstAtMs: number; readonly lastAtMs: number }>();
 
   constructor(runtime: Runtime) {
@@ -31,9 +34,10 @@ export class FaultWarnings implements Log {
 
   debug(): void {}
 
-  info({ event }: Fields): void {
-    this.#timers.get(event)?.cancel();
-    this.#timers.delete(event);
+  info(fields: Fields): void {
+    const key = timerKeyOf(fields.event, fields);
+    this.#timers.get(key)?.cancel();
+    this.#timers.delete(key);
   }
 
   warn(fields: Fields, message: string): void {
@@ -45,7 +49,10 @@ export class FaultWarnings implements Log {
     if (endsWith === undefined) {
       if (recursWithinMs === undefined || this.#keepsRecurring(event, recursWithinMs)) emit();
     } else if (Array.isArray(members) && members.length === 0) this.info(fields);
-    else if (!this.#timers.has(endsWith)) this.#timers.set(endsWith, this.#runtime.after(lastingMs, emit));
+    else {
+      const key = timerKeyOf(endsWith, fields);
+      if (!this.#timers.has(key)) this.#timers.set(key, this.#runtime.after(lastingMs, emit));
+    }
   }
 
   error(fields: Fields, message: string): void {
@@ -61,12 +68,17 @@ export class FaultWarnings implements Log {
   }
 
   #emit({ code, remedy }: LastingFault, { event, err, error = err ?? "" }: Fields, message: string): void {
+    if (this.#warned.has(event)) return;
     this.#warned.add(event);
     const cause = messageOf(error);
     const text = message.includes(cause) ? message : `${message} (${cause})`;
     const stack = code === "RINGCACHE_INTERNAL" ? stackOf(err) : undefined;
     emitWarning(remedy === undefined ? text : `${text.replace(/\.$/, "")}. ${remedy}`, code, stack);
   }
+}
+
+function timerKeyOf(event: LogEvent, { setting, what, bucket }: Fields): string {
+  return `${event} ${setting ?? what ?? bucket}`;
 }
 
 export const defaultLog: Log = new FaultWarnings(systemRuntime);

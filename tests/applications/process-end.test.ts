@@ -1,6 +1,7 @@
 /** The library beside an application's own signal and exit listeners, and when a handover can't finish. */
 import { spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { SharedProcess } from "../support/shared-process.ts";
@@ -62,6 +63,15 @@ test.each(["SIGUSR2", "SIGHUP", "SIGTERM", "SIGINT"] as const)(
     expect([await peer.count(entries), await peer.run(countWrites)]).toEqual([entries, 50]);
   },
 );
+
+test("SIGQUIT hands over if signal-exit was loaded first", async () => {
+  const { peer, options } = await pair();
+  const app = new SharedProcess(options, ["sh", "-c", 'ulimit -c 0 && exec "$0" "$@"']);
+  await app.run(`${signalExit} onExit(() => {}); await cache.bindToProcess()`);
+  app.signal("SIGQUIT");
+  expect((await app.exited).signal).toBe("SIGQUIT");
+  expect(await peer.count(entries)).toBe(entries);
+});
 
 test("a listener that later removes all listeners and raises its signal hands over", async () => {
   const { app, peer } = await pair();
@@ -141,6 +151,39 @@ describe("at exit", () => {
     app.send(JSON.stringify([0, `${signalExit} onExit(() => { ${writes} }); process.exit()`]));
     await app.exited;
     expect(app.stderr.split(report)).toHaveLength(2);
+  });
+
+  test("a first call in an exit listener is reported", async () => {
+    const script = new SharedProcess((await pair()).options);
+    script.send(JSON.stringify([0, `process.on("exit", () => { ${writes} }); process.exit()`]));
+    await script.exited;
+    expect(script.stderr).toContain(report);
+  });
+
+  test("a failed handover is reported", async () => {
+    const { app, peer } = await pair({ drainTimeoutMs: 1_500, hasLogger: false });
+    peer.signal("SIGSTOP");
+    app.send(JSON.stringify([0, "process.exit()"]));
+    await app.exited;
+    expect(app.stderr).toMatch(/Raise drainTimeoutMs.*before its node has left/s);
+  });
+
+  test("a member with a disk keeps its partitions until the exit listeners have run", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "ringcache-exit-"));
+    onTestFinished(() => rmSync(dir, { recursive: true }));
+    const { peer, options } = await pair({ data: { dir } });
+    const script = new SharedProcess(options);
+    onTestFinished(async () => void (await script.kill()));
+    await script.run(
+      `process.on("exit", () => { say("listener"); block(60_000) }); await cache.bindToProcess()`,
+    );
+    script.send(JSON.stringify([0, "process.exit()"]));
+    await script.said("listener");
+    expect(await peer.run("return (await cache.status()).members.map(({ leaving }) => leaving)")).toEqual([
+      false,
+      false,
+      false,
+    ]);
   });
 
   test("writes to a hung peer are reported", async () => {

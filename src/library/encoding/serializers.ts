@@ -1,7 +1,7 @@
 /** The serializer interface and the built-in serializers. */
 import { isUtf8 } from "node:buffer";
 import { DefaultDeserializer, DefaultSerializer } from "node:v8";
-import { RingcacheError } from "../../base/errors.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { described, requireFunction } from "../../config/options.ts";
 import type { Span } from "../../storage/span.ts";
 
@@ -31,9 +31,11 @@ export const jsonSerializer: Serializer<unknown> = {
       cause = thrown;
     }
     if (text !== undefined) return Buffer.from(text);
-    const remedy =
-      cause === undefined ? "" : ': a BigInt or a circular reference needs serializer: "structured"';
-    throw new RingcacheError("FIELD_INVALID", `the value can't be serialized as JSON${remedy}`, { cause });
+    throw new RingcacheError(
+      "FIELD_INVALID",
+      `the value can't be serialized as JSON${cause === undefined ? "" : `: ${jsonObstacleOf(cause)}`}`,
+      { cause },
+    );
   },
   decode: (bytes) =>
     bytes[0] === structuredMark ? decodeStructured(bytes) : JSON.parse(bytes.toString("utf8")),
@@ -63,6 +65,13 @@ export const structuredSerializer: Serializer<unknown> = {
   },
   decode: jsonSerializer.decode,
 };
+
+function jsonObstacleOf(thrown: unknown): string {
+  const message = messageOf(thrown);
+  return /BigInt|circular|cyclic/.test(message)
+    ? 'a BigInt or a circular reference needs serializer: "structured"'
+    : message;
+}
 
 function decodeStructured(bytes: Buffer): unknown {
   // Copy the input: deserialized typed arrays are views of it, and `bytes` is valid only during this call.

@@ -18,11 +18,7 @@ export function reportingLostWrites({ handle, unsent }: Writer, finish?: ExitHan
     const what = count === 1 ? "1 write" : `${count} writes`;
     const message = `the process is ending without a confirmation of at least ${what}, which may be lost: await writes or cache.close() before exiting`;
     log.warn({ event: "writes-unconfirmed", writes: count }, message);
-    // `emitWarning` waits for the next tick, and so may a logger.
-    process.emit(
-      "warning",
-      Object.assign(new Error(message), { name: "RingcacheWarning", code: "RINGCACHE_EXIT" }),
-    );
+    warnAtExit({ message });
   };
   return (step, timeoutMs) => {
     const failedBefore = writes.failed;
@@ -31,4 +27,21 @@ export function reportingLostWrites({ handle, unsent }: Writer, finish?: ExitHan
     // Further `exit` listeners may follow.
     if (step === "leave") writes.onBegin = () => report(1);
   };
+}
+
+interface Warning {
+  readonly message: string;
+  readonly name?: string;
+  readonly code?: string | undefined;
+  readonly detail?: string | undefined;
+}
+
+/** `process.emitWarning` waits for the next tick, which never comes. So may a logger. */
+export function warnAtExit({
+  message,
+  name = "RingcacheWarning",
+  code = "RINGCACHE_EXIT",
+  detail,
+}: Warning): void {
+  process.emit("warning", Object.assign(new Error(message), { name, code, detail }));
 }

@@ -7,8 +7,11 @@ import { prepareToDie } from "./process-exit.ts";
  * A closed terminal and a restart by nodemon. Unlike SIGTERM and SIGINT, they mean a shutdown only if the application
  * has no listener.
  */
-const watched: readonly NodeJS.Signals[] = process.platform === "win32" ? ["SIGHUP"] : ["SIGHUP", "SIGUSR2"];
-const fatal: readonly NodeJS.Signals[] = [...watched, "SIGTERM", "SIGINT", "SIGQUIT", "SIGKILL"];
+const alwaysWatched: readonly NodeJS.Signals[] =
+  process.platform === "win32" ? ["SIGHUP"] : ["SIGHUP", "SIGUSR2"];
+/** SIGQUIT is watched only beside another listener, so that it can still end a process whose event loop is stuck. */
+const watched: readonly NodeJS.Signals[] = [...alwaysWatched, "SIGQUIT"];
+const fatal: readonly NodeJS.Signals[] = [...watched, "SIGTERM", "SIGINT", "SIGKILL"];
 
 /** The kernel discards the signals of a container's first process, unless it has a listener. */
 const survivesSignals = process.pid === 1;
@@ -35,7 +38,10 @@ export function watchFatalSignals(): () => void {
 export function interceptRaisedSignals(mayBlock: boolean): () => void {
   const { kill } = process;
   const intercepting: typeof kill = (pid, signal) => {
-    if (Number(pid) === process.pid && endsProcess(signal ?? "SIGTERM")) prepareToDie(mayBlock);
+    const name = fatal.find((one) => one === (signal ?? "SIGTERM") || constants.signals[one] === signal);
+    const isFatal = name !== undefined && process.listenerCount(name) === 0 && !survivesSignals;
+    // SIGKILL is a watchdog's last resort.
+    if (Number(pid) === process.pid && isFatal) prepareToDie(mayBlock && name !== "SIGKILL");
     return kill.call(process, pid, signal);
   };
   process.kill = intercepting;
@@ -44,13 +50,9 @@ export function interceptRaisedSignals(mayBlock: boolean): () => void {
   };
 }
 
-function endsProcess(given: string | number): boolean {
-  const signal = fatal.find((name) => name === given || constants.signals[name] === given);
-  return signal !== undefined && process.listenerCount(signal) === 0 && !survivesSignals;
-}
-
 function listen(signal: NodeJS.Signals): void {
-  if (nodes > 0 && !survivesSignals) process.prependListener(signal, signalled);
+  const isWanted = alwaysWatched.includes(signal) || process.listenerCount(signal) > 0;
+  if (isWanted && nodes > 0 && !survivesSignals) process.prependListener(signal, signalled);
 }
 
 /** Unlike a real signal, an application's `process.emit("SIGHUP")` passes no name. */

@@ -23,9 +23,9 @@ let extendedUntilMs = 0;
 export function onProcessExit(handler: ExitHandler): () => void {
   if (handlers.size === 0) {
     process.prependListener("exit", drain);
-    process.on("exit", leave);
     if (isDeno) process.on("uncaughtExceptionMonitor", failing);
   }
+  process.off("exit", leave).on("exit", leave);
   handlers.set(handler, 0);
   return () => {
     if (!handlers.delete(handler) || handlers.size > 0) return;

@@ -23,6 +23,7 @@ export class Host {
   /** Writes whose values are still being compressed, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
   #signals: ShutdownSignals | undefined;
+  #unfollowExit: (() => void) | undefined;
   #onClosed!: () => void;
   #closing: Promise<void> | undefined;
 
@@ -86,9 +87,13 @@ export class Host {
     if (this.#closing === undefined) this.#signals ??= new ShutdownSignals(this);
   }
 
-  /** Until the cache closes, calls `finish` when the process exits, and reports the writes that haven't arrived by then. */
+  /**
+   * Until the cache closes, calls `finish` when the process exits, and reports the writes that haven't arrived by then.
+   * A further call replaces this one.
+   */
   followExit(finish?: ExitHandler): void {
-    void this.closed.then(onProcessExit(reportingLostWrites(this, finish)));
+    this.#unfollowExit?.();
+    this.#unfollowExit = onProcessExit(reportingLostWrites(this, finish));
   }
 
   /** See `NodeHandle.drain`. */
@@ -114,6 +119,7 @@ export class Host {
     if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());
     await this.handle.leave();
     this.#signals?.close();
+    this.#unfollowExit?.();
     this.#onClosed();
   }
 }

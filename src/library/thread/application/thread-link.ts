@@ -112,12 +112,13 @@ export class ThreadLink {
     if (this.#thread === undefined) this.close();
   }
 
-  /** Blocks until the node has taken the step, for a process that can no longer wait asynchronously. */
-  exit(step: ExitStep, timeoutMs: number): void {
+  /** Blocks until the node has taken the step, for a process that can no longer wait asynchronously. Returns whether it has. */
+  exit(step: ExitStep, timeoutMs: number): boolean {
     this.post({ type: "exit", step });
     this.#thread?.waitFor(step, timeoutMs);
     // Deliver the last results, and the log lines of the handover.
     this.poll();
+    return this.#thread?.isSeparate !== true || Atomics.load(this.#thread.flags, Flag[step]) === 1;
   }
 
   close(): void {

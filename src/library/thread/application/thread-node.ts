@@ -1,4 +1,5 @@
 /** The handle to a node on its own thread. The near cache and the counters of namespaces stay on the application's. */
+
 import type { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
 import { atomicBatchCode, type Request } from "../../../cache/keyspace/operation.ts";
@@ -13,6 +14,7 @@ import type { Log } from "../../../telemetry/log.ts";
 import { Namespaces } from "../../../telemetry/metrics/namespaces.ts";
 import { Via } from "../../../telemetry/metrics/operations.ts";
 import type { OpenSpan, Spans } from "../../../telemetry/tracing.ts";
+import { warnAtExit } from "../../lifecycle/exit-report.ts";
 import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import { NearAdmission, threadAdmission } from "../../near/near-admission.ts";
 import { NearCache, type NearCacheOptions } from "../../near/near-cache.ts";
@@ -73,6 +75,7 @@ export class ThreadNode implements NodeHandle {
   #traces: OperationTraces | undefined;
   #usageTimer: Timer | undefined;
   #hasNewUsage = false;
+  #isExiting = false;
   #lastWatch = 0;
   readonly #startTimeoutMs: number;
   #firstDeathAtMs: number | undefined;
@@ -183,7 +186,13 @@ export class ThreadNode implements NodeHandle {
 
   /** See `ThreadLink.exit`. */
   exit(step: ExitStep, timeoutMs: number): void {
-    this.#link.exit(step, timeoutMs);
+    this.#isExiting = true;
+    const isDone = this.#link.exit(step, timeoutMs) && !this.isStalled;
+    if (isDone || step !== "leave" || this.nodeCount === 1) return;
+    warnAtExit({
+      message:
+        "the process is ending before its node has left the cluster, so any entries that only it holds may be lost",
+    });
   }
 
   async #redisUrlOf(address: RedisAddress): Promise<string> {
@@ -252,7 +261,8 @@ export class ThreadNode implements NodeHandle {
         this.isStalled = true;
         break;
       default:
-        deliver(event, thread.flags, this.log, this.spans);
+        if (this.#isExiting && event.type === "warning") warnAtExit(event);
+        else deliver(event, thread.flags, this.log, this.spans);
     }
   }
 

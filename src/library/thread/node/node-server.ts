@@ -24,6 +24,7 @@ export interface NodeServerOptions {
   /** Absent: nothing is traced. */
   readonly spans?: SpanRecorder | undefined;
   readonly redis?: Pick<RedisEndpoint, "open" | "close"> | undefined;
+  readonly hasDisk?: boolean;
   post(message: FromNode): void;
 }
 
@@ -33,6 +34,7 @@ export class NodeServer {
   readonly #flags: Int32Array;
   readonly #requests: RequestServer;
   readonly #redis: NodeServerOptions["redis"];
+  readonly #hasDisk: boolean;
   readonly #watchers = new Map<number, Watcher>();
   /** Messages that wait for the next tick, so that a burst of requests doesn't delay heartbeats. */
   #backlog: ToNode[] | undefined;
@@ -41,7 +43,8 @@ export class NodeServer {
   #stalled: Promise<void> | undefined;
 
   /** Starts the node, unless it has joined already. */
-  constructor({ handle, flags, spans, redis, post }: NodeServerOptions) {
+  constructor({ handle, flags, spans, redis, hasDisk = false, post }: NodeServerOptions) {
+    this.#hasDisk = hasDisk;
     this.#redis = redis;
     this.#handle = handle;
     this.#runtime = handle.runtime;
@@ -211,8 +214,9 @@ export class NodeServer {
   async #drainAtExit(): Promise<void> {
     if (this.#left !== undefined) return await this.#left;
     await this.#finishWrites();
-    // Draining would stop the join, which the writes of `exit` listeners need.
-    if (this.#handle.joining === undefined) await this.#handle.drain();
+    // The writes of `exit` listeners are still to come. Draining would stop a join, and members with disks that drain
+    // together would leave their partitions unavailable.
+    if (this.#handle.joining === undefined && !this.#hasDisk) await this.#handle.drain();
   }
 
   /** Publishes the handover's progress. Resolves, and tells the application, if it can't continue. */

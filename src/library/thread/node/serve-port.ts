@@ -28,7 +28,7 @@ export async function servePort(setup: PortSetup): Promise<void> {
   const options = { ...setup.options, ...(isLogged && { log: notices.log }) };
   const redis = setup.redis && (await redisEndpointOf(setup.redis, options));
   const handle = nodeOf(options, { near, spans, ...redis?.slot.nodeOptions }, redis);
-  const server = new NodeServer({ handle, flags, spans, redis, post });
+  const server = new NodeServer({ handle, flags, spans, redis, post, hasDisk: options.data !== undefined });
   port.on("message", (message: ToNode) => server.receive(message));
 }
 

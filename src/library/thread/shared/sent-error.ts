@@ -50,6 +50,6 @@ export function restoredError({ name, message, stack, code, outcome, cause: sent
           code !== undefined && { code },
         )
       : new RingcacheError(code as ErrorCode, message, { cause, outcome });
-  if (stack !== undefined) error.stack = stack;
+  error.stack = stack ?? `${name}: ${message}`;
   return error;
 }
