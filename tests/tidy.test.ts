@@ -268,6 +268,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push("src/library/encoding/serializers.ts");
   // A failed adoption is reported and tried again.
   prepared.push("src/disk/pool-folder.ts");
+  // The node works without that file.
+  prepared.push("src/disk/git-ignore.ts");
   const modules = /from "(node:)?(os|fs|fs\/promises|child_process|dns|dns\/promises|v8|worker_threads)"/;
   const asking = elsewhere.filter(({ text }) => modules.test(text.replace(/^import type .*$/gm, "")));
   expect(

@@ -94,6 +94,8 @@ export const losslessLevel = 5;
 export const handBackLevel = 6;
 /** From this feature level, an outsider may found a provisional cluster. Earlier releases couldn't take one over. */
 export const provisionalLevel = 6;
+/** From this feature level, a data folder has no `.json` files: see `disk/state-files.ts`. */
+export const stateFilesLevel = 6;
 
 export const thisRelease: About = { release: "0.6.0", protocols: [2, 4], level: 6 };
 

@@ -5,8 +5,8 @@ import { DiskNode } from "../../tests/support/disk-node.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import type { DataFolderOptions } from "./data-folder.ts";
 import { readMapFile } from "./data-folder.ts";
-import { writeJson } from "./json-file.ts";
 import { Reserve } from "./reserve.ts";
+import { StateFiles } from "./state-files.ts";
 
 /** A simulated machine that runs one process after another on the same disk. */
 class Machine {
@@ -182,14 +182,16 @@ test("a data folder rejects a second process, a different owner, a damaged ident
     const foreign = machine.start({ owner: { ...owner, ...change } });
     await expect(foreign).rejects.toMatchObject({ code: "DATA_DIR_FOREIGN" });
   }
-  const identity = machine.disk.content("identity.json");
-  machine.damage("identity.json");
+  const identity = machine.disk.content("identity.state");
+  machine.damage("identity.state");
   await expect(machine.start()).rejects.toMatchObject({ code: "DATA_CORRUPT" });
-  machine.disk.names.delete("identity.json");
+  machine.disk.names.delete("identity.state");
   await expect(machine.start()).rejects.toMatchObject({ code: "DATA_CORRUPT" });
-  machine.disk.put("identity.json", identity);
+  machine.disk.put("identity.state", identity);
   const last = await machine.start();
-  await last.settle(writeJson(last.process, "identity.json", { ...owner, format: 2, disk: "0", boots: [] }));
+  await last.settle(
+    new StateFiles(last.process).write("identity", { ...owner, format: 2, disk: "0", boots: [] }),
+  );
   await expect(machine.start()).rejects.toMatchObject({ code: "DATA_DIR_TOO_NEW" });
 });
 
@@ -262,10 +264,22 @@ test("the saved partition map survives a power loss, and is ignored if corrupt",
   const machine = new Machine();
   let node = await machine.start();
   expect(await node.settle(readMapFile(node.process))).toBeUndefined();
-  await node.settle(node.folder.saveMap({ epoch: 7, rows: ["ä"] }));
+  await node.settle(node.folder.saveMap({ epoch: 7, rows: ["ä"] }, "current"));
   machine.disk.cutPower(0);
   node = await machine.start();
   expect(await node.settle(readMapFile(node.process))).toEqual({ epoch: 7, rows: ["ä"] });
-  machine.damage("table.json");
+  machine.damage("map.state");
   expect(await node.settle(readMapFile(node.process))).toBeUndefined();
 });
+
+test.each([true, false])(
+  "a start keeps the name identity.json only if the folder has joined: %s",
+  async (hasJoined) => {
+    const machine = new Machine();
+    const node = await machine.start();
+    if (hasJoined) await node.settle(node.folder.identity.joined(""));
+    await node.settle(node.process.rename("identity.state", "identity.json"));
+    expect((await machine.start()).folder.identity.disk).toBe(node.folder.identity.disk);
+    expect(machine.disk.names.has("identity.json")).toBe(hasJoined);
+  },
+);

@@ -4,13 +4,14 @@
  *
  * | File | Content |
  * |---|---|
- * | `identity.json` | The node and cluster that own the folder |
- * | `table.json` | The partition map, saved for the next start |
+ * | `identity.state` | The node and cluster that own the folder (`state-files.ts`) |
+ * | `map.state` | The partition map, saved for the next start |
  * | `journal/N.log` | All partitions' writes, in frames (`frames.ts`, `journal.ts`) |
  * | `parts/P.ckpt` | A snapshot of partition P (`checkpoint-file.ts`, `checkpoints.ts`) |
  * | `attic/` | Damaged files, and backups of replicas that can't be served (`cache/persistence/attic.ts`) |
  * | `reserve` | Space to free when the disk is full |
  * | `lock` | The process that uses the folder |
+ * | `.gitignore` | Lists all of these (`git-ignore.ts`) |
  * | `worker-N/`, `adopted-ID` | Further data folders of a pool of workers, and a marker (`pool-folder.ts`) |
  *
  * **Startup**: {@link DataFolder.open} feeds a {@link PartitionLoader}: for each partition `begin`, its
@@ -36,12 +37,11 @@ import { Journal } from "./journal.ts";
 import { JournalFiles } from "./journal-files.ts";
 import { type JournalFile, journalFolder } from "./journal-reader.ts";
 import type { Fsync } from "./journal-sync.ts";
-import { readJson, writeJson } from "./json-file.ts";
 import { Lock } from "./lock.ts";
 import { type PartitionLoader, type ReadProgress, Recovery } from "./recovery.ts";
 import { Reserve } from "./reserve.ts";
+import { type Naming, StateFiles } from "./state-files.ts";
 
-const mapName = "table.json";
 const defaultJournalBytesMin = 128 * 1024 * 1024;
 
 export interface DataFolderOptions {
@@ -75,6 +75,7 @@ export interface DataFolderOptions {
 }
 
 interface Parts {
+  readonly stateFiles: StateFiles;
   readonly identity: Identity;
   readonly partitions: ReadonlyMap<number, boolean>;
   readonly journal: Journal;
@@ -94,15 +95,15 @@ export class DataFolder {
   readonly partitions: ReadonlyMap<number, boolean>;
   readonly journal: Journal;
   readonly checkpoints: Checkpoints;
-  readonly #disk: Disk;
+  readonly #stateFiles: StateFiles;
   readonly #fsync: Fsync;
   readonly #files: JournalFiles;
   readonly #watch: DiskWatch;
   readonly #reserve: Reserve;
   readonly #lock: Lock;
 
-  private constructor({ disk, fsync }: DataFolderOptions, parts: Parts) {
-    this.#disk = disk;
+  private constructor({ fsync }: DataFolderOptions, parts: Parts) {
+    this.#stateFiles = parts.stateFiles;
     this.#fsync = fsync;
     this.identity = parts.identity;
     this.partitions = parts.partitions;
@@ -172,9 +173,10 @@ export class DataFolder {
     };
   }
 
-  /** Saves the partition map as JSON. Calls must not overlap. */
-  saveMap(map: unknown): Promise<void> {
-    return writeJson(this.#disk, mapName, map);
+  /** Saves the partition map as JSON, and names the files as its feature level requires. Calls must not overlap. */
+  async saveMap(map: unknown, naming: Naming): Promise<void> {
+    await this.#stateFiles.write("map", map);
+    await this.#stateFiles.rename(naming);
   }
 
   /** Releases the folder for other processes. Rejects if any write couldn't be made durable. */
@@ -193,7 +195,7 @@ export class DataFolder {
 /** The map last saved by {@link DataFolder.saveMap}; undefined if there is none or the file is corrupt. */
 export async function readMapFile(disk: Disk): Promise<unknown> {
   try {
-    return await readJson(disk, mapName);
+    return await new StateFiles(disk).read("map");
   } catch (error) {
     if (error instanceof RingcacheError) return undefined;
     throw error;
@@ -208,7 +210,11 @@ async function openParts(
   const { disk, runtime, log, owner, fsync, content, failed } = options;
   const { journalBytesMin = defaultJournalBytesMin } = options;
   for (const folder of [journalFolder, partsFolder, atticFolder]) await disk.makeFolder(folder);
-  const identity = await Identity.open(disk, runtime, owner, boot);
+  const stateFiles = new StateFiles(disk);
+  const identity = await Identity.open(stateFiles, runtime, owner, boot);
+  // A folder that has never joined counts as new. With legacy names, nodemon would end every start before its join.
+  if (identity.cluster === undefined) await stateFiles.rename("current");
+  disk.excludeFromGit?.();
   const { mark } = identity;
   const recovery = new Recovery({
     disk,
@@ -244,5 +250,5 @@ async function openParts(
   const found = { from, lastFrames, times, incomplete, sizes };
   const checkpoints = new Checkpoints({ ...shared, ...found, content, failed });
   const watch = new DiskWatch({ disk, runtime, journal, files, stalled: () => options.stalled?.() });
-  return { identity, partitions, journal, checkpoints, files, watch, reserve };
+  return { stateFiles, identity, partitions, journal, checkpoints, files, watch, reserve };
 }

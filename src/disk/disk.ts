@@ -64,6 +64,8 @@ export interface Disk {
    */
   claim(): Promise<string | undefined>;
   unclaim(): Promise<void>;
+  /** See `git-ignore.ts`. Absent in a simulation. */
+  excludeFromGit?(): void;
 }
 
 /** Whether the error means that the disk is full or a quota is exceeded. */

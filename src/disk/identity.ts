@@ -1,13 +1,12 @@
-/** `identity.json` records which node and cluster a data folder belongs to. */
+/** The identity file records which node and cluster a data folder belongs to. */
 
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import type { Disk } from "./disk.ts";
 import { journalFolder } from "./journal-reader.ts";
-import { readJson, writeJson } from "./json-file.ts";
+import { StateFiles, stateFileNames } from "./state-files.ts";
 
-const fileName = "identity.json";
 /** The format version of all files in the folder. A later release may raise it. */
 const format = 1;
 /** Kept at a join, because an older partition map, restored from another node's disk, knows this disk by an earlier start. */
@@ -36,27 +35,29 @@ interface Content extends DiskOwner {
 export class Identity {
   /** The boot ID of the current start, in hex. */
   readonly boot: string;
-  readonly #disk: Disk;
+  readonly #files: StateFiles;
   #content: Content;
 
-  private constructor(disk: Disk, content: Content, boot: string) {
-    this.#disk = disk;
+  private constructor(files: StateFiles, content: Content, boot: string) {
+    this.#files = files;
     this.#content = content;
     this.boot = boot;
   }
 
   /** {@link boots}, without changing the folder; empty if it is new. Throws as {@link open}. */
   static async readBoots(disk: Disk, owner: DiskOwner): Promise<readonly string[]> {
-    return (await read(disk, owner))?.boots ?? [];
+    return (await read(new StateFiles(disk), owner))?.boots ?? [];
   }
 
   /** Durably adds the boot ID. Throws DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW or DATA_CORRUPT. */
-  static async open(disk: Disk, runtime: Runtime, owner: DiskOwner, boot: string): Promise<Identity> {
-    const found = await read(disk, owner);
+  static async open(files: StateFiles, runtime: Runtime, owner: DiskOwner, boot: string): Promise<Identity> {
+    const { disk } = files;
+    const found = await read(files, owner);
     if (found === undefined && (await disk.list(journalFolder)).length > 0) {
+      const { current, legacy } = stateFileNames.identity;
       throw new RingcacheError(
         "DATA_CORRUPT",
-        `${disk.location} has a journal, but no ${fileName}: restore that file, or use an empty folder.`,
+        `${disk.location} has a journal, but no ${current} or ${legacy}: restore that file, or use an empty folder.`,
       );
     }
     const { node, platform, partitions } = owner;
@@ -68,7 +69,7 @@ export class Identity {
       platform,
       partitions,
     };
-    const identity = new Identity(disk, found ?? made, boot);
+    const identity = new Identity(files, found ?? made, boot);
     await identity.#change({ node, boots: [...identity.#content.boots, boot] });
     return identity;
   }
@@ -102,7 +103,7 @@ export class Identity {
 
   async #change(changes: Partial<Content>): Promise<void> {
     const content = { ...this.#content, ...changes };
-    await writeJson(this.#disk, fileName, content);
+    await this.#files.write("identity", content);
     this.#content = content;
   }
 }
@@ -114,13 +115,13 @@ function isProvisional({ node, cluster }: Content): boolean {
 
 /** The node id that the folder is bound to, if any. Throws DATA_CORRUPT. */
 export async function storedNodeOf(disk: Disk): Promise<string | undefined> {
-  const found = (await readJson(disk, fileName)) as Content | undefined;
+  const found = (await new StateFiles(disk).read("identity")) as Content | undefined;
   return found === undefined || isProvisional(found) ? undefined : found.node;
 }
 
-async function read(disk: Disk, owner: DiskOwner): Promise<Content | undefined> {
-  const found = (await readJson(disk, fileName)) as Content | undefined;
-  if (found !== undefined) check(disk, found, owner);
+async function read(files: StateFiles, owner: DiskOwner): Promise<Content | undefined> {
+  const found = (await files.read("identity")) as Content | undefined;
+  if (found !== undefined) check(files.disk, found, owner);
   return found;
 }
 

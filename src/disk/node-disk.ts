@@ -23,6 +23,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { hasPermissionLimits, tolerateDeniedSync } from "../base/permissions.ts";
 import { codeOf, type Disk, type DiskFile, type ListedFile, type OpenMode } from "./disk.ts";
+import { writeGitIgnore } from "./git-ignore.ts";
 
 const closeFile = promisify(close);
 const openFile = promisify(open);
@@ -195,6 +196,10 @@ export class NodeDisk implements Disk {
     return await new Promise<boolean>((resolve) => {
       socket.on("connect", () => resolve(true)).on("error", () => resolve(false));
     }).finally(() => socket.destroy());
+  }
+
+  excludeFromGit(): void {
+    writeGitIgnore(this.location, fileMode);
   }
 
   async #inode(): Promise<string> {

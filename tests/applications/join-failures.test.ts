@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
 import { FolderCoordination } from "../../src/coordination/folder/folder.ts";
-import { writeJson } from "../../src/disk/json-file.ts";
 import { NodeDisk } from "../../src/disk/node-disk.ts";
+import { StateFiles } from "../../src/disk/state-files.ts";
 import { type Cache, createCache, sharedCache } from "../../src/index.ts";
 import { joinRing } from "../../src/ring/index.ts";
 import { requestRecovery } from "../../src/ring/recovery/request-recovery.ts";
@@ -50,11 +50,11 @@ const conflicts = Object.entries({
 /** Each spoils a used data folder or its store, and may return options. */
 const damages = Object.entries<() => unknown>({
   OPTION_INVALID: () => ({ secretFile: join(dir, "missing") }),
-  COORDINATION_REFUSED: () => ({ coordination: join(dir, "identity.json") }),
+  COORDINATION_REFUSED: () => ({ coordination: join(dir, "identity.state") }),
   PARTITIONS_MISMATCH: () => ({ partitions: 8, data: undefined }),
   DATA_DIR_FOREIGN: () => ({ platform: "other" }),
-  DATA_CORRUPT: () => writeFileSync(join(dir, "identity.json"), "{"),
-  DATA_DIR_TOO_NEW: () => writeJson(new NodeDisk(dir), "identity.json", { format: 99 }),
+  DATA_CORRUPT: () => writeFileSync(join(dir, "identity.state"), "{"),
+  DATA_DIR_TOO_NEW: () => new StateFiles(new NodeDisk(dir)).write("identity", { format: 99 }),
   ATTIC_FULL() {
     mkdirSync(join(dir, "attic"), { recursive: true });
     writeFileSync(join(dir, "attic/0.ckpt"), Buffer.alloc(32 * 1024 ** 2));

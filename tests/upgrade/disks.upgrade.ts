@@ -44,7 +44,17 @@ test.each(releases.filter(({ level }) => level >= 2))(
     const finish = new Program(["upgrade", "--finish", "--url", `http://127.0.0.1:${nodes[0]!.httpPort}`]);
     expect((await finish.exited).code).toBe(0);
     await checkAndOverwrite("new level");
+    const jsonFiles = () =>
+      ids.flatMap((id) => readdirSync(join(folder, id))).filter((name) => name.endsWith(".json"));
+    await expect.poll(jsonFiles).toEqual([]);
     await cluster.end();
+    // In another cluster, nothing but the folder can stop the earlier release.
+    const refused = cluster.spawn("node-1", {
+      script: old,
+      args: ["--data", join(folder, "node-1"), "--platform", "other"],
+    });
+    expect((await refused.exited).code).not.toBe(0);
+    expect(refused.stdout + refused.stderr).toContain("has a journal, but no identity.json");
     nodes = await Promise.all(ids.map((id) => start(id)));
     await checkAndOverwrite("last");
     expect(ids.flatMap((id) => readdirSync(join(folder, id, "attic")))).toEqual([]);

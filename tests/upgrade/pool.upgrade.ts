@@ -1,4 +1,5 @@
 /** Pools of `sharedCache` workers that a release has started. `RECORD` works as in `fixtures.upgrade.ts`. */
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test, vi } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
@@ -61,6 +62,17 @@ describe.each(releases.filter(({ level }) => level >= 5))(
       await vi.waitFor(finish, 30_000);
       await killPool(workers);
       await expectPool(thisRelease.level, home, 2);
+    });
+
+    test("is rolled back with a folder that this release has added to it", async () => {
+      const [home, old] = [temporaryFolder(), folderOf(commit)];
+      const workers = [await startWorker(home, old), await startWorker(home)];
+      await fillPool(workers[0]!);
+      await killPool(workers);
+      expect(readdirSync(join(home, "data/worker-2"))).toEqual(
+        expect.arrayContaining(["identity.json", "table.json"]),
+      );
+      for (const worker of await startPool(home, 2, old)) await expectPoolEntries(worker);
     });
   },
 );

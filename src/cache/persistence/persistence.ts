@@ -8,6 +8,7 @@ import { messageOf } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { AtticPolicy } from "../../config/config.ts";
+import { stateFilesLevel } from "../../config/release.ts";
 import type { CheckpointContent, Chunk } from "../../disk/checkpoints.ts";
 import { DataFolder } from "../../disk/data-folder.ts";
 import { type Disk, isFullError } from "../../disk/disk.ts";
@@ -422,7 +423,8 @@ export class Persistence implements Saver {
   }
 
   #writeMap(map: PartitionMap): Promise<void> {
-    return this.#folder.saveMap(JSON.parse(Buffer.from(encodeMap(map)).toString("utf8")));
+    const naming = featureLevelOf(map) >= stateFilesLevel ? "current" : "legacy";
+    return this.#folder.saveMap(JSON.parse(Buffer.from(encodeMap(map)).toString("utf8")), naming);
   }
 
   #fail(): void {

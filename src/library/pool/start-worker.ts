@@ -2,6 +2,7 @@
 import { resolve } from "node:path";
 import { clusterFlags } from "../../coordination/cluster-flags.ts";
 import { storedNodeOf } from "../../disk/identity.ts";
+import { NodeDisk } from "../../disk/node-disk.ts";
 import type { OpenMembership } from "../../ring/join.ts";
 import { generateNodeId } from "../../ring/node-id.ts";
 import type { StartedNode } from "../node/direct-node.ts";
@@ -24,6 +25,8 @@ export function startWorker(given: NodeOptions, setup: Setup = {}): Promise<Star
       start: (locked, signal) => startAdopted(locked, options, { scripts: setup.thread?.scripts }, signal),
     });
     try {
+      // In a pool that an earlier release wrote, all workers may run in subfolders.
+      new NodeDisk(dir).excludeFromGit();
       await chosen.folder.removeMarkers();
       // All folders load together, because the coordinator waits only one lease for a disk that is late.
       await adoptions.adopt(chosen.others);
