@@ -8,6 +8,7 @@ import { defaultNodeConfig } from "../config/config.ts";
 import { Embedded, storeOf } from "../ring/member-options.ts";
 import type { Cache } from "./cache.ts";
 import { builtInNameOf } from "./encoding/serializers.ts";
+import { testDefaults } from "./lifecycle/test-runners.ts";
 import {
   checkedConfigOf,
   checkedNodeOptions,
@@ -44,7 +45,7 @@ export function openShared<V>(
   const set = Object.entries({ ...checkedNodeOptions(given), redis }).filter(
     ([name, value]) => sharedNodeOptionNames.includes(name) && value !== undefined,
   );
-  const options: SharedNodeOptions = Object.fromEntries(set);
+  const options: SharedNodeOptions = { ...testDefaults(), ...Object.fromEntries(set) };
   if (options.coordination !== undefined && !(options.coordination instanceof Embedded))
     Object.assign(options, { coordination: String(options.coordination) });
   checkedConfigOf(options);

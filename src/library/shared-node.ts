@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { isMainThread } from "node:worker_threads";
 import { machineName } from "../base/machine.ts";
-import { systemRuntime } from "../base/runtime.ts";
+import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import { warnOnce } from "../config/options.ts";
 import { unreferencedTcpTransport } from "../peers/tcp.ts";
 import { Embedded, loggerOf, storeOf } from "../ring/member-options.ts";
@@ -11,6 +11,8 @@ import { Cache } from "./cache.ts";
 import { watchFatalSignals } from "./lifecycle/fatal-signals.ts";
 import { onFirstServer } from "./lifecycle/first-server.ts";
 import type { ExitStep } from "./lifecycle/process-exit.ts";
+import { TestFileActivity } from "./lifecycle/test-file-activity.ts";
+import { endWithTestFile, isInTestContext, isInTestFile } from "./lifecycle/test-runners.ts";
 import { DirectNode } from "./node/direct-node.ts";
 import {
   checkedConfigOf,
@@ -23,7 +25,7 @@ import { unstartedNode } from "./node/start-node.ts";
 import { Host } from "./requests/host.ts";
 import { ThreadNode } from "./thread/application/thread-node.ts";
 import { startThread } from "./thread/application/worker.ts";
-import { newRedisAddress } from "./thread/shared/redis-address.ts";
+import { newRedisAddress, type RedisAddress } from "./thread/shared/redis-address.ts";
 import { scopeOptionsOf, type ValueOptions } from "./value-options.ts";
 
 const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, consistency: "linearizable" } as const;
@@ -32,18 +34,23 @@ const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, consistency: "linearizable
 export class SharedNode {
   readonly #options: SharedNodeOptions;
   readonly #host: Host;
+  readonly #redis: RedisAddress | undefined;
   #caches = 0;
   #awaitsServer = false;
 
   /** Throws OPTION_INVALID. */
   constructor(options: SharedNodeOptions) {
     this.#options = options;
+    this.#redis = options.redis === true ? newRedisAddress(systemRuntime) : undefined;
     const { onOwn, onRelease } = options;
     // Neither an in-memory store nor a function can be passed to another thread.
     const staysHere = storeOf(options) instanceof Embedded || onOwn !== undefined || onRelease !== undefined;
     // Only the thread's program has a Redis server, but it can run on this thread too.
     const isDirect = staysHere && options.redis !== true;
-    this.#host = new Host(isDirect ? this.#directNode() : this.#threadNode(staysHere), true);
+    const activity = isInTestContext() ? new TestFileActivity() : undefined;
+    const runtime = activity?.runtime ?? systemRuntime;
+    this.#host = new Host(isDirect ? this.#directNode(runtime) : this.#threadNode(runtime, staysHere), true);
+    if (activity !== undefined) this.#followTestFile(activity);
     // Even the first call may come from an `exit` listener.
     if (outlivesProcess(options)) this.#host.followExit();
   }
@@ -102,25 +109,39 @@ export class SharedNode {
     );
   }
 
-  #directNode(): DirectNode {
+  #followTestFile(activity: TestFileActivity): void {
+    const { handle } = this.#host;
+    const undo = endWithTestFile({
+      // A Redis client that the file has left open would report errors during other tests.
+      isNeeded: () => Boolean(this.#redis?.port),
+      end: (timeoutMs) => {
+        if (handle instanceof ThreadNode) this.#exit(handle, "leave", timeoutMs);
+        void activity.stop(this.#host);
+      },
+    });
+    void this.closed.then(undo);
+  }
+
+  #directNode(runtime: Runtime): DirectNode {
     // The links are all that an embedded node has open, so a script or test needs no `close` either.
     const setup = storeOf(this.#options) instanceof Embedded ? { transport: unreferencedTcpTransport } : {};
     return new DirectNode({
       ...unstartedNode(named(this.#options), setup),
+      runtime,
       starting: () => this.#followProcess(),
     });
   }
 
-  #threadNode(staysHere: boolean): ThreadNode {
-    const { log: _, near: nearOptions, redis: hasRedis, ...options } = this.#options;
+  #threadNode(runtime: Runtime, staysHere: boolean): ThreadNode {
+    const { log: _, near: nearOptions, redis: __, ...options } = this.#options;
     const config = checkedConfigOf(named(this.#options));
     const log = loggerOf(this.#options);
     const near = nearOptions === undefined && !staysHere ? defaultNear : nearOf(nearOptions);
-    const redis = hasRedis === true ? newRedisAddress(systemRuntime) : undefined;
+    const redis = this.#redis;
     const isLogged = this.#options.log !== undefined;
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
     const handle: ThreadNode = new ThreadNode({
-      ...{ runtime: systemRuntime, log, config, redis },
+      ...{ runtime, log, config, redis },
       near: near && {
         sizeBytesMax: near.sizeBytesMax,
         sharesValues: nearOptions !== undefined,
@@ -146,7 +167,7 @@ export class SharedNode {
     if (thread === undefined) return;
     this.#host.followExit((step, timeoutMs) => this.#exit(thread, step, timeoutMs));
     void this.closed.then(watchFatalSignals());
-    if (isMainThread) return;
+    if (isMainThread || isInTestFile()) return;
     warnOnce(
       "sharedCache.thread",
       () =>
