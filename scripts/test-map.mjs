@@ -13,7 +13,7 @@ const persistence = [
     "src/cache/",
     simulation,
     "tests/compatibility/",
-    ...inTests("applications", "job-process", "worker-pool"),
+    ...inTests("applications", "file-watchers", "job-process", "worker-pool"),
   ],
   ...inTests("chaos", "blackout", "disk", "power"),
   ...inTests("integration", "backup", "persistence", "recovery", "restore"),

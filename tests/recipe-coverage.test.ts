@@ -7,6 +7,9 @@ test("every code block of the recipes is used by an application test", () => {
     "applications/recipes",
     "applications/redis-libraries",
     "applications/deployments",
+    "applications/file-watchers",
+    "applications/test-runners",
+    "applications/third-party-recipes",
     "next/next",
   ]
     .map((name) => readFileSync(new URL(`${name}.test.ts`, import.meta.url), "utf8"))

@@ -8,7 +8,7 @@ import { Program } from "../support/node-process.ts";
 import { root } from "../support/upstream.ts";
 
 /** Follows the recipe, and evaluates each line of stdin in its scope. */
-const driver = `
+export const driver = `
 (await import("node:readline")).createInterface(process.stdin).on("line", async (line) => {
   const [id, expression] = JSON.parse(line);
   console.log("result", id, JSON.stringify({ value: await eval("(async () => (" + expression + "))()") }));
@@ -78,11 +78,17 @@ export function projectOf(text: string): string {
   return project;
 }
 
+export function twoProcesses(text: string): Promise<[RecipeProcess, RecipeProcess]> {
+  return twoProcessesIn(projectOf(text));
+}
+
 /** Starts one after the other, and waits until no partition moves, because a value loaded during a move may not be stored. */
-export async function twoProcesses(text: string): Promise<[RecipeProcess, RecipeProcess]> {
-  const project = projectOf(text);
+export async function twoProcessesIn(
+  project: string,
+  env: readonly string[] = [],
+): Promise<[RecipeProcess, RecipeProcess]> {
   const start = async (): Promise<RecipeProcess> => {
-    const started = new RecipeProcess(project);
+    const started = new RecipeProcess(project, env);
     await started.evaluate("cache.whenJoined()");
     return started;
   };

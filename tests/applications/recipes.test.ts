@@ -137,7 +137,7 @@ test("the lock recipe releases its lock, gets rising tokens, and skips the work 
 });
 
 test("the test recipe expires its entry without waiting", async () => {
-  expect(await new RecipeProcess(projectOf(recipe("Tests"))).output()).toBe("undefined\n");
+  expect(await new RecipeProcess(projectOf(recipe("Testing expiry"))).output()).toBe("undefined\n");
 });
 
 test.each([
