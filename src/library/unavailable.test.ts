@@ -69,7 +69,12 @@ test("loaded values that can't be stored are counted, and logged with the reason
   await other.close();
   const [line, ...more] = warned.filter(({ event }) => event === "values-unstored");
   expect([line, more]).toEqual([
-    { event: "values-unstored", namespace: "", values: 1, error: "the value can't be serialized as JSON" },
+    {
+      event: "values-unstored",
+      namespace: "",
+      values: 1,
+      error: `the value can't be serialized as JSON: a BigInt or a circular reference needs serializer: "structured"`,
+    },
     [],
   ]);
 });
