@@ -33,6 +33,10 @@ test.each(seeds(4))("with nodes on their own threads: seed %i", async (seed) => 
   expect(report.violations).toEqual([]);
 });
 
+test("an atomic write shows none of its keys while a paused near cache still has an old value of one", async () => {
+  expect((await runScenario(78, { profile: profiles.threads })).violations).toEqual([]);
+});
+
 test.each(seeds(40))("an operator destroys no last copy: seed %i", async (seed) => {
   expect(await new OperatorWorld(seed).run()).toEqual([]);
 });

@@ -9,7 +9,8 @@ export class Gate {
   readonly lsn: number;
   readonly #opened: () => void;
   #readers = 0;
-  #waiting: (() => void)[] = [];
+  readonly #waiting: (() => void)[] = [];
+  readonly #dependents: Gate[] = [];
 
   constructor(opened: () => void, lsn = 0) {
     this.lsn = lsn;
@@ -27,11 +28,20 @@ export class Gate {
 
   /** Called when one of those readers no longer has the old value. */
   leave(): void {
-    if (--this.#readers > 0) return;
-    this.#opened();
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const go of waiting) go();
+    // Not recursive, because each write behind a hung reader may lengthen a chain of dependents.
+    const gates: Gate[] = [this];
+    for (const gate of gates) {
+      if (--gate.#readers > 0) continue;
+      gate.#opened();
+      for (const go of gate.#waiting.splice(0)) go();
+      for (const dependent of gate.#dependents.splice(0)) gates.push(dependent);
+    }
+  }
+
+  /** Stays closed at least until `earlier`, a closed gate, has opened. */
+  dependOn(earlier: Gate): void {
+    this.add();
+    earlier.#dependents.push(this);
   }
 
   wait(go: () => void): void {

@@ -99,6 +99,7 @@ export class PartitionReaders {
       const dependsOnAll = key.length === 0 || by?.keys.length === 0;
       isAwaited ||= dependsOnAll ? this.#gates.size > 0 : !this.isClean(key);
     }
+    if (isAwaited && effects.length > 1) this.#joinGates(effects);
     return isAwaited;
   }
 
@@ -174,12 +175,30 @@ export class PartitionReaders {
     if (!session.isOver) this.#invalidate(session, allBuckets);
   }
 
+  /** Hides all keys of an atomic write until none has its old value in a near cache, so that no reader sees half of it. */
+  #joinGates(effects: readonly Effect[]): void {
+    const ofKeys = effects.filter(({ kind, key }) => kind !== EffectKind.invalidate && !isReserved(key));
+    const buckets = [...new Set(ofKeys.map(({ key }) => this.#buckets.bucketOf(key)))];
+    const gates = [...new Set(buckets.flatMap((bucket) => this.#gates.get(bucket) ?? []))];
+    if (buckets.every((bucket) => this.#gates.get(bucket) === gates[0])) return;
+    const joint = this.#close(
+      buckets,
+      gates.reduce((lowest, { lsn }) => Math.min(lowest, lsn), this.#lsn),
+    );
+    for (const gate of gates) joint.dependOn(gate);
+  }
+
+  /** Gives the buckets a new gate, which must wait for any that it replaces. */
+  #close(buckets: readonly number[], lsn: number): Gate {
+    const gate = new Gate(() => {
+      for (const bucket of buckets) if (this.#gates.get(bucket) === gate) this.#gates.delete(bucket);
+    }, lsn);
+    for (const bucket of buckets) this.#gates.set(bucket, gate);
+    return gate;
+  }
+
   #invalidate(session: ReaderSession, bucket: number): void {
-    let gate = this.#gates.get(bucket);
-    if (gate === undefined) {
-      gate = new Gate(() => this.#gates.delete(bucket), this.#lsn);
-      this.#gates.set(bucket, gate);
-    }
+    const gate = this.#gates.get(bucket) ?? this.#close([bucket], this.#lsn);
     session.drop(bucketIdOf(this.#options.partition, bucket), gate);
     if (gate.isOpen) this.#gates.delete(bucket);
   }
