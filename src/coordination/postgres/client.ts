@@ -113,11 +113,16 @@ export class PostgresClient {
 
   /**
    * Only one query may run at a time. Statements are unnamed, because a transaction pooler may not support
-   * prepared ones.
+   * prepared ones. Of several statements, the last one supplies the rows.
    */
   async query(text: string, values: unknown[] = []): Promise<Row[]> {
-    const { rows = [] } = await this.#untilEnded(() => this.#client.query<Row>(text, values));
-    return rows;
+    const results = await this.#untilEnded(() => this.#client.query<Row>(text, values));
+    return [results].flat().at(-1)!.rows;
+  }
+
+  /** From now on, the connection doesn't keep the process alive. */
+  unref(): void {
+    this.#socket.unref();
   }
 
   /** Ends the session gracefully, so that the server doesn't log an error. */

@@ -56,11 +56,10 @@ END IF; END $$;`;
 }
 
 /**
- * Undoes ALTER DEFAULT PRIVILEGES, through which services such as Supabase expose new tables. This table
- * holds the peer secret.
+ * Undoes ALTER DEFAULT PRIVILEGES, through which services such as Supabase expose new tables. The state table
+ * holds the peer secret. `table` is a quoted name that needs no escaping.
  */
-function revokeDefaultGrants(schema: string): string {
-  const table = tableIn(schema);
+export function revokeDefaultGrants(table: string): string {
   return `DO $$ DECLARE name text; BEGIN
   FOR name IN SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
     FROM pg_class, aclexplode(relacl) WHERE oid = '${table}'::regclass AND grantee <> relowner
@@ -76,7 +75,7 @@ export function setupSql(schema: string, role: string): string {
     `CREATE SCHEMA IF NOT EXISTS "${schema}";`,
     createTable(schema),
     avoidPublications(schema),
-    revokeDefaultGrants(schema),
+    revokeDefaultGrants(tableIn(schema)),
     `GRANT USAGE ON SCHEMA "${schema}" TO ${role};`,
     `GRANT SELECT, INSERT, UPDATE, DELETE ON ${tableIn(schema)} TO ${role};`,
   ].join("\n");
@@ -115,7 +114,11 @@ export async function ensureTable(
     const create = createTable(schema).replace(" IF NOT EXISTS", "");
     try {
       await client.query(
-        limitLockWait + createSchema + create + avoidPublications(schema) + revokeDefaultGrants(schema),
+        limitLockWait +
+          createSchema +
+          create +
+          avoidPublications(schema) +
+          revokeDefaultGrants(tableIn(schema)),
       );
       return;
     } catch (error) {

@@ -1,14 +1,14 @@
 /** Establishes a session: finds the primary, checks it, and prepares the table and the session's settings. */
-import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { PostgresClient } from "./client.ts";
-import { connectErrorOf, ReadOnlyError, refused, sqlStateOf } from "./errors.ts";
+import type { PostgresClient } from "./client.ts";
+import { ReadOnlyError, sqlStateOf } from "./errors.ts";
 import { hasOwnSession } from "./pooler.ts";
+import { connectToPrimary, requireVersion } from "./primary.ts";
 import { isReadOnly } from "./read-only.ts";
 import { ensureTable, limitLockWait, lockTimeout, tableIn } from "./schema.ts";
 import { applicationSchemaOf, searchPathColumns } from "./search-path.ts";
 import { changesChannel, type Statements, serverHistory, statementsFor } from "./statements.ts";
-import type { PostgresTarget, ServerAddress } from "./url.ts";
+import type { PostgresTarget } from "./url.ts";
 
 export interface Session {
   readonly client: PostgresClient;
@@ -20,10 +20,6 @@ export interface Session {
   /** On this node's monotonic clock. */
   readonly serverStartedAtMs: number;
 }
-
-const majorVersionMin = 13;
-/** Timeout for the setup statements that follow the login. */
-const prepareMsMax = 5_000;
 
 const describeServer = `
   SELECT current_setting('server_version_num') AS version, pg_backend_pid() AS pid,
@@ -41,49 +37,18 @@ const configureSession = `
     ('tcp_keepalives_idle', '30'), ('tcp_keepalives_interval', '10'), ('tcp_keepalives_count', '3')
   ) overrides (name, wanted) USING (name)`;
 
-/** Throws OPTION_INVALID, COORDINATION_REFUSED or COORDINATION_UNAVAILABLE. `signal` aborts the attempt. */
-export async function openSession(
+/** Throws like {@link connectToPrimary}. */
+export function openSession(
   target: PostgresTarget,
   runtime: Runtime,
   signal?: AbortSignal,
 ): Promise<Session> {
-  const errors: RingcacheError[] = [];
-  for (const server of target.servers) {
-    if (signal?.aborted === true) break;
-    try {
-      return await openAt(server, target, runtime, signal);
-    } catch (error) {
-      errors.push(connectErrorOf(error, target.location));
-    }
-  }
-  throw errors.find(({ code }) => code !== "COORDINATION_UNAVAILABLE") ?? errors[0] ?? signal?.reason;
-}
-
-async function openAt(
-  server: ServerAddress,
-  target: PostgresTarget,
-  runtime: Runtime,
-  signal: AbortSignal | undefined,
-): Promise<Session> {
-  const attempt = new AbortController();
-  const abort = (): void => attempt.abort();
-  const abortAfter = (delayMs: number) =>
-    runtime.after(delayMs, () => attempt.abort(new Error(`no answer within ${delayMs} ms`)));
-  const connect = (): Promise<PostgresClient> => PostgresClient.connect(target, server, attempt.signal);
-  signal?.addEventListener("abort", abort);
-  let deadline = abortAfter(target.connectTimeoutMs);
-  try {
-    const client = await connect();
-    deadline.cancel();
-    deadline = abortAfter(prepareMsMax + target.connectTimeoutMs);
-    return await prepare(client, connect, target, runtime).catch(async (error: unknown) => {
-      await client.close(runtime);
-      throw error;
-    });
-  } finally {
-    deadline.cancel();
-    signal?.removeEventListener("abort", abort);
-  }
+  return connectToPrimary(
+    target,
+    runtime,
+    (client, connect) => prepare(client, connect, target, runtime),
+    signal,
+  );
 }
 
 async function prepare(
@@ -111,15 +76,6 @@ async function prepare(
   const userSchema = server.user_schema === target.schema ? "" : (server.user_schema ?? "");
   const applicationSchema = applicationSchemaOf(target.searchPath, server.search_path ?? "", userSchema);
   return { client, statements, isPooled, applicationSchema, backendPid: server.pid!, serverStartedAtMs };
-}
-
-/** `version` has the format of `server_version_num`. Throws COORDINATION_REFUSED. */
-export function requireVersion(version: number, location: string): void {
-  const major = Math.floor(version / 10_000);
-  if (major >= majorVersionMin) return;
-  throw refused(
-    `PostgreSQL at ${location} is version ${major}, but ringcache needs ${majorVersionMin} or newer.`,
-  );
 }
 
 /**
