@@ -127,6 +127,16 @@ export const errorTable = {
     status: 504,
     meaning: "The factory took longer than `hardTimeout`.",
   },
+  DATABASE_UNAVAILABLE: {
+    status: 503,
+    meaning: "A query cache can't reach its database, or didn't get an answer or a lock in time.",
+  },
+  DATABASE_REFUSED: {
+    status: 503,
+    meaning:
+      "A query cache can't follow its database because of credentials, privileges, a missing trigger, or an unsupported table or column. " +
+      "The message says what to change.",
+  },
   CLOSED: { status: 503, meaning: "This node, link or ring has been closed." },
   NODE_INACCESSIBLE: {
     status: 500,

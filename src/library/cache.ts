@@ -7,6 +7,7 @@ import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operati
 import type { Result } from "../cache/keyspace/result.ts";
 import type { CacheNode } from "../cache/node.ts";
 import type { StatusReport } from "../cache/reports/report.ts";
+import { requireFunction } from "../config/options.ts";
 import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import {
@@ -32,7 +33,8 @@ import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { Duration } from "./options/durations.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
-import type { LoadOptions } from "./options/load-options.ts";
+import { checkLoad, type LoadOptions } from "./options/load-options.ts";
+import { cursorScope, type QueryBackend, QueryResults, queryBackendMethod } from "./query-backend.ts";
 import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, type Results, setMany } from "./requests/many.ts";
 import { exists, read, readRecord, readRecordMethod } from "./requests/reading.ts";
@@ -53,6 +55,13 @@ export class Cache<V = unknown> implements AsyncDisposable {
     Object.defineProperty(Cache.prototype, readRecordMethod, {
       value(this: Cache, key: string): unknown {
         return readRecord(this.#scope, key);
+      },
+    });
+    Object.defineProperty(Cache.prototype, queryBackendMethod, {
+      value(this: Cache): QueryBackend<Cache> {
+        const { host } = this.#scope;
+        const cursors = new Cache(host, cursorScope());
+        return { host, cursors, resultsOf: (sourceId) => new QueryResults(this.#scope, sourceId) };
       },
     });
   }
@@ -78,12 +87,12 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /** The cluster's members, partitions and warnings, as this node sees them. Throws NOT_READY and CLOSED. */
   status(): Promise<StatusReport> {
-    return this.#keptAlive(this.#scope.host.report((handle) => handle.status()));
+    return this.#keptAlive(this.#scope.host.status());
   }
 
   /** This node's metrics in the Prometheus text format. Throws NOT_READY and CLOSED. */
   metrics(): Promise<string> {
-    return this.#keptAlive(this.#scope.host.report((handle) => handle.metrics()));
+    return this.#keptAlive(this.#scope.host.metrics());
   }
 
   /**
@@ -169,6 +178,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   ): Promise<V | undefined>;
   getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined> {
     try {
+      requireFunction(factory, "factory");
+      if (options !== undefined) checkLoad(options, "getOrSet");
       return getOrSet(this.#scope, key, factory, options);
     } catch (error) {
       return Promise.reject(error);

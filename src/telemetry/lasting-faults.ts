@@ -38,6 +38,7 @@ type Transient =
 
 /** The code that logs it emits a warning of its own, or the caller or the refused node gets an error. */
 type ReportedOtherwise =
+  | "queries-bypassed"
   | "join-failed"
   | "join-refused"
   | "member-refused"

@@ -212,6 +212,12 @@ export const logEvents = {
     fields: { where: "`http`, `redis`, `peers`, `routing` or `partition`", "peer?": peer, err },
     meaning: "An internal error failed one request or link. Each kind is logged once. Please report it.",
   },
+  "queries-bypassed": {
+    level: "warn",
+    fields: { database: "URL without credentials", error: "the reason" },
+    meaning:
+      "A query cache runs queries without caching them, because it can't be sure that a hit would be correct. Each reason is logged at most once a minute.",
+  },
   "values-unstored": {
     level: "warn",
     fields: {

@@ -2,7 +2,9 @@
  * The JSON types of a node's reports on the cluster: the partition map, each node's samples, and recent
  * events.
  */
+
 import type { RingStats } from "../../ring/ring-options.ts";
+import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 
 /** A node's own measurements, taken once a second. Rates cover the preceding second. */
 export interface NodeSample {
@@ -294,6 +296,8 @@ export interface StatusReport {
   readonly coordination: string;
   /** Persistent problems, one sentence each. */
   readonly warnings: readonly string[];
+  /** The process's own query caches. Only `Cache.status` reports them, and only if there are any. */
+  readonly query_caches?: readonly QueryCacheStatus[];
   /** The feature level that all members support and use. Absent from reports of the first releases. */
   readonly feature_level?: number;
   /** This node's Redis port; absent if it has none. */

@@ -1,9 +1,8 @@
 /** `getOrSet`. A hit is a plain read: only a miss, a stale entry or a due refresh enters the single-flight code. */
 import { keptAlive } from "../../base/runtime.ts";
-import { requireFunction } from "../../config/options.ts";
 import { Detail } from "../near/near-entry.ts";
 import { timeoutMsOf } from "../options/calls.ts";
-import { checkLoad, type LoadOptions } from "../options/load-options.ts";
+import type { LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type Read, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
 import { type Factory, load } from "./loading.ts";
@@ -11,8 +10,8 @@ import { type Factory, load } from "./loading.ts";
 const noOptions: LoadOptions = {};
 
 /**
- * See `Cache.getOrSet`. It can throw synchronously, because making it `async` would add promises to every
- * hit.
+ * See `Cache.getOrSet`, which checks the arguments. This can throw synchronously, because making it `async` would
+ * add promises to every hit.
  */
 export function getOrSet<V>(
   scope: Scope<V>,
@@ -20,8 +19,6 @@ export function getOrSet<V>(
   factory: Factory<V>,
   options: LoadOptions = noOptions,
 ): Promise<V | undefined> {
-  requireFunction(factory, "factory");
-  if (options !== noOptions) checkLoad(options, "getOrSet");
   const { host } = scope;
   const { runtime } = host;
   const found = options.forceFresh === true ? undefined : tryHit(scope, key, options);

@@ -87,9 +87,10 @@ export class Loading<V> {
     this.#askedAtMs = askedAtMs;
   }
 
-  async run(): Promise<V | undefined> {
+  /** With `bypassedBy`, the cache counts as unavailable for that reason. */
+  async run(bypassedBy?: RingcacheError): Promise<V | undefined> {
     try {
-      const value = await this.#load();
+      const value = await this.#load(bypassedBy);
       if (this.#rules.forceFresh && !this.#isOldValueHandled) await this.#removeOlder();
       return value;
     } catch (error) {
@@ -111,7 +112,7 @@ export class Loading<V> {
     }
   }
 
-  async #load(): Promise<V | undefined> {
+  async #load(bypassedBy: RingcacheError | undefined): Promise<V | undefined> {
     const { name, key, reader, loads, runtime } = this.#target;
     const { hardTimeoutMs, eager, forceFresh } = this.#rules;
     const nowMs = runtime.monotonicMs();
@@ -126,6 +127,7 @@ export class Loading<V> {
     }
     const untilMs = nowMs + waitMs;
     if (enclosingFactories().length > 0) this.#nestedUntilMs = untilMs;
+    if (bypassedBy !== undefined) return await this.#fallBack(bypassedBy);
     while (runtime.monotonicMs() < untilMs) {
       const answer = forceFresh
         ? loads.force(key, hardTimeoutMs)
@@ -135,6 +137,7 @@ export class Loading<V> {
         loaded = await this.#withTimeout(answer, () => this.#timedOut("the cache did not answer"));
       } catch (error) {
         loads.decline(key, answer);
+        if (!isUnavailable(error)) throw error;
         return await this.#fallBack(error);
       }
       const done = await this.#withTimeout(
@@ -308,9 +311,9 @@ export class Loading<V> {
     return foundOf(bytes, flags, plainBytes);
   }
 
-  /** Loads the value without the cache if `error` means that it is unavailable; otherwise throws it. */
-  async #fallBack(error: unknown): Promise<V | undefined> {
-    if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
+  /** Loads the value without the cache, which `error` has made unavailable. */
+  async #fallBack(error: RingcacheError): Promise<V | undefined> {
+    if (this.#rules.whenUnavailable === "throw") throw error;
     this.#report(error, "unavailable");
     const { key, loads, runtime, waits } = this.#target;
     // A load that began before this call may return outdated data, and one load per caller would stampede the source.
@@ -435,20 +438,23 @@ function foundOf(value: Buffer, flags: number, plainBytes: number): Found {
 
 function ignored(): void {}
 
-/** The rest of a `getOrSet` that found no fresh value. `askedAtMs`: when the call began. */
+/** The rest of a `getOrSet` that found no fresh value. `askedAtMs`: when the call began. See also {@link Loading.run}. */
 export async function load<V>(
   scope: Scope<V>,
   key: string,
   factory: Factory<V>,
   options: LoadOptions,
   askedAtMs: number,
+  bypassedBy?: RingcacheError,
 ): Promise<V | undefined> {
   throwIfAborted(options.signal);
   const { entry, call, rules } = loadRulesOf(options, scope.defaults);
   const target = loadTargetOf(scope, key);
+  // A caller that bypasses the cache logs the reason itself.
+  if (bypassedBy !== undefined) target.unstored = () => scope.counts.unstored++;
   // Invalid options fail before the factory runs.
   scope.put(entry, "getOrSet");
-  const loaded = new Loading(target, scope.traced(factory), rules, entry, askedAtMs).run();
+  const loaded = new Loading(target, scope.traced(factory), rules, entry, askedAtMs).run(bypassedBy);
   return await (call.signal === undefined ? loaded : unlessAborted(loaded, call.signal, "none"));
 }
 

@@ -10,7 +10,7 @@ import { ownString } from "../../base/own-string.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { copyOfFound, type Found, isNegative } from "../../cache/operations/types/entries.ts";
 import { spanOf } from "../../storage/span.ts";
-import type { NamespaceCounts, Namespaces } from "../../telemetry/metrics/namespaces.ts";
+import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";
 import type { EntryRecord } from "../encoding/entry-record.ts";
 import { requireKey } from "../encoding/keys.ts";
@@ -32,7 +32,6 @@ export interface NearCacheOptions {
   readonly tracker: NearTracker;
   readonly admission: NearAdmission;
   readonly runtime: Runtime;
-  readonly namespaces: Namespaces;
   readonly sizeBytesMax: number;
   /** Whether callers share the values that can be frozen. Otherwise each gets an object of its own. */
   readonly sharesValues: boolean;
@@ -73,13 +72,13 @@ export class NearCache {
   }
 
   /** Returns the view for one key prefix and serializer. */
-  of<V>(prefix: string, codec: Codec<V>): NearValues<V> {
+  of<V>(prefix: string, codec: Codec<V>, counts: NamespaceCounts): NearValues<V> {
     let registry = this.#registries.get(codec.serializer);
     if (registry === undefined) {
       registry = new Map();
       this.#registries.set(codec.serializer, registry);
     }
-    return new NearValues(this, prefix, codec, registry as Registry<V>);
+    return new NearValues(this, prefix, codec, registry as Registry<V>, counts);
   }
 
   add(entry: NearEntry<unknown>): void {
@@ -142,7 +141,13 @@ export class NearValues<V> {
   /** Saves the look-up in the registry. Once empty, it has been unregistered. */
   #lastGroup: Group<V> | undefined;
 
-  constructor(near: NearCache, prefix: string, codec: Codec<V>, registry: Registry<V>) {
+  constructor(
+    near: NearCache,
+    prefix: string,
+    codec: Codec<V>,
+    registry: Registry<V>,
+    counts: NamespaceCounts,
+  ) {
     this.#near = near;
     this.#registry = registry;
     this.#tracker = near.options.tracker;
@@ -150,8 +155,7 @@ export class NearValues<V> {
     this.#runtime = near.options.runtime;
     this.#codec = codec;
     this.#prefix = prefix;
-    // A prefix is the namespace and a separator.
-    this.#counts = near.options.namespaces.of(prefix.slice(0, -1));
+    this.#counts = counts;
   }
 
   get #group(): Group<V> | undefined {

@@ -12,12 +12,14 @@ const jumpMsMin = 50;
 
 export class ResumeGuard {
   readonly #runtime: Runtime;
+  readonly #leaseMs: number;
   #checkAtMs = Number.NEGATIVE_INFINITY;
   #trustsFromMs = Number.NEGATIVE_INFINITY;
   /** The wall clock's lead over the monotonic clock at the last check, or a little more. */
   #leadMs = Number.POSITIVE_INFINITY;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, leaseMs: number = readLeaseMs) {
+    this.#leaseMs = leaseMs;
     this.#runtime = runtime;
     this.#check();
   }
@@ -32,7 +34,7 @@ export class ResumeGuard {
     const runtime = this.#runtime;
     // Two readings keep a pause of this thread from looking like a jump.
     const [beforeMs, wallMs, afterMs] = [runtime.monotonicMs(), runtime.wallMs(), runtime.monotonicMs()];
-    if (wallMs - afterMs > this.#leadMs + jumpMsMin) this.#trustsFromMs = afterMs + readLeaseMs;
+    if (wallMs - afterMs > this.#leadMs + jumpMsMin) this.#trustsFromMs = afterMs + this.#leaseMs;
     this.#leadMs = wallMs - beforeMs;
     this.#checkAtMs = afterMs + checkEveryMs;
   }

@@ -235,7 +235,7 @@ export class DirectNode implements NodeHandle {
   }
 
   #attach(started: StartedNode): void {
-    const { joining, namespaces, runtime } = this;
+    const { joining, runtime } = this;
     const { node, spans, nearBytesMax } = started;
     this.#started = started;
     this.joining = undefined;
@@ -246,7 +246,6 @@ export class DirectNode implements NodeHandle {
         tracker: new DirectTracker(node.near, runtime, this.#invalidations),
         admission: new NearAdmission(directAdmission, reuseCountsOf(node.near), runtime),
         runtime,
-        namespaces,
         sizeBytesMax: nearBytesMax,
         sharesValues: true,
         isEventual: started.isNearEventual === true,

@@ -70,7 +70,7 @@ const defaultNames: readonly string[] = [
   "rethrow",
   "onError",
 ];
-const names = [...defaultNames, ...callOptionNames, "forceFresh"];
+export const loadOptionNames: readonly string[] = [...defaultNames, ...callOptionNames, "forceFresh"];
 const hardTimeoutBounds = { minMs: 1, maxMs: 3_600_000 };
 
 /** Throws OPTION_INVALID and TTL_INVALID. */
@@ -81,7 +81,7 @@ export function checkDefaults(defaults: DefaultOptions, runtime: Runtime): void 
 }
 
 /** Throws OPTION_INVALID, and ABORTED if the signal has already aborted. */
-export function checkLoad(options: LoadOptions, method: string): void {
+export function checkLoad(options: LoadOptions, method: string, names = loadOptionNames): void {
   requireOptions(options, names, method, '{ ttl: "10m" }');
   if (options.timeout !== undefined) timeoutMsOf(options.timeout);
   if (options.forceFresh !== undefined) requireBoolean(options.forceFresh, "forceFresh");
@@ -111,7 +111,17 @@ export function loadRulesOf(
     onError,
     ...others
   }: LoadOptions = defaults === undefined ? options : withDefaults<LoadOptions>(defaults, options);
-  const { negativeTtl = 0, whenUnavailable = "factory", signal, timeout, ...entry } = others;
+  const {
+    negativeTtl = 0,
+    whenUnavailable = "factory",
+    signal,
+    timeout,
+    ttl,
+    jitter,
+    idle,
+    stale,
+    tags,
+  } = others;
   requireOneOf(revalidate, ["wait", "background"], "revalidate");
   requireOneOf(whenUnavailable, ["factory", "throw"], "whenUnavailable");
   requireBoolean(rethrow, "rethrow");
@@ -120,7 +130,7 @@ export function loadRulesOf(
     throw new RingcacheError("OPTION_INVALID", `eager must be a number from 0 to 1, not ${described(eager)}`);
   }
   return {
-    entry,
+    entry: { ttl, jitter, idle, stale, tags } as EntryOptions,
     call: { ...(signal && { signal }) },
     rules: {
       revalidate,

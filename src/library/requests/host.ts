@@ -1,7 +1,10 @@
 /** The state shared by a cache and all its namespaces: the node, the circuit breaker and the unsent requests. */
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
+import type { StatusReport } from "../../cache/reports/report.ts";
 import type { Span } from "../../storage/span.ts";
+import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
+import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { reportingLostWrites } from "../lifecycle/exit-report.ts";
 import { type ExitHandler, onProcessExit } from "../lifecycle/process-exit.ts";
 import { ShutdownSignals } from "../lifecycle/shutdown-signals.ts";
@@ -20,6 +23,8 @@ export class Host {
   readonly counters: LocalCounters;
   readonly unsent: UnsentRequests;
   readonly closed: Promise<void>;
+  /** The open query caches, which are included in reports and closed with the node. */
+  readonly queryCaches = new Set<{ status(): QueryCacheStatus; close(): Promise<void> }>();
   /** Writes whose values are still being compressed, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
   #signals: ShutdownSignals | undefined;
@@ -47,8 +52,26 @@ export class Host {
     if (joined !== undefined) await (signal === undefined ? joined : unlessAborted(joined, signal, "none"));
   }
 
+  /** See `Cache.status`. */
+  async status(): Promise<StatusReport> {
+    const report = await this.#report((handle) => handle.status());
+    const query_caches = this.#queryStatuses();
+    if (query_caches.length === 0) return report;
+    const warnings = [report, ...query_caches].flatMap((status) => status.warnings);
+    return { ...report, warnings, query_caches };
+  }
+
+  /** See `Cache.metrics`. */
+  async metrics(): Promise<string> {
+    return (await this.#report((handle) => handle.metrics())) + queryExpositionOf(this.#queryStatuses());
+  }
+
+  #queryStatuses(): QueryCacheStatus[] {
+    return Array.from(this.queryCaches, (queries) => queries.status());
+  }
+
   /** Asks the node for a report once it has joined. Throws NOT_READY and CLOSED. */
-  async report<T>(ask: (handle: NodeHandle) => Promise<T>): Promise<T> {
+  async #report<T>(ask: (handle: NodeHandle) => Promise<T>): Promise<T> {
     await this.joined();
     if (this.isClosing) throw new RingcacheError("CLOSED", "the cache was closed");
     return await ask(this.handle);
@@ -114,6 +137,7 @@ export class Host {
 
   async #leave(): Promise<void> {
     this.counters.close();
+    for (const queries of this.queryCaches) void queries.close();
     // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.
     if (!this.unsent.isEmpty) await this.unsent.sent(this.handle.requestDeadlineMs);
     if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());

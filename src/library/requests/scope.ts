@@ -53,6 +53,8 @@ export interface ScopeOptions<V> {
   readonly policy?: NamespacePolicy;
   /** Prepended to every key. */
   readonly prefix?: string;
+  /** The name in metrics and errors. Default: the prefix without its last separator. */
+  readonly namespace?: string;
 }
 
 export class Scope<V> {
@@ -66,20 +68,20 @@ export class Scope<V> {
   readonly policy: NamespacePolicy;
   #near: NearValues<V> | undefined;
 
-  constructor(host: Host, { codec, defaults, policy = {}, prefix = "" }: ScopeOptions<V>) {
+  constructor(host: Host, { codec, defaults, policy = {}, prefix = "", namespace }: ScopeOptions<V>) {
     this.host = host;
     this.prefix = prefix;
     this.codec = codec;
     this.defaults = defaults;
     this.policy = policy;
-    this.namespace = prefix.slice(0, -separator.length);
+    this.namespace = namespace ?? prefix.slice(0, -separator.length);
     this.counts = host.handle.namespaces.of(this.namespace);
   }
 
   /** Undefined if the near cache is disabled. */
   get near(): NearValues<V> | undefined {
     if (this.policy.near === false) return undefined;
-    this.#near ??= this.host.handle.near?.of(this.prefix, this.codec);
+    this.#near ??= this.host.handle.near?.of(this.prefix, this.codec, this.counts);
     return this.#near;
   }
 

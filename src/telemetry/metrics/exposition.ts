@@ -1,6 +1,7 @@
 /** A node's metrics in Prometheus's text format, read off a snapshot. */
 import type { HistogramReading } from "./histogram.ts";
 import type { Metric, Sample } from "./metric.ts";
+import { type QueryCacheStatus, queryMetrics } from "./query-metrics.ts";
 import type { NodeSnapshot } from "./snapshot.ts";
 import { metrics } from "./table.ts";
 
@@ -8,7 +9,12 @@ export function expositionOf(snapshot: NodeSnapshot): string {
   return metrics.map((metric) => textOf(metric, snapshot)).join("\n");
 }
 
-function textOf(metric: Metric, snapshot: NodeSnapshot): string {
+/** Continues the text of {@link expositionOf}. Empty for a process without query caches. */
+export function queryExpositionOf(statuses: readonly QueryCacheStatus[]): string {
+  return statuses.length === 0 ? "" : queryMetrics.map((metric) => `\n${textOf(metric, statuses)}`).join("");
+}
+
+function textOf<Snapshot>(metric: Metric<Snapshot>, snapshot: Snapshot): string {
   const { name, help, type } = metric;
   const lines =
     metric.type === "histogram"

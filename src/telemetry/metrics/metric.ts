@@ -15,17 +15,17 @@ interface Description {
   readonly advice: string;
 }
 
-export interface NumberMetric extends Description {
+export interface NumberMetric<Snapshot = NodeSnapshot> extends Description {
   readonly type: "counter" | "gauge";
-  read(snapshot: NodeSnapshot): readonly Sample<number>[];
+  read(snapshot: Snapshot): readonly Sample<number>[];
 }
 
-export interface HistogramMetric extends Description {
+export interface HistogramMetric<Snapshot = NodeSnapshot> extends Description {
   readonly type: "histogram";
-  read(snapshot: NodeSnapshot): readonly Sample<HistogramReading>[];
+  read(snapshot: Snapshot): readonly Sample<HistogramReading>[];
 }
 
-export type Metric = NumberMetric | HistogramMetric;
+export type Metric<Snapshot = NodeSnapshot> = NumberMetric<Snapshot> | HistogramMetric<Snapshot>;
 
 /** The only sample of a metric without labels. */
 export function one<V>(value: V): readonly Sample<V>[] {

@@ -104,7 +104,6 @@ export class ThreadNode implements NodeHandle {
         tracker,
         admission: new NearAdmission(threadAdmission, tracker, runtime),
         runtime,
-        namespaces: this.namespaces,
       });
     this.#link = new ThreadLink({
       ...{ runtime, log, requests, startThread },

@@ -1,0 +1,99 @@
+/** Queries of PostgreSQL's catalog: which tables have working triggers, and whether any of that has changed. */
+import { logName, type Objects, triggerFunctionPrefix } from "./objects.ts";
+import { digest, textArray } from "./sql.ts";
+
+/** A table with all its partitions or children, which are called its members. */
+export interface CatalogTable {
+  /** With the schema, and quoted where necessary. */
+  readonly name: string;
+  /** It is in the first schema of the search path. */
+  readonly is_in_first_schema: boolean;
+  /** The requested names that resolve to it. */
+  readonly requested_as: readonly string[];
+  /** The members' OIDs, including its own. */
+  readonly members: readonly string[];
+  /** Changes with any DDL on a member. */
+  readonly fingerprint: string;
+  readonly obstacle: "view" | "foreign" | "unsupported" | "subscribed" | "child" | null;
+  /** A member that lacks a working trigger. */
+  readonly untracked: string | null;
+  readonly columns: readonly CatalogColumn[] | null;
+}
+
+export interface CatalogColumn {
+  readonly name: string;
+  readonly type: string;
+  /** The type's output function. */
+  readonly output: string;
+  readonly is_deterministic: boolean;
+  readonly is_logged: boolean;
+}
+
+/** A query for ringcache's triggers, with the columns that each logs. Of `tgtype`, each event has one bit. */
+export function triggersSql({ triggerFunctions }: Objects): string {
+  return `SELECT t.oid, t.xmin, tgrelid, tgname, tgfoid, tgtype,
+      tgenabled = 'A' AND tgtype IN (4, 8, 16, 32) AND tgqual IS NULL AS is_enabled,
+      convert_from(nullif(btrim(tgargs, decode('00', 'hex')), ''), getdatabaseencoding())::jsonb AS columns
+    FROM pg_trigger t WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))`;
+}
+
+/** A condition on `pg_proc`: the trigger function is as it was installed. */
+export const isIntact: string = `prosecdef AND proname = '${triggerFunctionPrefix}' || ${digest("prosrc")}`;
+
+/**
+ * The WITH clause for {@link fingerprintSql} and {@link tablesSql}. It covers the tables with triggers, whoever installed them,
+ * and those in `sqlNames`. Row versions reveal a change that has been undone, such as disabling a trigger for one update.
+ */
+export function catalogSql(objects: Objects, sqlNames: readonly string[]): string {
+  return `WITH RECURSIVE
+    requested AS MATERIALIZED (SELECT name, to_regclass(name)::oid AS oid FROM unnest(${textArray(sqlNames)}) name),
+    triggers AS (${triggersSql(objects)}),
+    functions AS MATERIALIZED (SELECT p.oid, p.xmin, ${isIntact} AND has_schema_privilege(proowner, pronamespace, 'USAGE')
+        AND (SELECT has_table_privilege(proowner, oid, 'INSERT') AND NOT (relrowsecurity AND (relforcerowsecurity OR relowner <> proowner))
+          FROM pg_class WHERE relname = '${logName}' AND relnamespace = pronamespace) AS is_working
+      FROM pg_proc p WHERE p.oid = ANY (ARRAY(SELECT tgfoid FROM triggers))),
+    versions AS (SELECT c.oid, ${digest(`concat(c.oid, ' ', c.xmin, ' ', relnamespace::regnamespace,
+        ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum),
+        ARRAY(SELECT xmin FROM pg_enum WHERE enumtypid = ANY (ARRAY(SELECT unnest(ARRAY[atttypid, typbasetype, typelem])
+          FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND atttypid >= 16384)) ORDER BY oid),
+        ARRAY(SELECT (oid, xmin) FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal ORDER BY oid),
+        ARRAY(SELECT f FROM functions f WHERE oid = ANY (ARRAY(SELECT tgfoid FROM pg_trigger WHERE tgrelid = c.oid)) ORDER BY oid),
+        ARRAY(SELECT (inhrelid, xmin) FROM pg_inherits WHERE inhparent = c.oid OR inhrelid = c.oid ORDER BY inhrelid, inhparent),
+        ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = c.oid ORDER BY oid),
+        EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = c.oid))`)} AS version
+      FROM pg_class c WHERE c.oid = ANY (ARRAY(SELECT tgrelid FROM triggers UNION SELECT oid FROM requested)))`;
+}
+
+/** An expression that changes whenever the result of {@link tablesSql} does, and is cheaper. */
+export const fingerprintSql: string = digest(
+  "concat(current_schema(), ARRAY(SELECT oid FROM requested), ARRAY(SELECT version FROM versions ORDER BY oid))",
+);
+
+const qualifiedName = "concat(relnamespace::regnamespace, '.', quote_ident(relname))";
+
+/** An expression for the {@link CatalogTable}s, as JSON. */
+export const tablesSql: string = `(WITH RECURSIVE
+  members (root, oid) AS (
+    SELECT oid, oid FROM versions WHERE oid IN (SELECT oid FROM requested)
+      OR oid NOT IN (SELECT inhrelid FROM pg_inherits JOIN versions ON oid = inhparent)
+    UNION SELECT root, inhrelid FROM members JOIN pg_inherits ON inhparent = oid),
+  tracked AS MATERIALIZED (SELECT tgrelid AS oid, min(columns::text)::jsonb AS columns
+    FROM triggers JOIN functions f ON f.oid = tgfoid WHERE is_enabled AND is_working
+    GROUP BY tgrelid HAVING bit_or(tgtype) = 60 AND count(DISTINCT columns) = 1),
+  families AS (SELECT root, array_agg(oid::text) AS members, array_agg(DISTINCT columns) AS logged,
+      ${digest("string_agg(version, '' ORDER BY oid)")} AS fingerprint,
+      min(${qualifiedName}) FILTER (WHERE columns IS NULL) AS untracked,
+      min(CASE WHEN relkind IN ('v', 'm') THEN 'view' WHEN relkind = 'f' THEN 'foreign'
+        WHEN relkind NOT IN ('r', 'p') OR relpersistence = 't' THEN 'unsupported'
+        WHEN oid IN (SELECT srrelid FROM pg_subscription_rel) THEN 'subscribed'
+        WHEN (SELECT count(*) FROM pg_inherits WHERE inhrelid = oid) > (oid <> root)::int THEN 'child' END) AS obstacle
+    FROM members JOIN pg_class USING (oid) LEFT JOIN versions USING (oid) LEFT JOIN tracked USING (oid) GROUP BY root)
+  SELECT coalesce(json_agg(described), '[]') FROM (
+    SELECT ${qualifiedName} AS name, members, fingerprint, obstacle, untracked,
+      relnamespace::regnamespace::text = quote_ident(current_schema()) AS is_in_first_schema,
+      ARRAY(SELECT name FROM requested WHERE oid = root) AS requested_as,
+      (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'output', typoutput,
+          'is_deterministic', collisdeterministic IS NOT false, 'is_logged', to_jsonb(attname::text) <@ ALL (logged)))
+        FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation
+        WHERE attrelid = root AND attnum > 0 AND root IN (SELECT oid FROM requested)) AS columns
+    FROM families JOIN pg_class ON oid = root) described)`;

@@ -1,0 +1,152 @@
+/** Reads and prunes the change log. A position in it is a snapshot, because transactions commit out of order. */
+import { RingcacheError } from "../../base/errors.ts";
+import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
+import { type CatalogTable, catalogSql, fingerprintSql, tablesSql } from "./catalog-sql.ts";
+import type { Database } from "./database.ts";
+import { grantSql } from "./install-sql.ts";
+import { type Objects, retention } from "./objects.ts";
+import { identifier, literal } from "./sql.ts";
+import type { WatchedTables } from "./tables.ts";
+
+export interface Head {
+  /** Names one unbroken log on one running server. Snapshots are comparable only within a generation. */
+  readonly generation: string;
+  /** The changes that are visible in this snapshot may have been deleted. */
+  readonly pruned: string;
+  /** The next value of `pruned`. */
+  readonly pending: string;
+  readonly is_prunable: boolean;
+}
+
+export interface Change {
+  /** A table's OID. */
+  readonly relation: string;
+  readonly statements: number;
+  /** Null for all rows. */
+  readonly hashes: readonly string[] | null;
+}
+
+/** Everything in it is as of `snapshot`. */
+export interface LogReading {
+  readonly database: string;
+  readonly search_path: readonly string[];
+  readonly snapshot: string;
+  readonly head: Head;
+  readonly changes: readonly Change[];
+  readonly fingerprint: string;
+  readonly tables: readonly CatalogTable[];
+}
+
+/** `head` is null if it is missing or of another origin. */
+type Reply = Omit<LogReading, "head" | "tables"> & { head: Head | null; tables: CatalogTable[] | null };
+
+/** A reading with this many statements is incomplete. */
+export const statementsMax = 500_000;
+/** The most values that one catch-up invalidates individually. */
+export const hashesMax = 2_000;
+/** The values of a table with more statements aren't examined. */
+const examinedMax = 10_000;
+const pruneRowsMax = 5_000;
+
+export class ChangeLog {
+  readonly #database: Database;
+  readonly #objects: Objects;
+  readonly #catalogSql: string;
+  #last: LogReading | undefined;
+
+  constructor(database: Database, objects: Objects, tables: WatchedTables) {
+    this.#database = database;
+    this.#objects = objects;
+    this.#catalogSql = catalogSql(
+      objects,
+      Array.from(tables.values(), ({ sqlName }) => sqlName),
+    );
+  }
+
+  /** Reads only the catalog, which also works before the log is installed. */
+  describe(): Promise<Pick<LogReading, "database" | "tables">> {
+    return this.#select(`current_database() AS database, ${tablesSql} AS tables`);
+  }
+
+  /** Returns the changes that are invisible in the snapshot `since`, or undefined if the log isn't installed. */
+  async read(since: string | undefined): Promise<LogReading | undefined> {
+    try {
+      this.#last = await this.#read(since);
+      return this.#last;
+    } catch (error) {
+      const { cause, message } = error as RingcacheError;
+      const state = sqlStateOf(cause);
+      if (state === SqlState.unknownTable || state === SqlState.unknownSchema) return undefined;
+      if (state !== SqlState.insufficientPrivilege) throw error;
+      const grant = grantSql(this.#objects, identifier(this.#database.target.user));
+      throw new RingcacheError("DATABASE_REFUSED", `${message}. The role needs: ${grant}`, { cause });
+    }
+  }
+
+  /** Deletes in batches, between which catch-ups can use the connection. */
+  async prune(): Promise<void> {
+    const sql = `SELECT ${this.#objects.prune}('${retention}', ${pruneRowsMax}) AS has_more`;
+    while ((await this.#database.query(sql))!.has_more === "t");
+  }
+
+  async #read(since: string | undefined): Promise<LogReading> {
+    const { prune, pruneLock } = this.#objects;
+    const last = this.#last;
+    let reply = await this.#select<Reply>(this.#columns(since, last === undefined));
+    if (reply.head === null)
+      await this.#database.query(
+        `SELECT pg_advisory_xact_lock(${pruneLock}); SELECT ${prune}('${retention}', 0)`,
+      );
+    const isKnown =
+      reply.fingerprint === last?.fingerprint && reply.head?.generation === last.head.generation;
+    if (reply.head === null || (reply.tables === null && !isKnown))
+      reply = await this.#select<Reply>(this.#columns(since, true));
+    if (reply.head === null)
+      throw new RingcacheError("DATABASE_UNAVAILABLE", "the change log is being reset");
+    return { ...reply, head: reply.head, tables: reply.tables ?? last!.tables };
+  }
+
+  #columns(since: string | undefined, withTables: boolean): string {
+    const { log, origin } = this.#objects;
+    const head = `SELECT head || jsonb_build_object('is_prunable', (head->>'pending_at')::timestamptz < now() - interval '${retention}')
+      FROM (SELECT (array_agg(head))[1] AS head FROM ${log} WHERE xid = '0' HAVING count(*) = 1) only_head
+      WHERE head->>'origin' = ${origin}`;
+    return `current_database() AS database, current_schemas(false) AS search_path, pg_current_snapshot() AS snapshot,
+      (${head}) AS head, ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes,
+      ${fingerprintSql} AS fingerprint, ${withTables ? tablesSql : "NULL"} AS tables`;
+  }
+
+  /** One statement, so that all columns share a snapshot. The log's statistics are always outdated, hence the setting. */
+  async #select<T>(columns: string): Promise<T> {
+    const row = await this.#database.query(
+      `SET LOCAL enable_seqscan = off; ${this.#catalogSql} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
+    );
+    return JSON.parse(row!.json!) as T;
+  }
+}
+
+function changesSql(log: string, since: string): string {
+  const { xmax, running } = parseSnapshot(since);
+  return `(WITH
+    unseen AS (SELECT relation, hashes FROM ${log}
+      WHERE xid >= '${xmax}' OR xid = ANY (${literal(`{${running.join()}}`)}) LIMIT ${statementsMax}),
+    counted AS (SELECT relation, count(*) AS statements, bool_or(hashes IS NULL) OR count(*) > ${examinedMax} AS is_all
+      FROM unseen GROUP BY relation),
+    listed AS (SELECT relation, array_remove(array_agg(DISTINCT encode(hash, 'hex') COLLATE "C"), NULL) AS hashes
+      FROM unseen, unnest(hashes) hash WHERE relation = ANY (ARRAY(SELECT relation FROM counted WHERE NOT is_all)) GROUP BY relation)
+    SELECT coalesce(json_agg(json_build_object('relation', relation::text, 'statements', statements,
+      'hashes', CASE WHEN cardinality(hashes) <= ${hashesMax} THEN hashes END)), '[]')
+    FROM counted LEFT JOIN listed USING (relation))`;
+}
+
+/** A `pg_snapshot` sees the transactions below `xmax`, except those that were running. */
+function parseSnapshot(text: string): { xmax: bigint; running: bigint[] } {
+  const [, xmax, ...running] = text.match(/\d+/g)!.map(BigInt);
+  return { xmax: xmax!, running };
+}
+
+/** Whether `snapshot` sees every transaction that `other` sees. */
+export function seesAllOf(snapshot: string, other: string): boolean {
+  const [a, b] = [parseSnapshot(snapshot), parseSnapshot(other)];
+  return a.xmax >= b.xmax && a.running.every((xid) => xid >= b.xmax || b.running.includes(xid));
+}

@@ -1,0 +1,126 @@
+/** Matches the option `tables` with the catalog: which reads can be cached, and with which tags. */
+import { RingcacheError } from "../../base/errors.ts";
+import { volatileTag } from "../../storage/volatile-tag.ts";
+import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
+import { hashesOf, type Normalize, normalizers } from "./column-values.ts";
+import type { Reads } from "./reads.ts";
+import type { WatchedTable, WatchedTables } from "./tables.ts";
+import type { Tags } from "./tags.ts";
+
+/** A reason why changes of a table, or only of one column, may be missed. Names are spelled as in `tables`. */
+export interface Gap {
+  readonly table: string;
+  readonly column: string | undefined;
+  readonly error: RingcacheError;
+  /** `install()` closes it. */
+  readonly isInstallable: boolean;
+}
+
+interface CoveredTable {
+  readonly name: string;
+  readonly columns: Map<string, { readonly name: string; readonly normalize: Normalize }>;
+}
+
+export const runInstall = "run install(), or installSql() in a migration";
+
+const obstacles: Readonly<Record<NonNullable<CatalogTable["obstacle"]>, string>> = {
+  view: "is a view: list the tables that it reads instead, or for a materialized view use cache.getOrSet with a ttl",
+  foreign:
+    "is or includes a foreign table, whose changes fire no trigger here: use the URL of the database that stores it",
+  subscribed:
+    "is the target of a logical subscription, which fires no statement triggers: query the publisher instead",
+  child:
+    "can be changed through a parent table: list the root of its hierarchy instead, which must be the only root",
+  unsupported: "is not an ordinary or partitioned table: remove it from tables",
+};
+
+/** Of an entry's 64 tags, this leaves some for the application's own. */
+const tagsMax = 54;
+
+export class Coverage {
+  readonly gaps: Gap[] = [];
+  /** The tables that the search path finds after its first schema. Another table could come to hide them. */
+  readonly foundLater: string[] = [];
+  readonly #tables = new Map<string, CoveredTable>();
+
+  constructor(watched: WatchedTables, catalog: readonly CatalogTable[]) {
+    for (const [key, table] of watched) {
+      const found = catalog.find(({ requested_as }) => requested_as.includes(table.sqlName));
+      if (found === undefined)
+        this.#addGap(`the table ${table.sqlName} doesn't exist: check its schema and letter case`, key);
+      else if (found.obstacle !== null) this.#addGap(`${found.name} ${obstacles[found.obstacle]}`, key);
+      else this.#addTable(key, table, found);
+    }
+  }
+
+  gapIn(reads: Reads): Gap | undefined {
+    for (const gap of this.gaps) {
+      const rows = reads[gap.table];
+      if (rows !== undefined && (gap.column === undefined || (rows !== true && gap.column in rows)))
+        return gap;
+    }
+    return undefined;
+  }
+
+  /** `reads` must have no gap. A table with too many or unclear values counts as read whole. */
+  tagsOf(reads: Reads, tags: Tags): string[] {
+    const all = [volatileTag, tags.everything];
+    let tablesLeft = Object.keys(reads).length;
+    for (const key in reads) {
+      const table = this.#tables.get(key)!;
+      const hashes = hashesIn(table, reads[key]!, tagsMax - all.length - tablesLeft--);
+      for (const tag of tags.ofRead(table.name, hashes)) all.push(tag);
+    }
+    return all;
+  }
+
+  #addTable(key: string, table: WatchedTable, found: CatalogTable): void {
+    if (!table.hasSchema && !found.is_in_first_schema) this.foundLater.push(found.name);
+    if (found.untracked !== null)
+      this.#addGap(
+        `a trigger on ${found.untracked} is missing, disabled or not ENABLE ALWAYS: ${runInstall}`,
+        key,
+      );
+    const columns: CoveredTable["columns"] = new Map();
+    for (const [columnKey, name] of table.columns) {
+      const column = found.columns?.find((each) => each.name === name);
+      const problem = problemOf(column, found);
+      if (problem === undefined)
+        columns.set(columnKey, { name, normalize: normalizers.get(column!.output)! });
+      else this.#addGap(`the column "${name}" of ${found.name} ${problem}`, key, columnKey);
+    }
+    this.#tables.set(key, { name: found.name, columns });
+  }
+
+  #addGap(message: string, table: string, column?: string): void {
+    const error = new RingcacheError("DATABASE_REFUSED", message);
+    this.gaps.push({ table, column, error, isInstallable: message.endsWith(runInstall) });
+  }
+}
+
+function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTable): string | undefined {
+  if (column === undefined) return "doesn't exist: use its name in the database, with the same letter case";
+  const remedy = "watch an integer, text, UUID, boolean or enum column, or read the whole table";
+  if (!normalizers.has(column.output))
+    return `has the type ${column.type}, whose equal values can have different text: ${remedy}`;
+  if (!column.is_deterministic) return `has a nondeterministic collation: ${remedy}`;
+  return column.is_logged || untracked !== null ? undefined : `is not watched by its triggers: ${runInstall}`;
+}
+
+function hashesIn(
+  table: CoveredTable,
+  rows: NonNullable<Reads[string]>,
+  countMax: number,
+): string[] | undefined {
+  if (rows === true) return undefined;
+  const all = new Set<string>();
+  for (const key in rows) {
+    const { name, normalize } = table.columns.get(key)!;
+    for (const value of [rows[key]!].flat()) {
+      const hashes = hashesOf(name, value, normalize);
+      for (const hash of hashes ?? []) all.add(hash);
+      if (hashes === undefined || all.size > countMax) return undefined;
+    }
+  }
+  return [...all];
+}

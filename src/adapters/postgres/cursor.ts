@@ -1,0 +1,84 @@
+/** Decides what a catch-up invalidates, from the cursor and what the database reports. This does no I/O. */
+import { hashesMax, type LogReading, seesAllOf, statementsMax } from "./change-log.ts";
+import type { Tags } from "./tags.ts";
+
+/** States that every change up to a snapshot has been invalidated. That stays true, so an older cursor only repeats work. */
+export interface Cursor {
+  readonly snapshot: string;
+  /** By name, the tables whose changes were being logged. Names contain a dot, so none is a property of `Object`. */
+  readonly fingerprints: Readonly<Record<string, string>>;
+  /** The tables whose changes are no longer logged, newest first. A process that hasn't noticed may still cache them. */
+  readonly lost: readonly string[];
+}
+
+export interface Advance {
+  readonly invalidated: readonly string[];
+  /** To be stored after the invalidation. Undefined if the stored cursor will do. */
+  readonly next: Cursor | undefined;
+}
+
+const lostMax = 200;
+
+/** `isSync` also covers processes that are still within `maxLag` of their own last catch-up. */
+export function advance(
+  cursor: Cursor | undefined,
+  reading: LogReading,
+  tags: Tags,
+  isSync: boolean,
+): Advance {
+  const { snapshot, tables, head } = reading;
+  const logged = tables.filter(({ obstacle, untracked }) => obstacle === null && untracked === null);
+  const fingerprints = Object.fromEntries(logged.map(({ name, fingerprint }) => [name, fingerprint]));
+  const known = [...Object.keys(cursor?.fingerprints ?? {}), ...(cursor?.lost ?? [])];
+  const lost = [...new Set([...known, ...tables.map(({ name }) => name)])].filter(
+    (name) => !(name in fingerprints),
+  );
+  const next = { snapshot, fingerprints, lost: lost.slice(0, lostMax) };
+  if (cursor === undefined || !isComplete(reading, cursor)) return { invalidated: [tags.everything], next };
+
+  const changes = changesByTable(reading);
+  for (const name in { ...cursor.fingerprints, ...fingerprints })
+    if (cursor.fingerprints[name] !== fingerprints[name]) changes.set(name, undefined);
+  const mustStore = changes.size > 0 || !seesAllOf(cursor.snapshot, head.pending);
+  if (isSync) for (const name of lost) changes.set(name, undefined);
+  return { invalidated: tagsOf(changes, tags), next: mustStore ? next : undefined };
+}
+
+/** A cursor from the future means that the server was rolled back without a restart, as by a snapshot of a virtual machine. */
+function isComplete({ snapshot, head, changes }: LogReading, cursor: Cursor): boolean {
+  const statements = changes.reduce((sum, change) => sum + change.statements, 0);
+  return (
+    seesAllOf(cursor.snapshot, head.pruned) &&
+    seesAllOf(snapshot, cursor.snapshot) &&
+    statements < statementsMax
+  );
+}
+
+/** The hashes of changed values, by table name. Undefined means all rows. */
+type Changes = Map<string, readonly string[] | undefined>;
+
+function changesByTable({ tables, changes }: LogReading): Changes {
+  const byMember = new Map(changes.map((change) => [change.relation, change]));
+  const byTable: Changes = new Map();
+  for (const { name, members } of tables) {
+    const own = members.flatMap((oid) => byMember.get(oid) ?? []);
+    if (own.some(({ hashes }) => hashes === null)) byTable.set(name, undefined);
+    else if (own.length > 0)
+      byTable.set(
+        name,
+        own.flatMap(({ hashes }) => hashes!),
+      );
+  }
+  return byTable;
+}
+
+/** Beyond {@link hashesMax}, the busiest tables are invalidated whole. */
+function tagsOf(changes: Changes, tags: Tags): string[] {
+  let hashesLeft = hashesMax;
+  return [...changes]
+    .sort(([, a = []], [, b = []]) => a.length - b.length)
+    .flatMap(([name, hashes]) => {
+      hashesLeft -= hashes?.length ?? 0;
+      return tags.ofChange(name, hashesLeft < 0 ? undefined : hashes);
+    });
+}

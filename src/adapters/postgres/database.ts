@@ -1,0 +1,117 @@
+/** One connection to the primary, opened on demand. It keeps no session state, so it works behind a transaction pooler. */
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { type Runtime, raceTimeout } from "../../base/runtime.ts";
+import type { PostgresClient, Row } from "../../coordination/postgres/client.ts";
+import { ReadOnlyError, sqlStateOf } from "../../coordination/postgres/errors.ts";
+import { connectToPrimary, requireVersion } from "../../coordination/postgres/primary.ts";
+import type { PostgresTarget } from "../../coordination/postgres/url.ts";
+import { literal } from "./sql.ts";
+
+/** Reconnecting follows a host name to its new server, and an idle process holds no connection. */
+const connectionLifeMs = 60_000;
+/** Time for the server to report its own statement timeout. */
+const graceMs = 1_000;
+
+export class Database {
+  readonly target: PostgresTarget;
+  readonly #runtime: Runtime;
+  readonly #timeoutMs: number;
+  readonly #settings: string;
+  readonly #closing = new AbortController();
+  #client: PostgresClient | undefined;
+  #queue: Promise<unknown> = Promise.resolve();
+
+  constructor(target: PostgresTarget, runtime: Runtime, timeoutMs: number) {
+    this.target = target;
+    this.#runtime = runtime;
+    this.#timeoutMs = timeoutMs;
+    const searchPath =
+      target.searchPath === ""
+        ? "SET LOCAL search_path TO DEFAULT"
+        : `SELECT set_config('search_path', ${literal(target.searchPath)}, true)`;
+    // A serializable read of the log could abort the application's transactions.
+    this.#settings = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = ${timeoutMs};
+      SET LOCAL lock_timeout = 0; SET LOCAL jit = off; ${searchPath};`;
+  }
+
+  /**
+   * Runs the statements as one transaction, which must be safe to repeat, and returns the first row of the last. It doesn't
+   * keep the process alive. Throws CLOSED, DATABASE_UNAVAILABLE, and DATABASE_REFUSED with the server's error as its cause.
+   */
+  query(sql: string): Promise<Row | undefined> {
+    return this.#enqueue(() => this.#execute(sql)).catch((error: unknown) => {
+      throw this.#closing.signal.aborted ? closedError() : databaseErrorOf(error, this.target.location);
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#client?.close(this.#runtime);
+  }
+
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#queue.then(work);
+    this.#queue = result.catch(() => {});
+    return result;
+  }
+
+  async #execute(sql: string): Promise<Row | undefined> {
+    const isReused = this.#client !== undefined;
+    const client = this.#client ?? (await this.#connect());
+    try {
+      const answer = client.query(this.#settings + sql);
+      const [row] = await raceTimeout(this.#runtime, answer, this.#timeoutMs + graceMs, () => {
+        throw new Error(`no answer within ${this.#timeoutMs} ms`);
+      });
+      return row;
+    } catch (error) {
+      if (!mayNeedAnotherServer(error)) throw error;
+      await this.#disconnect(client);
+      if (isReused) return await this.#execute(sql);
+      throw error;
+    }
+  }
+
+  async #connect(): Promise<PostgresClient> {
+    const prepare = async (client: PostgresClient): Promise<PostgresClient> => {
+      client.unref();
+      const [server] = await client.query(
+        "SELECT current_setting('server_version_num') AS version, pg_is_in_recovery() AS is_standby",
+      );
+      requireVersion(Number(server!.version), this.target.location);
+      // A standby's snapshots omit running transactions.
+      if (server!.is_standby === "t") throw new ReadOnlyError();
+      return client;
+    };
+    const client = await connectToPrimary(this.target, this.#runtime, prepare, this.#closing.signal);
+    const timer = this.#runtime.after(
+      connectionLifeMs,
+      () => void this.#enqueue(() => this.#disconnect(client)),
+    );
+    void client.ended.then(() => timer.cancel());
+    this.#client = client;
+    return client;
+  }
+
+  #disconnect(client: PostgresClient): Promise<void> {
+    if (this.#client === client) this.#client = undefined;
+    return client.close(this.#runtime);
+  }
+}
+
+/** The connection has ended, or a pooler has switched it to a standby, where unlogged tables are "not supported". */
+function mayNeedAnotherServer(error: unknown): boolean {
+  return /^(08|57P|0A|25006|$)/.test(sqlStateOf(error));
+}
+
+function databaseErrorOf(cause: unknown, location: string): RingcacheError {
+  const isOwn = cause instanceof RingcacheError;
+  // Class 42 has the missing objects and privileges, and 3F the missing schemas.
+  const isRefusal = isOwn ? cause.code !== "COORDINATION_UNAVAILABLE" : /^(42|3F)/.test(sqlStateOf(cause));
+  const message = isOwn ? cause.message : `PostgreSQL at ${location}: ${messageOf(cause)}`;
+  return new RingcacheError(isRefusal ? "DATABASE_REFUSED" : "DATABASE_UNAVAILABLE", message, { cause });
+}
+
+export function closedError(): RingcacheError {
+  return new RingcacheError("CLOSED", "the query cache was closed");
+}

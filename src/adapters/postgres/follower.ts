@@ -1,0 +1,92 @@
+/** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Any process may do that at any time. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Cache } from "../../library/cache.ts";
+import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
+import { volatileTag, volatileTagLevel } from "../../storage/volatile-tag.ts";
+import type { ChangeLog, LogReading } from "./change-log.ts";
+import { shortHash } from "./column-values.ts";
+import { Coverage, runInstall } from "./coverage.ts";
+import { advance, type Cursor } from "./cursor.ts";
+import type { WatchedTables } from "./tables.ts";
+import { Tags } from "./tags.ts";
+
+/** What reads need in order to use the cache. */
+export interface Source {
+  readonly results: QueryResults;
+  readonly coverage: Coverage;
+  readonly tags: Tags;
+}
+
+/** Part of all keys, so that a release with another cursor or other tags shares no entries with this one. */
+const format = 1;
+/** Removes the cursors of earlier generations. */
+const cursorTtl = "7d";
+
+export class Follower {
+  invalidations = 0;
+  resets = 0;
+  readonly #backend: QueryBackend<Cache>;
+  readonly #log: ChangeLog;
+  readonly #schema: string;
+  readonly #tables: WatchedTables;
+  #generation: string | undefined;
+
+  constructor(backend: QueryBackend<Cache>, log: ChangeLog, schema: string, tables: WatchedTables) {
+    this.#backend = backend;
+    this.#log = log;
+    this.#schema = schema;
+    this.#tables = tables;
+  }
+
+  /** Resolves with an error if no outdated result is left, but nothing may be cached. For `isSync`, see {@link advance}. */
+  async catchUp(isSync: boolean): Promise<Source | RingcacheError> {
+    const { cursors, host } = this.#backend;
+    const { cursor, reading } = await this.#read();
+    if (reading === undefined) {
+      if (isSync) await cursors.invalidateTag(this.#tagsOf(await this.#log.describe()).everything);
+      return new RingcacheError(
+        "DATABASE_REFUSED",
+        `the change log and its triggers are not installed: ${runInstall}`,
+      );
+    }
+    const tags = this.#tagsOf(reading);
+    const { invalidated, next } = advance(cursor, reading, tags, isSync);
+    if (invalidated.length > 0) await cursors.invalidateTag(invalidated);
+    this.invalidations += invalidated.length;
+    if (invalidated[0] === tags.everything) this.resets++;
+    if (next !== undefined) await cursors.set(this.#cursorKey, next, { ttl: cursorTtl, tags: [volatileTag] });
+    // After a failure, a later catch-up or the triggers prune instead.
+    if (reading.head.is_prunable) this.#log.prune().catch(() => {});
+    if (host.handle.facts.featureLevel >= volatileTagLevel) return this.#sourceOf(reading, tags);
+    return new RingcacheError(
+      "UPGRADE_INCOMPLETE",
+      `cached queries need feature level ${volatileTagLevel}: see \`ringcache upgrade\``,
+    );
+  }
+
+  get #cursorKey(): string {
+    return `${format}:${this.#generation}`;
+  }
+
+  /** Each generation has its own cursor, so a reading that reveals a new generation is repeated. */
+  async #read(mayRepeat = true): Promise<{ cursor: Cursor | undefined; reading: LogReading | undefined }> {
+    const { cursors } = this.#backend;
+    const cursor = this.#generation === undefined ? undefined : await cursors.get<Cursor>(this.#cursorKey);
+    const reading = await this.#log.read(cursor?.snapshot);
+    if (reading === undefined || reading.head.generation === this.#generation) return { cursor, reading };
+    this.#generation = reading.head.generation;
+    return mayRepeat ? await this.#read(false) : { cursor: undefined, reading };
+  }
+
+  #tagsOf({ database }: Pick<LogReading, "database">): Tags {
+    return new Tags(database, this.#schema);
+  }
+
+  /** Processes share results only if they follow the same log with the same cursor, and their table names mean the same. */
+  #sourceOf({ tables, search_path }: LogReading, tags: Tags): Source {
+    const { host, resultsOf } = this.#backend;
+    const coverage = new Coverage(this.#tables, tables);
+    const identity = [this.#cursorKey, host.handle.facts.clusterId, search_path, coverage.foundLater.sort()];
+    return { results: resultsOf(shortHash(JSON.stringify(identity))), coverage, tags };
+  }
+}

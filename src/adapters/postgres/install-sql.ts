@@ -1,0 +1,159 @@
+/** The SQL that adds and removes ringcache's objects. Each is one statement, so that any migration tool can run it. */
+import { isIntact, triggersSql } from "./catalog-sql.ts";
+import { hashPattern } from "./column-values.ts";
+import { type Objects, triggerFunctionPrefix } from "./objects.ts";
+import { digest, literal, textArray } from "./sql.ts";
+import type { WatchedTable } from "./tables.ts";
+
+/** Marks a schema that `uninstall` may drop. */
+const schemaComment = "Created for ringcache/postgres";
+/** Lets processes that start together install one after the other. The key is arbitrary. */
+const serialize = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
+
+/**
+ * Locks the tables of the query `locks`, which has the columns `relation` and `mode`. Writers queue behind a waiting lock, so
+ * each attempt takes at most 500 ms. That is also less than the default `deadlock_timeout`, which could abort a writer.
+ */
+function lockAll(locks: string): string {
+  return `DECLARE usual_timeout text := current_setting('lock_timeout'); deadline timestamptz; wanted record;
+  BEGIN
+    FOR attempt IN 1..10 LOOP
+      BEGIN
+        deadline := clock_timestamp() + interval '500 ms';
+        FOR wanted IN ${locks} LOOP
+          PERFORM set_config('lock_timeout', greatest(1, date_part('epoch', deadline - clock_timestamp()) * 1000)::int::text, true);
+          EXECUTE format('LOCK ONLY %s IN %s MODE', wanted.relation, wanted.mode);
+        END LOOP;
+        EXIT;
+      EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
+        IF attempt = 10 THEN
+          RAISE lock_not_available USING MESSAGE = format('timeout while waiting for a lock on %s: retry when its long transactions have ended', wanted.relation);
+        END IF;
+        PERFORM pg_sleep(0.25);
+      END;
+    END LOOP;
+    PERFORM set_config('lock_timeout', usual_timeout, true);
+  END;`;
+}
+
+/** Adds what is missing for these tables, and lets `role` read the log if that role exists. */
+export function installSql(objects: Objects, tables: Iterable<WatchedTable>, role: string): string {
+  const rows = Array.from(
+    tables,
+    ({ sqlName, columns }) => `(${literal(sqlName)}::regclass::oid, ${textArray(columns.values())})`,
+  );
+  const planned = "jsonb_to_recordset(plan) AS planned (relation regclass, columns text[], mode text)";
+  return `DO $ringcache$
+DECLARE plan jsonb; step record; item record; body text; routine text; new_owner regrole;
+BEGIN
+  ${serialize}
+  ${ensureLog(objects, role)}
+  WITH RECURSIVE members (oid, columns) AS (
+    VALUES ${rows.join(",\n      ")}
+    UNION SELECT inhrelid, columns FROM members JOIN pg_inherits ON inhparent = oid),
+  ${planOfMembers(objects)}
+  ${lockAll(`SELECT * FROM ${planned}`)}
+  FOR step IN SELECT * FROM ${planned} LOOP
+    ${ensureTriggerFunction(objects)}
+    ${replaceTriggers(objects)}
+  END LOOP;
+END $ringcache$;
+`;
+}
+
+/**
+ * A node may be creating the schema for its coordination table at the same time.
+ * A superuser's objects go to the schema's owner, who could otherwise run code as that superuser by replacing the log.
+ */
+function ensureLog(objects: Objects, role: string): string {
+  const { schema, log, prune } = objects;
+  return `IF to_regnamespace('"${schema}"') IS NULL THEN
+    BEGIN
+      CREATE SCHEMA "${schema}";
+      COMMENT ON SCHEMA "${schema}" IS '${schemaComment}';
+    EXCEPTION WHEN unique_violation OR duplicate_schema THEN NULL;
+    END;
+  END IF;
+  SELECT CASE WHEN rolsuper THEN nspowner ELSE r.oid END INTO new_owner
+    FROM pg_roles r, pg_namespace WHERE rolname = current_user AND nspname = '${schema}';
+  IF to_regclass('${log}') IS NULL THEN
+    ${objects.createLog()}
+    EXECUTE format('ALTER TABLE ${log} OWNER TO %s', new_owner);
+  END IF;
+  IF to_regproc('${prune}') IS NULL THEN
+    ${objects.createPrune()}
+    GRANT EXECUTE ON FUNCTION ${prune} TO PUBLIC;
+    EXECUTE format('ALTER FUNCTION ${prune} OWNER TO %s', new_owner);
+  END IF;
+  FOR item IN SELECT rolname FROM pg_roles WHERE rolname = ${literal(role)} AND NOT has_table_privilege(oid, '${log}', 'DELETE') LOOP
+    EXECUTE format('${grantSql(objects, "%1$I")}', item.rolname);
+  END LOOP;`;
+}
+
+/** What a role needs to follow the log. `role` must already be quoted. */
+export function grantSql({ schema, log }: Objects, role: string): string {
+  return `GRANT USAGE ON SCHEMA "${schema}" TO ${role}; GRANT SELECT, INSERT, DELETE ON ${log} TO ${role};`;
+}
+
+/** Selects the members whose triggers must change. Columns that are logged already stay so, for other versions of the application. */
+function planOfMembers(objects: Objects): string {
+  return `triggers AS (${triggersSql(objects)}),
+  wanted AS (SELECT DISTINCT oid, ARRAY(
+      SELECT unnest(columns) COLLATE "C" FROM members same WHERE same.oid = m.oid
+      UNION SELECT attname::text FROM triggers JOIN pg_attribute ON attrelid = tgrelid
+        WHERE tgrelid = m.oid AND columns @> to_jsonb(attname::text)
+      ORDER BY 1) AS columns FROM members m)
+  SELECT jsonb_agg(jsonb_build_object('relation', oid, 'columns', columns, 'mode',
+      CASE WHEN oid IN (SELECT tgrelid FROM triggers) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END) ORDER BY oid)
+    INTO plan FROM wanted w
+    WHERE 4 <> (SELECT count(*) FROM triggers t JOIN pg_proc p ON p.oid = tgfoid
+      WHERE tgrelid = w.oid AND is_enabled AND t.columns = to_jsonb(w.columns) AND ${isIntact});`;
+}
+
+/** Sets `routine` to the function for `step.columns`. Other roles fire it, but may not attach it to their own tables. */
+function ensureTriggerFunction(objects: Objects): string {
+  return `SELECT coalesce(string_agg(format($hash$${hashPattern}$hash$, name), ', '), 'NULL::bytea')
+      INTO body FROM unnest(step.columns) name;
+    -- Fails if a column doesn't exist.
+    EXECUTE format('SELECT %s FROM (SELECT (NULL::%s).*) changed', body, (SELECT reltype::regtype FROM pg_class WHERE oid = step.relation));
+    body := format($body$${objects.triggerBody()}$body$, body);
+    routine := '"${objects.schema}".${triggerFunctionPrefix}' || ${digest("body")};
+    IF NOT EXISTS (SELECT FROM pg_proc WHERE oid = to_regprocedure(routine || '()') AND ${isIntact}) THEN
+      EXECUTE format('CREATE OR REPLACE FUNCTION %1$s() RETURNS trigger LANGUAGE plpgsql
+        SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %2$L;
+        REVOKE ALL ON FUNCTION %1$s FROM PUBLIC; ALTER FUNCTION %1$s OWNER TO %3$s', routine, body, new_owner);
+    END IF;`;
+}
+
+/** A trigger with transition tables can have only one event. ENABLE ALWAYS also covers `session_replication_role = replica`. */
+function replaceTriggers({ schema, triggerFunctions }: Objects): string {
+  return `FOR item IN SELECT tgname FROM pg_trigger WHERE tgrelid = step.relation AND tgfoid IN (${triggerFunctions}) LOOP
+      EXECUTE format('DROP TRIGGER %I ON %s', item.tgname, step.relation);
+    END LOOP;
+    FOR item IN VALUES ('insert', 'REFERENCING NEW TABLE new_rows'), ('delete', 'REFERENCING OLD TABLE old_rows'),
+      ('update', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows'), ('truncate', '')
+    LOOP
+      EXECUTE format('CREATE TRIGGER %1$I AFTER %2$s ON %3$s %4$s FOR EACH STATEMENT EXECUTE FUNCTION %5$s(%6$L);
+        ALTER TABLE ONLY %3$s ENABLE ALWAYS TRIGGER %1$I',
+        '${schema.slice(0, 50)}_log_' || item.column1, item.column1, step.relation, item.column2, routine, to_jsonb(step.columns));
+    END LOOP;`;
+}
+
+/** Removes the objects for all tables. The schema stays if it has other objects, such as the coordination table. */
+export function uninstallSql({ schema, log, prune, triggerFunctions }: Objects): string {
+  const locks = `SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode
+      FROM pg_trigger WHERE tgfoid IN (${triggerFunctions})
+    UNION ALL SELECT existing, 'ACCESS EXCLUSIVE' FROM to_regclass('${log}') existing WHERE existing IS NOT NULL`;
+  return `DO $ringcache$
+DECLARE routine regprocedure;
+BEGIN
+  ${serialize}
+  ${lockAll(locks)}
+  FOR routine IN ${triggerFunctions} LOOP EXECUTE format('DROP FUNCTION %s CASCADE', routine); END LOOP;
+  DROP FUNCTION IF EXISTS ${prune};
+  DROP TABLE IF EXISTS ${log};
+  IF obj_description(to_regnamespace('"${schema}"'), 'pg_namespace') = '${schemaComment}' THEN
+    BEGIN DROP SCHEMA "${schema}"; EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END;
+  END IF;
+END $ringcache$;`;
+}

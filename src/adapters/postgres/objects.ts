@@ -1,0 +1,123 @@
+/** The objects in the database: the change log, the trigger function that appends to it, and the function that prunes it. */
+import { revokeDefaultGrants } from "../../coordination/postgres/schema.ts";
+
+export const logName = "ringcache_changes";
+/** Followed by the digest of the function's body, so that a function is never changed under an open transaction. */
+export const triggerFunctionPrefix = "ringcache_log_";
+/** A change stays in the log for at least this long after its commit. */
+export const retention = "10 min";
+/** After this long without a reader that prunes, the triggers take over. */
+const abandonedAfter = "30 min";
+/** A statement that changes more rows is logged as a change of all rows. */
+const rowsMax = 100;
+
+/** Quoted names and SQL fragments. The URL parser admits no schema name that needs escaping. */
+export class Objects {
+  readonly schema: string;
+  readonly log: string;
+  readonly prune: string;
+  /** A query for the trigger functions' OIDs. Unlike a name look-up, it needs no privilege. */
+  readonly triggerFunctions: string;
+  /**
+   * An expression that changes whenever the log may have lost rows, or transaction IDs may be reused: with a restart,
+   * failover or restore, and with any DDL on the log. A crash of one backend shows otherwise, because it empties the log.
+   */
+  readonly origin: string;
+  /** The arguments of the advisory lock that serializes pruning. */
+  readonly pruneLock: string;
+
+  constructor(schema: string) {
+    this.schema = schema;
+    this.log = `"${schema}".${logName}`;
+    this.prune = `"${schema}".ringcache_prune`;
+    this.triggerFunctions = `SELECT p.oid FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
+      WHERE nspname = '${schema}' AND proname ~ '^${triggerFunctionPrefix}'`;
+    this.origin = `(SELECT concat_ws('/', floor(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint, d.oid, c.oid, c.xmin, n.xmin)
+      FROM pg_database d, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+      WHERE datname = current_database() AND c.oid = '${this.log}'::regclass)`;
+    this.pruneLock = `'pg_class'::regclass::int, '${this.log}'::regclass::int`;
+  }
+
+  /**
+   * One row per statement, where NULL `hashes` mean all rows. The *head* row has the `xid` 0, and shares the table so that
+   * emptying the log is noticed. The table is unlogged, which saves WAL and keeps it out of publications.
+   */
+  createLog(): string {
+    return `CREATE UNLOGGED TABLE ${this.log} (xid xid8 NOT NULL, relation oid, hashes bytea[], head jsonb)
+      WITH (vacuum_truncate = false);
+    CREATE INDEX ON ${this.log} (xid);
+    ${revokeDefaultGrants(this.log)}`;
+  }
+
+  /**
+   * Deletes only rows that are visible in the head's snapshot `pruned`, which was `pending` for a retention period. A head of
+   * another origin is replaced, which starts a new generation. Returns whether rows are left to delete.
+   */
+  createPrune(): string {
+    const { log } = this;
+    return `CREATE FUNCTION ${this.prune}(retention interval, rows_max int) RETURNS boolean
+    LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $prune$
+    DECLARE origin text; state jsonb; pruned pg_snapshot; deleted int;
+    BEGIN
+      IF NOT pg_try_advisory_xact_lock(${this.pruneLock}) THEN RETURN false; END IF;
+      origin := ${this.origin};
+      SELECT (array_agg(head))[1] INTO state FROM ${log} WHERE xid = '0' HAVING count(*) = 1;
+      IF state->>'origin' IS DISTINCT FROM origin THEN
+        DELETE FROM ${log} WHERE xid >= pg_snapshot_xmax(pg_current_snapshot());
+        state := jsonb_build_object('origin', origin, 'generation', gen_random_uuid(),
+          'pending', pg_current_snapshot(), 'pending_at', '-infinity');
+      END IF;
+      IF (state->>'pending_at')::timestamptz <= clock_timestamp() - retention THEN
+        state := state || jsonb_build_object('pruned', state->'pending', 'pending', pg_current_snapshot(),
+          'pending_at', clock_timestamp(), 'is_abandoned', pg_trigger_depth() > 0);
+        DELETE FROM ${log} WHERE xid = '0';
+        INSERT INTO ${log} (xid, head) VALUES ('0', state);
+      END IF;
+      pruned := state->>'pruned';
+      DELETE FROM ${log} WHERE ctid = ANY (ARRAY(SELECT ctid FROM ${log}
+        WHERE xid > '0' AND xid < pg_snapshot_xmax(pruned) AND pg_visible_in_snapshot(xid, pruned) ORDER BY xid LIMIT rows_max));
+      GET DIAGNOSTICS deleted = ROW_COUNT;
+      RETURN deleted = rows_max;
+    END $prune$;`;
+  }
+
+  /**
+   * A trigger function's body, as a pattern for SQL's `format` with the list of hash expressions. Each set of columns has its
+   * own function, because dynamic SQL would be planned for every write.
+   *
+   * It must never fail that write. If it can't read a column, it logs a change of all rows; if it can't log at all, readers
+   * see that in the catalog. The INSERT is outside the exception block, where it would use a subtransaction ID per statement.
+   * About one call in 251 prunes an abandoned log, unless that could cause a serialization failure.
+   */
+  triggerBody(): string {
+    const { log } = this;
+    const hashesIn = (rows: string): string =>
+      `ARRAY(SELECT ARRAY[%1$s] FROM ${rows} changed LIMIT ${rowsMax + 1})`;
+    return `
+    DECLARE log_table oid; may_log boolean; old_hashes bytea[]; new_hashes bytea[]; all_hashes bytea[];
+    BEGIN
+      BEGIN
+        log_table := to_regclass('${log}');
+        may_log := has_table_privilege(log_table, 'INSERT') AND NOT row_security_active(log_table);
+        IF TG_OP IN ('UPDATE', 'DELETE') THEN old_hashes := ${hashesIn("old_rows")}; END IF;
+        IF TG_OP IN ('UPDATE', 'INSERT') THEN new_hashes := ${hashesIn("new_rows")}; END IF;
+        IF cardinality(old_hashes || new_hashes) = 0 THEN RETURN NULL; END IF;
+        IF greatest(array_length(old_hashes, 1), array_length(new_hashes, 1)) <= ${rowsMax} THEN
+          all_hashes := old_hashes || nullif(new_hashes, old_hashes);
+        END IF;
+        IF mod(date_part('microseconds', clock_timestamp())::int, 251) = 0 THEN
+          PERFORM ${this.prune}('${abandonedAfter}', 1000)
+          WHERE current_setting('transaction_isolation') = 'read committed' AND coalesce(
+            (SELECT (head->'is_abandoned')::boolean OR (head->>'pending_at')::timestamptz < now() - interval '${abandonedAfter}'
+              FROM ${log} WHERE xid = '0' LIMIT 1),
+            pg_postmaster_start_time() < now() - interval '${abandonedAfter}');
+        END IF;
+      EXCEPTION WHEN OTHERS THEN NULL;
+      END;
+      IF may_log THEN
+        INSERT INTO ${log} (xid, relation, hashes) VALUES (pg_current_xact_id(), TG_RELID, all_hashes);
+      END IF;
+      RETURN NULL;
+    END`;
+  }
+}

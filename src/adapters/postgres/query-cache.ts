@@ -1,0 +1,247 @@
+/** The public class of `ringcache/postgres`. */
+import { RingcacheError } from "../../base/errors.ts";
+import { keptAlive, type Runtime } from "../../base/runtime.ts";
+import { described, requireFunction, requireOptions } from "../../config/options.ts";
+import { parsePostgresUrl } from "../../coordination/postgres/url.ts";
+import type { Cache } from "../../library/cache.ts";
+import type { FactoryContext } from "../../library/loads/factory-call.ts";
+import type { Factory } from "../../library/loads/loading.ts";
+import { timeoutMsOf, unlessAborted } from "../../library/options/calls.ts";
+import { type Duration, requireDuration } from "../../library/options/durations.ts";
+import { checkLoad, type LoadOptions, loadOptionNames } from "../../library/options/load-options.ts";
+import { type QueryBackend, type QueryResults, queryBackendMethod } from "../../library/query-backend.ts";
+import type { Host } from "../../library/requests/host.ts";
+import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
+import { Bypasses, warningOf } from "./bypasses.ts";
+import { ChangeLog } from "./change-log.ts";
+import { Coverage } from "./coverage.ts";
+import { closedError, Database } from "./database.ts";
+import { Follower, type Source } from "./follower.ts";
+import { Freshness } from "./freshness.ts";
+import { installSql, uninstallSql } from "./install-sql.ts";
+import { Objects } from "./objects.ts";
+import { checkReads, type Reads } from "./reads.ts";
+import { alterationOf } from "./round-trip.ts";
+import { invalid, type Tables, type WatchedTables, watchedTablesOf } from "./tables.ts";
+
+export interface QueryCacheOptions<T extends Tables = Tables> {
+  /** The URL of the primary, or of a pooler in front of it. Undefined is an error. */
+  readonly url: string | undefined;
+  /** The tables that cached queries read, each with the columns by which they select rows. */
+  readonly tables: T;
+  /** How long after a commit a read may still return the old result. With 0, every read waits for a catch-up. Default: 1 s. */
+  readonly maxLag?: Duration;
+}
+
+export interface QueryOptions<T extends Tables = Tables> extends LoadOptions {
+  /** Must not be 0, because it limits the harm of an incomplete `reads`. */
+  readonly ttl: Duration;
+  /** Every table that the factory reads. */
+  readonly reads: Reads<T>;
+}
+
+const queryOptionNames = ["ttl", "reads", ...loadOptionNames];
+const catchUpTimeoutMs = 5_000;
+const installTimeoutMs = 120_000;
+
+export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
+  readonly #host: Host;
+  readonly #runtime: Runtime;
+  readonly #tables: WatchedTables;
+  readonly #objects: Objects;
+  readonly #database: Database;
+  readonly #follower: Follower;
+  readonly #freshness: Freshness<Source | RingcacheError>;
+  readonly #bypasses: Bypasses;
+  /** Bypassed loads are shared only within this object, because another may follow another database. */
+  readonly #uncached: QueryResults;
+  /** Saves parsing the same duration for every hit. */
+  #validTtl: Duration = 1;
+  #isClosed = false;
+
+  /** Use `queryCache` instead of calling this. */
+  constructor(cache: Cache, options: QueryCacheOptions<T>) {
+    const backend: QueryBackend<Cache> =
+      Object(cache)[queryBackendMethod]?.() ?? invalid(`queryCache needs a cache, not ${described(cache)}`);
+    requireOptions(options, ["url", "tables", "maxLag"], "queryCache", "{ url, tables }");
+    const { url, tables, maxLag = 1 } = options;
+    if (typeof url !== "string")
+      invalid(`url must be a PostgreSQL URL as a string, but its type is ${typeof url}`);
+    const target = parsePostgresUrl(url, process.env);
+    this.#host = backend.host;
+    this.#runtime = backend.host.runtime;
+    this.#tables = watchedTablesOf(tables);
+    this.#objects = new Objects(target.schema);
+    this.#database = new Database(target, this.#runtime, catchUpTimeoutMs);
+    const log = new ChangeLog(this.#database, this.#objects, this.#tables);
+    this.#follower = new Follower(backend, log, target.schema, this.#tables);
+    const maxLagMs = requireDuration(maxLag, "maxLag");
+    this.#freshness = new Freshness((isSync) => this.#follower.catchUp(isSync), this.#runtime, maxLagMs);
+    this.#bypasses = new Bypasses(this.#host, target.location);
+    this.#uncached = backend.resultsOf(this.#runtime.randomBytes(8).toString("hex"));
+    this.#host.queryCaches.add(this);
+  }
+
+  /**
+   * Like `Cache.getOrSet`, but a change of the rows in `reads` invalidates the result. While changes may be missed, the
+   * factory runs without the cache, as `whenUnavailable` describes. Also throws OPTION_INVALID and TTL_INVALID.
+   */
+  getOrSet<V>(
+    key: string,
+    factory: (context: FactoryContext<unknown>) => V | PromiseLike<V>,
+    options: QueryOptions<T>,
+  ): Promise<V>;
+  getOrSet(key: string, factory: Factory<unknown>, options: QueryOptions): Promise<unknown> {
+    try {
+      this.#check(factory, options);
+      const nowMs = this.#runtime.monotonicMs();
+      const source = this.#freshness.current(nowMs);
+      if (source !== undefined) return this.#read(source, key, factory, options);
+      return this.#readOnceFresh(nowMs, key, factory, options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /**
+   * Once this resolves, reads in all processes reflect every commit that preceded the call. Throws DATABASE_UNAVAILABLE,
+   * DATABASE_REFUSED and the errors of `invalidateTag`; `maxLag` then still applies.
+   */
+  sync(): Promise<void> {
+    return keptAlive(this.#runtime, this.#freshness.sync());
+  }
+
+  /**
+   * Adds the change log and the triggers that are missing, for which the role must own the tables. Throws DATABASE_REFUSED,
+   * and DATABASE_UNAVAILABLE if a table can't be locked within about 7 s.
+   */
+  install(): Promise<void> {
+    return this.#alter(async (database) => {
+      const log = new ChangeLog(database, this.#objects, this.#tables);
+      const { gaps } = new Coverage(this.#tables, (await log.describe()).tables);
+      const refusal = gaps.find(({ isInstallable }) => !isInstallable);
+      if (refusal !== undefined) throw refusal.error;
+      await database.query(this.installSql());
+    });
+  }
+
+  /** What `install()` executes, as one statement for a migration. It is safe to repeat. */
+  installSql(): string {
+    return installSql(this.#objects, this.#tables.values(), this.#database.target.user);
+  }
+
+  /** Removes the change log and the triggers of all tables, including those of other applications. Throws like `install()`. */
+  uninstall(): Promise<void> {
+    return this.#alter((database) => database.query(uninstallSql(this.#objects)));
+  }
+
+  /** This process's figures, which `cache.status()` and `cache.metrics()` include. */
+  status(): QueryCacheStatus {
+    const { state, failure, lagMs } = this.#freshness;
+    const errors =
+      state instanceof RingcacheError ? [state] : (state?.coverage.gaps.map(({ error }) => error) ?? []);
+    return {
+      database: this.#database.target.location,
+      ...(state !== undefined && { lag_ms: Math.round(lagMs) }),
+      invalidations: this.#follower.invalidations,
+      resets: this.#follower.resets,
+      bypassed_reads: this.#bypasses.count,
+      warnings: (failure === undefined ? errors : [failure]).map(({ message }) => warningOf(message)),
+    };
+  }
+
+  /** Closes the connection, as closing the cache does. Later calls throw CLOSED. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    this.#host.queryCaches.delete(this);
+    return keptAlive(this.#runtime, this.#database.close());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #check(factory: Factory<unknown>, options: QueryOptions): void {
+    if (this.#isClosed) throw closedError();
+    requireFunction(factory, "factory");
+    checkLoad(options, "getOrSet", queryOptionNames);
+    checkReads(options.reads, this.#tables);
+    if (options.ttl === this.#validTtl) return;
+    requireDuration(options.ttl, "ttl", { minMs: 1, code: "TTL_INVALID" });
+    this.#validTtl = options.ttl;
+  }
+
+  /** The wait takes at most half of the call's `timeout`. */
+  async #readOnceFresh(
+    askedAtMs: number,
+    key: string,
+    factory: Factory<unknown>,
+    options: QueryOptions,
+  ): Promise<unknown> {
+    const { signal, timeout } = options;
+    const waiting = this.#freshness.wait(
+      askedAtMs,
+      timeout === undefined ? Infinity : timeoutMsOf(timeout) / 2,
+    );
+    const source = await keptAlive(this.#runtime, signal ? unlessAborted(waiting, signal, "none") : waiting);
+    if (this.#isClosed) throw closedError();
+    return await this.#read(source, key, factory, options);
+  }
+
+  #read(
+    source: Source | RingcacheError,
+    key: string,
+    factory: Factory<unknown>,
+    options: QueryOptions,
+  ): Promise<unknown> {
+    if (!("results" in source)) return this.#bypass(source, key, factory, options);
+    const gap = source.coverage.gapIn(options.reads);
+    if (gap !== undefined) return this.#bypass(gap.error, key, factory, options);
+    return source.results.getOrSet(
+      key,
+      (context) => this.#load(source, context, factory, options.reads),
+      options,
+    );
+  }
+
+  async #load(
+    { coverage, tags, results }: Source,
+    context: FactoryContext<unknown>,
+    factory: Factory<unknown>,
+    reads: Reads,
+  ): Promise<unknown> {
+    for (const tag of coverage.tagsOf(reads, tags)) context.tags(tag);
+    const value = await factory(context);
+    const alteration = value === undefined ? undefined : alterationOf(value, results.serializer);
+    if (alteration === undefined) return value;
+    this.#bypasses.add(`${alteration}. Return plain data, or give the cache a serializer that preserves it`);
+    return context.skip(value);
+  }
+
+  #bypass(
+    why: RingcacheError,
+    key: string,
+    factory: Factory<unknown>,
+    options: QueryOptions,
+  ): Promise<unknown> {
+    this.#bypasses.add(why.message);
+    // Callers that share a load get serialized copies.
+    const unaltered: Factory<unknown> = async (context) => {
+      const value = await factory(context);
+      return alterationOf(value, this.#uncached.serializer) === undefined ? value : context.skip(value);
+    };
+    return this.#uncached.bypass(key, unaltered, options, why);
+  }
+
+  /** Runs DDL on a connection of its own, so that catch-ups continue while it waits for locks. */
+  async #alter(work: (database: Database) => Promise<unknown>): Promise<void> {
+    if (this.#isClosed) throw closedError();
+    const database = new Database(this.#database.target, this.#runtime, installTimeoutMs);
+    await keptAlive(
+      this.#runtime,
+      work(database).finally(() => database.close()),
+    );
+    // The DDL has succeeded even if the cache is unavailable.
+    await this.sync().catch(() => {});
+  }
+}

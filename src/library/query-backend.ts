@@ -1,0 +1,64 @@
+/** What `ringcache/postgres` needs of a cache beyond its public API. */
+import type { RingcacheError } from "../base/errors.ts";
+import { keptAlive } from "../base/runtime.ts";
+import { Codec } from "./encoding/codec.ts";
+import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
+import { getOrSet } from "./loads/get-or-set.ts";
+import { type Factory, load } from "./loads/loading.ts";
+import type { LoadOptions } from "./options/load-options.ts";
+import type { Host } from "./requests/host.ts";
+import { Scope, type ScopeOptions, separator } from "./requests/scope.ts";
+
+/** The name of the `Cache` method that returns a {@link QueryBackend}, also on a cache of the package's other build. */
+export const queryBackendMethod: unique symbol = Symbol.for("ringcache.queryBackend");
+
+export interface QueryBackend<Cursors> {
+  readonly host: Host;
+  /** A cache with the options {@link cursorScope}. */
+  readonly cursors: Cursors;
+  resultsOf(sourceId: string): QueryResults;
+}
+
+/** Cursors belong to the whole cluster, so they inherit nothing from a namespace. */
+export function cursorScope(): ScopeOptions<unknown> {
+  return {
+    codec: new Codec({}),
+    prefix: `query-cursors${separator}`,
+    policy: { near: false, evict: false, failFast: true },
+  };
+}
+
+/** The cached results from one source. All sources are counted together, as the namespace `queries`. */
+export class QueryResults {
+  readonly serializer: Serializer<unknown>;
+  readonly #scope: Scope<unknown>;
+
+  constructor({ host, codec, defaults, policy, prefix }: Scope<unknown>, sourceId: string) {
+    const namespace = `${prefix}queries`;
+    this.#scope = new Scope(host, {
+      namespace,
+      prefix: namespace + separator + sourceId + separator,
+      codec: isBuiltIn(codec.serializer) ? new Codec({ ...codec.options, serializer: "structured" }) : codec,
+      defaults: defaults && { ...defaults, stale: 0 },
+      // Invalidations don't wait for an eventual near cache.
+      policy: host.handle.near?.options.isEventual === true ? { ...policy, near: false } : policy,
+    });
+    this.serializer = this.#scope.codec.serializer;
+  }
+
+  /** The caller has checked `factory` and `options`. */
+  getOrSet(key: string, factory: Factory<unknown>, options: LoadOptions): Promise<unknown> {
+    return getOrSet(this.#scope, key, factory, options);
+  }
+
+  /** Loads the value as in an outage of the cache: nothing is read or stored, and local callers share one factory. */
+  bypass(
+    key: string,
+    factory: Factory<unknown>,
+    options: LoadOptions,
+    why: RingcacheError,
+  ): Promise<unknown> {
+    const { runtime } = this.#scope.host;
+    return keptAlive(runtime, load(this.#scope, key, factory, options, runtime.monotonicMs(), why));
+  }
+}

@@ -1,0 +1,71 @@
+/** The figures of a process's query caches (`ringcache/postgres`). */
+import type { Metric, Sample } from "./metric.ts";
+
+/** One query cache of one process. The counts start when it is created. */
+export interface QueryCacheStatus {
+  /** The database's URL, without credentials. */
+  readonly database: string;
+  /** The age of the last complete catch-up; absent before the first. It grows while the process reads nothing. */
+  readonly lag_ms?: number;
+  /** The tags that this process has invalidated because of changes in the database. */
+  readonly invalidations: number;
+  /** How often it has invalidated all results, because changes may have been missed. */
+  readonly resets: number;
+  /** Reads that ran their query without the cache. */
+  readonly bypassed_reads: number;
+  /** Why reads are being bypassed. */
+  readonly warnings: readonly string[];
+}
+
+type Statuses = readonly QueryCacheStatus[];
+
+/** Combines the query caches of one database, because a series must be unique. */
+function byDatabase(
+  figure: (status: QueryCacheStatus) => number | undefined,
+  combine = (a: number, b: number): number => a + b,
+): (statuses: Statuses) => Sample<number>[] {
+  return (statuses) => {
+    const values = new Map<string, number>();
+    for (const status of statuses) {
+      const value = figure(status);
+      if (value !== undefined) values.set(status.database, combine(values.get(status.database) ?? 0, value));
+    }
+    return Array.from(values, ([database, value]) => ({ labels: { database }, value }));
+  };
+}
+
+export const queryMetrics: readonly Metric<Statuses>[] = [
+  {
+    name: "ringcache_query_lag_seconds",
+    type: "gauge",
+    help: "Age of this process's last complete catch-up with the database.",
+    labels: ["database"],
+    advice: "It exceeds `maxLag` in an idle process too, so alert on bypassed reads instead.",
+    read: byDatabase(({ lag_ms }) => lag_ms && lag_ms / 1_000, Math.max),
+  },
+  {
+    name: "ringcache_query_invalidations_total",
+    type: "counter",
+    help: "Tags that this process invalidated because of changes in the database.",
+    labels: ["database"],
+    advice: "If the hit rate is low, name columns in `reads` instead of whole tables.",
+    read: byDatabase(({ invalidations }) => invalidations),
+  },
+  {
+    name: "ringcache_query_resets_total",
+    type: "counter",
+    help: "Invalidations of all cached queries, because changes may have been missed.",
+    labels: ["database"],
+    advice:
+      "Normal after a restart of the database or of the whole cache, and after a long time without reads.",
+    read: byDatabase(({ resets }) => resets),
+  },
+  {
+    name: "ringcache_query_bypassed_reads_total",
+    type: "counter",
+    help: "Reads that ran their query without the cache.",
+    labels: ["database"],
+    advice: "If it keeps rising, see `queries-bypassed` in the log, or the warnings in `cache.status()`.",
+    read: byDatabase(({ bypassed_reads }) => bypassed_reads),
+  },
+];

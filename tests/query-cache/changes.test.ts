@@ -1,0 +1,201 @@
+/** Which results a change invalidates, and which it leaves. */
+import { expect, test } from "vitest";
+import { expectCached, invalidatedBy, loads, log, seven, useServer } from "./shop.ts";
+
+const { empty, installed } = useServer();
+const [eight, nine] = [{ products: { id: 8 } }, { products: { id: 9 } }];
+const [tea, coffee, neither] = [
+  { products: { category_id: 1 } },
+  { products: { category_id: 2 } },
+  { products: { category_id: null } },
+];
+const [whole, categories] = [{ products: true }, { categories: true }] as const;
+const products = [seven, eight, nine, tea, coffee, neither, whole];
+const all = [...products, categories];
+const prune = "SELECT ringcache.ringcache_prune('0', 100000)";
+
+test.each([
+  ["UPDATE products SET price = 11 WHERE id = 7", [seven, tea, whole]],
+  ["UPDATE products SET id = 9, category_id = 2 WHERE id = 7", [seven, nine, tea, coffee, whole]],
+  ["INSERT INTO products VALUES (9, NULL, 1)", [nine, neither, whole]],
+  [
+    "INSERT INTO products VALUES (7, 1), (9, 1) ON CONFLICT (id) DO UPDATE SET price = 1",
+    [seven, nine, tea, whole],
+  ],
+  ["DELETE FROM categories WHERE id = 2", [eight, coffee, whole, categories]],
+  [
+    "WITH gone AS (DELETE FROM products WHERE id = 7) DELETE FROM categories WHERE id = 2",
+    [seven, eight, tea, coffee, whole, categories],
+  ],
+  ["CREATE VIEW cheap AS TABLE products; DELETE FROM cheap WHERE id = 7", [seven, tea, whole]],
+  ["BEGIN; SAVEPOINT a; DELETE FROM products WHERE id = 7; RELEASE a; COMMIT", [seven, tea, whole]],
+  ["INSERT INTO products SELECT generate_series(101, 200), 1", [tea, whole]],
+  ["INSERT INTO products SELECT generate_series(101, 201), 1", products],
+  ["TRUNCATE categories CASCADE", all],
+  ["UPDATE products SET price = 0 WHERE false; DELETE FROM categories WHERE false", []],
+  ["BEGIN; DELETE FROM products; ROLLBACK", []],
+  ["VACUUM (FREEZE, ANALYZE)", []],
+  ["CREATE TABLE unrelated (id int)", []],
+])("exactly the affected results are invalidated by %s", async (statement, expected) => {
+  const { queries, sql } = await installed();
+  expect(await invalidatedBy(queries, () => sql(statement), all)).toEqual(expected);
+});
+
+test("a session that acts as a replica still fires the triggers", async () => {
+  const { queries, admin } = await installed();
+  const change = () => admin("SET session_replication_role = replica; DELETE FROM products WHERE id = 7");
+  expect(await invalidatedBy(queries, change, [seven, eight])).toEqual([seven]);
+});
+
+test("several values or columns select the rows with any of them, and too many the whole table", async () => {
+  const { queries, sql } = await installed();
+  const many = Array.from({ length: 1_000 }, (_, i) => 100 + i);
+  const affected = [
+    { products: { id: [6, 7] } },
+    { products: { id: 8, category_id: 1 } },
+    { products: { id: many } },
+  ];
+  const others = [{ products: { id: many.slice(0, 50) } }, { products: { id: [] } }];
+  const change = () => sql("DELETE FROM products WHERE id = 7");
+  expect(await invalidatedBy(queries, change, [...affected, ...others])).toEqual(affected);
+});
+
+const uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
+test.each([
+  ["int", "7", [7, "007", 7n, " +7 ", "7.0", "0x7"], 70],
+  ["smallint", "0", [-0, "-0"], 1],
+  ["bigint", "9007199254740993", [9007199254740993n, "9007199254740993", 2 ** 53], "9007199254740992"],
+  ["positive", "7", ["07"], 8],
+  ["uuid", `'${uuid}'`, [uuid, uuid.toUpperCase(), `{${uuid.replaceAll("-", "")}}`], uuid.replace("a", "b")],
+  ["boolean", "true", [true, "TRUE", "yes", 1], false],
+  ["text", "'007'", ["007"], 7],
+  ["text", "'Zoë''s 🫖\\'", ["Zoë's 🫖\\"], "zoë's 🫖\\"],
+  ["text", "repeat('x', 100000)", ["x".repeat(100_000)], `${"x".repeat(99_999)}y`],
+  ["varchar(9)", "'7'", [7, "7"], "8"],
+  ["char(5)", "'ab'", ["ab", "ab "], "a"],
+  ["mood", "'ok'", ["ok"], "sad"],
+])("every spelling of the %s value %s is invalidated", async (type, value, spellings, other) => {
+  const { open, sql } = await empty();
+  await sql(`CREATE TYPE mood AS ENUM ('ok', 'sad'); CREATE DOMAIN positive int; CREATE TABLE t (v ${type})`);
+  const queries = open({ tables: { t: ["v"] } });
+  await queries.install();
+  const reads = spellings.map((v) => ({ t: { v } }));
+  const change = () => sql(`INSERT INTO t VALUES (${value})`);
+  expect(await invalidatedBy(queries, change, [...reads, { t: { v: other } }])).toEqual(reads);
+});
+
+test("partitions and children are followed, whichever table a statement names", async () => {
+  const { open, sql } = await empty();
+  await sql(`CREATE TABLE events (id int, n int) PARTITION BY RANGE (id);
+    CREATE TABLE low PARTITION OF events FOR VALUES FROM (0) TO (10);
+    CREATE TABLE high PARTITION OF events DEFAULT PARTITION BY LIST (n);
+    CREATE TABLE leaf (n int, id int); ALTER TABLE high ATTACH PARTITION leaf DEFAULT;
+    CREATE TABLE archive () INHERITS (products)`);
+  const queries = open({ tables: { events: ["id"], products: ["id"] } });
+  await queries.install();
+  const [one, eleven] = [{ events: { id: 1 } }, { events: { id: 11 } }];
+  const after = (statement: string) => invalidatedBy(queries, () => sql(statement), [one, eleven, seven]);
+  expect(await after("INSERT INTO low VALUES (1, 0)")).toEqual([one]);
+  expect(await after("UPDATE events SET id = 11")).toEqual([one, eleven]);
+  expect(await after("UPDATE leaf SET n = 1")).toEqual([eleven]);
+  expect(await after("TRUNCATE leaf")).toEqual([one, eleven]);
+  expect(await after("INSERT INTO archive VALUES (7)")).toEqual([seven]);
+});
+
+test("a transaction that commits late is neither skipped nor pruned, and delays no other", async () => {
+  const { queries, sql, connect } = await installed();
+  const slow = await connect();
+  await slow.query("BEGIN; DELETE FROM products WHERE id = 7");
+  for (let round = 0; round < 3; round++) {
+    const change = () => sql(`UPDATE products SET price = 0 WHERE id = 8; COMMIT; ${prune}`);
+    expect(await invalidatedBy(queries, change, [seven, eight])).toEqual([eight]);
+  }
+  const commit = () => slow.query(`COMMIT; ${prune}`);
+  expect(await invalidatedBy(queries, commit, [seven, eight])).toEqual([seven]);
+});
+
+test.each(["before", "after"])(
+  "a cursor is replaced once a change that began %s it has been pruned",
+  async (when) => {
+    const { queries, sql, connect } = await installed();
+    const slow = await connect();
+    const begin = () => slow.query("BEGIN; DELETE FROM products WHERE id = 7");
+    if (when === "before") await begin().then(() => sql("UPDATE categories SET name = ''"));
+    const change = async () => {
+      if (when === "after") await begin();
+      await slow.query("COMMIT");
+      for (let round = 0; round < 2; round++) await sql(prune);
+      expect(await sql(`SELECT FROM ${log} WHERE head IS NULL`)).toEqual([]);
+    };
+    expect(await invalidatedBy(queries, change, all)).toEqual(all);
+  },
+);
+
+test("readers prune the log after the retention period, and keep their results", async () => {
+  const { queries, sql } = await installed();
+  await sql("DO $$ BEGIN FOR i IN 3..6000 LOOP INSERT INTO categories VALUES (i); END LOOP; END $$");
+  const wait = async () => {
+    for (const left of [5_998, 0]) {
+      await sql(
+        `UPDATE ${log} SET head = head || jsonb_build_object('pending_at', now() - interval '11 min') WHERE xid = '0'`,
+      );
+      await queries.sync();
+      await queries.sync();
+      await expect.poll(() => sql(`SELECT FROM ${log} WHERE head IS NULL`)).toHaveLength(left);
+    }
+  };
+  expect(await invalidatedBy(queries, wait)).toEqual([]);
+});
+
+test("a busy table is invalidated whole, with few tags, and spares the others", async () => {
+  const { queries, sql } = await installed();
+  const flood = () =>
+    sql("DO $$ BEGIN FOR i IN 100..3000 LOOP INSERT INTO products VALUES (i); END LOOP; END $$");
+  expect(await invalidatedBy(queries, flood, all)).toEqual(products);
+  expect(queries.status().invalidations).toBe(1 + 2);
+});
+
+test("a load that overlaps a commit is neither stored nor shared with a read after sync()", async () => {
+  const { queries, open, sql } = await installed();
+  const read = (factory: () => unknown) => queries.getOrSet("price", factory, { ttl: 60, reads: seven });
+  await read(async () => {
+    await sql("UPDATE products SET price = 11");
+    await open().sync();
+    return "old";
+  });
+  let finish: ((value: string) => void) | undefined;
+  const earlier = read(() => new Promise((resolve) => (finish = resolve)));
+  await expect.poll(() => finish).toBeDefined();
+  await sql("UPDATE products SET price = 12");
+  await queries.sync();
+  const later = read(() => "new");
+  finish!("old");
+  expect([await earlier, await later]).toEqual(["old", "new"]);
+});
+
+test("a process that starts, or that lists other tables, keeps the results and invalidates for all", async () => {
+  const { queries, open, sql } = await installed();
+  for (const reads of [seven, eight]) await expectCached(queries, reads);
+  await sql("DELETE FROM products WHERE id = 7");
+  await open({ tables: { categories: [] } }).sync();
+  expect([await loads(queries, seven), await loads(open(), eight)]).toEqual([true, false]);
+});
+
+test("a separate cache that follows the same database takes no change from the first", async () => {
+  const [production, laptop] = [await installed(), await empty()];
+  const other = laptop.open({ url: production.urlFor() });
+  const change = () => invalidatedBy(other, () => production.sql("DELETE FROM products WHERE id = 7"));
+  expect(await invalidatedBy(production.queries, change, [seven, eight])).toEqual([seven]);
+});
+
+test("two databases, or two search paths, share a cache but no results", async () => {
+  const [{ queries, open, sql, urlFor }, second] = [await installed(), await installed()];
+  await sql('CREATE SCHEMA "Tenant"; CREATE TABLE "Tenant".products (id int)');
+  const tenant = open({ url: `${urlFor()}?schema=Tenant`, tables: { products: ["id"] } });
+  await tenant.install();
+  const three = [queries, open({ url: second.urlFor() }), tenant];
+  for (const each of three) expect(await loads(each)).toBe(true);
+  await sql('INSERT INTO "Tenant".products VALUES (7)');
+  for (const each of three) await each.sync();
+  expect(await Promise.all(three.map((each) => loads(each)))).toEqual([false, false, true]);
+});

@@ -1,0 +1,109 @@
+/** A database of its own for each test, owned by a role that is no superuser, and query caches that follow it. */
+import { Client } from "pg";
+import { afterAll, expect, onTestFinished, vi } from "vitest";
+import {
+  type QueryCache,
+  type QueryCacheOptions,
+  queryCache,
+  type Reads,
+} from "../../src/adapters/postgres.ts";
+import { createTestCache } from "../../src/testing.ts";
+import { PostgresServer, type PostgresServerOptions, password, urlOf } from "../support/postgres-server.ts";
+import { beforeAllWith } from "../support/requirements.ts";
+
+export const tables = { products: ["id", "category_id"], categories: [] };
+export const log = "ringcache.ringcache_changes";
+const schema = `
+  CREATE TABLE categories (id int PRIMARY KEY, name text);
+  CREATE TABLE products (id int PRIMARY KEY, category_id int REFERENCES categories ON DELETE CASCADE ON UPDATE CASCADE, price int);
+  INSERT INTO categories VALUES (1, 'tea'), (2, 'coffee');
+  INSERT INTO products VALUES (7, 1, 10), (8, 2, 20);`;
+
+let databases = 0;
+
+export type Shop = Awaited<ReturnType<typeof openShop>>;
+
+/** Starts a server for the test file. It has a second role, `other`. */
+export function useServer(options?: PostgresServerOptions) {
+  let server: PostgresServer;
+  beforeAllWith(["postgres"], async () => {
+    server = await PostgresServer.start(options);
+    await server.sql(`CREATE ROLE other LOGIN PASSWORD '${password}'`);
+  });
+  afterAll(() => server?.stop());
+  const empty = async () => {
+    const name = `shop${++databases}`;
+    await server.sql(`CREATE DATABASE ${name} OWNER app`);
+    return await openShop(server, name);
+  };
+  const installed = async () => {
+    const shop = await empty();
+    await shop.queries.install();
+    return shop;
+  };
+  return { empty, installed };
+}
+
+export async function openShop(server: PostgresServer, name = "app") {
+  const cache = await createTestCache();
+  const warnings: string[] = [];
+  const spy = vi.spyOn(process, "emitWarning").mockImplementation((text) => void warnings.push(String(text)));
+  onTestFinished(async () => {
+    await cache.close();
+    spy.mockRestore();
+  });
+  const urlFor = (user = "app") => urlOf(server.port, user, name);
+  const connect = async (user?: string) => {
+    const client = new Client(urlFor(user));
+    client.on("error", () => {});
+    await client.connect();
+    onTestFinished(() => client.end());
+    return client;
+  };
+  const client = await connect();
+  const sql = async (text: string) => (await client.query(text)).rows;
+  const admin = (text: string) => server.sql(text, name);
+  /** Stands for one process. By default it catches up only on its first read and in `sync()`. */
+  const open = (options: Partial<QueryCacheOptions> = {}): QueryCache =>
+    queryCache(cache, { url: urlFor(), tables, maxLag: "1h", ...options });
+  await sql(schema);
+  return { server, name, cache, warnings, urlFor, connect, sql, admin, open, queries: open() };
+}
+
+export const seven = { products: { id: 7 } };
+
+/** Reads the result that belongs to `reads`, and returns whether its factory ran. */
+export async function loads(queries: QueryCache, reads: Reads = seven): Promise<boolean> {
+  let hasRun = false;
+  const key = JSON.stringify(reads, (_, value) => (typeof value === "bigint" ? `${value}n` : value));
+  await queries.getOrSet(key.slice(-2_000), () => (hasRun = true), { ttl: "1h", reads });
+  return hasRun;
+}
+
+export async function expectCached(queries: QueryCache, reads?: Reads): Promise<void> {
+  await loads(queries, reads);
+  expect(await loads(queries, reads), queries.status().warnings.join()).toBe(false);
+}
+
+export async function expectBypassed(
+  queries: QueryCache,
+  why: string | RegExp,
+  reads?: Reads,
+): Promise<void> {
+  expect([await loads(queries, reads), await loads(queries, reads)]).toEqual([true, true]);
+  expect(queries.status().warnings.join()).toMatch(why);
+}
+
+/** Caches a result for each of `all`, makes the change, and returns those that were invalidated. */
+export async function invalidatedBy(
+  queries: QueryCache,
+  change: () => Promise<unknown>,
+  all: readonly Reads[] = [seven],
+): Promise<Reads[]> {
+  await queries.sync();
+  for (const reads of all) await expectCached(queries, reads);
+  await change();
+  await queries.sync();
+  const loaded = await Promise.all(all.map((reads) => loads(queries, reads)));
+  return all.filter((_, i) => loaded[i]);
+}
