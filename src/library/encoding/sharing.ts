@@ -1,9 +1,9 @@
 /** Freezes near-cache values, so that callers can share them safely. */
 
 /** V8's approximate overhead per object or array, per field, and per string. */
-const objectBytes = 56;
-const fieldBytes = 12;
-const stringBytes = 16;
+export const objectBytes = 56;
+export const fieldBytes = 12;
+export const stringBytes = 16;
 
 /**
  * Deep-freezes the value and returns its approximate size in memory. If any part can't be frozen, such as a

@@ -1,6 +1,6 @@
 /**
  * The near cache: values that this process has read. A `NearTracker` knows which of them are still valid. Values are
- * either frozen and shared between callers, or kept encoded and decoded on every read.
+ * either frozen and shared between callers, or decoded or copied on every read.
  *
  * Eviction uses SIEVE (Zhang et al., NSDI '24), which keeps used entries without reordering a list on each
  * hit.
@@ -12,8 +12,10 @@ import { copyOfFound, type Found, isNegative } from "../../cache/operations/type
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";
+import { copyableBytesOf, copyOf } from "../encoding/copying.ts";
 import type { EntryRecord } from "../encoding/entry-record.ts";
 import { requireKey } from "../encoding/keys.ts";
+import { structuredSerializer } from "../encoding/serializers.ts";
 import { freezeAndMeasure } from "../encoding/sharing.ts";
 import type { NearAdmission } from "./near-admission.ts";
 import { type Content, Detail, type Group, NearEntry, type Registry } from "./near-entry.ts";
@@ -27,6 +29,8 @@ const groupBytes = 500;
 /** The overhead of an {@link EntryRecord} and, below, of each of its tags. */
 const recordBytes = 350;
 const tagBytes = 32;
+/** A larger value is kept encoded, which takes less memory. */
+const copiedBytesMax = 256 * 1024;
 
 export interface NearCacheOptions {
   readonly tracker: NearTracker;
@@ -203,14 +207,15 @@ export class NearValues<V> {
   }
 
   /** Returns the entry's value, or else `ifNegative`. Any result but undefined counts as a near hit of the namespace. */
-  valueIn<N>({ isNegative, encoded, value, name }: NearEntry<V>, ifNegative: N): V | N | undefined {
-    const result = isNegative
-      ? ifNegative
-      : encoded === undefined
-        ? value
-        : this.#codec.decodeRetained(encoded, name);
+  valueIn<N>(entry: NearEntry<V>, ifNegative: N): V | N | undefined {
+    const result = entry.isNegative ? ifNegative : this.#valueOf(entry);
     if (result !== undefined) this.#counts.nearHits++;
     return result;
+  }
+
+  #valueOf({ encoded, isCopied, value, name }: NearEntry<V>): V | undefined {
+    if (encoded !== undefined) return this.#codec.decodeRetained(encoded, name);
+    return isCopied ? copyOf(value) : value;
   }
 
   #miss(entry: NearEntry<V>, state: EntryState, hasExpired: boolean): void {
@@ -258,6 +263,10 @@ export class NearValues<V> {
     this.#add(name, pendingRead, found, () => {
       const shared = this.#near.options.sharesValues ? sharedContentOf(value, plain.length) : undefined;
       if (shared !== undefined) return shared;
+      const isStructured = this.#codec.serializer === structuredSerializer;
+      const sizeBytes = isStructured ? Math.max(copyableBytesOf(value), plain.length) : Infinity;
+      if (sizeBytes <= copiedBytesMax)
+        return { detail: Detail.value, value: copyOf(value), isCopied: true, sizeBytes };
       const encoded = this.#codec.retain(plain);
       return { detail: Detail.value, encoded, sizeBytes: sizeBytesOf(encoded) };
     });

@@ -15,9 +15,11 @@ export type Detail = (typeof Detail)[keyof typeof Detail];
 
 export interface Content<V> {
   readonly detail: Detail;
-  /** A frozen value or else, below, its encoded form. */
+  /** A decoded value or else, below, its encoded form. */
   readonly value?: V | undefined;
   readonly encoded?: Retained | undefined;
+  /** The value isn't frozen, so each hit gets a copy. */
+  readonly isCopied?: boolean;
   readonly record?: EntryRecord | undefined;
   readonly sizeBytes: number;
 }
@@ -41,6 +43,7 @@ export class NearEntry<V> implements Content<V> {
   readonly isNegative: boolean;
   readonly value: V | undefined;
   readonly encoded: Retained | undefined;
+  readonly isCopied: boolean;
   readonly record: EntryRecord | undefined;
   readonly sizeBytes: number;
   /** On the monotonic clock. */
@@ -60,7 +63,7 @@ export class NearEntry<V> implements Content<V> {
     validity: Validity,
     askedAtMs: number,
     found: Found,
-    { detail, value, encoded, record, sizeBytes }: Content<V>,
+    { detail, value, encoded, isCopied = false, record, sizeBytes }: Content<V>,
   ) {
     this.validity = validity;
     this.name = name;
@@ -69,6 +72,7 @@ export class NearEntry<V> implements Content<V> {
     this.isNegative = isNegative(found);
     this.value = value;
     this.encoded = encoded;
+    this.isCopied = isCopied;
     this.record = record;
     this.sizeBytes = entryBytes + 2 * name.length + 8 * validity.selectors.length + sizeBytes;
     this.askedAtMs = askedAtMs;

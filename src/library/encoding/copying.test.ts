@@ -1,0 +1,47 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { entryPoints } from "../../../tests/support/entry-points.ts";
+import { copyableBytesOf, copyOf } from "./copying.ts";
+
+test("a copy equals a structured clone", () => {
+  const values = fc.anything({
+    withDate: true,
+    withBigInt: true,
+    withMap: true,
+    withSparseArray: true,
+    withBoxedValues: true,
+  });
+  fc.assert(
+    fc.property(values, (given) => {
+      const value = structuredClone(given);
+      fc.pre(copyableBytesOf(value) < Infinity);
+      expect(copyOf(value)).toEqual(value);
+    }),
+  );
+  expect(JSON.stringify(copyOf(JSON.parse('{"__proto__":{"a":1}}')))).toBe('{"__proto__":{"a":1}}');
+});
+
+test("repeated references, deep nesting, named properties of arrays and other types are not copied", () => {
+  const shared = {};
+  const deep = JSON.parse("[".repeat(100) + "]".repeat(100));
+  for (const value of [[shared, shared], deep, Object.assign(new Array(1), { n: 1 }), [Buffer.of(1)], /a/])
+    expect(copyableBytesOf(value)).toBe(Infinity);
+});
+
+describe.each(entryPoints)("with $name", ({ cluster }) => {
+  const { open } = cluster();
+
+  test("changing a structured value doesn't affect later near-cache hits", async () => {
+    const rows = () => [{ id: 1n, at: new Date(5), tags: ["a"] }];
+    const root = await open({ near: { maxMemory: "1mb" }, partitions: 4 });
+    const cache = root.namespace<ReturnType<typeof rows>>("rows", { serializer: "structured" });
+    await cache.set("k", rows());
+    for (let nearHits = 0; nearHits < 3; nearHits += cache.peek("k") === undefined ? 0 : 1) {
+      const found = (await cache.get("k"))!;
+      expect(found).toStrictEqual(rows());
+      found[0]!.at.setTime(0);
+      found.pop()!.tags.pop();
+      await new Promise(setImmediate);
+    }
+  });
+});
