@@ -256,12 +256,12 @@ test.each(["RENAME category_id TO kind", "DROP category_id"])(
 );
 
 test.each(["--exclude-schema=ringcache", "--exclude-table=ringcache.*"])(
-  "writes succeed after restoring a dump made with %s",
+  "a dump made with %s restores without errors, and writes succeed",
   async (flag) => {
     const restored = await empty();
     await dumpOf(await installed(), flag);
     await restored.sql("DROP TABLE products, categories");
-    await run(restored, "psql", "-f", "dump.sql");
+    await run(restored, "psql", "-v", "ON_ERROR_STOP=1", "-f", "dump.sql");
     await restored.sql(update);
     await expectBypassed(restored.queries, "not installed");
     await restored.queries.install();

@@ -1,5 +1,5 @@
 /** Queries of PostgreSQL's catalog: which tables have working triggers, and whether any of that has changed. */
-import { logName, type Objects, triggerFunctionPrefix } from "./objects.ts";
+import type { Objects } from "./objects.ts";
 import { digest, textArray } from "./sql.ts";
 
 /** A table with all its partitions or children, which are called its members. */
@@ -37,9 +37,6 @@ export function triggersSql({ triggerFunctions }: Objects): string {
     FROM pg_trigger t WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))`;
 }
 
-/** A condition on `pg_proc`: the trigger function is as it was installed. */
-export const isIntact: string = `prosecdef AND proname = '${triggerFunctionPrefix}' || ${digest("prosrc")}`;
-
 /**
  * The WITH clause for {@link fingerprintSql} and {@link tablesSql}. It covers the tables with triggers, whoever installed them,
  * and those in `sqlNames`. Row versions reveal a change that has been undone, such as disabling a trigger for one update.
@@ -48,9 +45,7 @@ export function catalogSql(objects: Objects, sqlNames: readonly string[]): strin
   return `WITH RECURSIVE
     requested AS MATERIALIZED (SELECT name, to_regclass(name)::oid AS oid FROM unnest(${textArray(sqlNames)}) name),
     triggers AS (${triggersSql(objects)}),
-    functions AS MATERIALIZED (SELECT p.oid, p.xmin, ${isIntact} AND has_schema_privilege(proowner, pronamespace, 'USAGE')
-        AND (SELECT has_table_privilege(proowner, oid, 'INSERT') AND NOT (relrowsecurity AND (relforcerowsecurity OR relowner <> proowner))
-          FROM pg_class WHERE relname = '${logName}' AND relnamespace = pronamespace) AS is_working
+    functions AS MATERIALIZED (SELECT p.oid, p.xmin, ${objects.isWorking} AS is_working
       FROM pg_proc p WHERE p.oid = ANY (ARRAY(SELECT tgfoid FROM triggers))),
     versions AS (SELECT c.oid, ${digest(`concat(c.oid, ' ', c.xmin, ' ', relnamespace::regnamespace,
         ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum),

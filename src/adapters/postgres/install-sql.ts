@@ -1,7 +1,7 @@
 /** The SQL that adds and removes ringcache's objects. Each is one statement, so that any migration tool can run it. */
-import { isIntact, triggersSql } from "./catalog-sql.ts";
+import { triggersSql } from "./catalog-sql.ts";
 import { hashPattern } from "./column-values.ts";
-import { type Objects, triggerFunctionPrefix } from "./objects.ts";
+import type { Objects } from "./objects.ts";
 import { digest, literal, textArray } from "./sql.ts";
 import type { WatchedTable } from "./tables.ts";
 
@@ -85,6 +85,9 @@ function ensureLog(objects: Objects, role: string): string {
     GRANT EXECUTE ON FUNCTION ${prune} TO PUBLIC;
     EXECUTE format('ALTER FUNCTION ${prune} OWNER TO %s', new_owner);
   END IF;
+  IF NOT has_table_privilege(new_owner, '${log}', 'INSERT') THEN
+    RAISE insufficient_privilege USING MESSAGE = format('the owner of the change log must run: ${grantSql(objects, "%1$s")}', new_owner);
+  END IF;
   FOR item IN SELECT rolname FROM pg_roles WHERE rolname = ${literal(role)} AND NOT has_table_privilege(oid, '${log}', 'DELETE') LOOP
     EXECUTE format('${grantSql(objects, "%1$I")}', item.rolname);
   END LOOP;`;
@@ -107,18 +110,22 @@ function planOfMembers(objects: Objects): string {
       CASE WHEN oid IN (SELECT tgrelid FROM triggers) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END) ORDER BY oid)
     INTO plan FROM wanted w
     WHERE 4 <> (SELECT count(*) FROM triggers t JOIN pg_proc p ON p.oid = tgfoid
-      WHERE tgrelid = w.oid AND is_enabled AND t.columns = to_jsonb(w.columns) AND ${isIntact});`;
+      WHERE tgrelid = w.oid AND is_enabled AND t.columns = to_jsonb(w.columns) AND ${objects.isWorking});`;
 }
 
-/** Sets `routine` to the function for `step.columns`. Other roles fire it, but may not attach it to their own tables. */
+/**
+ * Sets `routine` to the function for `step.columns`. It belongs in the table's schema, so that a dump without ringcache's schema
+ * restores without errors.
+ */
 function ensureTriggerFunction(objects: Objects): string {
   return `SELECT coalesce(string_agg(format($hash$${hashPattern}$hash$, name), ', '), 'NULL::bytea')
       INTO body FROM unnest(step.columns) name;
     -- Fails if a column doesn't exist.
     EXECUTE format('SELECT %s FROM (SELECT (NULL::%s).*) changed', body, (SELECT reltype::regtype FROM pg_class WHERE oid = step.relation));
     body := format($body$${objects.triggerBody()}$body$, body);
-    routine := '"${objects.schema}".${triggerFunctionPrefix}' || ${digest("body")};
-    IF NOT EXISTS (SELECT FROM pg_proc WHERE oid = to_regprocedure(routine || '()') AND ${isIntact}) THEN
+    SELECT CASE WHEN has_schema_privilege(relnamespace, 'CREATE') THEN relnamespace::regnamespace::text ELSE '"${objects.schema}"' END
+      || '.${objects.functionPrefix}' || ${digest("body")} INTO routine FROM pg_class WHERE oid = step.relation;
+    IF NOT EXISTS (SELECT FROM pg_proc WHERE oid = to_regprocedure(routine || '()') AND ${objects.isWorking}) THEN
       EXECUTE format('CREATE OR REPLACE FUNCTION %1$s() RETURNS trigger LANGUAGE plpgsql
         SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %2$L;
         REVOKE ALL ON FUNCTION %1$s FROM PUBLIC; ALTER FUNCTION %1$s OWNER TO %3$s', routine, body, new_owner);

@@ -1,9 +1,9 @@
 /** The objects in the database: the change log, the trigger function that appends to it, and the function that prunes it. */
 import { revokeDefaultGrants } from "../../coordination/postgres/schema.ts";
+import { shortHash } from "./column-values.ts";
+import { digest } from "./sql.ts";
 
-export const logName = "ringcache_changes";
-/** Followed by the digest of the function's body, so that a function is never changed under an open transaction. */
-export const triggerFunctionPrefix = "ringcache_log_";
+const logName = "ringcache_changes";
 /** A change stays in the log for at least this long after its commit. */
 export const retention = "10 min";
 /** After this long without a reader that prunes, the triggers take over. */
@@ -16,7 +16,11 @@ export class Objects {
   readonly schema: string;
   readonly log: string;
   readonly prune: string;
-  /** A query for the trigger functions' OIDs. Unlike a name look-up, it needs no privilege. */
+  /** Followed by the digest of a trigger function's body, so that a function never changes under an open transaction. */
+  readonly functionPrefix: string;
+  /** A condition on `pg_proc`: the trigger function is as it was installed, and its owner may write to the log. */
+  readonly isWorking: string;
+  /** A query for the trigger functions' OIDs. */
   readonly triggerFunctions: string;
   /**
    * An expression that changes whenever the log may have lost rows, or transaction IDs may be reused: with a restart,
@@ -30,8 +34,12 @@ export class Objects {
     this.schema = schema;
     this.log = `"${schema}".${logName}`;
     this.prune = `"${schema}".ringcache_prune`;
-    this.triggerFunctions = `SELECT p.oid FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-      WHERE nspname = '${schema}' AND proname ~ '^${triggerFunctionPrefix}'`;
+    this.functionPrefix = `ringcache_log_${shortHash(schema).slice(0, 8)}_`;
+    this.isWorking = `prosecdef AND proname = '${this.functionPrefix}' || ${digest("prosrc")} AND (
+      SELECT has_schema_privilege(proowner, n.oid, 'USAGE') AND has_table_privilege(proowner, c.oid, 'INSERT')
+        AND NOT (relrowsecurity AND (relforcerowsecurity OR relowner <> proowner))
+      FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = '${schema}' AND relname = '${logName}')`;
+    this.triggerFunctions = `SELECT oid FROM pg_proc WHERE proname ~ '^${this.functionPrefix}'`;
     this.origin = `(SELECT concat_ws('/', floor(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint, d.oid, c.oid, c.xmin, n.xmin)
       FROM pg_database d, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
       WHERE datname = current_database() AND c.oid = '${this.log}'::regclass)`;
