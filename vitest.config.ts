@@ -27,7 +27,7 @@ const slowUnits = [
   "src/cache/operations/types/{hashes,large,lists}.test.ts",
   "src/cli/client/attic-merge.test.ts",
   "src/http/{routes,server}.test.ts",
-  "src/library/{circuit-breaker,clear,loading,methods,node-id,shared-cache,values,watching}.test.ts",
+  "src/library/{requests/circuit-breaker,clear,loads/loading,methods,node-id,shared-cache,values,watching}.test.ts",
   "src/library/{near/near-admission,near/transparency,pool/start-worker}.test.ts",
   "src/peers/{carrier,peers}.test.ts",
   "src/redis/commands/{data/chunked/replacement,data/collections,pubsub/backplane}.test.ts",

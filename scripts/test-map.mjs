@@ -27,6 +27,7 @@ const packaging = ["tests/package", "tests/start", "tests/install/", "tests/inte
 const houseRules = ["tests/tidy", "tests/reference-pages"];
 const pages = [...houseRules, "tests/site", "tests/integration/documentation"];
 const runbooks = inTests("integration", "runbooks", "recovery-runbooks", "new-store");
+const queryCache = ["tests/query-cache/", "tests/upgrade/query-cache", "tests/deploy/postgres-example"];
 const runner = ["tests/test-"];
 
 /** @type {Record<string, string[]>} */
@@ -35,6 +36,7 @@ export const suitesByPath = {
     ...["src/adapters/", "tests/adapters/", "tests/next/"],
     ...inTests("applications", "deployments", "recipes", "sessions"),
   ],
+  "src/adapters/postgres": queryCache,
   "src/base/": everything,
   "src/cache/": ["src/", ...failover, ...releases, "tests/integration/soak"],
   "src/cache/exports/": persistence,
@@ -67,6 +69,7 @@ export const suitesByPath = {
   "src/coordination/folder/": ["tests/folder/", "tests/chaos/folder", "tests/compatibility/"],
   "src/coordination/nats/": ["tests/integration/nats-"],
   "src/coordination/postgres/": [
+    ...queryCache,
     "tests/integration/postgres-",
     "tests/chaos/postgres",
     "tests/upgrade/publications",
@@ -87,6 +90,7 @@ export const suitesByPath = {
   "src/index.ts": ["src/index", ...packaging, ...houseRules, "tests/compatibility/"],
   "src/input/": ["src/", ...inTests("integration", "env-file", "refusals")],
   "src/library/": [
+    ...queryCache,
     ...["src/library/", "src/adapters/", "src/testing", ...houseRules, simulation, "tests/applications/"],
     ...[
       "tests/adapters/",

@@ -11,7 +11,17 @@ const docs = (...names: string[]): string[] => names.map((name) => `docs/${name}
 export const menu: Readonly<Record<string, readonly string[]>> = {
   Usage: [
     "README.md",
-    ...docs("tutorial", "concepts", "library", "recipes", "redis", "migrating", "http", "ring"),
+    ...docs(
+      "tutorial",
+      "concepts",
+      "library",
+      "query-cache",
+      "recipes",
+      "redis",
+      "migrating",
+      "http",
+      "ring",
+    ),
   ],
   Operations: docs(
     "deployment",
@@ -35,6 +45,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "internals/ring",
     "internals/folder",
     "internals/postgres",
+    "internals/query-cache",
     "internals/requests",
     "internals/thread",
     "internals/transactions",

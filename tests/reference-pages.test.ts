@@ -8,6 +8,7 @@ import { type Option, optionNames, options } from "../src/cli/args/options.ts";
 import { commandDefinitions } from "../src/redis/commands/index.ts";
 import { type LogEventEntry, logEvents } from "../src/telemetry/log-events.ts";
 import { processMetrics } from "../src/telemetry/metrics/process.ts";
+import { queryMetrics } from "../src/telemetry/metrics/query-metrics.ts";
 import { metricTable } from "../src/telemetry/metrics/table.ts";
 import { apiPage } from "./support/api-page.ts";
 
@@ -201,16 +202,21 @@ test("docs/options.md is the table of options", async () => {
 test("docs/metrics.md is the table of metrics", async () => {
   const cell = (words: string): string => words.replaceAll("|", "\\|");
   const head = ["| metric | labels | description | advice |", "|---|---|---|---|"];
-  const chapters = Object.entries(metricTable).flatMap(([chapter, rows]) => [
-    `## ${chapter}`,
-    "",
-    ...head,
-    ...rows.map(({ name, type, labels, help, advice }) => {
-      const names = labels.map((label) => `\`${label}\``).join(" ");
-      return `| \`${name}\` (${type}) | ${names} | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |");
-    }),
-    "",
-  ]);
+  const chapters = Object.entries({ ...metricTable, "Cached queries": queryMetrics }).flatMap(
+    ([chapter, rows]) => [
+      `## ${chapter}`,
+      "",
+      ...head,
+      ...rows.map(({ name, type, labels, help, advice }) => {
+        const names = labels.map((label) => `\`${label}\``).join(" ");
+        return `| \`${name}\` (${type}) | ${names} | ${cell(help)} | ${cell(advice)} |`.replace(
+          "|  |",
+          "| |",
+        );
+      }),
+      "",
+    ],
+  );
   const ofProcess = Object.entries(processMetrics).map(([name, { help, advice }]) =>
     `| \`${name}\` | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |"),
   );
@@ -218,7 +224,8 @@ test("docs/metrics.md is the table of metrics", async () => {
     "# Metrics",
     "",
     "Every node serves these metrics in the Prometheus text format at `GET /metrics`. Labels never contain keys or client",
-    "addresses. For alerts and dashboards, see [Monitoring](monitoring.md).",
+    "addresses. For alerts and dashboards, see [Monitoring](monitoring.md). The metrics of cached queries appear only in",
+    "`cache.metrics()` of a process that has a [query cache](query-cache.md).",
     "",
     generatedFrom("src/telemetry/metrics/"),
     "",

@@ -18,6 +18,7 @@ const preload = `--import=${new URL("support/load-log.mjs", import.meta.url)}`;
 const markers = {
   NATS: "$JS.API",
   PostgreSQL: "SCRAM-SHA-256",
+  queryCache: "ringcache_changes",
   Lua: "luaL_loadbuffer",
   dashboard: 'importmap">\n',
 };

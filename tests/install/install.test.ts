@@ -86,6 +86,7 @@ const typedProgram = `
   import { type Cache, createCache, Embedded, sharedCache } from "ringcache";
   import { KeyvRingcache } from "ringcache/keyv";
   import { nextCaches } from "ringcache/next";
+  import { queryCache } from "ringcache/postgres";
   import { RingcacheSessionStore } from "ringcache/session";
   import { UndiciRingcache } from "ringcache/undici";
   import driver from "ringcache/unstorage";
@@ -97,7 +98,9 @@ const typedProgram = `
         (
           cache,
         ) => `new KeyvRingcache(${cache}); new RingcacheSessionStore(${cache}); new UndiciRingcache(${cache});
-          nextCaches({ cache: ${cache} }); driver({ cache: ${cache} });`,
+          nextCaches({ cache: ${cache} }); driver({ cache: ${cache} });
+          queryCache(${cache}, { url: process.env.DATABASE_URL, tables: { users: ["id"] } })
+            .getOrSet("k", async () => 1, { ttl: "1h", reads: { users: { id: 1 } } }).then((n) => n.toFixed());`,
       )
       .join("\n")}
     return cache;

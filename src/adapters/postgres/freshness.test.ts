@@ -1,0 +1,72 @@
+import { expect, test } from "vitest";
+import { RingcacheError } from "../../base/errors.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { Freshness } from "./freshness.ts";
+
+const turn = () => new Promise(setImmediate);
+
+function setUp() {
+  const clock = { nowMs: 0, suspendedMs: 0 };
+  const runtime = {
+    ...systemRuntime,
+    monotonicMs: () => clock.nowMs,
+    wallMs: () => clock.nowMs + clock.suspendedMs,
+  };
+  const runs: { resolve(state: string): void; reject(error: Error): void }[] = [];
+  const freshness = new Freshness(
+    () => new Promise<string>((resolve, reject) => runs.push({ resolve, reject })),
+    runtime,
+    1_000,
+  );
+  const readAt = (nowMs: number) => {
+    clock.nowMs = nowMs;
+    return freshness.current(nowMs);
+  };
+  const finish = (state: string) => {
+    runs.at(-1)!.resolve(state);
+    return turn();
+  };
+  readAt(0);
+  return { clock, runs, freshness, readAt, finish };
+}
+
+test("maxLag counts from the start of a catch-up, and the next one starts after half of it", async () => {
+  const { runs, readAt, finish } = setUp();
+  expect(readAt(400)).toBeUndefined();
+  await finish("a");
+  expect([readAt(499), runs.length]).toEqual(["a", 1]);
+  expect([readAt(500), readAt(1_000), readAt(1_001), runs.length]).toEqual(["a", "a", undefined, 2]);
+});
+
+test("a waiting read rejects a catch-up that started too early", async () => {
+  const { freshness, readAt, finish } = setUp();
+  readAt(1_500);
+  const waiting = freshness.wait(1_500, Infinity);
+  await finish("early");
+  await finish("recent");
+  expect(await waiting).toBe("recent");
+});
+
+test("calls of sync share the next catch-up, never the running one", async () => {
+  const { freshness, runs, finish } = setUp();
+  const synced = Promise.all([1, 2, 3].map(() => freshness.sync().then(() => freshness.state)));
+  await finish("running");
+  await finish("next");
+  expect([await synced, runs.length]).toEqual([["next", "next", "next"], 2]);
+});
+
+test("after a failure, reads don't wait, and retries are paced", async () => {
+  const { freshness, runs, readAt } = setUp();
+  const error = new RingcacheError("DATABASE_UNAVAILABLE", "down");
+  runs[0]!.reject(error);
+  await turn();
+  expect([readAt(100), await freshness.wait(100, Infinity), runs.length]).toEqual([undefined, error, 1]);
+  expect([readAt(300), await freshness.wait(300, Infinity), runs.length]).toEqual([undefined, error, 2]);
+});
+
+test("a catch-up from before the machine was suspended doesn't count", async () => {
+  const { clock, readAt, finish } = setUp();
+  await finish("a");
+  clock.suspendedMs = 60_000;
+  expect(readAt(10)).toBeUndefined();
+});
