@@ -1,3 +1,5 @@
+import { decodeExtension, Flag } from "./extension.ts";
+
 /**
  * The tag of entries that are valid only if they have seen every invalidation. A backup or a disk may hold an entry without
  * the invalidation that followed it, so these entries never return from either.
@@ -6,3 +8,13 @@ export const volatileTag = "ringcache:volatile";
 
 /** The feature level from which every member drops such entries. */
 export const volatileTagLevel = 6;
+
+export const volatileTagBytes: Buffer = Buffer.from(volatileTag);
+
+/** `stored`: an entry's stored value, or at least the extension with which it starts. */
+export function isVolatile(flags: number, stored: Buffer): boolean {
+  const length = flags & Flag.length;
+  return (
+    length > 0 && decodeExtension(stored.subarray(0, length)).tags.some((tag) => tag.equals(volatileTagBytes))
+  );
+}

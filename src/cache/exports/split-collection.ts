@@ -2,6 +2,7 @@
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { imageWith } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
+import { isVolatile } from "../../storage/volatile-tag.ts";
 import { countOf, Members, storedBytesMax } from "../keyspace/packed.ts";
 
 /** A batch is one operation, which must not stall its node. */
@@ -10,8 +11,10 @@ const batchBytesMax = 256 * 1024;
 
 export type BackupEntry = Parameters<typeof imageWith>[0][0];
 
-export function isExpired({ expiresAtMs }: Pick<BackupEntry, "expiresAtMs">, nowMs: number): boolean {
-  return expiresAtMs !== 0 && expiresAtMs <= nowMs;
+/** The copy of a volatile entry expires as soon as it is made, because no invalidation reaches a file. */
+export function isExpired(entry: BackupEntry | SplitCollection, nowMs: number): boolean {
+  if (entry.expiresAtMs !== 0 && entry.expiresAtMs <= nowMs) return true;
+  return !(entry instanceof SplitCollection) && isVolatile(entry.flags, entry.value);
 }
 
 export class SplitCollection {

@@ -13,6 +13,7 @@ import type { Position } from "../../ring/partition-map/position.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
+import { volatileTagBytes } from "../../storage/volatile-tag.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { patchLevel } from "../keyspace/effects.ts";
 import type { ScriptRunner } from "../keyspace/keyspace.ts";
@@ -324,6 +325,9 @@ export class CacheHost implements PartitionHost {
 
   activate(partition: number): void {
     const owned = this.#options.partitions.get(partition);
+    // Retained data may lack acknowledged invalidations. This write can't come earlier: the disk must already follow the
+    // partition, and a summary must have been compared with the unchanged entries.
+    if (owned.data.isRetained === true) owned.removeTagged(volatileTagBytes);
     owned.serving = true;
     owned.tail = [];
     this.#options.watches?.feeds.activated(owned);

@@ -47,3 +47,9 @@ export function scanOfStates(
   const values = [pattern, noBytes, Buffer.of(database), Buffer.of(states)];
   return operation(Code.scan, [], { numbers: [cursor, count], values });
 }
+
+/** Makes a scan leave out volatile entries. Needs `volatileTagLevel`. */
+export function withoutVolatile({ numbers, values }: Operation): Operation {
+  const padded = Array.from({ length: 5 }, (_, i) => values[i]?.buffer ?? noBytes);
+  return operation(Code.scan, [], { numbers, values: padded });
+}

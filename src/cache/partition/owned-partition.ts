@@ -9,7 +9,7 @@ import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
-import { Verdict } from "../../storage/invalidations.ts";
+import { Invalidation, Verdict } from "../../storage/invalidations.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
 import { deletionOf, type Effect, EffectKind } from "../keyspace/effects.ts";
 import { dropFragments } from "../keyspace/fragments.ts";
@@ -525,6 +525,12 @@ export class OwnedPartition implements StreamOwner {
   /** Removes an entry in any state through an owner-initiated write. */
   remove(key: Key): void {
     this.#write(0, () => this.#space.remove(key), "tidying");
+  }
+
+  /** Removes the entries with the tag through an owner-initiated write, if there are any. */
+  removeTagged(tag: Buffer): void {
+    if (this.data.store.keysWithTag(tag)?.length === 0) return;
+    this.#write(0, () => this.#space.invalidate(Invalidation.deleteTag, tag), "tidying");
   }
 
   /** Cancels the loads of nodes that have left the cluster, and lets their locks expire early. */

@@ -19,6 +19,8 @@ export interface Partition {
    * different clock.
    */
   clockOffsetMs: number;
+  /** The data comes from a disk or an earlier incarnation, and not from a live owner. */
+  readonly isRetained?: boolean;
   /** Undefined if delta syncs are never needed. */
   history?: History | undefined;
 }

@@ -16,6 +16,7 @@ import { Code, type Operation, ofKey, operation, setOf } from "../../cache/keysp
 import { Members } from "../../cache/keyspace/packed.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
 import { execute, partsOf } from "../../cache/operations/execute.ts";
+import { putOf } from "../../cache/operations/types/entries.ts";
 import type { WireAncestor } from "../../cache/partition/ancestry-wire.ts";
 import { BackupWriter } from "../../disk/backup-file.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
@@ -23,6 +24,7 @@ import { type HttpApi, startHttp } from "../../http/server.ts";
 import { Type } from "../../storage/extension.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
+import { volatileTagBytes } from "../../storage/volatile-tag.ts";
 import { silentLog } from "../../telemetry/log.ts";
 
 let service: StoreService;
@@ -152,6 +154,14 @@ async function restoreAll(seed: number, files: readonly string[], ...flags: stri
   else for (const file of files) results.push(await restore(file, ...flags));
   return [...new Set(results.map(({ code }) => code))];
 }
+
+test("a volatile entry in a newer attic file removes the key's older value", async () => {
+  const history = new History().write(set("key", "older"));
+  await restore(await history.save("a"));
+  history.write(putOf(Buffer.from("key"), Buffer.from("newer"), { tags: [volatileTagBytes] }));
+  expect(await restore(await history.save("b"))).toMatchObject({ code: 0 });
+  expect(await liveValues("key")).toEqual([undefined]);
+});
 
 const seeds = [1, 2, 3, 4, 5, 6, 7, 8, 9];
 

@@ -123,8 +123,8 @@ export class AtticMerge {
   ): Promise<Pick<MergeRequest, "image" | "staged">> {
     const entries = [];
     for (const { entry, liveVersion: version } of batch) {
-      const { key, expiresAtMs } = entry;
-      if (isExpired(entry, nowMs())) entries.push({ key, value: noBytes, expiresAtMs, version, flags: 0 });
+      if (isExpired(entry, nowMs()))
+        entries.push({ key: entry.key, value: noBytes, expiresAtMs: 1, version, flags: 0 });
       else if (!(entry instanceof SplitCollection)) entries.push({ ...entry, version });
       else {
         const staged = { id: await this.#options.importer.stage(entry, nowMs), count: entry.count };

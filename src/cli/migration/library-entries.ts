@@ -9,6 +9,7 @@ import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
+import { isVolatile } from "../../storage/volatile-tag.ts";
 import { CommandError } from "../args/command-error.ts";
 import type { ClientContext } from "../client/client.ts";
 import { RetryPolicy } from "../client/retry-policy.ts";
@@ -61,6 +62,8 @@ function entriesOf(store: PartitionStore): LibraryEntry[] {
 /** How an entry is evicted or compressed is a matter of the server, and no loss. */
 function lossOf(entry: Entry): string | undefined {
   if ((entry.flags & Flag.collection) !== 0) return undefined;
+  // SCAN doesn't list volatile entries, so they weren't copied.
+  if (isVolatile(entry.flags, entry.raw)) return undefined;
   if ((entry.flags & Flag.pinned) !== 0 && !isCounter(entry.flags))
     return "a library lock becomes a plain string";
   if (serializerOf(entry.flags) !== 0) return "a serialized value becomes plain bytes";

@@ -2,10 +2,12 @@
 
 import { mutants } from "../../../base/mutants.ts";
 import { globOf, globWork } from "../../../input/glob.ts";
+import type { PlacedEntry } from "../../../storage/access.ts";
 import { clientKey } from "../../../storage/databases.ts";
-import { isLarge, Type, typeOf } from "../../../storage/extension.ts";
+import { Flag, isLarge, Type, typeOf } from "../../../storage/extension.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import { type Key, keyOf, type Span, spanOf } from "../../../storage/span.ts";
+import { isVolatile, volatileTagBytes } from "../../../storage/volatile-tag.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import { fragmentsOf, headUnder } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -205,6 +207,7 @@ export const inspect: Execute = (space, { keys }) => {
  * - one byte for the `Type`; absent or empty matches any
  * - one byte for the database; default 0
  * - one byte for the `State`s; default fresh
+ * - an empty value, to leave out volatile entries
  *
  * Returns the next cursor ({@link cursorEnd} at the end) and the keys without their database prefix. There
  * may be fewer than requested, because the pattern filters them and long keys or patterns end the page early.
@@ -216,7 +219,9 @@ export const scan: Execute = (space, { numbers, values }) => {
   const database = values[2]?.buffer[0] ?? 0;
   if (space.store.sizeOf(database).keys === 0) return [cursorEnd, []];
   const states = values[3]?.buffer[0];
-  const isSelected = (stored: Buffer): boolean => {
+  const mayHide = values.length > 4 && space.store.keysWithTag(volatileTagBytes)?.length !== 0;
+  const isSelected = (stored: Buffer, placed: PlacedEntry): boolean => {
+    if (mayHide && isVolatile(placed.flags, placed.first(placed.flags & Flag.length))) return false;
     if (states === undefined) return true;
     const entry = space.peekAny(keyOf(stored));
     return entry !== undefined && (stateOf(entry) & states) !== 0;
@@ -226,9 +231,9 @@ export const scan: Execute = (space, { numbers, values }) => {
   const matches = globOf(pattern);
   const found: Span[] = [];
   let [foundBytes, seenBytes] = [0, 0];
-  const visit = (stored: Buffer, { flags }: { readonly flags: number }): boolean => {
+  const visit = (stored: Buffer, placed: PlacedEntry): boolean => {
     const key = clientKey(stored);
-    if ((type === undefined || type === typeOf(flags)) && matches(key) && isSelected(stored)) {
+    if ((type === undefined || type === typeOf(placed.flags)) && matches(key) && isSelected(stored, placed)) {
       found.push(spanOf(Buffer.from(key)));
       foundBytes += key.length;
     }

@@ -3,7 +3,14 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { detached, type Result } from "../../../cache/keyspace/result.ts";
-import { clearAll, clearOf, reported, scanOf, sizeOf } from "../../../cache/operations/databases.ts";
+import {
+  clearAll,
+  clearOf,
+  reported,
+  scanOf,
+  sizeOf,
+  withoutVolatile,
+} from "../../../cache/operations/databases.ts";
 import { collectionsLevel, databasesLevel, invalidateLevel } from "../../../cache/operations/table.ts";
 import { losslessLevel } from "../../../config/release.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
@@ -13,6 +20,7 @@ import { Type, typeNamed } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import type { Span } from "../../../storage/span.ts";
+import { volatileTagLevel } from "../../../storage/volatile-tag.ts";
 import type { PartitionSet } from "../../cluster/mastership.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
@@ -118,6 +126,12 @@ function visible(
   return user!.hasAllKeys ? matching : matching.filter(({ buffer }) => user!.mayUse(buffer));
 }
 
+/** Leaves out volatile entries: a tool that copies the listed keys loses their tags, so nothing would invalidate the copies. */
+function pageOf(call: Call, cursor: number, count: number, pattern?: Buffer, type?: number): Operation {
+  const page = scanOf(call.database, cursor, count, pattern, type);
+  return (call.context.ring?.featureLevel ?? 0) >= volatileTagLevel ? withoutVolatile(page) : page;
+}
+
 function keys(call: Call): void {
   const pattern = call.args[1]!;
   if (pattern.length > patternSizeBytesMax) {
@@ -131,7 +145,7 @@ function keys(call: Call): void {
     partitionsOf(call),
     (partition, ask, done) => {
       const from = (cursor: number): void =>
-        ask(partition, scanOf(call.database, cursor, entriesPerPage, pattern), (result) => {
+        ask(partition, pageOf(call, cursor, entriesPerPage, pattern), (result) => {
           const [next, some] = result as [number, Span[]];
           if (call.ended) return;
           const own = visible(call, some, pattern);
@@ -248,7 +262,7 @@ function scan(call: Call): void {
       if (foundBytes > scanBytesMax) examined = options.count;
       call.work(() => (next < cursorEnd ? from(partition, next) : from(partition + 1, 0)));
     };
-    const page = scanOf(call.database, cursor, asked, options.pattern, options.type);
+    const page = pageOf(call, cursor, asked, options.pattern, options.type);
     executeAtomicBatch(call, [page, sizeOf(call.database)], ended, partition);
   };
   from(Math.floor((given % scanFactor) / cursorFactor), given % cursorFactor);
