@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { volatileTag } from "../../src/storage/volatile-tag.ts";
+import { volatileTag } from "../../src/cache/keyspace/volatile-tag.ts";
 import { ask } from "../support/command.ts";
 import { Cluster } from "../support/node-process.ts";
 import { startRedisServer } from "../support/redis-server.ts";

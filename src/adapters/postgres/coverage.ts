@@ -1,6 +1,6 @@
 /** Matches the option `tables` with the catalog: which reads can be cached, and with which tags. */
 import { RingcacheError } from "../../base/errors.ts";
-import { volatileTag } from "../../storage/volatile-tag.ts";
+import { volatileTag } from "../../cache/keyspace/volatile-tag.ts";
 import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
 import { hashesOf, type Normalize, normalizers } from "./column-values.ts";
 import type { Reads } from "./reads.ts";

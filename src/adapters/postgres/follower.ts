@@ -1,8 +1,8 @@
 /** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Any process may do that at any time. */
 import { RingcacheError } from "../../base/errors.ts";
+import { volatileTag, volatileTagLevel } from "../../cache/keyspace/volatile-tag.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
-import { volatileTag, volatileTagLevel } from "../../storage/volatile-tag.ts";
 import type { ChangeLog, LogReading } from "./change-log.ts";
 import { shortHash } from "./column-values.ts";
 import { Coverage, runInstall } from "./coverage.ts";

@@ -2,8 +2,8 @@
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { imageWith } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
-import { isVolatile } from "../../storage/volatile-tag.ts";
 import { countOf, Members, storedBytesMax } from "../keyspace/packed.ts";
+import { isVolatile } from "../keyspace/volatile-tag.ts";
 
 /** A batch is one operation, which must not stall its node. */
 const batchMembersMax = 2_048;

@@ -15,6 +15,7 @@ import { Keyspace } from "../../cache/keyspace/keyspace.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../../cache/keyspace/operation.ts";
 import { Members } from "../../cache/keyspace/packed.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
+import { volatileTagBytes } from "../../cache/keyspace/volatile-tag.ts";
 import { execute, partsOf } from "../../cache/operations/execute.ts";
 import { putOf } from "../../cache/operations/types/entries.ts";
 import type { WireAncestor } from "../../cache/partition/ancestry-wire.ts";
@@ -24,7 +25,6 @@ import { type HttpApi, startHttp } from "../../http/server.ts";
 import { Type } from "../../storage/extension.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
-import { volatileTagBytes } from "../../storage/volatile-tag.ts";
 import { silentLog } from "../../telemetry/log.ts";
 
 let service: StoreService;

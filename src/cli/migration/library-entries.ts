@@ -4,12 +4,12 @@
  */
 import { decodeChunk } from "../../cache/exports/chunk.ts";
 import { Entry } from "../../cache/keyspace/entry.ts";
+import { isVolatile } from "../../cache/keyspace/volatile-tag.ts";
 import { Flag, isCounter, serializerOf } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
-import { isVolatile } from "../../storage/volatile-tag.ts";
 import { CommandError } from "../args/command-error.ts";
 import type { ClientContext } from "../client/client.ts";
 import { RetryPolicy } from "../client/retry-policy.ts";

@@ -3,6 +3,7 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { detached, type Result } from "../../../cache/keyspace/result.ts";
+import { volatileTagLevel } from "../../../cache/keyspace/volatile-tag.ts";
 import {
   clearAll,
   clearOf,
@@ -20,7 +21,6 @@ import { Type, typeNamed } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import type { Span } from "../../../storage/span.ts";
-import { volatileTagLevel } from "../../../storage/volatile-tag.ts";
 import type { PartitionSet } from "../../cluster/mastership.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

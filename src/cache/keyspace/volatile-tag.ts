@@ -1,4 +1,4 @@
-import { decodeExtension, Flag } from "./extension.ts";
+import { decodeExtension, Flag } from "../../storage/extension.ts";
 
 /**
  * The tag of entries that are valid only if they have seen every invalidation. A backup or a disk may hold an entry without
