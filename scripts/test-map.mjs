@@ -16,7 +16,7 @@ const persistence = [
     ...inTests("applications", "file-watchers", "job-process", "worker-pool"),
   ],
   ...inTests("chaos", "blackout", "disk", "power"),
-  ...inTests("integration", "backup", "persistence", "recovery", "restore"),
+  ...inTests("integration", "backup", "persistence", "recovery", "restore", "volatile-entries"),
   ...inTests("upgrade", "disks", "fixtures", "pool"),
 ];
 const memory = ["tests/upgrade/memory", ...inTests("integration", "memory", "no-evict", "overload")];
