@@ -14,7 +14,8 @@ import { type EntryOptions, putFrom, tagBytes } from "../options/entry-options.t
 export interface RunningFactory {
   readonly clusterId: string | object;
   readonly key: Buffer;
-  /** When the factory times out, on the monotonic clock. */
+  /** When the factory started and, below, when it times out. Both are on the monotonic clock. */
+  readonly startedAtMs: number;
   readonly untilMs: number;
   /**
    * The factory has finished. Its async context can outlive it, for example in the events of a connection

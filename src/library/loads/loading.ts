@@ -66,6 +66,7 @@ export class Loading<V> {
    * unchanged.
    */
   #isOldValueHandled = false;
+  #hasRetriedFailure = false;
   /** Set for a call inside another factory: when it stops waiting for other loads, which may be waiting for it. */
   #nestedUntilMs: number | undefined;
 
@@ -190,13 +191,23 @@ export class Loading<V> {
     const mayUse = found !== undefined && (!found.isStale || this.#rules.revalidate === "background");
     if (mayUse || (found !== undefined && token.id === 0)) return { value: await this.#useCached(found) };
     const outcome = await this.#orStale(made ?? this.#wait(loaded, untilMs), found);
-    if (outcome.kind === "again") return undefined;
+    if (outcome.kind === "again" || this.#retriesAfter(outcome, loaded)) return undefined;
     if (outcome.kind === "full") return { value: await this.#loadUnshared() };
     if (outcome.kind === "late" || (outcome.kind === "failed" && found !== undefined)) {
       return { value: await this.#useCached(found!) };
     }
     this.#target.counts.misses++;
     return { value: outcome.kind === "value" ? outcome.value : await this.#valueIn(outcome) };
+  }
+
+  /**
+   * An error such as "not found" is outdated if its load began before an invalidation that this call follows. One retry
+   * suffices, because the next load begins after this call.
+   */
+  #retriesAfter({ kind }: LoadResult<V> | Late, { isLate, found }: Loaded): boolean {
+    if (kind !== "failed" || !isLate || found !== undefined || this.#hasRetriedFailure) return false;
+    this.#hasRetriedFailure = true;
+    return true;
   }
 
   /** Returns the value of another caller's load, or throws its error. */
@@ -388,10 +399,12 @@ export class Loading<V> {
   #runFactory(call: FactoryCall<V>): Promise<V | undefined> {
     const { counts, key, loads, runtime } = this.#target;
     const { hardTimeoutMs } = this.#rules;
+    const startedAtMs = runtime.monotonicMs();
     const own = {
       clusterId: loads.clusterId,
       key,
-      untilMs: runtime.monotonicMs() + hardTimeoutMs,
+      startedAtMs,
+      untilMs: startedAtMs + hardTimeoutMs,
       isFinished: false,
     };
     counts.loads++;
