@@ -3,6 +3,7 @@ import type { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
+import { enclosingFactories } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
 import { type Factory, load } from "./loads/loading.ts";
 import type { LoadOptions } from "./options/load-options.ts";
@@ -44,6 +45,11 @@ export class QueryResults {
       policy: host.handle.near?.options.isEventual === true ? { ...policy, near: false } : policy,
     });
     this.serializer = this.#scope.codec.serializer;
+  }
+
+  /** When the factory started from which this is called, if any. */
+  get enclosingLoadAtMs(): number | undefined {
+    return enclosingFactories().at(-1)?.startedAtMs;
   }
 
   /** The caller has checked `factory` and `options`. */

@@ -199,3 +199,44 @@ test("two databases, or two search paths, share a cache but no results", async (
   for (const each of three) await each.sync();
   expect(await Promise.all(three.map((each) => loads(each)))).toEqual([false, false, true]);
 });
+
+test("a read after sync() doesn't get the error of a load that began before the commit", async () => {
+  const { queries, sql, cache } = await installed();
+  const read = (factory: () => unknown) => queries.getOrSet("nine", factory, { ttl: 60, reads: nine });
+  let fail: ((error: Error) => void) | undefined;
+  const earlier = read(() => new Promise((_, reject) => (fail = reject)));
+  await expect.poll(() => fail).toBeDefined();
+  await sql("INSERT INTO products VALUES (9)");
+  await queries.sync();
+  const later = read(() => "found");
+  await expect.poll(() => cache.node.namespaces.of("queries").waits).toBe(1);
+  fail!(new Error("not found"));
+  await expect(earlier).rejects.toThrow("not found");
+  expect(await later).toBe("found");
+});
+
+test("a query inside another's factory reflects every commit before that factory started, and can be a hit", async () => {
+  const { queries, sql } = await installed();
+  for (const reads of [seven, eight]) await expectCached(queries, reads);
+  await sql("DELETE FROM products WHERE id = 7");
+  const both = () => Promise.all([loads(queries, seven), loads(queries, eight)]);
+  expect(await queries.getOrSet("page", both, { ttl: 60, reads: whole })).toEqual([true, false]);
+});
+
+test("reads counts as it was at the call, also beside many tags of the application", async () => {
+  const { queries, sql } = await installed();
+  const read = (value: string) => {
+    const id = Array.from({ length: 50 }, (_, i) => i);
+    const result = queries.getOrSet("k", () => value, {
+      ttl: 60,
+      tags: [..."abcdefghijkl"],
+      reads: { products: { id } },
+    });
+    id.length = 0;
+    return result;
+  };
+  expect([await read("old"), await read("miss")]).toEqual(["old", "old"]);
+  await sql("DELETE FROM products WHERE id = 7");
+  await queries.sync();
+  expect(await read("new")).toBe("new");
+});

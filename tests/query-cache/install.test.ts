@@ -305,3 +305,25 @@ test("the log causes no conflict between serializable transactions", async () =>
     seven,
   ]);
 });
+
+test("after a superuser's migration, the owner can install a new child, which logs every version's columns", async () => {
+  const { queries, open, sql, admin } = await empty();
+  await admin(queries.installSql());
+  await sql("CREATE TABLE archive () INHERITS (products)");
+  await open({ tables: { products: ["id"] } }).install();
+  const tea = { products: { category_id: 1 } };
+  expect(await invalidatedBy(queries, () => sql("INSERT INTO archive VALUES (9, 1)"), [tea, seven])).toEqual([
+    tea,
+  ]);
+});
+
+test("a write that overlaps dropping the log succeeds, and one that can't lock the log is never left out of it", async () => {
+  const { sql, connect, admin } = await installed();
+  const migration = await connect();
+  await migration.query("BEGIN; DROP SCHEMA ringcache CASCADE");
+  await expect(sql(`SET LOCAL lock_timeout = 10; ${update}`)).rejects.toThrow("lock timeout");
+  const writing = sql(`${update} RETURNING price`);
+  await expect.poll(() => admin("SELECT FROM pg_locks WHERE NOT granted")).toHaveLength(1);
+  await migration.query("COMMIT");
+  expect(await writing).toEqual([{ price: 11 }]);
+});

@@ -1,5 +1,5 @@
 /** Reads and prunes the change log. A position in it is a snapshot, because transactions commit out of order. */
-import { RingcacheError } from "../../base/errors.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { type CatalogTable, catalogSql, fingerprintSql, tablesSql } from "./catalog-sql.ts";
 import type { Database } from "./database.ts";
@@ -77,7 +77,14 @@ export class ChangeLog {
       const { cause, message } = error as RingcacheError;
       const state = sqlStateOf(cause);
       if (state === SqlState.unknownTable || state === SqlState.unknownSchema) return undefined;
-      if (state !== SqlState.insufficientPrivilege) throw error;
+      if (state === SqlState.readOnlyTransaction)
+        throw new RingcacheError(
+          "DATABASE_REFUSED",
+          `${message}. Use a role that can write to the change log`,
+          { cause },
+        );
+      const isAboutLog = ["ringcache_", this.#objects.schema].some((name) => messageOf(cause).includes(name));
+      if (state !== SqlState.insufficientPrivilege || !isAboutLog) throw error;
       const grant = grantSql(this.#objects, identifier(this.#database.target.user));
       throw new RingcacheError("DATABASE_REFUSED", `${message}. The role needs: ${grant}`, { cause });
     }

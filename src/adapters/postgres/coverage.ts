@@ -3,7 +3,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { volatileTag } from "../../cache/keyspace/volatile-tag.ts";
 import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
 import { hashesOf, type Normalize, normalizers } from "./column-values.ts";
-import type { Reads } from "./reads.ts";
+import type { Read } from "./reads.ts";
 import type { WatchedTable, WatchedTables } from "./tables.ts";
 import type { Tags } from "./tags.ts";
 
@@ -34,7 +34,7 @@ const obstacles: Readonly<Record<NonNullable<CatalogTable["obstacle"]>, string>>
   unsupported: "is not an ordinary or partitioned table: remove it from tables",
 };
 
-/** Of an entry's 64 tags, this leaves some for the application's own. */
+/** Of an entry's 64 tags, this leaves some for those of `defaults` and of the factory. */
 const tagsMax = 54;
 
 export class Coverage {
@@ -53,22 +53,22 @@ export class Coverage {
     }
   }
 
-  gapIn(reads: Reads): Gap | undefined {
-    for (const gap of this.gaps) {
-      const rows = reads[gap.table];
-      if (rows !== undefined && (gap.column === undefined || (rows !== true && gap.column in rows)))
+  gapIn(reads: readonly Read[]): Gap | undefined {
+    for (const gap of this.gaps)
+      if (reads.some(({ table, column }) => table === gap.table && column === (gap.column ?? column)))
         return gap;
-    }
     return undefined;
   }
 
-  /** `reads` must have no gap. A table with too many or unclear values counts as read whole. */
-  tagsOf(reads: Reads, tags: Tags): string[] {
+  /** `reads` must have no gap. A table with unclear values, or too many beside the call's own tags, counts as read whole. */
+  tagsOf(reads: readonly Read[], tags: Tags, ownTagCount: number): string[] {
     const all = [volatileTag, tags.everything];
-    let tablesLeft = Object.keys(reads).length;
-    for (const key in reads) {
+    const keys = new Set(reads.map(({ table }) => table));
+    let reserved = ownTagCount + keys.size;
+    for (const key of keys) {
       const table = this.#tables.get(key)!;
-      const hashes = hashesIn(table, reads[key]!, tagsMax - all.length - tablesLeft--);
+      const ofTable = reads.filter((read) => read.table === key);
+      const hashes = hashesIn(table, ofTable, tagsMax - all.length - reserved--);
       for (const tag of tags.ofRead(table.name, hashes)) all.push(tag);
     }
     return all;
@@ -107,20 +107,14 @@ function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTabl
   return column.is_logged || untracked !== null ? undefined : `is not watched by its triggers: ${runInstall}`;
 }
 
-function hashesIn(
-  table: CoveredTable,
-  rows: NonNullable<Reads[string]>,
-  countMax: number,
-): string[] | undefined {
-  if (rows === true) return undefined;
+function hashesIn(table: CoveredTable, reads: readonly Read[], countMax: number): string[] | undefined {
   const all = new Set<string>();
-  for (const key in rows) {
-    const { name, normalize } = table.columns.get(key)!;
-    for (const value of [rows[key]!].flat()) {
-      const hashes = hashesOf(name, value, normalize);
-      for (const hash of hashes ?? []) all.add(hash);
-      if (hashes === undefined || all.size > countMax) return undefined;
-    }
+  for (const { column, value } of reads) {
+    if (column === undefined) return undefined;
+    const { name, normalize } = table.columns.get(column)!;
+    const hashes = hashesOf(name, value, normalize);
+    for (const hash of hashes ?? []) all.add(hash);
+    if (hashes === undefined || all.size > countMax) return undefined;
   }
   return [...all];
 }

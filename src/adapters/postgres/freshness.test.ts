@@ -20,7 +20,7 @@ function setUp() {
   );
   const readAt = (nowMs: number) => {
     clock.nowMs = nowMs;
-    return freshness.current(nowMs);
+    return freshness.asOf(freshness.beginRead());
   };
   const finish = (state: string) => {
     runs.at(-1)!.resolve(state);
@@ -41,7 +41,7 @@ test("maxLag counts from the start of a catch-up, and the next one starts after 
 test("a waiting read rejects a catch-up that started too early", async () => {
   const { freshness, readAt, finish } = setUp();
   readAt(1_500);
-  const waiting = freshness.wait(1_500, Infinity);
+  const waiting = freshness.wait(500, Infinity);
   await finish("early");
   await finish("recent");
   expect(await waiting).toBe("recent");
@@ -69,4 +69,15 @@ test("a catch-up from before the machine was suspended doesn't count", async () 
   await finish("a");
   clock.suspendedMs = 60_000;
   expect(readAt(10)).toBeUndefined();
+});
+
+test("neither a failure before an idle period nor a blocked event loop counts as an outage", async () => {
+  const { clock, freshness, runs, readAt, finish } = setUp();
+  runs[0]!.reject(new Error("down"));
+  await turn();
+  readAt(3_000);
+  clock.nowMs = 9_000;
+  const waiting = freshness.wait(2_000, Infinity);
+  await finish("a");
+  expect(await waiting).toBe("a");
 });

@@ -1,12 +1,13 @@
 /** Schedules catch-ups. A read may use the cache only within `maxLag` of the start of the last complete one. */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, settledWithin } from "../../base/runtime.ts";
+import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import { ResumeGuard } from "../../library/near/resume-guard.ts";
 
-/** Once a catch-up has taken this long, reads stop waiting for it. */
+/** Once reads have waited this long for a catch-up, it counts as failed until it ends. */
 const waitMsMax = 1_000;
 /** The first catch-up also connects, and waits for the node to join. */
 const firstWaitMsMax = 3_000;
+const waitStepMs = 100;
 const retryMs = 250;
 
 export class Freshness<State> {
@@ -21,7 +22,7 @@ export class Freshness<State> {
   /** When the last complete catch-up started. */
   #asOfMs = Number.NEGATIVE_INFINITY;
   #refreshAtMs = Number.NEGATIVE_INFINITY;
-  #running: { readonly done: Promise<void>; readonly overdueAtMs: number } | undefined;
+  #running: { readonly done: Promise<void>; doneOrOverdue?: Promise<void> } | undefined;
   /** The catch-up that follows the running one, for all calls of {@link sync} since that one started. */
   #queued: Promise<void> | undefined;
 
@@ -37,24 +38,33 @@ export class Freshness<State> {
     return this.#runtime.monotonicMs() - this.#asOfMs;
   }
 
-  /** Returns the state if a read that starts now may use it. Starts a catch-up in the background after half of `maxLag`. */
-  current(nowMs: number): State | undefined {
-    if (nowMs >= this.#refreshAtMs && this.#running === undefined) void this.#start(false);
-    return this.#asOfMs >= this.#neededAsOfMs(nowMs) ? this.state : undefined;
+  /** How recent a catch-up must be for a read that starts now. Starts one in the background after half of `maxLag`. */
+  beginRead(): number {
+    const nowMs = this.#runtime.monotonicMs();
+    if (nowMs >= this.#refreshAtMs && this.#running === undefined) {
+      // A failure from before an idle period says nothing about the present.
+      if (nowMs > this.#refreshAtMs + waitMsMax) this.failure = undefined;
+      void this.#start(false);
+    }
+    // The monotonic clock stands still while the machine is suspended, so after that, earlier catch-ups prove nothing.
+    return this.#resumes.trustsLeases(nowMs) ? nowMs - this.#maxLagMs : nowMs;
   }
 
-  /** Waits up to `limitMs` for a state that a read which started at `askedAtMs` may use. Doesn't wait during an outage. */
-  async wait(askedAtMs: number, limitMs: number): Promise<State | RingcacheError> {
-    const neededMs = this.#neededAsOfMs(askedAtMs);
+  /** The state, unless its catch-up started before `neededMs`. */
+  asOf(neededMs: number): State | undefined {
+    return this.#asOfMs >= neededMs ? this.state : undefined;
+  }
+
+  /** Waits up to `limitMs` for a result of {@link asOf}, but not during an outage. */
+  async wait(neededMs: number, limitMs: number): Promise<State | RingcacheError> {
+    const untilMs = this.#runtime.monotonicMs() + limitMs;
     while (this.#asOfMs < neededMs) {
-      if (this.failure !== undefined) return this.failure;
+      const leftMs = untilMs - this.#runtime.monotonicMs();
+      if (this.failure !== undefined || leftMs <= 0) return this.failure ?? slowError();
       if (this.#running === undefined) void this.#start(false);
-      const { done, overdueAtMs } = this.#running!;
-      const nowMs = this.#runtime.monotonicMs();
-      const untilMs = Math.min(overdueAtMs, askedAtMs + limitMs);
-      if (nowMs >= overdueAtMs) this.failure = slowError();
-      else if (nowMs >= untilMs) return slowError();
-      else await settledWithin(this.#runtime, done, untilMs - nowMs);
+      const running = this.#running!;
+      running.doneOrOverdue ??= Promise.race([running.done, this.#failWhenOverdue(running)]);
+      await settledWithin(this.#runtime, running.doneOrOverdue, leftMs);
     }
     return this.state!;
   }
@@ -70,24 +80,29 @@ export class Freshness<State> {
     return this.#queued;
   }
 
-  /** The monotonic clock stands still while the machine is suspended, so after that, earlier catch-ups prove nothing. */
-  #neededAsOfMs(nowMs: number): number {
-    return this.#resumes.trustsLeases(nowMs) ? nowMs - this.#maxLagMs : nowMs;
+  /** Counts short timers instead of elapsed time, so that a blocked event loop doesn't look like an outage. */
+  async #failWhenOverdue(running: object): Promise<void> {
+    for (
+      let leftMs = this.state === undefined ? firstWaitMsMax : waitMsMax;
+      leftMs > 0;
+      leftMs -= waitStepMs
+    ) {
+      await sleep(this.#runtime, waitStepMs);
+      if (this.#running !== running) return;
+    }
+    this.failure = slowError();
   }
 
   #start(isSync: boolean): Promise<void> {
-    const startedAtMs = this.#runtime.monotonicMs();
-    const done = this.#run(isSync, startedAtMs);
+    const done = this.#run(isSync);
     // Reads learn of a failure from the field.
     done.catch(() => {});
-    this.#running = {
-      done,
-      overdueAtMs: startedAtMs + (this.state === undefined ? firstWaitMsMax : waitMsMax),
-    };
+    this.#running = { done };
     return done;
   }
 
-  async #run(isSync: boolean, startedAtMs: number): Promise<void> {
+  async #run(isSync: boolean): Promise<void> {
+    const startedAtMs = this.#runtime.monotonicMs();
     try {
       this.state = await this.#catchUp(isSync);
       this.failure = undefined;

@@ -48,9 +48,10 @@ DECLARE plan jsonb; step record; item record; body text; routine text; new_owner
 BEGIN
   ${serialize}
   ${ensureLog(objects, role)}
-  WITH RECURSIVE members (oid, columns) AS (
-    VALUES ${rows.join(",\n      ")}
-    UNION SELECT inhrelid, columns FROM members JOIN pg_inherits ON inhparent = oid),
+  WITH RECURSIVE requested (root, columns) AS (VALUES
+    ${rows.join(",\n    ")}),
+  members (root, oid) AS (SELECT root, root FROM requested
+    UNION SELECT root, inhrelid FROM members JOIN pg_inherits ON inhparent = oid),
   ${planOfMembers(objects)}
   ${lockAll(`SELECT * FROM ${planned}`)}
   FOR step IN SELECT * FROM ${planned} LOOP
@@ -98,14 +99,14 @@ export function grantSql({ schema, log }: Objects, role: string): string {
   return `GRANT USAGE ON SCHEMA "${schema}" TO ${role}; GRANT SELECT, INSERT, DELETE ON ${log} TO ${role};`;
 }
 
-/** Selects the members whose triggers must change. Columns that are logged already stay so, for other versions of the application. */
+/** Selects the members whose triggers must change. All keep or get the columns that their root logs, for other versions of the application. */
 function planOfMembers(objects: Objects): string {
   return `triggers AS (${triggersSql(objects)}),
-  wanted AS (SELECT DISTINCT oid, ARRAY(
-      SELECT unnest(columns) COLLATE "C" FROM members same WHERE same.oid = m.oid
-      UNION SELECT attname::text FROM triggers JOIN pg_attribute ON attrelid = tgrelid
-        WHERE tgrelid = m.oid AND columns @> to_jsonb(attname::text)
-      ORDER BY 1) AS columns FROM members m)
+  wanted AS (SELECT oid, array_agg(DISTINCT name COLLATE "C" ORDER BY name COLLATE "C") FILTER (WHERE name IS NOT NULL) || '{}'::text[] AS columns
+    FROM members LEFT JOIN (SELECT root, unnest(columns) AS name FROM requested
+      UNION SELECT attrelid, attname::text FROM triggers JOIN pg_attribute ON attrelid = tgrelid
+        WHERE columns @> to_jsonb(attname::text)) names USING (root)
+    GROUP BY oid)
   SELECT jsonb_agg(jsonb_build_object('relation', oid, 'columns', columns, 'mode',
       CASE WHEN oid IN (SELECT tgrelid FROM triggers) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END) ORDER BY oid)
     INTO plan FROM wanted w
@@ -115,14 +116,14 @@ function planOfMembers(objects: Objects): string {
 
 /**
  * Sets `routine` to the function for `step.columns`. It belongs in the table's schema, so that a dump without ringcache's schema
- * restores without errors.
+ * restores without errors. Each role gets its own, because it may not attach another's.
  */
 function ensureTriggerFunction(objects: Objects): string {
   return `SELECT coalesce(string_agg(format($hash$${hashPattern}$hash$, name), ', '), 'NULL::bytea')
       INTO body FROM unnest(step.columns) name;
     -- Fails if a column doesn't exist.
     EXECUTE format('SELECT %s FROM (SELECT (NULL::%s).*) changed', body, (SELECT reltype::regtype FROM pg_class WHERE oid = step.relation));
-    body := format($body$${objects.triggerBody()}$body$, body);
+    body := format($body$${objects.triggerBody()}$body$, body) || ' -- Owner: ' || ${digest("new_owner::text")};
     SELECT CASE WHEN has_schema_privilege(relnamespace, 'CREATE') THEN relnamespace::regnamespace::text ELSE '"${objects.schema}"' END
       || '.${objects.functionPrefix}' || ${digest("body")} INTO routine FROM pg_class WHERE oid = step.relation;
     IF NOT EXISTS (SELECT FROM pg_proc WHERE oid = to_regprocedure(routine || '()') AND ${objects.isWorking}) THEN

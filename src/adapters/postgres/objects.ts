@@ -54,6 +54,7 @@ export class Objects {
     return `CREATE UNLOGGED TABLE ${this.log} (xid xid8 NOT NULL, relation oid, hashes bytea[], head jsonb)
       WITH (vacuum_truncate = false);
     CREATE INDEX ON ${this.log} (xid);
+    INSERT INTO ${this.log} (xid, head) VALUES ('0', jsonb_build_object('pending_at', now()));
     ${revokeDefaultGrants(this.log)}`;
   }
 
@@ -105,6 +106,7 @@ export class Objects {
     DECLARE log_table oid; may_log boolean; old_hashes bytea[]; new_hashes bytea[]; all_hashes bytea[];
     BEGIN
       BEGIN
+        LOCK ${log} IN ROW EXCLUSIVE MODE;
         log_table := to_regclass('${log}');
         may_log := has_table_privilege(log_table, 'INSERT') AND NOT row_security_active(log_table);
         IF TG_OP IN ('UPDATE', 'DELETE') THEN old_hashes := ${hashesIn("old_rows")}; END IF;
@@ -120,7 +122,9 @@ export class Objects {
               FROM ${log} WHERE xid = '0' LIMIT 1),
             pg_postmaster_start_time() < now() - interval '${abandonedAfter}');
         END IF;
-      EXCEPTION WHEN OTHERS THEN NULL;
+      EXCEPTION
+        WHEN undefined_table OR invalid_schema_name OR insufficient_privilege THEN NULL;
+        WHEN OTHERS THEN may_log := coalesce(may_log, true);
       END;
       IF may_log THEN
         INSERT INTO ${log} (xid, relation, hashes) VALUES (pg_current_xact_id(), TG_RELID, all_hashes);

@@ -6,10 +6,9 @@ import { parsePostgresUrl } from "../../coordination/postgres/url.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { FactoryContext } from "../../library/loads/factory-call.ts";
 import type { Factory } from "../../library/loads/loading.ts";
-import { timeoutMsOf, unlessAborted } from "../../library/options/calls.ts";
 import { type Duration, requireDuration } from "../../library/options/durations.ts";
 import { checkLoad, type LoadOptions, loadOptionNames } from "../../library/options/load-options.ts";
-import { type QueryBackend, type QueryResults, queryBackendMethod } from "../../library/query-backend.ts";
+import { type QueryBackend, queryBackendMethod } from "../../library/query-backend.ts";
 import type { Host } from "../../library/requests/host.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { Bypasses, warningOf } from "./bypasses.ts";
@@ -20,8 +19,8 @@ import { Follower, type Source } from "./follower.ts";
 import { Freshness } from "./freshness.ts";
 import { installSql, uninstallSql } from "./install-sql.ts";
 import { Objects } from "./objects.ts";
-import { checkReads, type Reads } from "./reads.ts";
-import { alterationOf } from "./round-trip.ts";
+import { Reader } from "./reader.ts";
+import { type Reads, readsOf } from "./reads.ts";
 import { invalid, type Tables, type WatchedTables, watchedTablesOf } from "./tables.ts";
 
 export interface QueryCacheOptions<T extends Tables = Tables> {
@@ -53,8 +52,7 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   readonly #follower: Follower;
   readonly #freshness: Freshness<Source | RingcacheError>;
   readonly #bypasses: Bypasses;
-  /** Bypassed loads are shared only within this object, because another may follow another database. */
-  readonly #uncached: QueryResults;
+  readonly #reader: Reader;
   /** Saves parsing the same duration for every hit. */
   #validTtl: Duration = 1;
   #isClosed = false;
@@ -78,7 +76,7 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     const maxLagMs = requireDuration(maxLag, "maxLag");
     this.#freshness = new Freshness((isSync) => this.#follower.catchUp(isSync), this.#runtime, maxLagMs);
     this.#bypasses = new Bypasses(this.#host, target.location);
-    this.#uncached = backend.resultsOf(this.#runtime.randomBytes(8).toString("hex"));
+    this.#reader = new Reader(backend, this.#freshness, this.#bypasses);
     this.#host.queryCaches.add(this);
   }
 
@@ -94,10 +92,7 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   getOrSet(key: string, factory: Factory<unknown>, options: QueryOptions): Promise<unknown> {
     try {
       this.#check(factory, options);
-      const nowMs = this.#runtime.monotonicMs();
-      const source = this.#freshness.current(nowMs);
-      if (source !== undefined) return this.#read(source, key, factory, options);
-      return this.#readOnceFresh(nowMs, key, factory, options);
+      return this.#reader.read({ key, factory, options, reads: readsOf(options.reads, this.#tables) });
     } catch (error) {
       return Promise.reject(error);
     }
@@ -165,72 +160,9 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     if (this.#isClosed) throw closedError();
     requireFunction(factory, "factory");
     checkLoad(options, "getOrSet", queryOptionNames);
-    checkReads(options.reads, this.#tables);
     if (options.ttl === this.#validTtl) return;
     requireDuration(options.ttl, "ttl", { minMs: 1, code: "TTL_INVALID" });
     this.#validTtl = options.ttl;
-  }
-
-  /** The wait takes at most half of the call's `timeout`. */
-  async #readOnceFresh(
-    askedAtMs: number,
-    key: string,
-    factory: Factory<unknown>,
-    options: QueryOptions,
-  ): Promise<unknown> {
-    const { signal, timeout } = options;
-    const waiting = this.#freshness.wait(
-      askedAtMs,
-      timeout === undefined ? Infinity : timeoutMsOf(timeout) / 2,
-    );
-    const source = await keptAlive(this.#runtime, signal ? unlessAborted(waiting, signal, "none") : waiting);
-    if (this.#isClosed) throw closedError();
-    return await this.#read(source, key, factory, options);
-  }
-
-  #read(
-    source: Source | RingcacheError,
-    key: string,
-    factory: Factory<unknown>,
-    options: QueryOptions,
-  ): Promise<unknown> {
-    if (!("results" in source)) return this.#bypass(source, key, factory, options);
-    const gap = source.coverage.gapIn(options.reads);
-    if (gap !== undefined) return this.#bypass(gap.error, key, factory, options);
-    return source.results.getOrSet(
-      key,
-      (context) => this.#load(source, context, factory, options.reads),
-      options,
-    );
-  }
-
-  async #load(
-    { coverage, tags, results }: Source,
-    context: FactoryContext<unknown>,
-    factory: Factory<unknown>,
-    reads: Reads,
-  ): Promise<unknown> {
-    for (const tag of coverage.tagsOf(reads, tags)) context.tags(tag);
-    const value = await factory(context);
-    const alteration = value === undefined ? undefined : alterationOf(value, results.serializer);
-    if (alteration === undefined) return value;
-    this.#bypasses.add(`${alteration}. Return plain data, or give the cache a serializer that preserves it`);
-    return context.skip(value);
-  }
-
-  #bypass(
-    why: RingcacheError,
-    key: string,
-    factory: Factory<unknown>,
-    options: QueryOptions,
-  ): Promise<unknown> {
-    this.#bypasses.add(why.message);
-    // Callers that share a load get serialized copies.
-    const unaltered: Factory<unknown> = async (context) => {
-      const value = await factory(context);
-      return alterationOf(value, this.#uncached.serializer) === undefined ? value : context.skip(value);
-    };
-    return this.#uncached.bypass(key, unaltered, options, why);
   }
 
   /** Runs DDL on a connection of its own, so that catch-ups continue while it waits for locks. */

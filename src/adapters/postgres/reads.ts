@@ -14,39 +14,53 @@ export type Reads<T extends Tables = Tables> = {
   readonly [Table in keyof T]?: true | Rows<T[Table][number]>;
 };
 
-/** Throws OPTION_INVALID. It runs for every hit, so it allocates nothing. */
-export function checkReads(reads: unknown, tables: WatchedTables): void {
-  let isEmpty = true;
-  if (isRecord(reads)) {
-    for (const name in reads) {
-      const table = tables.get(name) ?? unlisted("table", name, "tables", tables);
-      const rows = reads[name];
-      if (rows !== true) checkRows(rows, name, table);
-      isEmpty = false;
-    }
-  }
-  if (isEmpty)
-    invalid(`reads must name the query's tables, as in { products: { id: 7 } }, not ${described(reads)}`);
+/** The rows in which a column has a value, or without a column, all rows. Names are spelled as in `tables`. */
+export interface Read {
+  readonly table: string;
+  readonly column: string | undefined;
+  readonly value: ColumnValue;
 }
 
-function checkRows(rows: unknown, name: string, { columns }: WatchedTable): void {
-  let isEmpty = true;
+/** Checks and copies `reads`, which its caller may change before the factory runs. Throws OPTION_INVALID. */
+export function readsOf(reads: unknown, tables: WatchedTables): Read[] {
+  const all: Read[] = [];
+  if (isRecord(reads)) {
+    for (const table in reads) {
+      const { columns } = tables.get(table) ?? unlisted("table", table, "tables", tables);
+      const rows = reads[table];
+      if (rows === true) all.push({ table, column: undefined, value: null });
+      else addRows(all, rows, table, columns);
+    }
+  }
+  if (all.length > 0) return all;
+  invalid(`reads must name the query's tables, as in { products: { id: 7 } }, not ${described(reads)}`);
+}
+
+function addRows(all: Read[], rows: unknown, table: string, columns: WatchedTable["columns"]): void {
+  const before = all.length;
   if (isRecord(rows)) {
     for (const column in rows) {
-      if (!columns.has(column)) unlisted("column", column, `tables.${name}`, columns);
+      if (!columns.has(column)) unlisted("column", column, `tables.${table}`, columns);
       const given = rows[column];
-      if (Array.isArray(given)) for (const value of given) checkValue(value, name, column);
-      else checkValue(given, name, column);
-      isEmpty = false;
+      if (!Array.isArray(given)) all.push(readOf(table, column, given));
+      // An empty list selects no row, but its query still depends on the table's definition.
+      else if (given.length === 0) all.push({ table, column, value: null });
+      else for (const value of given) all.push(readOf(table, column, value));
     }
   }
-  if (isEmpty)
-    invalid(`reads.${name} must be true or name a column, as in { id: 7 }, not ${described(rows)}`);
+  if (all.length === before)
+    invalid(`reads.${table} must be true or name a column, as in { id: 7 }, not ${described(rows)}`);
 }
 
-function checkValue(value: unknown, table: string, column: string): void {
-  if (typeof value === "string" || Number.isFinite(value)) return;
-  if (typeof value === "bigint" || typeof value === "boolean" || value === null) return;
+function readOf(table: string, column: string, value: unknown): Read {
+  if (
+    Number.isFinite(value) ||
+    typeof value === "string" ||
+    typeof value === "bigint" ||
+    typeof value === "boolean" ||
+    value === null
+  )
+    return { table, column, value: value as ColumnValue };
   invalid(
     `reads.${table}.${column} must be a string, number, BigInt, boolean or null, not ${described(value)}`,
   );

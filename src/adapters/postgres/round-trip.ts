@@ -5,6 +5,7 @@ import type { Serializer } from "../../library/encoding/serializers.ts";
 
 /** Describes what storing the value would change. Undefined if nothing. */
 export function alterationOf(value: unknown, serializer: Serializer<unknown>): string | undefined {
+  if (value === undefined) return undefined;
   try {
     return differenceOf(
       value,
@@ -13,7 +14,9 @@ export function alterationOf(value: unknown, serializer: Serializer<unknown>): s
       new Set(),
     );
   } catch (error) {
-    return messageOf(error);
+    // V8's message quotes a function's whole source.
+    const [reason] = messageOf(Object(error).cause ?? error).split("\n");
+    return `a result of the type ${kindOf(value)} can't be serialized (${reason})`;
   }
 }
 
@@ -25,7 +28,7 @@ function differenceOf(value: unknown, copy: unknown, field: string, seen: Set<un
   seen.add(value);
   const [content, copied] = [contentOf(value!), contentOf(copy!)];
   const isList = Array.isArray(content);
-  for (const name of Object.keys(content)) {
+  for (const name of Object.getOwnPropertyNames(content)) {
     if (content[name] === copied[name]) continue;
     const difference = differenceOf(
       content[name],

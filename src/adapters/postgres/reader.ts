@@ -1,0 +1,97 @@
+/** Executes one read: through the cache if no change can have been missed, and otherwise without it. */
+import type { RingcacheError } from "../../base/errors.ts";
+import { keptAlive, type Runtime } from "../../base/runtime.ts";
+import type { FactoryContext } from "../../library/loads/factory-call.ts";
+import type { Factory } from "../../library/loads/loading.ts";
+import { timeoutMsOf, unlessAborted } from "../../library/options/calls.ts";
+import type { LoadOptions } from "../../library/options/load-options.ts";
+import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
+import type { Bypasses } from "./bypasses.ts";
+import type { Source } from "./follower.ts";
+import type { Freshness } from "./freshness.ts";
+import type { Read } from "./reads.ts";
+import { alterationOf } from "./round-trip.ts";
+
+interface Query {
+  readonly key: string;
+  readonly factory: Factory<unknown>;
+  readonly options: LoadOptions;
+  readonly reads: readonly Read[];
+}
+
+export class Reader {
+  readonly #runtime: Runtime;
+  readonly #freshness: Freshness<Source | RingcacheError>;
+  readonly #bypasses: Bypasses;
+  /** Bypassed loads are shared only within this object, because another may follow another database. */
+  readonly #uncached: QueryResults;
+  #runningLoads = 0;
+
+  constructor(
+    { host, resultsOf }: QueryBackend<unknown>,
+    freshness: Freshness<Source | RingcacheError>,
+    bypasses: Bypasses,
+  ) {
+    this.#runtime = host.runtime;
+    this.#freshness = freshness;
+    this.#bypasses = bypasses;
+    this.#uncached = resultsOf(host.runtime.randomBytes(8).toString("hex"));
+  }
+
+  read(query: Query): Promise<unknown> {
+    let neededMs = this.#freshness.beginRead();
+    // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
+    if (this.#runningLoads > 0) neededMs = Math.max(neededMs, this.#uncached.enclosingLoadAtMs ?? neededMs);
+    const source = this.#freshness.asOf(neededMs);
+    return source === undefined ? this.#readOnceFresh(neededMs, query) : this.#readFrom(source, query);
+  }
+
+  /** The wait adds at most half of the call's `timeout`. */
+  async #readOnceFresh(neededMs: number, query: Query): Promise<unknown> {
+    const { signal, timeout } = query.options;
+    const waiting = this.#freshness.wait(
+      neededMs,
+      timeout === undefined ? Infinity : timeoutMsOf(timeout) / 2,
+    );
+    const source = await keptAlive(this.#runtime, signal ? unlessAborted(waiting, signal, "none") : waiting);
+    return await this.#readFrom(source, query);
+  }
+
+  #readFrom(source: Source | RingcacheError, query: Query): Promise<unknown> {
+    if (!("results" in source)) return this.#bypass(source, query);
+    const gap = source.coverage.gapIn(query.reads);
+    if (gap !== undefined) return this.#bypass(gap.error, query);
+    return source.results.getOrSet(query.key, (context) => this.#load(source, query, context), query.options);
+  }
+
+  async #load(
+    { coverage, tags, results }: Source,
+    { factory, options, reads }: Query,
+    context: FactoryContext<unknown>,
+  ): Promise<unknown> {
+    for (const tag of coverage.tagsOf(reads, tags, options.tags?.length ?? 0)) context.tags(tag);
+    this.#runningLoads++;
+    try {
+      const value = await factory(context);
+      const alteration = alterationOf(value, results.serializer);
+      if (alteration === undefined) return value;
+      this.#bypasses.add(
+        `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
+      );
+      return context.skip(value);
+    } finally {
+      this.#runningLoads--;
+    }
+  }
+
+  #bypass(why: RingcacheError, { key, factory, options }: Query): Promise<unknown> {
+    if (why.code === "CLOSED") throw why;
+    this.#bypasses.add(why.message);
+    // Callers that share a load get serialized copies.
+    const unaltered: Factory<unknown> = async (context) => {
+      const value = await factory(context);
+      return alterationOf(value, this.#uncached.serializer) === undefined ? value : context.skip(value);
+    };
+    return this.#uncached.bypass(key, unaltered, options, why);
+  }
+}
