@@ -1,0 +1,121 @@
+/** Runs in each application process: reads the cached queries, and records each read in a file, which survives a kill. */
+import { openSync, writeSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import pg from "pg";
+import { cachedQueries, nowMs, tables } from "./queries.mjs";
+
+/**
+ * @typedef {import("./queries.mjs").Query} Query
+ * @typedef {{ url: string, file: string, isBusy: boolean, draws: number[] }} Settings `draws`: seeded numbers in [0, 1).
+ */
+
+export class Reader {
+  #settings;
+  #pool;
+  #file;
+  #drawn = 0;
+  #isReading = false;
+  /** @type {Promise<void>[]} */
+  #loops = [];
+
+  /**
+   * @param {(options: object) => import("ringcache/postgres").QueryCache} openQueries
+   * @param {Settings} settings
+   */
+  constructor(openQueries, settings) {
+    this.#settings = settings;
+    this.#file = openSync(settings.file, "a");
+    // PgBouncer makes queries wait while the server is down.
+    this.#pool = new pg.Pool({
+      connectionString: settings.url,
+      max: 4,
+      query_timeout: 2_000,
+      connectionTimeoutMillis: 2_000,
+    }).on("error", () => {});
+    this.queries = openQueries({ url: settings.url, tables });
+  }
+
+  /** Reads random queries in the background. */
+  resume() {
+    this.#isReading = true;
+    this.#loops = [this.#readRandomly(), this.#readRandomly()];
+  }
+
+  async pause() {
+    this.#isReading = false;
+    await Promise.all(this.#loops);
+  }
+
+  /** Reads every query once. */
+  async readAll() {
+    await Promise.all(cachedQueries.map((query) => this.#read(query)));
+  }
+
+  /** Reads every query until it is a hit. */
+  async cacheAll() {
+    await Promise.all(
+      cachedQueries.map(async (query) => {
+        while (!(await this.#read(query))) await sleep(10);
+      }),
+    );
+  }
+
+  /** Retries during an outage, and returns the times of the call that succeeded. */
+  async sync() {
+    for (;;) {
+      const startMs = nowMs();
+      try {
+        await this.queries.sync();
+        return { startMs, endMs: nowMs() };
+      } catch (error) {
+        if (error.code !== "DATABASE_UNAVAILABLE") throw error;
+        await sleep(50);
+      }
+    }
+  }
+
+  async #readRandomly() {
+    while (this.#isReading) {
+      const read = this.#read(cachedQueries[Math.floor(this.#draw() * cachedQueries.length)]);
+      // Blocks the event loop with a read in flight, without taking the CPU from other tests.
+      if (this.#settings.isBusy && this.#draw() < 0.1)
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, this.#draw() * 60);
+      await read;
+      await sleep(this.#draw() * 40);
+    }
+  }
+
+  /**
+   * Returns whether it was a hit. Only the query itself may fail.
+   *
+   * @param {Query} query
+   */
+  async #read({ key, sql, reads }) {
+    const startMs = nowMs();
+    try {
+      const { rows, loadedMs } = await this.queries.getOrSet(key, () => this.#load(sql), {
+        ttl: "1h",
+        reads,
+      });
+      const isHit = loadedMs < startMs;
+      writeSync(this.#file, `${JSON.stringify({ key, rows, isHit, startMs, endMs: nowMs() })}\n`);
+      return isHit;
+    } catch (error) {
+      if (error.code === "FACTORY_FAILED") return false;
+      throw error;
+    }
+  }
+
+  /** @param {string} sql */
+  async #load(sql) {
+    const result = await this.#pool.query(sql);
+    // Lets a commit and its invalidation overtake the result.
+    if (this.#draw() < 0.2) await sleep(this.#draw() * 60);
+    return { rows: result.rows[0].rows, loadedMs: nowMs() };
+  }
+
+  #draw() {
+    const { draws } = this.#settings;
+    return draws[this.#drawn++ % draws.length];
+  }
+}
