@@ -8,6 +8,7 @@ test("every code block of the recipes is used by an application test", () => {
     "applications/redis-libraries",
     "applications/deployments",
     "applications/file-watchers",
+    "applications/query-recipes",
     "applications/test-runners",
     "applications/third-party-recipes",
     "next/next",

@@ -6,8 +6,8 @@ import { onTestFinished } from "vitest";
 import { installBuild, installProject, root } from "../support/upstream.ts";
 
 /** Returns the folder of the installed packages. Each test file has its own, because the files run in parallel. */
-export function installDevelopmentTools(name: string): string {
-  return join(installProject(`tests/applications/development-tools/${name}`, name), "node_modules");
+export function installDevelopmentTools(name: string, flags: readonly string[] = []): string {
+  return join(installProject(`tests/applications/development-tools/${name}`, name, flags), "node_modules");
 }
 
 /** The folder exists until the test ends. */

@@ -1,4 +1,4 @@
-/** The code blocks of docs/recipes.md. */
+/** The code blocks of docs/recipes.md, and of the recipes that end docs/query-cache.md. */
 import { readFileSync } from "node:fs";
 
 export interface Recipe {
@@ -23,14 +23,17 @@ function parse(page: string): Recipe[] {
   return blocks;
 }
 
-export const recipes: readonly Recipe[] = parse(
-  readFileSync(new URL("../../docs/recipes.md", import.meta.url), "utf8"),
-);
+const read = (name: string): string => readFileSync(new URL(`../../docs/${name}`, import.meta.url), "utf8");
+
+export const recipes: readonly Recipe[] = [
+  read("recipes.md"),
+  read("query-cache.md").replace(/.*?^(?=## Recipes$)/ms, ""),
+].flatMap(parse);
 
 /** Call it with literals: `tests/recipe-coverage.test.ts` searches for them. */
 export function recipe(heading: string, index = 0): string {
   const found = recipes.find((block) => block.heading === heading && block.index === index);
-  if (found === undefined) throw new Error(`recipes.md has no block ${index} under "${heading}"`);
+  if (found === undefined) throw new Error(`The recipes have no block ${index} under "${heading}"`);
   return found.text;
 }
 
