@@ -1,5 +1,6 @@
 /**
- * An application whose instances share a cache, with no server but its own PostgreSQL. See compose.yaml, or run:
+ * An application whose instances share a cache, with no server but its own PostgreSQL. Cached queries follow the
+ * database, whoever changes it. See compose.yaml, or run:
  *
  *     DATABASE_URL=postgres://… npm run example -- examples/postgres/app.mjs
  */
@@ -8,6 +9,7 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import pg from "pg";
 import { sharedCache } from "ringcache";
+import { queryCache } from "ringcache/postgres";
 
 const { DATABASE_URL, PORT = "3000" } = process.env;
 if (!DATABASE_URL) throw new Error("Set DATABASE_URL.");
@@ -31,7 +33,10 @@ const cache = sharedCache({
 await cache.whenJoined();
 // Waits for this instance's share of the entries, so that an old instance can then be stopped.
 await cache.bindToProcess();
-const users = cache.namespace("users", { defaults: { ttl: "10m" } });
+
+const queries = queryCache(cache, { url: DATABASE_URL, tables: { users: ["id"] } });
+// Adds the triggers if they are missing.
+await queries.install();
 
 async function selectUser(id) {
   const { rows } = await database.query("SELECT name, now() AS selected FROM users WHERE id = $1", [id]);
@@ -43,7 +48,8 @@ async function saveUser(id, name) {
     id,
     name,
   ]);
-  await users.delete(id);
+  // Without this, instances could return the old name for up to a second.
+  await queries.sync();
 }
 
 async function handle(request) {
@@ -51,7 +57,7 @@ async function handle(request) {
   if (id === undefined) return null;
   if (request.method === "PUT") await saveUser(id, await text(request));
   // Selected once, however many instances ask for it.
-  return users.getOrSet(id, () => selectUser(id));
+  return queries.getOrSet(`user:${id}`, () => selectUser(id), { ttl: "10m", reads: { users: { id } } });
 }
 
 const server = createServer(async (request, response) => {

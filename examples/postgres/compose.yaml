@@ -4,7 +4,11 @@
 #     curl -X PUT -d Alice localhost:3001/users/1
 #     curl localhost:3002/users/1
 #
-# The second reply has the same `selected` time, because it comes from the cache.
+# The second reply has the same `selected` time, because it comes from the cache. Now change the row in psql.
+# Within a second, every instance returns the new name:
+#
+#     docker compose -f examples/postgres/compose.yaml exec postgres psql -U app -c "UPDATE users SET name = 'Bob' WHERE id = '1'"
+#     curl localhost:3001/users/1 localhost:3002/users/1 localhost:3003/users/1
 name: ringcache-postgres
 
 x-app: &app

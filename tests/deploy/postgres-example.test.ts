@@ -1,6 +1,7 @@
 /** `examples/postgres` without Docker: its files are checked, and its application runs as processes. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { parse as parseYaml } from "yaml";
@@ -39,7 +40,7 @@ test("the Compose file has PostgreSQL and three instances that can log in to it 
   }
 });
 
-test("three instances share entries, and keep them through a graceful stop and a crash", async (context) => {
+test("three instances share entries, follow a change in psql, and keep entries through a graceful stop and a crash", async (context) => {
   needsPrograms(context, "postgres");
   const server = await PostgresServer.start();
   const launcher = ["env", `DATABASE_URL=${server.url}`, "PORT=0"];
@@ -57,8 +58,17 @@ test("three instances share entries, and keep them through a graceful stop and a
   const saved = await user(0, { method: "PUT", body: "Alice" });
   expect(saved).toEqual({ name: "Alice", selected: expect.any(String) });
   expect([await user(1), await user(2)]).toEqual([saved, saved]);
+
+  const [, statement] = /psql -U app -c "(.+)"/.exec(read("compose.yaml"))!;
+  await server.run("psql", "-c", statement!, server.url);
+  // The promise holds for reads that start more than a second after the commit.
+  await sleep(1_010);
+  const changed = await user(0);
+  expect(changed).toEqual({ name: "Bob", selected: expect.any(String) });
+  expect([await user(1), await user(2)]).toEqual([changed, changed]);
+
   instances[0]!.signal("SIGTERM");
   expect(await instances[0]!.exited).toEqual({ code: 0, signal: null });
   await instances[1]!.kill();
-  expect(await user(2)).toEqual(saved);
+  expect(await user(2)).toEqual(changed);
 });
