@@ -23,6 +23,7 @@ const benches = {
   fleet: "sharedCache in 3 to 16 application processes, with idle and busy event loops, against Redis",
   libraries: "socket.io and a rate limiter on redisUrl() in 8 application processes, against Redis",
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
+  "query-cache": "queryCache's hits, hit rate, sync() and triggers, against invalidating by hand",
   start: "startup time, idle cost and package size",
   application: "library calls, against cache-manager, bentocache and lru-cache",
   near: "near-cache reads against those libraries, and the cost to writes and failover",
@@ -59,8 +60,8 @@ function usage() {
     "",
     "  --json       one line of JSON per comparison",
     "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3)",
-    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27)",
-    "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, revisions: run only the cases whose names match",
+    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache: 1)",
+    "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, revisions: run only the cases whose names match",
     "               web: 'near hits' and 'tags' run only if selected",
     "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
     "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",
@@ -79,7 +80,8 @@ function refuse(sentence) {
 
 /** @param {string | undefined} name */
 function defaultsOf(name) {
-  return name === "web" ? { rounds: "3", seconds: "27" } : { rounds: "5", seconds: "2" };
+  if (name === "web") return { rounds: "3", seconds: "27" };
+  return { rounds: "5", seconds: name === "query-cache" ? "1" : "2" };
 }
 
 /** @type {(name: string, values: Record<string, string>) => { release: string, warmUpRequests: number }} */

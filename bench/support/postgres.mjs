@@ -7,7 +7,7 @@ import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
 import { root } from "../../scripts/setup.mjs";
 
-/** @returns {Promise<{ url: string, stop(): Promise<void> }>} */
+/** @returns {Promise<{ url: string, sql(text: string): Promise<object[]>, stop(): Promise<void> }>} */
 export async function startPostgres() {
   // As deep in the tree as the source, so that its imports of scripts stay valid. Node 20 can't import TypeScript.
   const outfile = join(root, ".artefacts", "bench", "postgres-server.mjs");

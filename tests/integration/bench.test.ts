@@ -1,8 +1,9 @@
-/** Runs the two benchmarks that take only seconds and checks their output format, not their results. */
+/** Runs the benchmarks that take only seconds and checks their output format, not their results. */
 import { spawn } from "node:child_process";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
+import { needsPrograms } from "../support/requirements.ts";
 
 const main = join(dirname(dirname(dirname(fileURLToPath(import.meta.url)))), "bench", "main.mjs");
 
@@ -24,6 +25,20 @@ function bench(...args: string[]): Promise<{ code: number | null; stdout: string
 
 const fields = ["bench", "case", "unit", "value", "baseline", "ratio", "target", "reached"];
 
+/** Parses the output, and checks the fields of each line. */
+function comparisonsIn(stdout: string, name: string): Record<string, unknown>[] {
+  const lines = stdout
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line) as Record<string, unknown>);
+  for (const line of lines) {
+    expect(Object.keys(line)).toEqual(fields);
+    expect(line.bench).toBe(name);
+    for (const field of ["value", "baseline", "ratio"]) expect(line[field]).toBeGreaterThan(0);
+  }
+  return lines;
+}
+
 test.each([
   ["routed-rpc", [8]],
   ["http", [0.8, 0.6]],
@@ -33,18 +48,20 @@ test.each([
   // Progress goes to stderr, without control characters if that isn't a terminal.
   expect(stderr).toMatch(/^\[[#.]{24}\] \d+\/\d+ .+\n/);
   expect(stderr).not.toContain("\x1b");
-  const lines = stdout
-    .trim()
-    .split("\n")
-    .map((line) => JSON.parse(line) as Record<string, unknown>);
+  const lines = comparisonsIn(stdout, name);
   for (const line of lines) {
-    expect(Object.keys(line)).toEqual(fields);
-    expect(line.bench).toBe(name);
-    for (const field of ["value", "baseline", "ratio"]) expect(line[field]).toBeGreaterThan(0);
     const { ratio, target } = line as { ratio: number; target: number | null };
     expect(line.reached).toBe(target === null ? null : ratio >= target);
   }
   expect(lines.map(({ target }) => target).filter((target) => target !== null)).toEqual(targets);
+});
+
+test("query-cache measures each of its targets", async (context) => {
+  needsPrograms(context, "postgres");
+  const { code, stdout, stderr } = await bench("query-cache", "--json", "--rounds", "1", "--seconds", "0.1");
+  expect(code, stderr).toBe(0);
+  const lines = comparisonsIn(stdout, "query-cache");
+  expect(lines.flatMap(({ target }) => target ?? [])).toEqual([1.3, 1.3, 1.3, 0.95, 0.7]);
 });
 
 test("bench lists the benchmarks when none is named, and rejects an unknown one", async () => {
