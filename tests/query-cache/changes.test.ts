@@ -31,6 +31,11 @@ test.each([
   ["BEGIN; SAVEPOINT a; DELETE FROM products WHERE id = 7; RELEASE a; COMMIT", [seven, tea, whole]],
   ["INSERT INTO products SELECT generate_series(101, 200), 1", [tea, whole]],
   ["INSERT INTO products SELECT generate_series(101, 201), 1", products],
+  [
+    "INSERT INTO products SELECT generate_series(101, 199), 1; UPDATE products SET price = 0 WHERE id <> 8",
+    [seven, tea, whole],
+  ],
+  ["INSERT INTO products SELECT generate_series(101, 199), 1; UPDATE products SET price = 0", products],
   ["TRUNCATE categories CASCADE", all],
   ["UPDATE products SET price = 0 WHERE false; DELETE FROM categories WHERE false", []],
   ["BEGIN; DELETE FROM products; ROLLBACK", []],
@@ -82,6 +87,21 @@ test.each([
   const reads = spellings.map((v) => ({ t: { v } }));
   const change = () => sql(`INSERT INTO t VALUES (${value})`);
   expect(await invalidatedBy(queries, change, [...reads, { t: { v: other } }])).toEqual(reads);
+});
+
+test("stored generated columns are followed, and the virtual ones of PostgreSQL 18 are refused", async () => {
+  const { open, sql } = await empty();
+  const [{ server_version_num }] = await sql("SHOW server_version_num");
+  if (server_version_num >= 180_000) {
+    await sql("ALTER TABLE products ADD half int GENERATED ALWAYS AS (price / 2) VIRTUAL");
+    await expect(open({ tables: { products: ["half"] } }).install()).rejects.toThrow("make it STORED");
+  }
+  await sql("ALTER TABLE products ADD data json, ADD twice int GENERATED ALWAYS AS (2 * price) STORED");
+  const queries = open({ tables: { products: ["twice"] } });
+  await queries.install();
+  const reads = [20, 22, 40].map((twice) => ({ products: { twice } }));
+  const change = () => sql("UPDATE products SET price = 11 WHERE id = 7");
+  expect(await invalidatedBy(queries, change, reads)).toEqual(reads.slice(0, 2));
 });
 
 test("partitions and children are followed, whichever table a statement names", async () => {

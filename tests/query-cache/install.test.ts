@@ -124,7 +124,7 @@ test.each([
   ['"a.b"', '"a.b"', "changed"],
   [`it's "odd"; --`, `"it's ""odd""; --"`, `'); DROP TABLE products; --"`],
   ["$ringcache$ $$ %s \\ ü", '"$ringcache$ $$ %s \\ ü"', "$body$ %I \\' ü\n"],
-  ["constructor", "constructor", "old_hashes"],
+  ["constructor", "constructor", "hashes"],
 ])("the table %s and its column stay text in SQL", async (table, inSql, column) => {
   const { open, sql } = await empty();
   await sql(`CREATE SCHEMA "Billing"; CREATE TABLE ${inSql} ("${column.replaceAll('"', '""')}" int)`);

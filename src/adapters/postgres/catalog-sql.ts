@@ -26,6 +26,7 @@ export interface CatalogColumn {
   /** The type's output function. */
   readonly output: string;
   readonly is_deterministic: boolean;
+  readonly is_virtual: boolean;
   readonly is_logged: boolean;
 }
 
@@ -88,7 +89,8 @@ export const tablesSql: string = `(WITH RECURSIVE
       relnamespace::regnamespace::text = quote_ident(current_schema()) AS is_in_first_schema,
       ARRAY(SELECT name FROM requested WHERE oid = root) AS requested_as,
       (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'output', typoutput,
-          'is_deterministic', collisdeterministic IS NOT false, 'is_logged', to_jsonb(attname::text) <@ ALL (logged)))
+          'is_deterministic', collisdeterministic IS NOT false, 'is_virtual', attgenerated = 'v',
+          'is_logged', to_jsonb(attname::text) <@ ALL (logged)))
         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation
         WHERE attrelid = root AND attnum > 0 AND root IN (SELECT oid FROM requested)) AS columns
     FROM families JOIN pg_class ON oid = root) described)`;

@@ -104,6 +104,8 @@ function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTabl
   if (!normalizers.has(column.output))
     return `has the type ${column.type}, whose equal values can have different text: ${remedy}`;
   if (!column.is_deterministic) return `has a nondeterministic collation: ${remedy}`;
+  if (column.is_virtual)
+    return "is virtual, so triggers can't read it: make it STORED, or read the whole table";
   return column.is_logged || untracked !== null ? undefined : `is not watched by its triggers: ${runInstall}`;
 }
 

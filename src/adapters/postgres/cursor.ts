@@ -39,7 +39,7 @@ export function advance(
   const changes = changesByTable(reading);
   for (const name in { ...cursor.fingerprints, ...fingerprints })
     if (cursor.fingerprints[name] !== fingerprints[name]) changes.set(name, undefined);
-  const mustStore = changes.size > 0 || !seesAllOf(cursor.snapshot, head.pending);
+  const mustStore = changes.size + reading.changes.length > 0 || !seesAllOf(cursor.snapshot, head.pending);
   if (isSync) for (const name of lost) changes.set(name, undefined);
   return { invalidated: tagsOf(changes, tags), next: mustStore ? next : undefined };
 }

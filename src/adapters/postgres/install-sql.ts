@@ -138,7 +138,7 @@ function replaceTriggers({ schema, triggerFunctions }: Objects): string {
   return `FOR item IN SELECT tgname FROM pg_trigger WHERE tgrelid = step.relation AND tgfoid IN (${triggerFunctions}) LOOP
       EXECUTE format('DROP TRIGGER %I ON %s', item.tgname, step.relation);
     END LOOP;
-    FOR item IN VALUES ('insert', 'REFERENCING NEW TABLE new_rows'), ('delete', 'REFERENCING OLD TABLE old_rows'),
+    FOR item IN VALUES ('insert', 'REFERENCING NEW TABLE changed_rows'), ('delete', 'REFERENCING OLD TABLE changed_rows'),
       ('update', 'REFERENCING OLD TABLE old_rows NEW TABLE new_rows'), ('truncate', '')
     LOOP
       EXECUTE format('CREATE TRIGGER %1$I AFTER %2$s ON %3$s %4$s FOR EACH STATEMENT EXECUTE FUNCTION %5$s(%6$L);

@@ -100,20 +100,19 @@ export class Objects {
    */
   triggerBody(): string {
     const { log } = this;
-    const hashesIn = (rows: string): string =>
-      `ARRAY(SELECT ARRAY[%1$s] FROM ${rows} changed LIMIT ${rowsMax + 1})`;
+    const hashesIn = (rows: string, countMax: number): string =>
+      `hashes := ARRAY(SELECT ARRAY[%1$s] FROM (${rows} LIMIT ${countMax + 1}) changed);
+          IF array_length(hashes, 1) > ${countMax} THEN hashes := NULL; END IF;`;
     return `
-    DECLARE log_table oid; may_log boolean; old_hashes bytea[]; new_hashes bytea[]; all_hashes bytea[];
+    DECLARE may_log boolean; hashes bytea[];
     BEGIN
       BEGIN
         LOCK ${log} IN ROW EXCLUSIVE MODE;
-        log_table := to_regclass('${log}');
-        may_log := has_table_privilege(log_table, 'INSERT') AND NOT row_security_active(log_table);
-        IF TG_OP IN ('UPDATE', 'DELETE') THEN old_hashes := ${hashesIn("old_rows")}; END IF;
-        IF TG_OP IN ('UPDATE', 'INSERT') THEN new_hashes := ${hashesIn("new_rows")}; END IF;
-        IF cardinality(old_hashes || new_hashes) = 0 THEN RETURN NULL; END IF;
-        IF greatest(array_length(old_hashes, 1), array_length(new_hashes, 1)) <= ${rowsMax} THEN
-          all_hashes := old_hashes || nullif(new_hashes, old_hashes);
+        may_log := has_table_privilege('${log}'::regclass, 'INSERT') AND NOT row_security_active('${log}'::regclass);
+        IF TG_OP = 'UPDATE' THEN
+          ${hashesIn("TABLE old_rows UNION ALL TABLE new_rows", 2 * rowsMax)}
+        ELSIF TG_OP <> 'TRUNCATE' THEN
+          ${hashesIn("TABLE changed_rows", rowsMax)}
         END IF;
         IF mod(date_part('microseconds', clock_timestamp())::int, 251) = 0 THEN
           PERFORM ${this.prune}('${abandonedAfter}', 1000)
@@ -126,8 +125,8 @@ export class Objects {
         WHEN undefined_table OR invalid_schema_name OR insufficient_privilege THEN NULL;
         WHEN OTHERS THEN may_log := coalesce(may_log, true);
       END;
-      IF may_log THEN
-        INSERT INTO ${log} (xid, relation, hashes) VALUES (pg_current_xact_id(), TG_RELID, all_hashes);
+      IF may_log AND hashes IS DISTINCT FROM '{}' THEN
+        INSERT INTO ${log} (xid, relation, hashes) VALUES (pg_current_xact_id(), TG_RELID, hashes);
       END IF;
       RETURN NULL;
     END`;
