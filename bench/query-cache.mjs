@@ -162,6 +162,9 @@ const parts = {
   "sync latency": syncLatency,
   ...updates("single-row updates", 0.7, singleRows("on")),
   ...updates("single-row updates, synchronous_commit=off", null, singleRows("off")),
+  ...updates("single-row updates, one connection", null, async (fleet, table, seconds) =>
+    sum(await fleet.applications[0].call("updateRows", table, "on", seconds, 1)),
+  ),
   ...updates(`bulk updates of ${rowCount} rows`, null, (fleet, table, seconds) =>
     fleet.applications[0].call("updateTable", table, seconds),
   ),
@@ -177,10 +180,14 @@ export async function run(plan) {
       rowCount,
     });
     await fleet.applications[0].call("install");
-    await fleet.callAll("sync");
     const comparisons = [];
-    for (const [name, part] of Object.entries(parts))
-      if (plan.only.test(name)) comparisons.push(...(await part(fleet, plan)));
+    for (const [name, part] of Object.entries(parts)) {
+      if (!plan.only.test(name)) continue;
+      // The previous part has left the tables unequally bloated.
+      await postgres.sql("VACUUM FULL products, unwatched");
+      await fleet.callAll("sync");
+      comparisons.push(...(await part(fleet, plan)));
+    }
     await fleet.stop();
     return comparisons;
   } finally {

@@ -27,7 +27,12 @@ const packaging = ["tests/package", "tests/start", "tests/install/", "tests/inte
 const houseRules = ["tests/tidy", "tests/reference-pages"];
 const pages = [...houseRules, "tests/site", "tests/integration/documentation"];
 const runbooks = inTests("integration", "runbooks", "recovery-runbooks", "new-store");
-const queryCache = ["tests/query-cache/", "tests/upgrade/query-cache", "tests/deploy/postgres-example"];
+const queryCache = [
+  "tests/applications/query-recipes",
+  "tests/query-cache/",
+  "tests/upgrade/query-cache",
+  "tests/deploy/postgres-example",
+];
 const runner = ["tests/test-"];
 
 /** @type {Record<string, string[]>} */
@@ -167,6 +172,7 @@ export const suitesByPath = {
   "docs/postgres.md": inTests("integration", "postgres-refusals", "rotation"),
   "docs/upgrades.md": ["tests/applications/deployments"],
   "docs/recipes.md": ["tests/recipe-coverage", "tests/applications/", "tests/next/"],
+  "docs/query-cache.md": ["tests/recipe-coverage", "tests/applications/query-recipes"],
   "docs/tutorial.md": ["tests/applications/tutorial", "tests/browser/shop"],
   "site/": ["tests/site"],
   "examples/": [

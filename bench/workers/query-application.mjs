@@ -135,9 +135,9 @@ serve({
   },
 
   /** @type {(table: string, synchronousCommit: "on" | "off", seconds: number) => Promise<number[]>} */
-  updateRows(table, synchronousCommit, seconds) {
+  updateRows(table, synchronousCommit, seconds, connections = connectionCount) {
     return Promise.all(
-      Array.from({ length: connectionCount }, async () => {
+      Array.from({ length: connections }, async () => {
         const client = await pool.connect();
         await client.query(`SET synchronous_commit = ${synchronousCommit}`);
         const updates = await repeat(seconds, () => update(table, randomId(), client));
