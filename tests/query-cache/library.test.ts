@@ -115,7 +115,9 @@ describe.each(entryPoints)("with $name", ({ cluster }) => {
       const { urlFor, sql } = await installed();
       const cache = await open({ partitions: 8, near: { maxMemory: "1mb", consistency } });
       const queries = queryCache(cache, { url: urlFor(), tables });
-      const [row] = await sql(`SELECT now() at, 1.50 price, 'NaN'::float8 ratio, '{"a":[null]}'::jsonb data`);
+      const [row] = await sql(
+        `SELECT now() AS at, 1.50 AS price, 'NaN'::float8 AS ratio, '{"a":[null]}'::jsonb AS data`,
+      );
       const nearHits = async () =>
         Number(/^ringcache_near_hits_total (\d+)/m.exec(await cache.metrics())![1]);
       const values = [
