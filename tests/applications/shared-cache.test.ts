@@ -136,6 +136,41 @@ test.each([
   ]);
 });
 
+describe("a signal that arrives while the next thread can't reach the coordination store", () => {
+  async function signalled() {
+    const store = await storeOf(nats);
+    const [victim, other] = (await fleetOf(store, 2)) as [SharedProcess, SharedProcess];
+    await other.fill(entries);
+    await store.terminate();
+    await victim.run("await seen.threads[0].terminate()");
+    await expect.poll(() => victim.run("return seen.events")).toContain("join-failed");
+    await victim.run(`process.once("SIGTERM", () => say("signalled"))`);
+    victim.signal("SIGTERM");
+    await victim.said("signalled");
+    return { store, victim, other };
+  }
+
+  test("leaves the cache usable once the store is back, and the node keeps no partitions", async () => {
+    const { store, victim, other } = await signalled();
+    await store.restart();
+    await victim.run("await cache.set('last', 'written', { timeout: '30s' })");
+    await expect
+      .poll(() =>
+        other.run("return (await cache.status()).members.map((member) => member.partitions).sort()"),
+      )
+      .toEqual([0, 8]);
+    await victim.kill();
+    expect(await other.run("return cache.get('last')")).toBe("written");
+    expect(await other.count(entries)).toBe(entries);
+  });
+
+  test("doesn't keep the process alive", async () => {
+    const { victim } = await signalled();
+    victim.send(JSON.stringify([0, endOfScript]));
+    expect(await victim.exited).toEqual({ code: 0, signal: null });
+  });
+});
+
 test("a thread that dies while bindToProcess waits for a paused member doesn't end that wait", async () => {
   const store = await storeOf(folder);
   const old = await spawn(store).ready();

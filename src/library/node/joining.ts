@@ -102,8 +102,9 @@ export class Joining {
     }
   }
 
-  /** Fails all calls with `reason`. */
+  /** Fails all calls with `reason`. CLOSED is final, because a signal's handover may continue after `close()`. */
   stop(reason: RingcacheError): void {
+    if (this.status.refusal?.code === "CLOSED") return;
     this.update({ isOverdue: true, isStuck: true, error: reason, refusal: reason });
   }
 

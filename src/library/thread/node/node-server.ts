@@ -142,13 +142,7 @@ export class NodeServer {
       if (refusal !== undefined) throw refusal;
       return port;
     },
-    drain: async (hasJoined) => {
-      void this.#whenStalled();
-      // Draining stops a join, which would fail the calls that wait for it and all later ones.
-      if (hasJoined) await this.#handle.joining?.joinedOrStuck();
-      if (this.#handle.joining !== undefined) await this.#finishWrites();
-      await this.#handle.drain();
-    },
+    drain: (hasJoined) => this.#drain(hasJoined),
     leave: () => this.#leave(),
   };
 
@@ -160,6 +154,17 @@ export class NodeServer {
     for (let change = await watcher.next(); change !== undefined; change = watcher.take())
       if (changes.push(change) === changesPerReplyMax) break;
     return changes;
+  }
+
+  /** Draining stops a join, which fails the calls that wait for it and all later ones. Only a first join may end that way. */
+  async #drain(hasJoined: boolean): Promise<void> {
+    const handle = this.#handle;
+    void this.#whenStalled();
+    if (handle.joining !== undefined)
+      await (hasJoined ? handle.joining.joinedOrStuck() : this.#finishWrites());
+    if (!hasJoined || handle.joining === undefined) return await handle.drain();
+    // The reply doesn't wait for a stuck join, because that would keep the process alive throughout an outage.
+    handle.joining.wait(undefined, () => void handle.drain().catch(() => {}));
   }
 
   #leave(): Promise<void> {
