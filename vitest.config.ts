@@ -37,6 +37,11 @@ const slowUnits = [
   "src/ring/{placement/shares,recovery/map-restorer}.test.ts",
   "src/users/users.test.ts",
 ];
+/** Unit tests that need their own process: an earlier file could use up a once-per-process warning, or emit a late one. */
+const warningObservers = [
+  "src/adapters/{keyv-differential,undici,undici-differential}.test.ts",
+  "src/{cache/host/share-warnings,index,telemetry/default-log}.test.ts",
+];
 /** For the extended tier. They run one at a time, because frameworks keep their default timeouts too. */
 const otherEcosystems = [
   "tests/redis/{frameworks,go,java,python,rust}.test.ts",
@@ -104,10 +109,10 @@ export default defineConfig({
     projects: [
       // Files share a process, because starting one costs more than most of them: tests must clean up.
       project("unit", ["src/**/*.test.ts"], {
-        exclude: [...withOptionalPrograms, ...slowUnits],
+        exclude: [...withOptionalPrograms, ...slowUnits, ...warningObservers],
         isolate: false,
       }),
-      project("standalone", standalone, { env: { TEST_SAMPLE: "1" } }),
+      project("standalone", [...standalone, ...warningObservers], { env: { TEST_SAMPLE: "1" } }),
       project("optional", withOptionalPrograms),
       // At the lowest priority, a test may get almost no CPU time until the other projects have finished.
       project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 5_400_000 }),

@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
@@ -23,6 +23,14 @@ test("every test file belongs to a tier", () => {
   const stages = [...fullStages, ...extendedStages];
   expect(filesOf(stages, all)).toEqual(paths.filter(isTestFile).sort());
   expect(all.filter(({ project }) => !stages.some(({ projects }) => projects.includes(project)))).toEqual([]);
+});
+
+test("no test that observes process warnings shares its process with other files", () => {
+  const observers = all.filter(
+    ({ file, project }) =>
+      project === "unit" && /emitWarning|process\.on(ce)?\("warning"/.test(readFileSync(file, "utf8")),
+  );
+  expect(observers, "add them to `warningObservers` in vitest.config.ts").toEqual([]);
 });
 
 test("the quick tier, the core and the slices make up the full tier", () => {
