@@ -97,7 +97,7 @@ export const provisionalLevel = 6;
 /** From this feature level, a data folder has no `.json` files: see `disk/state-files.ts`. */
 export const stateFilesLevel = 6;
 
-export const thisRelease: About = { release: "0.6.0", protocols: [2, 4], level: 6 };
+export const thisRelease: About = { release: "0.7.0", protocols: [2, 4], level: 7 };
 
 /** Assumed for releases before 0.2.0, which advertise no metadata. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };

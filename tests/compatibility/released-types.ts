@@ -1,7 +1,8 @@
-/** The types, options and members exported by 0.1.0 to 0.5.0. The type check fails when one disappears. Only add to this list. */
+/** The types, options and members exported by 0.1.0 to 0.6.0. The type check fails when one disappears. Only add to this list. */
 
 import type * as keyv from "../../src/adapters/keyv.ts";
 import type * as next from "../../src/adapters/next.ts";
+import type * as postgres from "../../src/adapters/postgres.ts";
 import type * as session from "../../src/adapters/session.ts";
 import type * as undici from "../../src/adapters/undici.ts";
 import type * as unstorage from "../../src/adapters/unstorage.ts";
@@ -497,4 +498,19 @@ export type Released = [
   Pick<main.RateLimitOptions, "name">,
   main.MembersLostPolicy,
   Pick<session.RingcacheSessionStore, "compareAndSet">,
+  Pick<main.RateLimitOptions, "tolerance">,
+  Pick<main.StatusReport, "query_caches">,
+  Pick<session.SessionStoreOptions, "slack">,
+  Pick<
+    postgres.QueryCache,
+    "getOrSet" | "sync" | "install" | "installSql" | "uninstall" | "status" | "close"
+  >,
+  Pick<postgres.QueryCacheOptions, "url" | "tables" | "maxLag">,
+  Pick<postgres.QueryOptions, "reads" | keyof main.LoadOptions>,
+  Pick<
+    postgres.QueryCacheStatus,
+    "database" | "lag_ms" | "invalidations" | "resets" | "bypassed_reads" | "warnings"
+  >,
+  postgres.Reads<postgres.Tables>,
+  postgres.ColumnValue,
 ];

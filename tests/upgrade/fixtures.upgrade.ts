@@ -1,6 +1,6 @@
 /**
  * Checks `tests/compatibility/fixtures` against the releases themselves. To record a new release, add it to `releases.ts` and run this
- * file, `coordination.upgrade.ts` and `pool.upgrade.ts` with `RECORD=<version>` in the environment.
+ * file, and then `coordination.upgrade.ts` and `pool.upgrade.ts`, with `RECORD=<version>` in the environment.
  */
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

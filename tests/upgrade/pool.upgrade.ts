@@ -70,7 +70,7 @@ describe.each(releases.filter(({ level }) => level >= 5))(
       await fillPool(workers[0]!);
       await killPool(workers);
       expect(readdirSync(join(home, "data/worker-2"))).toEqual(
-        expect.arrayContaining(["identity.json", "table.json"]),
+        expect.arrayContaining(level < 6 ? ["identity.json", "table.json"] : ["identity.state", "map.state"]),
       );
       for (const worker of await startPool(home, 2, old)) await expectPoolEntries(worker);
     });

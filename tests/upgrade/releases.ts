@@ -14,6 +14,7 @@ export const releases = [
   { version: "0.3.0", level: 3, commit: "21b0d42" },
   { version: "0.4.0", level: 4, commit: "d10a94fb" },
   { version: "0.5.0", level: 5, commit: "55037c1d" },
+  { version: "0.6.0", level: 6, commit: "4a000d75" },
 ] as const;
 
 /** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */
