@@ -16,6 +16,7 @@ import type { Cache } from "../library/cache.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
 import type { SessionData } from "./session/data.ts";
 import { replacedIdOf } from "./session/fastify.ts";
+import { type ExpressSession, HeldResponses } from "./session/held-responses.ts";
 import { Renewals } from "./session/renewals.ts";
 import { Sessions } from "./session/sessions.ts";
 
@@ -37,7 +38,7 @@ type Callback<T = void> = (error: Error | null, result?: T) => void;
 
 /** The classes of express-session, which is not a dependency. */
 interface SessionClasses {
-  readonly Session: new (request: object, data: object) => object;
+  readonly Session: new (request: object, data: object) => ExpressSession;
   /** The prototype is kept instead of the class, because it has no `constructor` property. */
   readonly cookiePrototype: object;
 }
@@ -46,6 +47,7 @@ export class RingcacheSessionStore extends EventEmitter {
   /** Set by express-session: gives the request a new, empty session. */
   declare generate?: (request: object) => void;
   readonly #sessions: Sessions;
+  readonly #responses = new HeldResponses();
   /** Set during the callback of `destroy`, from which `@fastify/session` 11.1 saves a regenerated session. */
   #destroyedId: string | undefined;
   #classes: SessionClasses | undefined;
@@ -91,10 +93,8 @@ export class RingcacheSessionStore extends EventEmitter {
     const isRegenerated =
       replacedId !== undefined &&
       (replacedId === this.#destroyedId || this.#sessions.origins.of(id, data) === undefined);
-    settle(
-      isRegenerated ? this.#sessions.saveRegenerated(id, data) : this.#sessions.save(id, data),
-      callback,
-    );
+    const saved = isRegenerated ? this.#sessions.saveRegenerated(id, data) : this.#sessions.save(id, data);
+    settle(this.#responses.hold((data as Partial<ExpressSession>).req, saved), callback);
   }
 
   /**
@@ -118,7 +118,7 @@ export class RingcacheSessionStore extends EventEmitter {
 
   /** Removes the session. Requests that are still running, in any process, can't save it again. */
   destroy(id: string, callback?: Callback): void {
-    settle(this.#sessions.delete(id), (error) => {
+    settle(this.#responses.hold(this.#responses.current, this.#sessions.delete(id)), (error) => {
       this.#destroyedId = id;
       try {
         callback?.(error);
@@ -173,6 +173,7 @@ export class RingcacheSessionStore extends EventEmitter {
       cookie: Object.assign(Object.create(cookiePrototype), { path: "/", httpOnly: true }, attributes, times),
     });
     this.#sessions.origins.derived(session, data);
+    this.#responses.watch(session);
     Object.assign(request, { session });
     return session as Session;
   }
