@@ -39,7 +39,7 @@ const runner = ["tests/test-"];
 export const suitesByPath = {
   "src/adapters/": [
     ...["src/adapters/", "tests/adapters/", "tests/next/"],
-    ...inTests("applications", "deployments", "recipes", "sessions"),
+    ...inTests("applications", "deployments", "recipes", "session"),
   ],
   "src/adapters/postgres": queryCache,
   "src/base/": everything,
@@ -48,7 +48,7 @@ export const suitesByPath = {
   "src/cache/host/": memory,
   "src/cache/keyspace/": ["tests/redis/"],
   "src/cache/near/": ["tests/chaos/near", "tests/applications/shared-cache"],
-  "src/cache/operations/": ["tests/redis/", "tests/applications/loads"],
+  "src/cache/operations/": ["tests/redis/", ...inTests("applications", "loads", "nested-loads")],
   "src/cache/partition/": memory,
   "src/cache/persistence/": persistence,
   "src/cache/reports/": [...monitoring, "tests/browser/", "tests/integration/rolling"],

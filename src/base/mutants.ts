@@ -73,6 +73,14 @@ export const mutants = {
   ignoreFloor: false,
   /** A caller that arrives after an invalidation shares a load that started before it. */
   shareOutdated: false,
+  /** A nested load is stored although it began in the window of a removal. */
+  ignoreWindows: false,
+  /** Such a load is shared with callers that arrived after it began. */
+  shareFromWindow: false,
+  /** A partition is handed over without its owner's removal windows. */
+  handWithoutWindows: false,
+  /** A promoted replica assumes that no removal is in progress. */
+  promoteWithoutWindow: false,
   /** Changing the expiry revives an entry whose tag was invalidated. */
   touchRevives: false,
   /** Extending an entry's lifetime on access changes its version. */

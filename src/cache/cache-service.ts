@@ -32,6 +32,8 @@ export interface CacheService {
   readonly nodeId: string;
   /** The number of partitions in the whole cluster. */
   readonly partitionCount: number;
+  /** The default deadline of {@link execute}. */
+  readonly requestDeadlineMs: number;
   /** Undefined until the node has joined. */
   readonly transactions?: Transactions | undefined;
   /** Undefined until the node has joined. */

@@ -11,10 +11,11 @@ import { assemble, type CacheNodeOptions, type Parts } from "./assembly.ts";
 import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
 import { Exports } from "./exports/exports.ts";
 import type { ReplicaState } from "./host/cache-host.ts";
-import type { Request } from "./keyspace/operation.ts";
+import type { AtomicBatch, Request } from "./keyspace/operation.ts";
 import { lookUp } from "./look-up.ts";
 import type { NearReader } from "./near/near-reader.ts";
 import { kindOf } from "./operations/execute.ts";
+import { isWindowUpdate } from "./operations/windows.ts";
 import type { Persistence } from "./persistence/persistence.ts";
 import { defaultDiskTimeoutMs, StallGuard } from "./persistence/stall-guard.ts";
 import type { Done } from "./protocol/answers.ts";
@@ -41,6 +42,7 @@ import { ClientAnswer } from "./routing/client-answer.ts";
 import { InFlight } from "./routing/in-flight.ts";
 import { libraryCaller, unordered } from "./routing/key-order.ts";
 import { LocalReads } from "./routing/local-reads.ts";
+import { sendWindowUpdate } from "./routing/removal.ts";
 import { RuntimeConfig } from "./runtime-config.ts";
 import { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
@@ -132,6 +134,10 @@ export class CacheNode implements CacheService {
     return this.ring.map.assignments.length;
   }
 
+  get requestDeadlineMs(): number {
+    return this.#config.requestDeadlineMs;
+  }
+
   get ready(): boolean {
     return this.#notReady() === undefined;
   }
@@ -156,7 +162,10 @@ export class CacheNode implements CacheService {
     deadlineMs: number = this.#config.requestDeadlineMs,
     via: Via = Via.library,
   ): void {
-    this.#execute(request, done, deadlineMs, via, false);
+    if (isWindowUpdate(request)) {
+      if (!this.#closed) sendWindowUpdate(this.#parts.router, request as AtomicBatch);
+      done(undefined, null, this.nodeId);
+    } else this.#execute(request, done, deadlineMs, via, false);
   }
 
   /** As {@link execute}, for a library read that its caller can do without: see `ClientAnswer.isOptional`. */

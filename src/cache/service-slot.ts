@@ -70,6 +70,11 @@ export class ServiceSlot implements CacheService {
     this.#attached().requireReady();
   }
 
+  /** Until the node has joined, requests fail at once. */
+  get requestDeadlineMs(): number {
+    return this.#service?.requestDeadlineMs ?? 0;
+  }
+
   execute(request: Request, done: Done, deadlineMs?: number): void {
     if (this.#service === undefined) done(this.#notReady(), null, this.nodeId);
     else this.#service.execute(request, done, deadlineMs, this.#via);

@@ -2,14 +2,15 @@
 
 import { RingcacheError } from "../base/errors.ts";
 import { Code, type Operation, operation } from "../cache/keyspace/operation.ts";
-import { selectorOf } from "../cache/near/selectors.ts";
+import { selectorOf } from "../cache/keyspace/selectors.ts";
 import { invalidateTagsLevel } from "../cache/operations/invalidate.ts";
 import { everyPartition } from "../cache/routing/all-partitions.ts";
+import type { Removal } from "../cache/routing/removal.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { described, requireOptions } from "../config/options.ts";
 import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
-import { clearEverything, inEveryPartition } from "./node/invalidation.ts";
+import { clearEverything } from "./node/invalidation.ts";
 import { type CallOptions, callOptionNames, run, withCallTimeout } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
 import { inChunks } from "./requests/chunks.ts";
@@ -52,17 +53,18 @@ export async function invalidateTag(
     handle.joining === undefined
       ? handle.facts
       : { partitionCount: defaultNodeConfig.partitions, featureLevel: 0 };
-  const send = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
-    inAll(scope, operation(code, [], { flags, values }), call);
-  if (featureLevel >= invalidateTagsLevel) {
-    const size = Math.min(Math.ceil(lookupsAtOnce / partitionCount), tagsPerOperationMax);
-    await inChunks(names, { size, unsent }, (chunk) => send(Code.invalidateTags, chunk));
-  } else {
+  await scope.host.removing(call, (removal) => {
+    const send = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
+      inAll(scope, removal, operation(code, [], { flags, values }), call);
+    if (featureLevel >= invalidateTagsLevel) {
+      const size = Math.min(Math.ceil(lookupsAtOnce / partitionCount), tagsPerOperationMax);
+      return inChunks(names, { size, unsent }, (chunk) => send(Code.invalidateTags, chunk));
+    }
     const size = Math.ceil(requestsAtOnce / partitionCount);
-    await inChunks(names, { size, unsent }, (chunk) =>
+    return inChunks(names, { size, unsent }, (chunk) =>
       Promise.all(chunk.map((name) => send(Code.invalidate, [name]))),
     );
-  }
+  });
 }
 
 /** See `Cache.clear`. Throws OPTION_INVALID synchronously. */
@@ -72,22 +74,29 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
   if (only !== undefined && only !== "cached") {
     throw new RingcacheError("OPTION_INVALID", `only must be "cached", not ${described(only)}`);
   }
-  if (only === undefined && scope.prefix === "") return inAll(scope, clearEverything, options);
+  const send = (part: Operation): Promise<void> =>
+    scope.host.removing(options, (removal) => inAll(scope, removal, part, options));
+  if (only === undefined && scope.prefix === "") return send(clearEverything);
   const flags = only === undefined ? Invalidation.clear : Invalidation.clearCached;
   const prefix = Buffer.from(scope.prefix);
   if (prefix.length > tagBytesMax) {
     const message = `clear needs a namespace of less than ${tagBytesMax} bytes, including its parents' names`;
     throw new RingcacheError("OPTION_INVALID", message);
   }
-  return inAll(scope, operation(Code.invalidate, [], { flags, values: [prefix] }), options);
+  return send(operation(Code.invalidate, [], { flags, values: [prefix] }));
 }
 
 /** The request is sent even if a circuit is open, so that it reaches the partitions that are available. */
-async function inAll({ host, policy }: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {
+async function inAll(
+  { host, policy }: Scope<unknown>,
+  removal: Removal,
+  part: Operation,
+  call: CallOptions,
+): Promise<void> {
   const { breaker, handle, runtime } = host;
   if (host.isCompressing)
     host.unsent.sendBefore(part.values.map(({ buffer }) => selectorOf(part.flags, buffer)));
-  const request = inEveryPartition(part);
+  const request = removal.requestOf(part);
   const sent = run(handle, request, nothing, call);
   const answer = call.timeout === undefined ? sent : withCallTimeout(runtime, sent, call.timeout, request);
   await (policy.failFast === true ? breaker.guard(everyPartition, answer) : answer);

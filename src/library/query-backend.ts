@@ -3,11 +3,11 @@ import type { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
-import { enclosingFactories } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
 import { type Factory, load } from "./loads/loading.ts";
 import type { LoadOptions } from "./options/load-options.ts";
 import type { Host } from "./requests/host.ts";
+import { enclosingFactories } from "./requests/running-factories.ts";
 import { Scope, type ScopeOptions, separator } from "./requests/scope.ts";
 
 /** The name of the `Cache` method that returns a {@link QueryBackend}, also on a cache of the package's other build. */

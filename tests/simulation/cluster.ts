@@ -316,7 +316,12 @@ export class Cluster {
     if (this.#options.threads === true) {
       node.handle = behindThread(this.sim, process, new DirectNode(started), nearBytesMax, blockedChance);
       if (this.applications.push(node) > applicationsMax) this.applications.shift();
-    } else node.handle = new DirectNode({ ...started, nearBytesMax });
+    } else
+      node.handle = new DirectNode({
+        ...started,
+        nearBytesMax,
+        isNearEventual: this.#options.near === "eventual",
+      });
     node.library = new Cache(new Host(node.handle), { codec: new Codec({ serializer: latin1 }) });
   }
 

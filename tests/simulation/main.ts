@@ -6,8 +6,8 @@
  * - `--schedule FILE` uses the faults in that file instead of the seed's.
  * - `--profile NAME` selects a fault profile and `--plant BUG` enables a mutant, for work on the simulator
  *   itself.
- * - `--applications`, `--watchers`, `--operator` and `--transactions` simulate library applications,
- *   watchers, operator mistakes or cross-slot Redis commands instead.
+ * - `--applications`, `--nested`, `--watchers`, `--operator` and `--transactions` simulate library applications,
+ *   nested loads, watchers, operator mistakes or cross-slot Redis commands instead.
  * - `--deployments` enumerates the ways of replacing an application's instances; seeds 1 to 4,608 cover them all.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -16,6 +16,7 @@ import { mutants } from "../../src/base/mutants.ts";
 import { AppWorld } from "./app-world.ts";
 import { DeploymentWorld } from "./deployment-world.ts";
 import { describeOperation } from "./linearizability.ts";
+import { NestedWorld } from "./nested-world.ts";
 import { OperatorWorld } from "./operator-world.ts";
 import { disableDiagnostics, runPool, serveAsWorker } from "./pool.ts";
 import { type ProfileName, profiles } from "./profiles.ts";
@@ -44,6 +45,7 @@ const { values } = parseArgs({
     profile: { type: "string", default: "everything" },
     plant: { type: "string" },
     applications: { type: "boolean", default: false },
+    nested: { type: "boolean", default: false },
     watchers: { type: "boolean", default: false },
     operator: { type: "boolean", default: false },
     transactions: { type: "boolean", default: false },
@@ -169,6 +171,7 @@ if (values.worker) {
   const World =
     (values.applications && AppWorld) ||
     (values.deployments && DeploymentWorld) ||
+    (values.nested && NestedWorld) ||
     (values.watchers && WatchWorld) ||
     (values.transactions && TransactionWorld) ||
     (values.operator && OperatorWorld);

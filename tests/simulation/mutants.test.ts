@@ -9,6 +9,7 @@ import {
   DiskWorld,
   disableDiagnostics,
   mutants,
+  NestedWorld,
   OperatorWorld,
   type ProfileName,
   profiles,
@@ -25,6 +26,7 @@ type Bug = keyof typeof mutants;
 type World =
   | ProfileName
   | "applications"
+  | "nested"
   | "watchers"
   | "deployments"
   | "operator"
@@ -97,6 +99,10 @@ const bugs: Record<Bug, Found> = {
   ignoreInvalidated: { profile: "applications", seeds: 5 },
   ignoreFloor: { profile: "applications", seeds: 40, first: 4 },
   shareOutdated: { profile: "applications", seeds: 5 },
+  ignoreWindows: { profile: "nested", seeds: 40 },
+  shareFromWindow: { profile: "nested", seeds: 40 },
+  handWithoutWindows: { profile: "nested", seeds: 40, first: 4 },
+  promoteWithoutWindow: { profile: "nested", seeds: 40, first: 7 },
   touchRevives: { profile: "applications", seeds: 10 },
   useIsChange: { profile: "applications", seeds: 10, first: 8 },
   staleIsSame: { profile: "applications", seeds: 100, first: 3 },
@@ -146,6 +152,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
     );
   }
   if (profile === "applications") return (await new AppWorld(seed).run()).length > 0;
+  if (profile === "nested") return (await new NestedWorld(seed).run()).length > 0;
   if (profile === "deployments") return (await new DeploymentWorld(seed).run()).length > 0;
   if (profile === "operator") return (await new OperatorWorld(seed).run()).length > 0;
   if (profile === "transactions") return (await new TransactionWorld(seed).run()).length > 0;

@@ -6,6 +6,7 @@ export { mutants } from "../../src/base/mutants.ts";
 export { AppWorld } from "./app-world.ts";
 export { DeploymentWorld } from "./deployment-world.ts";
 export { DiskWorld } from "./disk-world.ts";
+export { NestedWorld } from "./nested-world.ts";
 export { OperatorWorld } from "./operator-world.ts";
 export { disableDiagnostics } from "./pool.ts";
 export { everything, type ProfileName, profiles } from "./profiles.ts";

@@ -23,6 +23,7 @@ import type { SlowLogReport } from "../../src/cache/reports/slow-log-report.ts";
 import { testStores } from "./stores.ts";
 
 export class StoreService implements CacheService {
+  readonly requestDeadlineMs = 5_000;
   readonly nodeId: string;
   /** The HTTP address that it reports. */
   http = "";

@@ -38,6 +38,7 @@ import { ReplicaRetention } from "./replica-retention.ts";
 import { ReplicaRoom } from "./replica-room.ts";
 import { ShareWarnings } from "./share-warnings.ts";
 import { Summaries } from "./summaries.ts";
+import { WindowHandover } from "./window-handover.ts";
 
 /** Replica drops that wait for a read lease to expire are rechecked at least this often. */
 const dropReviewMs = 50;
@@ -82,6 +83,7 @@ export class CacheHost implements PartitionHost {
   readonly #links = new Map<string, ReplicaLink>();
   readonly #retention: ReplicaRetention;
   readonly #summaries: Summaries;
+  readonly #windowHandover: WindowHandover;
   readonly #room: ReplicaRoom;
   readonly #pace: Pace;
   /** Bytes sent and received by replica syncs. */
@@ -156,8 +158,10 @@ export class CacheHost implements PartitionHost {
       replicas: () => this.#replicasByOwner(),
       member: (incarnation) => ring.map.members.find((member) => member.incarnation === incarnation),
     });
+    this.#windowHandover = new WindowHandover(ring, runtime);
     this.#host = {
       nodeId: ring.nodeId,
+      windows: this.#windowHandover.windows,
       isMemoryFull: (owned) => !mutants.writeWhenFull && this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),
       exemptRoomBytes: (owned) => this.#pressure.exemptRoomBytes(owned),
@@ -328,6 +332,7 @@ export class CacheHost implements PartitionHost {
     // Retained data may lack acknowledged invalidations. This write can't come earlier: the disk must already follow the
     // partition, and a summary must have been compared with the unchanged entries.
     if (owned.data.isRetained === true) owned.removeTagged(volatileTagBytes);
+    this.#windowHandover.activated(owned);
     owned.serving = true;
     owned.tail = [];
     this.#options.watches?.feeds.activated(owned);
@@ -373,6 +378,8 @@ export class CacheHost implements PartitionHost {
   async seal(partition: number): Promise<void> {
     const owned = this.#options.partitions.present(partition);
     owned.serving = false;
+    const sendingWindows = this.#windowHandover.send(partition);
+    if (sendingWindows !== undefined) await sendingWindows;
     const { watches } = this.#options;
     if (watches?.handover.isNeeded === true) await watches.handover.prepare(owned);
     if (!(await owned.until(() => owned.isCommitted))) throw ownershipLostError(partition);

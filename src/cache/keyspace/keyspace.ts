@@ -32,6 +32,7 @@ import { ttlMsAt } from "./expiry.ts";
 import { dropFragments, isReserved } from "./fragments.ts";
 import { nameOf } from "./key-name.ts";
 import type { Operation } from "./operation.ts";
+import type { RemovalWindows } from "./removal-windows.ts";
 import type { Result } from "./result.ts";
 import { ScriptClock } from "./script-clock.ts";
 import { type Load, SingleFlight, type Waiter } from "./single-flight.ts";
@@ -76,7 +77,9 @@ export class Keyspace {
   readonly absent = new AbsentKeys();
   readonly scriptClock = new ScriptClock();
   /** The owning node. */
-  host: { readonly scripts?: ScriptRunner } | undefined;
+  host: { readonly scripts?: ScriptRunner; readonly windows?: RemovalWindows } | undefined;
+  /** The partition's number. */
+  partition = 0;
   /** Resources used by the scripts of the current request. */
   scriptSteps = 0;
   scriptReplyBytes = 0;

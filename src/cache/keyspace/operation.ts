@@ -137,6 +137,9 @@ export const Code = {
   logRestore: 126,
   /** Adds to a rate-limit counter, unless its window has ended. */
   countCalls: 127,
+  /** See `cache/operations/windows.ts`. */
+  openWindow: 131,
+  closeWindow: 132,
   /** See `cache/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,

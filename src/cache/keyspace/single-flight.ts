@@ -5,6 +5,7 @@
  * invalidation has superseded it since the load began.
  */
 import { mutants } from "../../base/mutants.ts";
+import type { RemovalWindow } from "./removal-windows.ts";
 import type { Result } from "./result.ts";
 
 /** Limits per partition. */
@@ -43,6 +44,8 @@ export interface Load {
    * callers that arrived since must retry.
    */
   isLate: boolean;
+  /** The removal windows that were open when the load began. */
+  readonly windows: readonly RemovalWindow[];
   waiters: Waiter[];
 }
 
@@ -94,7 +97,13 @@ export class SingleFlight {
   }
 
   /** Starts a load, or returns undefined if there are too many. */
-  begin(name: string, holder: string, call: number, lifeMs: number): Load | undefined {
+  begin(
+    name: string,
+    holder: string,
+    call: number,
+    lifeMs: number,
+    windows: Load["windows"] = [],
+  ): Load | undefined {
     if (this.#byId.size >= loadsMax) return undefined;
     if (this.#byId.size === 0) this.#invalidated.clear();
     const untilMs = this.nowMs + lifeMs;
@@ -106,6 +115,7 @@ export class SingleFlight {
       untilMs,
       isVoid: false,
       isLate: false,
+      windows,
       waiters: [],
     };
     this.#byId.set(load.id, load);

@@ -6,8 +6,8 @@ import { mutants } from "../../base/mutants.ts";
 import { clearKinds, decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key } from "../../storage/span.ts";
+import { selectorOf, selectorsOf } from "../keyspace/selectors.ts";
 import { bucketsPerPartition } from "./near-wire.ts";
-import { selectorOf, selectorsOf } from "./selectors.ts";
 
 /** A bucket is a range of the store's index, so its entries can be examined. */
 const hashesPerBucket = 2 ** 32 / bucketsPerPartition;

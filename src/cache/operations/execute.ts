@@ -21,6 +21,7 @@ import { detached, type Failure, isOverLimit, type Result } from "../keyspace/re
 import { Savepoint } from "../keyspace/rollback.ts";
 import { headerBytes, Lengths } from "./cost.ts";
 import { operationTable } from "./table.ts";
+import { withoutWindow } from "./windows.ts";
 
 const mib = 1024 * 1024;
 /**
@@ -48,9 +49,9 @@ export function partsOf(request: Request): readonly Operation[] {
 
 /** The kind that the request is counted as in metrics. */
 export function kindOf(request: Request): Kind {
-  return request.code === atomicBatchCode
-    ? (request.kind ?? Kind.run)
-    : (operationTable[request.code]?.kind ?? Kind.run);
+  if (request.code !== atomicBatchCode) return operationTable[request.code]?.kind ?? Kind.run;
+  const { kind = Kind.run, parts } = request;
+  return parts[0]?.code === Code.openWindow ? kindOf(parts.at(-1)!) : kind;
 }
 
 /** Whether the request may change something. */
@@ -123,7 +124,7 @@ function executeAtomicBatch(space: Keyspace, batch: AtomicBatch): Result[] {
 export function fits(request: Request, store: PartitionStore, nowMs: number): boolean {
   // The common case: one value is read or written.
   if (request.code !== atomicBatchCode && request.keys.length <= 1) return true;
-  const parts = partsOf(request);
+  const parts = partsOf(withoutWindow(request));
   // One operation has the same limits whether it is local, routed or under a lock.
   const markers = Number(parts[0]?.code === Code.token) + Number(parts.at(-1)?.code === Code.label);
   if (parts.length === markers + 1 && parts.at(-1)!.keys.length <= 1) return true;

@@ -13,6 +13,7 @@ import type { Keyspace } from "../keyspace/keyspace.ts";
 import { atomicBatchCode, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import type { Failure } from "../keyspace/result.ts";
 import type { Execute } from "./types/strings.ts";
+import { withoutWindow } from "./windows.ts";
 
 /** The feature level from which every member knows {@link invalidateTags}. */
 export const invalidateTagsLevel = 6;
@@ -26,7 +27,8 @@ const followsWrite: Failure = {
 };
 
 /** Undefined unless the request consists of one invalidation. */
-export function invalidationIn(request: Request): Operation | undefined {
+export function invalidationIn(given: Request): Operation | undefined {
+  const request = withoutWindow(given);
   if (request.code === atomicBatchCode)
     return request.parts.length === 1 ? invalidationIn(request.parts[0]!) : undefined;
   return request.code === Code.invalidate || request.code === Code.invalidateTags ? request : undefined;

@@ -29,6 +29,7 @@ import * as sortedRanges from "./types/sorted-ranges.ts";
 import * as sortedSets from "./types/sorted-sets.ts";
 import * as staging from "./types/staging.ts";
 import * as strings from "./types/strings.ts";
+import { closeWindow, openWindow, windowsLevel } from "./windows.ts";
 
 /**
  * What an operation may do to entries: only `read` them, change them without needing memory (`free`), or
@@ -143,6 +144,8 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   find: { ...row("read", "o", entries.find, cost.ofFind, Kind.get), level: 2 },
   invalidate: { ...row("free", "fv", invalidate), level: invalidateLevel },
   invalidateTags: { ...row("free", "fv", invalidateTags), level: invalidateTagsLevel },
+  openWindow: { ...row("read", "n", openWindow), level: windowsLevel },
+  closeWindow: { ...row("read", "n", closeWindow), level: windowsLevel },
   load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), level: 2 },
   abandon: { ...row("read", "fnnnv", loads.abandon), level: 2 },
   outdate: { ...row("free", "", entries.outdate, cost.ofKeys), level: 2 },
@@ -223,8 +226,13 @@ export const operationTable: readonly (Row | undefined)[] = Object.entries(Code)
   [undefined],
 );
 
-/** No Redis command uses these, so the Redis server batches requests without waiting for their feature level. */
-const libraryCodes: readonly number[] = [Code.countCalls, Code.invalidateTags];
+/** No Redis command depends on these, so the Redis server batches requests without waiting for their feature level. */
+const libraryCodes: readonly number[] = [
+  Code.countCalls,
+  Code.invalidateTags,
+  Code.openWindow,
+  Code.closeWindow,
+];
 
 /** The feature level from which every operation of a Redis command is available. */
 export const operationsLevelMax: number = operationTable.reduce(

@@ -15,6 +15,7 @@ import { deletionOf, type Effect, EffectKind } from "../keyspace/effects.ts";
 import { dropFragments } from "../keyspace/fragments.ts";
 import { Keyspace, type ScriptRunner } from "../keyspace/keyspace.ts";
 import { Code, type Operation, type Request } from "../keyspace/operation.ts";
+import type { RemovalWindows } from "../keyspace/removal-windows.ts";
 import { detached, type Result } from "../keyspace/result.ts";
 import { Savepoint } from "../keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
@@ -59,6 +60,7 @@ export interface OwnerHost {
   written(sizeBytes: number): void;
   /** Absent on a node without a Redis server. */
   scripts?: ScriptRunner;
+  readonly windows?: RemovalWindows;
   /** For the undo logs of slot locks. */
   readonly undoMemory: UndoMemory;
   /** Requests that wait for a slot lock should try again. */
@@ -124,6 +126,7 @@ export class OwnedPartition implements StreamOwner {
     this.#committedLsn = data.lsn;
     this.#space = new Keyspace(data.store, data.born ?? since, since, readers);
     this.#space.host = host;
+    this.#space.partition = partition;
     this.#loadWaiters = new LoadWaiters(this.#space, (to, number, result) =>
       this.#answer(to, number, result, this.#committedLsn < data.lsn, undefined),
     );

@@ -4,6 +4,7 @@ import type { Span } from "../../storage/span.ts";
 import { apis, type Via } from "../../telemetry/metrics/operations.ts";
 import type { SlowOperation } from "../../telemetry/slow-log.ts";
 import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
+import { withoutWindow } from "../operations/windows.ts";
 
 /**
  * Display names by operation code. If a library method is named differently from its operation, the method's
@@ -23,7 +24,8 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
 
 const nameOf = ({ code }: Request): string => names.get(code) ?? "";
 
-export function slowOperationOf(request: Request, via: Via): SlowOperation {
+export function slowOperationOf(given: Request, via: Via): SlowOperation {
+  const request = withoutWindow(given);
   const command =
     request.code === atomicBatchCode ? [...new Set(request.parts.map(nameOf))].join("+") : nameOf(request);
   const { key, database = 0 } = slowKeyOf(request.keys[0]);

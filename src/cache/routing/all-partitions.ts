@@ -1,4 +1,4 @@
-/** Executes one operation on every partition. The requests for one owner share a frame. */
+/** Executes one request on every partition. The requests for one owner share a frame. */
 import { RingcacheError } from "../../base/errors.ts";
 import { type AtomicBatch, atomicBatchOf, type Operation } from "../keyspace/operation.ts";
 import type { Done } from "../protocol/answers.ts";
@@ -8,17 +8,16 @@ export const everyPartition = 0xffff;
 const partitionsShownMax = 10;
 
 /**
- * Executes the operation on each partition through `execute`. If any partition fails, `done` gets the first error's code,
- * and the operation may not have taken effect there. It must therefore be safe to repeat.
+ * Executes the operations on each partition through `execute`. If any partition fails, `done` gets the first error's code,
+ * and they may not have taken effect there. They must therefore be safe to repeat.
  */
 export function executeOnAllPartitions(
   partitions: number,
-  part: Operation,
+  parts: readonly Operation[],
   execute: (request: AtomicBatch, done: Done) => void,
   done: (error: RingcacheError | undefined) => void,
 ): void {
   const errors = new Map<number, RingcacheError>();
-  const parts = [part];
   let unanswered = partitions;
   for (let partition = 0; partition < partitions; partition++) {
     execute(atomicBatchOf(parts, partition), (error) => {

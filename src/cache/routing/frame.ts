@@ -12,6 +12,7 @@ import { atomicBatchOf, Code } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { sizeOf } from "../operations/databases.ts";
 import { invalidationIn } from "../operations/invalidate.ts";
+import { isWindowUpdate } from "../operations/windows.ts";
 import * as wire from "../protocol/frame-wire.ts";
 import {
   AnswerCode,
@@ -80,8 +81,10 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
     context.deadlines.add(this);
   }
 
+  /** Whether it has at most one operation that a caller waits for, and that is a write. */
   get isLoneWrite(): boolean {
-    return this.#operations.length === 1 && this.#operations[0]!.isWrite;
+    let writes = 0;
+    return this.#operations.every((one) => (one!.isWrite ? ++writes === 1 : isWindowUpdate(one!.request)));
   }
 
   hasRoom(recordBytes: number): boolean {

@@ -19,6 +19,7 @@ import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { mayChange } from "../operations/execute.ts";
 import { counterLevel, withPutsOfLevel } from "../operations/types/entries.ts";
 import { mayBlock } from "../operations/types/loads.ts";
+import { windowsLevel, withoutWindow } from "../operations/windows.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { levelOf } from "../protocol/wire.ts";
@@ -105,7 +106,8 @@ export class Router implements RoutingContext {
    */
   execute(given: Request, partition: number, client: ClientAnswer, number: number, caller: Caller): void {
     const { featureLevel } = this.ring;
-    const request = featureLevel < counterLevel ? withPutsOfLevel(given, featureLevel) : given;
+    let request = featureLevel < windowsLevel ? withoutWindow(given) : given;
+    if (featureLevel < counterLevel) request = withPutsOfLevel(request, featureLevel);
     // Refuse regardless of the current owner, because the key may move to an older node.
     if (this.#mayHaveOlderMembers && levelOf(request) > featureLevel) {
       client.failed(number, new RingcacheError("UPGRADE_INCOMPLETE", notYet));

@@ -13,6 +13,7 @@ import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { atomicBatchSizeBytesMax, costOf, kindOf, partsOf } from "../operations/execute.ts";
 import { exemptLevel } from "../operations/types/entries.ts";
+import { isWindowUpdate } from "../operations/windows.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { isExemptFull } from "../protocol/refusals.ts";
 import { AnswerCode, requestSizeBytes, type SentRequest } from "../protocol/wire.ts";
@@ -132,7 +133,7 @@ class ServedRequests implements Listener {
     const { request, partition, sequence, oldest, keepsResult, origin: earlier } = this.#sent[i]!;
     const origin = earlier ?? this.#responder.message.from.incarnation;
     const dedupRecord = sequence === 0 ? undefined : { origin, sequence, oldest, keepsResult };
-    this.#router.counters?.executedForPeer(kindOf(request));
+    if (!isWindowUpdate(request)) this.#router.counters?.executedForPeer(kindOf(request));
     this.#isExecuted[i] = true;
     this.#router.partitions.get(partition).submit(request, this, i, wallMs, dedupRecord);
   }

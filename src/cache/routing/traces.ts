@@ -10,6 +10,7 @@ import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, partsOf } from "../operations/execute.ts";
 import { operationTable } from "../operations/table.ts";
+import { withoutWindow } from "../operations/windows.ts";
 import type { AwaitedReplica } from "../protocol/answers.ts";
 import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
 import { everyPartition } from "./all-partitions.ts";
@@ -108,7 +109,8 @@ class OperationSpan {
   }
 
   protected outcomeOf(result: Result): string {
-    const found = result !== null && result !== 0;
+    const own = this.#kind === Kind.delete && Array.isArray(result) ? result.at(-1) : result;
+    const found = own !== null && own !== 0;
     if (this.#kind === Kind.run) return "done";
     if (this.#kind === Kind.set || this.#kind === Kind.compareAndSet) return found ? "stored" : "not_stored";
     return found ? "found" : "absent";
@@ -148,7 +150,7 @@ export class ServerSpan extends OperationSpan {
 
 /** Describes an atomic batch by its first few distinct operation names, without keys. */
 function batchAttributes(request: Request): Attributes {
-  const parts = partsOf(request);
+  const parts = partsOf(withoutWindow(request));
   const kinds = new Set<string>();
   for (const { code } of parts) {
     if (kinds.size === batchNamesMax) break;

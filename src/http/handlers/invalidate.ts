@@ -3,6 +3,7 @@ import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { Code, operation } from "../../cache/keyspace/operation.ts";
 import { executeOnAllPartitions } from "../../cache/routing/all-partitions.ts";
+import { Removal } from "../../cache/routing/removal.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
@@ -36,7 +37,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
 }
 
 /** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link executeOnAllPartitions}. */
-async function invalidateBy({ service }: EntryContext, body: JsonFields): Promise<void> {
+async function invalidateBy({ service, runtime }: EntryContext, body: JsonFields): Promise<void> {
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
   const tag = body.get("tag");
@@ -46,14 +47,15 @@ async function invalidateBy({ service }: EntryContext, body: JsonFields): Promis
   const flags = modes.get(parseChoice(modeOf(body), [...modes.keys()]) ?? "");
   if (flags === undefined) throw new RingcacheError("FIELD_INVALID", '"mode" must be "delete" or "expire".');
   const part = operation(Code.invalidate, [], { flags, values: [tag.bytes.bytes()] });
+  const removal = new Removal(service, runtime);
   await new Promise<void>((resolve, reject) => {
     executeOnAllPartitions(
       service.partitionCount,
-      part,
+      removal.requestOf(part).parts,
       (request, done) => service.execute(request, done),
       (error) => (error === undefined ? resolve() : reject(error)),
     );
-  });
+  }).finally(() => removal.end());
 }
 
 function modeOf(body: JsonFields): string {

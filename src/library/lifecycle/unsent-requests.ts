@@ -4,7 +4,7 @@
  */
 import { type Runtime, settledWithin } from "../../base/runtime.ts";
 
-/** For a request that waits for compression: the selectors of the entry that it stores. See `cache/near/selectors.ts`. */
+/** For a request that waits for compression: the selectors of the entry that it stores. See `cache/keyspace/selectors.ts`. */
 type Selectors = readonly number[] | "unknown";
 
 export class UnsentRequests {

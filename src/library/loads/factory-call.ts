@@ -1,46 +1,14 @@
-/**
- * One call of a `getOrSet` factory: its timeout, its context argument, and the tracking of nested factories.
- */
-import { AsyncLocalStorage } from "node:async_hooks";
+/** One call of a `getOrSet` factory: its timeout and its context argument. */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { fromNow } from "../../cache/keyspace/expiry.ts";
 import type { Put } from "../../cache/operations/types/entries.ts";
+import { Basis } from "../../cache/operations/types/load-completion.ts";
 import { Flag } from "../../storage/extension.ts";
 import { type Duration, requireDuration } from "../options/durations.ts";
 import { type EntryOptions, putFrom, tagBytes } from "../options/entry-options.ts";
 
-/** A running factory, tracked in the async context. */
-export interface RunningFactory {
-  readonly clusterId: string | object;
-  readonly key: Buffer;
-  /** When the factory started and, below, when it times out. Both are on the monotonic clock. */
-  readonly startedAtMs: number;
-  readonly untilMs: number;
-  /**
-   * The factory has finished. Its async context can outlive it, for example in the events of a connection
-   * that it opened.
-   */
-  isFinished: boolean;
-}
-
 const longAgoMs = 1;
-
-const runningFactories = new AsyncLocalStorage<readonly RunningFactory[]>();
-
-/**
- * The running factories that enclose the current call, outermost first. Used to detect cycles, which would
- * deadlock.
- */
-export function enclosingFactories(): readonly RunningFactory[] {
-  const all = runningFactories.getStore() ?? [];
-  return all.slice(all.findLastIndex(({ isFinished }) => isFinished) + 1);
-}
-
-/** Runs `make` with `all` as its enclosing factories. */
-export function runWithinFactories<T>(all: readonly RunningFactory[], make: () => T): T {
-  return runningFactories.run(all, make);
-}
 
 export interface FactoryContext<V> {
   /** The requested key. */
@@ -72,6 +40,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
   #ttl: Duration | undefined;
   /** The factory called `skip`, so its value is neither stored nor shared. */
   isSkipped = false;
+  basis: Basis = Basis.source;
 
   constructor(key: string, stale: FactoryContext<V>["stale"], staleTags: readonly Buffer[] = []) {
     this.#staleTags = staleTags;

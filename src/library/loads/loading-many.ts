@@ -6,13 +6,13 @@ import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "../opt
 import { inChunks } from "../requests/chunks.ts";
 import { Results, readMany } from "../requests/many.ts";
 import { type Negative, negative } from "../requests/reading.ts";
-import type { Scope } from "../requests/scope.ts";
 import {
   enclosingFactories,
-  type FactoryContext,
   type RunningFactory,
   runWithinFactories,
-} from "./factory-call.ts";
+} from "../requests/running-factories.ts";
+import type { Scope } from "../requests/scope.ts";
+import type { FactoryContext } from "./factory-call.ts";
 import { Loading, loadTargetOf } from "./loading.ts";
 
 export interface ManyContext<V> {

@@ -5,9 +5,10 @@
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { mutants } from "../../base/mutants.ts";
 import { type Runtime, raceTimeout, sleep } from "../../base/runtime.ts";
 import { type Found, putOf } from "../../cache/operations/types/entries.ts";
-import { Status, type Token } from "../../cache/operations/types/load-completion.ts";
+import { Basis, Status, type Token } from "../../cache/operations/types/load-completion.ts";
 import type { Loaded } from "../../cache/operations/types/loads.ts";
 import { Flag } from "../../storage/extension.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
@@ -16,10 +17,11 @@ import type { EntryOptions } from "../options/entry-options.ts";
 import { type ErrorContext, reportHidden } from "../options/hidden-errors.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
+import { enclosingFactories, recordRead, runFactory } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
-import { enclosingFactories, FactoryCall, type FactoryContext, runWithinFactories } from "./factory-call.ts";
+import { FactoryCall, type FactoryContext } from "./factory-call.ts";
 import { loadStateOf } from "./load-state.ts";
-import type { Outcome, SharedLoads } from "./shared-loads.ts";
+import type { Limited, Outcome, SharedLoads } from "./shared-loads.ts";
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
 
@@ -67,6 +69,10 @@ export class Loading<V> {
    */
   #isOldValueHandled = false;
   #hasRetriedFailure = false;
+  /** The owner has confirmed that this call's own load overlaps no removal. */
+  #isConfirmed = false;
+  /** The first load that this call has waited for. All later ones began after this call. */
+  #firstAwaited: Token | undefined;
   /** Set for a call inside another factory: when it stops waiting for other loads, which may be waiting for it. */
   #nestedUntilMs: number | undefined;
 
@@ -117,6 +123,7 @@ export class Loading<V> {
     const { name, key, reader, loads, runtime } = this.#target;
     const { hardTimeoutMs, eager, forceFresh } = this.#rules;
     const nowMs = runtime.monotonicMs();
+    recordRead();
     let waitMs = hardTimeoutMs;
     for (const outer of enclosingFactories()) {
       if (outer.clusterId === loads.clusterId && outer.key.equals(key)) {
@@ -238,7 +245,11 @@ export class Loading<V> {
     counts.waits++;
     waits?.();
     const again = (): LoadResult<V> => ({ kind: "again" });
-    const others: Promise<LoadResult<V>> = loads.waitFor(key, loaded).catch(again);
+    this.#firstAwaited ??= loaded.token;
+    const first = this.#firstAwaited;
+    const others = loads
+      .waitFor(key, loaded)
+      .then((done) => (isValidAfter(done, first) ? done : again()), again);
     return raceTimeout(runtime, others, Math.max(untilMs - runtime.monotonicMs(), 1), again);
   }
 
@@ -261,7 +272,9 @@ export class Loading<V> {
     const shared = made.then((done): Outcome | Promise<Outcome> => {
       if (done.kind !== "value") return done;
       // Local waiters get the encoded value and decode it themselves, so that callers never share an object.
-      return done.found === undefined ? { kind: "full" } : { kind: "found", found: done.found };
+      return done.found === undefined
+        ? { kind: "full" }
+        : { kind: "found", found: done.found, onlyBefore: done.onlyBefore };
     });
     loads.registerLoad(key, token, shared);
     return made;
@@ -271,14 +284,17 @@ export class Loading<V> {
     const { key, loads } = this.#target;
     const { forceFresh, retryAfterMs } = this.#rules;
     const call = await this.#newCall(found);
+    const limit = (): Limited =>
+      this.#isConfirmed || loads.supported(call.basis) === Basis.source ? {} : { onlyBefore: token };
     let value: V | undefined;
     try {
       value = await this.#runFactory(call);
     } catch (thrown) {
       const error = thrown as RingcacheError;
       if (found !== undefined && !forceFresh) this.#report(error, "factory");
-      await loads.fail(key, token, error, retryAfterMs).catch(ignored);
-      return { kind: "failed", error };
+      const basis = loads.supported(call.basis);
+      this.#isConfirmed = await loads.fail(key, token, error, retryAfterMs, basis).catch(() => false);
+      return { kind: "failed", error, ...limit() };
     }
     this.#result = { value };
     this.#isOldValueHandled = call.isSkipped;
@@ -289,10 +305,10 @@ export class Loading<V> {
       await loads.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
       return undefined;
     });
-    if (value !== undefined) return { kind: "value", value, found: stored };
+    if (value !== undefined) return { kind: "value", value, found: stored, ...limit() };
     if (found !== undefined && !this.#isOldValueHandled)
       await loads.removeIfUnchanged(key, found).catch(ignored);
-    return { kind: "nothing" };
+    return { kind: "nothing", ...limit() };
   }
 
   /** Completes the load at the owner. Returns the encoded value if callers in this process may share it. */
@@ -304,10 +320,12 @@ export class Loading<V> {
   ): Promise<Found | undefined> {
     const { key, loads, runtime, encode } = this.#target;
     const { forceFresh, negativeTtlMs } = this.#rules;
+    const basis = loads.supported(call.basis);
     const changesNothing =
       value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
     if (call.isSkipped || changesNothing) {
-      await loads.abandon(key, token, { outcome: value === undefined ? "nothing" : "refused" });
+      const outcome = value === undefined ? "nothing" : "refused";
+      this.#isConfirmed = await loads.abandon(key, token, { outcome, basis });
       return undefined;
     }
     const put = call.putWith(this.#entry, negativeTtlMs, value, runtime);
@@ -315,11 +333,13 @@ export class Loading<V> {
     const flags = encoded.flags | (put.flags ?? 0);
     const { bytes, plainBytes } = encoded;
     const isExempt = this.#target.isExempt && value !== undefined;
-    this.#isOldValueHandled = await loads.complete(
+    const { stored, since } = await loads.complete(
       key,
-      putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true, isExempt }),
+      putOf(key, bytes, { ...put, flags, plainBytes, token, basis, isDated: true, isExempt }),
     );
-    return foundOf(bytes, flags, plainBytes);
+    this.#isConfirmed = stored;
+    this.#isOldValueHandled = stored || since !== 0;
+    return foundOf(bytes, flags, plainBytes, basis);
   }
 
   /** Loads the value without the cache, which `error` has made unavailable. */
@@ -361,7 +381,7 @@ export class Loading<V> {
       if (value === undefined) return { kind: "nothing" };
       unstored(why);
       const { bytes, flags, plainBytes } = await encode(value);
-      return { kind: "found", found: foundOf(bytes, flags, plainBytes) };
+      return { kind: "found", found: foundOf(bytes, flags, plainBytes, call.basis) };
     };
     const failed = (error: RingcacheError): Outcome => ({ kind: "failed", error });
     const outcome = made.then((value) => shared(value).catch((): Outcome => ({ kind: "full" })), failed);
@@ -403,19 +423,14 @@ export class Loading<V> {
     const own = {
       clusterId: loads.clusterId,
       key,
+      call,
       startedAtMs,
       untilMs: startedAtMs + hardTimeoutMs,
       isFinished: false,
     };
     counts.loads++;
-    const made = runWithinFactories([...enclosingFactories(), own], () =>
-      call.invoke(this.#factory, runtime, hardTimeoutMs),
-    );
-    made
-      .catch(() => counts.failedLoads++)
-      .finally(() => {
-        own.isFinished = true;
-      });
+    const made = runFactory(own, () => call.invoke(this.#factory, runtime, hardTimeoutMs));
+    made.catch(() => counts.failedLoads++);
     return made;
   }
 
@@ -428,6 +443,7 @@ export class Loading<V> {
   }
 
   async #valueOf(found: Found): Promise<V | undefined> {
+    if (found.isStale) recordRead(Basis.stale);
     return (found.flags & Flag.nothing) !== 0 ? undefined : await this.#target.decode(found);
   }
 }
@@ -439,14 +455,22 @@ interface Late {
 
 type LoadResult<V> =
   | Outcome
-  | { readonly kind: "value"; readonly value: V; readonly found: Found | undefined };
+  | (Limited & { readonly kind: "value"; readonly value: V; readonly found: Found | undefined });
+
+/** Whether the outcome is valid for a call that arrived during the load `first`. */
+function isValidAfter({ onlyBefore: load }: Limited, first: Token): boolean {
+  if (load === undefined || mutants.shareFromWindow) return true;
+  return load.ownershipEpoch === first.ownershipEpoch
+    ? load.id > first.id
+    : load.ownershipEpoch > first.ownershipEpoch;
+}
 
 const noValue: EncodedValue = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
 
-function foundOf(value: Buffer, flags: number, plainBytes: number): Found {
+function foundOf(value: Buffer, flags: number, plainBytes: number, basis: Basis): Found {
   const version = { since: 0, lsn: 0 };
   const times = { ttlMs: 0, ageMs: 0, lifeMs: 0, idleMs: 0, staleMs: 0 };
-  return { value, flags, plainBytes, version, isStale: false, tags: [], ...times };
+  return { value, flags, plainBytes, version, isStale: basis === Basis.stale, tags: [], ...times };
 }
 
 function ignored(): void {}

@@ -15,7 +15,7 @@ import {
   storedOf,
   wasRemoved,
 } from "../../cache/operations/types/entries.ts";
-import { Status, type Token } from "../../cache/operations/types/load-completion.ts";
+import { Basis, Status, type Token } from "../../cache/operations/types/load-completion.ts";
 import {
   type Abandonment,
   abandonOf,
@@ -26,19 +26,27 @@ import {
   loadedOf,
   loadOf,
 } from "../../cache/operations/types/loads.ts";
+import { windowsLevel } from "../../cache/operations/windows.ts";
 import { decodeThrown, encodeThrown } from "../encoding/thrown.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
-import { type CallOptions, run } from "../options/calls.ts";
+import { type CallOptions, isOne, run } from "../options/calls.ts";
 import type { CircuitBreaker } from "../requests/circuit-breaker.ts";
 
 /**
  * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its
  * request. `full` means that the load can't be shared, and the caller must run the factory itself.
  */
-export type Outcome =
-  | { readonly kind: "found"; readonly found: Found }
-  | { readonly kind: "nothing" | "again" | "full" }
-  | { readonly kind: "failed"; readonly error: RingcacheError };
+export type Outcome = Limited &
+  (
+    | { readonly kind: "found"; readonly found: Found }
+    | { readonly kind: "nothing" | "again" | "full" }
+    | { readonly kind: "failed"; readonly error: RingcacheError }
+  );
+
+export interface Limited {
+  /** The load may have read an entry that was being removed, so it is valid only for calls that began before it. */
+  readonly onlyBefore?: Token | undefined;
+}
 
 /** How long one request blocks at the owner before it is repeated. */
 const waitMs = 2_000;
@@ -164,12 +172,16 @@ export class SharedLoads {
     });
   }
 
-  /**
-   * Completes the load by sending its value to the owner. Resolves with false if the key may still hold a
-   * value from before the load.
-   */
-  complete(key: Buffer, put: Operation): Promise<boolean> {
-    return this.#run(key, put, (result) => storedOf(result).stored || storedOf(result).since !== 0);
+  /** What the owner can be told of a load's basis at the cluster's feature level. */
+  supported(basis: Basis): Basis {
+    return basis === Basis.source || this.#host.handle.facts.featureLevel >= windowsLevel
+      ? basis
+      : Basis.source;
+  }
+
+  /** Completes the load by sending its value to the owner. For the result, see `completeLoad`. */
+  complete(key: Buffer, put: Operation): Promise<ReturnType<typeof storedOf>> {
+    return this.#run(key, put, storedOf);
   }
 
   /** Removes the entry that was `found`, unless a fresh value has replaced it. */
@@ -189,29 +201,32 @@ export class SharedLoads {
   }
 
   /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */
-  fail(key: Buffer, token: Token, error: RingcacheError, backoffMs: number): Promise<void> {
+  fail(key: Buffer, token: Token, error: RingcacheError, backoffMs: number, basis: Basis): Promise<boolean> {
     const mayPassCause =
       error.cause !== undefined && this.#host.handle.facts.featureLevel >= failureCauseLevel;
     const cause = mayPassCause ? encodeThrown(error.cause) : undefined;
-    return this.abandon(key, token, { outcome: "failed", message: error.message, cause, backoffMs });
+    return this.abandon(key, token, { outcome: "failed", message: error.message, cause, backoffMs, basis });
   }
 
-  abandon(key: Buffer, token: Token, abandonment: Abandonment): Promise<void> {
-    return this.#run(key, abandonOf(key, token, abandonment), () => undefined);
+  /** Resolves with true if the owner confirms that the load overlaps no removal. */
+  abandon(key: Buffer, token: Token, abandonment: Abandonment): Promise<boolean> {
+    return this.#run(key, abandonOf(key, token, abandonment), isOne);
   }
 
   async #await(key: Buffer): Promise<Outcome> {
     const waiting = { call: ++this.#calls, lifeMs: 0, waitMs, eager: 0, waitsForLoad: true };
-    const { status, found, message, cause } = await this.#load(key, waiting, { timeout: waitSeconds });
+    const { status, token, found, message, cause } = await this.#load(key, waiting, { timeout: waitSeconds });
+    const onlyBefore = token.id === 0 ? undefined : token;
     switch (status) {
       case Status.hit:
       case Status.made:
-        return { kind: "found", found: found! };
+        return { kind: "found", found: found!, onlyBefore };
       case Status.nothing:
-        return { kind: "nothing" };
+        return { kind: "nothing", onlyBefore };
       case Status.failed:
         return {
           kind: "failed",
+          onlyBefore,
           error: new RingcacheError("FACTORY_FAILED", message, { cause: cause && decodeThrown(cause) }),
         };
       case Status.full:

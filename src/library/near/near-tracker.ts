@@ -15,7 +15,7 @@ export type EntryState = (typeof EntryState)[keyof typeof EntryState];
 
 /** Belongs to one entry. Times are on the monotonic clock. */
 export interface Validity {
-  /** See `cache/near/selectors.ts`. */
+  /** See `cache/keyspace/selectors.ts`. */
   readonly selectors: readonly number[];
   stateAt(nowMs: number): EntryState;
   /** Counts a hit and reports it to the owner, which would otherwise evict the most popular keys. */

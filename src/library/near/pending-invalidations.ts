@@ -1,6 +1,6 @@
 /** This process's unanswered invalidations. A near-cache hit must not overtake one that may affect its entry. */
 import type { Request } from "../../cache/keyspace/operation.ts";
-import { selectorOf } from "../../cache/near/selectors.ts";
+import { selectorOf } from "../../cache/keyspace/selectors.ts";
 import { invalidationIn } from "../../cache/operations/invalidate.ts";
 
 export class PendingInvalidations {

@@ -199,15 +199,15 @@ export class DirectNode implements NodeHandle {
       this.#invalidations.count(request, -1);
       done(error, result, node);
     };
-    if (isInEveryPartition(request)) this.#executeEverywhere(request.parts[0]!, ended, deadlineMs);
+    if (isInEveryPartition(request)) this.#executeEverywhere(request.parts, ended, deadlineMs);
     else this.node.execute(request, ended, deadlineMs);
   }
 
-  #executeEverywhere(part: Operation, done: Done, deadlineMs: number | undefined): void {
+  #executeEverywhere(parts: readonly Operation[], done: Done, deadlineMs: number | undefined): void {
     const { partitionCount, featureLevel } = this.facts;
     executeOnAllPartitions(
       partitionCount,
-      forLevel(part, featureLevel),
+      parts.map((part) => forLevel(part, featureLevel)),
       (request, ended) => this.node.execute(request, ended, deadlineMs),
       (error) => done(error, null, ""),
     );

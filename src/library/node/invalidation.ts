@@ -2,7 +2,6 @@
 import {
   type AtomicBatch,
   atomicBatchCode,
-  atomicBatchOf,
   Code,
   type Operation,
   operation,
@@ -20,14 +19,12 @@ export const clearEverything: Operation = operation(Code.invalidate, [], {
 
 /** The form of the invalidation that a cluster of this feature level understands. */
 export function forLevel(part: Operation, featureLevel: number): Operation {
-  return part.flags === Invalidation.clearDatabase ? clearOf(0, featureLevel) : part;
+  return part.code === Code.invalidate && part.flags === Invalidation.clearDatabase
+    ? clearOf(0, featureLevel)
+    : part;
 }
 
-/** A request that the node's handle repeats for each partition, so that it crosses to the node's thread only once. */
-export function inEveryPartition(part: Operation): AtomicBatch {
-  return atomicBatchOf([part], everyPartition);
-}
-
+/** The node's handle repeats such a request for each partition, so that it crosses to the node's thread only once. */
 export function isInEveryPartition(request: Request): request is AtomicBatch {
   return request.code === atomicBatchCode && request.partition === everyPartition;
 }

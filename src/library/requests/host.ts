@@ -2,6 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
+import { Removal } from "../../cache/routing/removal.ts";
 import type { Span } from "../../storage/span.ts";
 import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
@@ -85,6 +86,17 @@ export class Host {
       "OPTION_INVALID",
       "redisUrl() needs the option redis: true in this process's first sharedCache call for the cluster",
     );
+  }
+
+  /** Runs a call that removes entries in several partitions. `work` starts synchronously. */
+  async removing<T>(call: CallOptions | undefined, work: (removal: Removal) => Promise<T>): Promise<T> {
+    const deadlineMs = call?.timeout === undefined ? undefined : timeoutMsOf(call.timeout);
+    const removal = new Removal(this.handle, this.runtime, deadlineMs);
+    try {
+      return await work(removal);
+    } finally {
+      removal.end();
+    }
   }
 
   get isCompressing(): boolean {

@@ -1,6 +1,8 @@
 /** `getMany`, `setMany` and `deleteMany`. Each key succeeds or fails independently. */
 
 import { Code, ofKey } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
+import { removedIn } from "../../cache/routing/removal.ts";
 import { requireIterable } from "../../config/options.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
@@ -78,8 +80,11 @@ export async function deleteMany(
   const all = function* (): Generator<readonly [string]> {
     for (const key of keys) yield [key];
   };
-  return await each(scope.host, all(), call, ([key]) =>
-    scope.run(ofKey(Code.delete, scope.key(key)), isOne, call),
+  const existed = (results: Result): boolean => isOne(removedIn(results));
+  return await scope.host.removing(call, (removal) =>
+    each(scope.host, all(), call, ([key]) =>
+      scope.run(removal.requestOf(ofKey(Code.delete, scope.key(key))), existed, call),
+    ),
   );
 }
 

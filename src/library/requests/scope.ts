@@ -12,7 +12,7 @@ import {
   type Result,
   wrongTypeError,
 } from "../../cache/keyspace/result.ts";
-import { selectorsOf } from "../../cache/near/selectors.ts";
+import { selectorsOf } from "../../cache/keyspace/selectors.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import { hasMetadata, type Put, putOf } from "../../cache/operations/types/entries.ts";
 import { blockingMsOf } from "../../cache/operations/types/loads.ts";
@@ -27,6 +27,7 @@ import { type CallOptions, run, throwIfAborted, timeoutMsOf, withCallTimeout } f
 import { putWith, type SetOptions } from "../options/entry-options.ts";
 import type { DefaultOptions } from "../options/load-options.ts";
 import type { Host } from "./host.ts";
+import { recordRead } from "./running-factories.ts";
 
 /** Separates a namespace from its keys. */
 export const separator = ":";
@@ -109,9 +110,13 @@ export class Scope<V> {
     return this.nearFor(key)?.find(key, detail, eager);
   }
 
-  /** The near cache, unless a hit would overtake a write of the key that is still being compressed. */
+  /**
+   * The first step of every read of a key. Returns the near cache, unless a hit would overtake a write of the key that is
+   * still being compressed, or could give a factory an outdated value to store.
+   */
   nearFor(key: string): NearValues<V> | undefined {
     const { host, near } = this;
+    if (recordRead() && host.handle.near?.options.isEventual === true) return undefined;
     if (near === undefined || !host.isCompressing) return near;
     return host.pendingWrite(spanOf(Buffer.from(this.prefix + requireKey(key)))) === undefined
       ? near
@@ -152,6 +157,8 @@ export class Scope<V> {
    * WRONG_TYPE. For `waitMs`, see `CacheNode.tryRead`.
    */
   run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
+    // Scans bypass `nearFor`, and so do writes that return a value.
+    recordRead();
     const before = this.host.pendingWrite(request.keys[0]);
     return before === undefined
       ? this.#run(request, of, call, waitMs)

@@ -14,6 +14,7 @@ import type { RingcacheError } from "../../base/errors.ts";
 import { atomicBatchOf, Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
 import { detached, type Result } from "../../cache/keyspace/result.ts";
 import { atomicBatchOperationsMax } from "../../cache/operations/execute.ts";
+import { Removal, removedIn } from "../../cache/routing/removal.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { type Key, Span } from "../../storage/span.ts";
 import { keyBytesMax } from "../resp/limits.ts";
@@ -376,6 +377,8 @@ class KeysByPartition {
   readonly #step: 1 | 2;
   readonly #code: Code;
   readonly #ended: Counted;
+  /** Set for a delete in several partitions that holds no locks. */
+  #removal: Removal | undefined;
   readonly #keysByPartition = new Map<number, PartitionKeys>();
   /**
    * Partitions whose next operation may be sent. Each has at most one in flight, which preserves the order of
@@ -422,7 +425,14 @@ class KeysByPartition {
       group.indexes.push(i);
     }
     if (i < this.#args.length) this.#schedule(() => this.#groupKeys(i));
-    else this.#sendMore();
+    else this.#sendFirst();
+  }
+
+  #sendFirst(): void {
+    const { attempt, context } = this.#call;
+    if (this.#code === Code.delete && attempt === undefined && this.#keysByPartition.size > 1)
+      this.#removal = new Removal(context.service, context.runtime);
+    this.#sendMore();
   }
 
   /** Starts as many operations as the in-flight limits allow, and ends the request when none are left. */
@@ -431,7 +441,9 @@ class KeysByPartition {
     // Only reads are abandoned: the writes of a disconnected client are still completed.
     if (this.#call.isAbandoned) this.#ready.length = 0;
     if (this.#ready.length === 0) {
-      if (this.#inFlightKeys === 0) this.#ended(this.#error, this.#count);
+      if (this.#inFlightKeys > 0) return;
+      this.#removal?.end();
+      this.#ended(this.#error, this.#count);
       return;
     }
     if (this.#inFlightKeys >= inFlightKeysMax || this.#inFlightBytes >= inFlightBytesMax) return;
@@ -455,15 +467,14 @@ class KeysByPartition {
     group.done = end;
     this.#inFlightKeys += end - done;
     this.#inFlightBytes += sizeBytes;
-    this.#call.execute(
-      operationOnKeys(this.#code, this.#args, this.#step, indexes.slice(done, end)),
-      (error, result) => {
-        this.#inFlightKeys -= end - done;
-        this.#inFlightBytes -= sizeBytes;
-        if (error === undefined && typeof result === "number") this.#count += result;
-        this.#answered(group, error);
-      },
-    );
+    const part = operationOnKeys(this.#code, this.#args, this.#step, indexes.slice(done, end));
+    this.#call.execute(this.#removal?.requestOf(part) ?? part, (error, given) => {
+      const result = error === undefined && this.#removal !== undefined ? removedIn(given) : given;
+      this.#inFlightKeys -= end - done;
+      this.#inFlightBytes -= sizeBytes;
+      if (error === undefined && typeof result === "number") this.#count += result;
+      this.#answered(group, error);
+    });
   }
 
   #answered(group: PartitionKeys, error: RingcacheError | undefined): void {

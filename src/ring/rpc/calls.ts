@@ -36,6 +36,7 @@ export const PeerKind = {
   meshRequest: 26,
   /** An empty request. Its reply shows that the receiver knows the sender from its own store. */
   recognize: 27,
+  removalWindows: 28,
 } as const;
 
 /** Replica syncs and replicated writes must arrive in the order in which they were sent. */

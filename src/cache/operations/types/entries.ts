@@ -33,7 +33,7 @@ import type { Result } from "../../keyspace/result.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
 import { storeCollection } from "./collections.ts";
 import { Large } from "./large.ts";
-import { completeLoad, type Token } from "./load-completion.ts";
+import { Basis, completeLoad, type Token } from "./load-completion.ts";
 import type { Execute } from "./strings.ts";
 
 /** Increases with every change of a key, even across data loss and failovers. */
@@ -62,6 +62,8 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
    * or invalidated meanwhile: see `loads.ts`.
    */
   readonly token?: Token;
+  /** What the factory of that load has read. Default: nothing from the cache. */
+  readonly basis?: Basis;
   /** Records when the value was stored, so that readers can tell its age. */
   readonly isDated?: boolean;
   /**
@@ -99,6 +101,9 @@ const PutFlag = {
 const givenAt = 4;
 /** {@link PutFlag} is full, so {@link Put.isCounter} travels in the entry's flags, outside `givenFlags`. */
 const givenCounter = 1;
+/** {@link Put.basis} takes the next two bits. */
+const basisShift = 1;
+const basisMask = 3;
 const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
 
 export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
@@ -110,7 +115,8 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
         ? [put.if.since, put.if.lsn]
         : [0, 0];
   const expected = typeof put.if === "object" && "value" in put.if ? put.if.value : undefined;
-  const given = put.isCounter === true ? flags | givenCounter : flags;
+  const given =
+    (put.isCounter === true ? flags | givenCounter : flags) + ((put.basis ?? Basis.source) << basisShift);
   return operation(Code.put, [key], {
     values: expected === undefined ? [value, ...tags] : [value, expected, ...tags],
     numbers: [expiry, staleMs, idleMs, plainBytes, given, since, number],
@@ -175,12 +181,14 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   }
   if (plainBytes > valueSizeBytesMax) return { failure: "ERR the value is too large" };
   if ((flags & PutFlag.ofToken) !== 0) {
-    const found = foundResult(value, given & givenFlags, plainBytes);
+    const basis = ((given >> basisShift) & basisMask) as Basis;
+    const found = foundResult(value, given & givenFlags, plainBytes, basis === Basis.stale);
     const isNothing = (given & Flag.nothing) !== 0;
     const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
     const token = { ownershipEpoch: since, id: lsn };
     return completeLoad(space, key, {
       token,
+      basis,
       tags,
       found,
       isNothing,
@@ -376,8 +384,8 @@ export function resultOf(
 }
 
 /** A result in the format of {@link find}, for a value that was just loaded. */
-function foundResult(value: Span, flags: number, plainBytes: number): Result {
-  return [value, flags, 0, 0, 0, 0, 0, plainBytes, [], 0, 0, 0];
+function foundResult(value: Span, flags: number, plainBytes: number, isStale: boolean): Result {
+  return [value, flags, 0, 0, isStale ? 1 : 0, 0, 0, plainBytes, [], 0, 0, 0];
 }
 
 /** Decodes the result of {@link find}. The bytes are valid only as long as the result's. */

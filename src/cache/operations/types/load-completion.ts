@@ -6,7 +6,9 @@ import { mutants } from "../../../base/mutants.ts";
 import type { Key, Span } from "../../../storage/span.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { covers } from "../../keyspace/removal-windows.ts";
 import { detached, type Result } from "../../keyspace/result.ts";
+import { keySelectorOf, selectorsOf } from "../../keyspace/selectors.ts";
 import type { Load, Waiter } from "../../keyspace/single-flight.ts";
 
 /**
@@ -39,6 +41,17 @@ export const Status = {
 } as const;
 export type Status = (typeof Status)[keyof typeof Status];
 
+/** What a factory has read. The numbers are sent over the wire, from `windowsLevel`. */
+export const Basis = {
+  /** Nothing from the cache. */
+  source: 0,
+  /** Entries of the cache, which makes its load a *nested load*. */
+  cache: 1,
+  /** A stale value, so its own result is stale too. */
+  stale: 2,
+} as const;
+export type Basis = (typeof Basis)[keyof typeof Basis];
+
 export const retryResult: Result = [Status.again, 0, 0, null];
 
 /** The result of a `put` that was not stored, when the key may still hold a value from before the load. */
@@ -46,6 +59,7 @@ const notStored: Result = [0, 0, 0];
 
 export interface Completion {
   readonly token: Token;
+  readonly basis: Basis;
   readonly tags: readonly Span[];
   /** What the waiters receive. */
   readonly found: Result;
@@ -62,7 +76,7 @@ export interface Completion {
 export function completeLoad(
   space: Keyspace,
   key: Key,
-  { token, tags, found, isNothing, store }: Completion,
+  { token, basis, tags, found, isNothing, store }: Completion,
 ): Result {
   if (token.ownershipEpoch !== space.ownershipEpoch) return mutants.acceptOldToken ? store() : notStored;
   const { loads } = space;
@@ -71,11 +85,37 @@ export function completeLoad(
   const names = tags.map(({ buffer }) => buffer);
   // A factory that finds nothing may not know the tags of what it was looking for.
   const isOutdated = (isNothing && load.isLate) || loads.isOutdated(load, names);
-  notifyWaiters(space, load, [Status.made, 0, 0, found], isOutdated);
-  if (loads.mayStore(load, names)) return loads.voidingUpTo(load.name, load.id, store);
+  const isExposed = overlapsRemoval(space, key, load, basis, isNothing ? undefined : names);
+  notifyWaiters(space, load, [Status.made, ...limitOf(token, isExposed), found], isOutdated);
+  if (!isExposed && loads.mayStore(load, names)) {
+    return loads.voidingUpTo(load.name, load.id, () => {
+      const stored = store();
+      if (basis === Basis.stale && space.peekAny(key) !== undefined) space.outdate(key);
+      return stored;
+    });
+  }
   const entry = space.peekAny(key);
   // `expire` voids a load too, but keeps the old value.
   return load.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
+}
+
+/** Whether the load may have read an entry that was being removed together with its own. Without `tags`, these are unknown. */
+export function overlapsRemoval(
+  space: Keyspace,
+  { buffer: key }: Key,
+  { windows }: Load,
+  basis: Basis,
+  tags?: readonly Buffer[],
+): boolean {
+  if (basis === Basis.source || windows.length === 0 || mutants.ignoreWindows) return false;
+  if (tags === undefined) return true;
+  const selectors = [...selectorsOf(key, tags), keySelectorOf(key), space.partition];
+  return windows.some((window) => covers(window, selectors));
+}
+
+/** A waiter's result has the load's token if it is valid only for the calls that began before that load. */
+export function limitOf({ ownershipEpoch, id }: Token, isLimited: boolean): [number, number] {
+  return isLimited ? [ownershipEpoch, id] : [0, 0];
 }
 
 /**

@@ -12,7 +12,15 @@ import { noBytes } from "../../keyspace/limits.ts";
 import { Code, type Operation, operation, type Request } from "../../keyspace/operation.ts";
 import type { Result } from "../../keyspace/result.ts";
 import { type Found, foundOf, resultOf } from "./entries.ts";
-import { notifyWaiters, retryResult, Status, type Token } from "./load-completion.ts";
+import {
+  Basis,
+  limitOf,
+  notifyWaiters,
+  overlapsRemoval,
+  retryResult,
+  Status,
+  type Token,
+} from "./load-completion.ts";
 import type { Execute } from "./strings.ts";
 
 export interface LoadRequest {
@@ -41,7 +49,7 @@ export interface LoadRequest {
 
 export interface Loaded {
   readonly status: Status;
-  /** With `others`, the token of the load in progress. Its `id` is 0 if there is none. */
+  /** With `others`, the token of the load in progress. Its `id` is 0 if there is none. After a wait, see {@link limitOf}. */
   readonly token: Token;
   /**
    * With `others`: an invalidation followed the start of the load, so a value that is valid for earlier
@@ -162,7 +170,7 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   if (flags !== forced && entry !== undefined && loads.isBackingOff(name))
     return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
-  const begun = loads.begin(name, holder, call, lifeMs);
+  const begun = loads.begin(name, holder, call, lifeMs, space.host?.windows?.current);
   return begun === undefined
     ? [Status.full, 0, 0, found]
     : [Status.granted, space.ownershipEpoch, begun.id, found];
@@ -186,12 +194,15 @@ function isDueForRefresh(space: Keyspace, { extension, expiresAtMs, flags }: Ent
 /** Why a load delivers no value: none exists, the factory failed, or the cluster rejects the value. */
 const Outcome = { nothing: 0, failed: 1, refused: 2 } as const;
 const statusOf = [Status.nothing, Status.failed, Status.full] as const;
+/** Added to the outcome if the factory has read the cache. */
+const nestedFlag = 4;
 
 /** From this feature level on, a failed load passes its cause to the waiters. */
 export const failureCauseLevel = 4;
 
 export interface Abandonment {
   readonly outcome: keyof typeof Outcome;
+  readonly basis?: Basis;
   readonly message?: string;
   /** See {@link Loaded.cause}. Needs {@link failureCauseLevel}. */
   readonly cause?: string | undefined;
@@ -200,25 +211,33 @@ export interface Abandonment {
 }
 
 export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonment): Operation {
-  const { outcome, message = "", cause, backoffMs = 0 } = abandonment;
+  const { outcome, basis = Basis.source, message = "", cause, backoffMs = 0 } = abandonment;
   return operation(Code.abandon, [key], {
-    flags: Outcome[outcome],
+    flags: Outcome[outcome] | (basis === Basis.source ? 0 : nestedFlag),
     numbers: [token.ownershipEpoch, token.id, backoffMs],
     values: (cause === undefined ? [message] : [message, cause]).map((text) => Buffer.from(text, "utf8")),
   });
 }
 
-/** See {@link abandonOf}. Returns 1 if the token was valid, else 0. */
+/** See {@link abandonOf}. Returns 1 if the token was valid and the load overlaps no removal, else 0. */
 export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   const [ownershipEpoch, id, backoffMs] = numbers as readonly [number, number, number];
   const running = ownershipEpoch === space.ownershipEpoch ? space.loads.end(id) : undefined;
   if (running === undefined) return 0;
   if (!running.isVoid) space.loads.failed(nameOf(keys[0]!), backoffMs);
   const entry = space.peekAny(keys[0]!);
-  const found = flags === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
+  const outcome = flags & ~nestedFlag;
+  const found = outcome === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
   const reason = values.map(({ buffer }) => new Span().of(buffer));
   // A load without a value reports no tags, so any invalidation may have affected it.
-  const isOutdated = flags === Outcome.nothing && running.isLate;
-  notifyWaiters(space, running, [statusOf[flags as 0] ?? Status.again, 0, 0, found, ...reason], isOutdated);
-  return 1;
+  const isOutdated = outcome === Outcome.nothing && running.isLate;
+  const isExposed = outcome !== flags && overlapsRemoval(space, keys[0]!, running, Basis.cache);
+  const limit = limitOf({ ownershipEpoch, id }, isExposed);
+  notifyWaiters(
+    space,
+    running,
+    [statusOf[outcome as 0] ?? Status.again, ...limit, found, ...reason],
+    isOutdated,
+  );
+  return isExposed ? 0 : 1;
 };

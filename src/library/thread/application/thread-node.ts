@@ -3,6 +3,7 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
 import { atomicBatchCode, type Request } from "../../../cache/keyspace/operation.ts";
+import { isWindowUpdate } from "../../../cache/operations/windows.ts";
 import type { Done } from "../../../cache/protocol/answers.ts";
 import type { StatusReport } from "../../../cache/reports/report.ts";
 import { OperationTraces } from "../../../cache/routing/traces.ts";
@@ -224,6 +225,7 @@ export class ThreadNode implements NodeHandle {
 
   /** The span starts here, where the caller's context is. The node's thread says how it ends. */
   #spanOf(request: Request, spans: Spans): OpenSpan | undefined {
+    if (isWindowUpdate(request)) return undefined;
     const { nodeId, clusterName, partitionCount } = this.facts;
     this.#traces ??= new OperationTraces(spans, nodeId, clusterName);
     const named = request.code === atomicBatchCode ? request.partition : undefined;

@@ -2,8 +2,8 @@
 import { mutants } from "../../../base/mutants.ts";
 import type { Runtime } from "../../../base/runtime.ts";
 import type { Request } from "../../../cache/keyspace/operation.ts";
+import { selectorsOf } from "../../../cache/keyspace/selectors.ts";
 import { hashInPlace } from "../../../cache/near/near-wire.ts";
-import { selectorsOf } from "../../../cache/near/selectors.ts";
 import { changesValue } from "../../../cache/operations/execute.ts";
 import { hitReportEveryMs } from "../../../cache/protocol/leases.ts";
 import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";

@@ -26,6 +26,9 @@ export function selectorOf(kind: number, name: Uint8Array): number | undefined {
   return isTag || name.at(-1) === separator ? hashOf(name) : undefined;
 }
 
+/** The selector by which a delete selects its key. Near caches don't need it, so {@link selectorsOf} omits it. */
+export const keySelectorOf: (key: Uint8Array) => number = hashOf;
+
 function hashOf(bytes: Uint8Array): number {
   let hash = offsetBasis;
   for (let i = 0; i < bytes.length; i++) hash = fnv1a(hash, bytes[i]!);

@@ -1,0 +1,66 @@
+/** Keeps removal windows open when a partition changes its owner: see `cache/keyspace/removal-windows.ts`. */
+import { mutants } from "../../base/mutants.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { memberOf } from "../../ring/partition-map/partition-map.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
+import { noBytes } from "../keyspace/limits.ts";
+import { RemovalWindows } from "../keyspace/removal-windows.ts";
+import { windowGraceMs, windowsLevel } from "../operations/windows.ts";
+import type { OwnedPartition } from "../partition/owned-partition.ts";
+
+/** As long as a partition may stay sealed. */
+const sendMsMax = 1_000;
+
+type SentWindow = Parameters<RemovalWindows["open"]>;
+
+export class WindowHandover {
+  readonly windows: RemovalWindows;
+  readonly #ring: Ring;
+  readonly #runtime: Runtime;
+
+  constructor(ring: Ring, runtime: Runtime) {
+    this.windows = new RemovalWindows(runtime);
+    this.#ring = ring;
+    this.#runtime = runtime;
+    ring.relay.handle(PeerKind.removalWindows, (request) => {
+      for (const [id, lifeMs, selectors] of JSON.parse(request.payload.toString()) as SentWindow[])
+        this.windows.open(id, lifeMs, selectors);
+      request.reply(noBytes);
+    });
+  }
+
+  /** Opens the windows at the next owner of a sealed partition. Undefined if there are none. */
+  send(partition: number): Promise<unknown> | undefined {
+    const { map, relay } = this.#ring;
+    const nowMs = this.#runtime.monotonicMs();
+    const sent = this.windows.current
+      .filter(({ id }) => id >= 0 || id === takeoverIdOf(partition))
+      .map(({ id, untilMs, selectors }): SentWindow => [id, untilMs - nowMs, [...selectors]]);
+    const next = memberOf(map, map.assignments[partition]!.incoming);
+    if (sent.length === 0 || next === undefined || mutants.handWithoutWindows) return undefined;
+    const payload = Buffer.from(JSON.stringify(sent));
+    return new Promise((reply, failed) =>
+      relay.call(next, PeerKind.removalWindows, payload, sendMsMax, { reply, failed }),
+    );
+  }
+
+  /**
+   * Without a handover, the previous owner's windows are unknown. The partition gets a window of its own, until their
+   * removals have ended or been renewed here.
+   */
+  activated({ partition, since, data }: OwnedPartition): void {
+    const { config, featureLevel, map } = this.#ring;
+    const { came } = map.assignments[partition]!;
+    if (came === "handover" || featureLevel < windowsLevel || mutants.promoteWithoutWindow) return;
+    // If the whole cluster is starting, no outdated entry is left, or no caller of an earlier removal.
+    const isStart = came === "empty" || (data.isRetained === true && this.#ring.clients.length === 0);
+    if (isStart && map.assignments.every((other) => other.since >= since)) return;
+    this.windows.open(takeoverIdOf(partition), config.requestDeadlineMs + windowGraceMs, [partition]);
+  }
+}
+
+/** The IDs of removals are positive. */
+function takeoverIdOf(partition: number): number {
+  return -1 - partition;
+}
