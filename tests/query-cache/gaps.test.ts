@@ -19,7 +19,7 @@ const trigger = "TRIGGER ringcache_log_update";
 const categories = { categories: true } as const;
 
 async function shopWithOwnServer() {
-  const server = await PostgresServer.start();
+  const server = await PostgresServer.start({ settings: ["max_prepared_transactions = 2"] });
   onTestFinished(() => server.stop());
   const shop = await openShop(server);
   await shop.queries.install();
@@ -204,3 +204,62 @@ test("a lost cursor invalidates all results", async () => {
   const change = () => sql(update).then(() => cache.namespace("query-cursors").clear());
   expect(await invalidatedBy(queries, change, [seven, categories])).toHaveLength(2);
 });
+
+const alterFunction = (change: string) => `DO $$ BEGIN EXECUTE format('ALTER FUNCTION %s ${change}',
+  (SELECT tgfoid::regprocedure FROM pg_trigger WHERE tgrelid = 'products'::regclass AND tgname = 'ringcache_log_update')); END $$`;
+
+test.each([
+  ["DROP SCHEMA ringcache CASCADE", update, undefined],
+  ["DROP SCHEMA ringcache CASCADE", `SAVEPOINT a; ${update}`, undefined],
+  [`DROP TABLE ${log}`, "TRUNCATE products", undefined],
+  ["ALTER SCHEMA ringcache RENAME TO away", update, "ALTER SCHEMA away RENAME TO ringcache"],
+  [`REVOKE INSERT ON ${log} FROM app`, update, `GRANT INSERT ON ${log} TO app`],
+  [alterFunction("OWNER TO other"), update, alterFunction("OWNER TO app")],
+])(
+  "after %s, a writer that stays open across the repair invalidates its table: %s",
+  async (damage, write, repair) => {
+    const { queries, open, admin, connect, sql } = await installed();
+    await admin(damage);
+    const writer = await connect();
+    await writer.query(`BEGIN; ${write}`);
+    await (repair === undefined ? queries.install() : admin(repair));
+    const unrelated = () => sql("UPDATE categories SET name = ''");
+    expect(await invalidatedBy(queries, unrelated, [seven, categories])).toEqual([categories]);
+    await writer.query("COMMIT");
+    // The process that catches up has never seen the gap.
+    await open({ tables: { categories: [] } }).sync();
+    expect([await loads(queries), await loads(queries, categories)]).toEqual([true, false]);
+    expect(await invalidatedBy(queries, unrelated)).toEqual([]);
+  },
+);
+
+test("a writer that begins during the migration that restores the log invalidates its table", async () => {
+  const { queries, sql, connect, cache } = await installed();
+  await sql("DROP SCHEMA ringcache CASCADE");
+  await sql(`BEGIN; ${queries.installSql()}`);
+  const writer = await connect();
+  await writer.query(`BEGIN; ${update}`);
+  await sql("COMMIT");
+  await queries.sync();
+  await cache.namespace("query-cursors").clear();
+  expect(await invalidatedBy(queries, () => writer.query("COMMIT"))).toEqual([seven]);
+});
+
+test.each(["crash", "promotion"])(
+  "each prepared transaction that commits after a %s invalidates its table",
+  async (fault) => {
+    const { server, open, sql } = await shopWithOwnServer();
+    for (const id of [7, 8]) await sql(`BEGIN; ${update} WHERE id = ${id}; PREPARE TRANSACTION '${id}'`);
+    const next = fault === "crash" ? server : await server.startStandby();
+    onTestFinished(() => next.stop());
+    await server.kill();
+    await (fault === "crash" ? next.restart() : next.promote());
+    const queries = open({ url: next.url });
+    for (const id of [8, 7]) {
+      const reads = { products: { id } };
+      expect(
+        await invalidatedBy(queries, () => next.sql(`COMMIT PREPARED '${id}'`), [reads, categories]),
+      ).toEqual([reads]);
+    }
+  },
+);

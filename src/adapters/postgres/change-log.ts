@@ -26,6 +26,13 @@ export interface Change {
   readonly hashes: readonly string[] | null;
 }
 
+/** An open or prepared transaction that has written to a table. */
+export interface Writer {
+  readonly xid: string;
+  /** The table's name. */
+  readonly table: string;
+}
+
 /** Everything in it is as of `snapshot`. */
 export interface LogReading {
   readonly database: string;
@@ -47,6 +54,15 @@ export const hashesMax = 2_000;
 /** The values of a table with more statements aren't examined. */
 const examinedMax = 10_000;
 const pruneRowsMax = 5_000;
+
+/** The IDs of the transactions that hold a write lock, by the relation's OID. */
+const writersSql = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)
+  SELECT json_object_agg(relation, xids) AS json FROM (
+    SELECT written.relation, array_agg(own.transactionid::text) AS xids
+    FROM locks written JOIN locks own USING (virtualtransaction) JOIN pg_database d ON d.oid = written.database
+    WHERE datname = current_database() AND written.locktype = 'relation' AND written.mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
+      AND own.locktype = 'transactionid' AND own.mode = 'ExclusiveLock'
+    GROUP BY written.relation) writers`;
 
 export class ChangeLog {
   readonly #database: Database;
@@ -88,6 +104,20 @@ export class ChangeLog {
       const grant = grantSql(this.#objects, identifier(this.#database.target.user));
       throw new RingcacheError("DATABASE_REFUSED", `${message}. The role needs: ${grant}`, { cause });
     }
+  }
+
+  /** The writers of these tables at present. `pg_locks` has IDs of 32 bits, which a recent `snapshot` extends to 64. */
+  async writersOf(tables: readonly CatalogTable[], snapshot: string): Promise<Writer[]> {
+    if (tables.length === 0) return [];
+    const row = await this.#database.query(writersSql);
+    const byRelation = JSON.parse(row!.json ?? "{}") as Record<string, string[]>;
+    const { xmax } = parseSnapshot(snapshot);
+    return tables.flatMap(({ name, members }) =>
+      Array.from(new Set(members.flatMap((oid) => byRelation[oid] ?? [])), (xid) => ({
+        xid: `${xmax + BigInt.asIntN(32, BigInt(xid) - xmax)}`,
+        table: name,
+      })),
+    );
   }
 
   /** Deletes in batches, between which catch-ups can use the connection. */
@@ -150,6 +180,11 @@ function changesSql(log: string, since: string): string {
 function parseSnapshot(text: string): { xmax: bigint; running: bigint[] } {
   const [, xmax, ...running] = text.match(/\d+/g)!.map(BigInt);
   return { xmax: xmax!, running };
+}
+
+export function hasEnded({ xid }: Writer, snapshot: string): boolean {
+  const { xmax, running } = parseSnapshot(snapshot);
+  return BigInt(xid) < xmax && !running.includes(BigInt(xid));
 }
 
 /** Whether `snapshot` sees every transaction that `other` sees. */

@@ -1,5 +1,6 @@
 /** Decides what a catch-up invalidates, from the cursor and what the database reports. This does no I/O. */
-import { hashesMax, type LogReading, seesAllOf, statementsMax } from "./change-log.ts";
+import type { CatalogTable } from "./catalog-sql.ts";
+import { hasEnded, hashesMax, type LogReading, seesAllOf, statementsMax, type Writer } from "./change-log.ts";
 import type { Tags } from "./tags.ts";
 
 /** States that every change up to a snapshot has been invalidated. That stays true, so an older cursor only repeats work. */
@@ -9,6 +10,8 @@ export interface Cursor {
   readonly fingerprints: Readonly<Record<string, string>>;
   /** The tables whose changes are no longer logged, newest first. A process that hasn't noticed may still cache them. */
   readonly lost: readonly string[];
+  /** The writers that were open when a gap ended. The log may lack their changes, so their end invalidates the table. */
+  readonly writers: readonly Writer[];
 }
 
 export interface Advance {
@@ -19,29 +22,47 @@ export interface Advance {
 
 const lostMax = 200;
 
-/** `isSync` also covers processes that are still within `maxLag` of their own last catch-up. */
+/** The tables whose changes may not all have been logged since the cursor. */
+export function tablesAfterGap(cursor: Cursor | undefined, reading: LogReading): CatalogTable[] {
+  const known = cursor !== undefined && isComplete(reading, cursor) ? cursor.fingerprints : {};
+  return reading.tables.filter((table) => isLogged(table) && known[table.name] !== table.fingerprint);
+}
+
+/**
+ * `newWriters` are those of {@link tablesAfterGap}. `isSync` also covers processes that are still within `maxLag` of their
+ * own last catch-up.
+ */
 export function advance(
   cursor: Cursor | undefined,
   reading: LogReading,
+  newWriters: readonly Writer[],
   tags: Tags,
   isSync: boolean,
 ): Advance {
   const { snapshot, tables, head } = reading;
-  const logged = tables.filter(({ obstacle, untracked }) => obstacle === null && untracked === null);
+  const logged = tables.filter(isLogged);
   const fingerprints = Object.fromEntries(logged.map(({ name, fingerprint }) => [name, fingerprint]));
   const known = [...Object.keys(cursor?.fingerprints ?? {}), ...(cursor?.lost ?? [])];
   const lost = [...new Set([...known, ...tables.map(({ name }) => name)])].filter(
     (name) => !(name in fingerprints),
   );
-  const next = { snapshot, fingerprints, lost: lost.slice(0, lostMax) };
+  const next = { snapshot, fingerprints, lost: lost.slice(0, lostMax), writers: [...newWriters] };
   if (cursor === undefined || !isComplete(reading, cursor)) return { invalidated: [tags.everything], next };
 
   const changes = changesByTable(reading);
   for (const name in { ...cursor.fingerprints, ...fingerprints })
     if (cursor.fingerprints[name] !== fingerprints[name]) changes.set(name, undefined);
+  for (const writer of cursor.writers) {
+    if (hasEnded(writer, snapshot)) changes.set(writer.table, undefined);
+    else if (cursor.fingerprints[writer.table] === fingerprints[writer.table]) next.writers.push(writer);
+  }
   const mustStore = changes.size + reading.changes.length > 0 || !seesAllOf(cursor.snapshot, head.pending);
   if (isSync) for (const name of lost) changes.set(name, undefined);
   return { invalidated: tagsOf(changes, tags), next: mustStore ? next : undefined };
+}
+
+function isLogged({ obstacle, untracked }: CatalogTable): boolean {
+  return obstacle === null && untracked === null;
 }
 
 /** A cursor from the future means that the server was rolled back without a restart, as by a snapshot of a virtual machine. */

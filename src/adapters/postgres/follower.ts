@@ -6,7 +6,7 @@ import type { QueryBackend, QueryResults } from "../../library/query-backend.ts"
 import type { ChangeLog, LogReading } from "./change-log.ts";
 import { shortHash } from "./column-values.ts";
 import { Coverage, runInstall } from "./coverage.ts";
-import { advance, type Cursor } from "./cursor.ts";
+import { advance, type Cursor, tablesAfterGap } from "./cursor.ts";
 import type { WatchedTables } from "./tables.ts";
 import { Tags } from "./tags.ts";
 
@@ -18,7 +18,7 @@ export interface Source {
 }
 
 /** Part of all keys, so that a release with another cursor or other tags shares no entries with this one. */
-const format = 1;
+const format = 2;
 /** Removes the cursors of earlier generations. */
 const cursorTtl = "7d";
 
@@ -50,7 +50,9 @@ export class Follower {
       );
     }
     const tags = this.#tagsOf(reading);
-    const { invalidated, next } = advance(cursor, reading, tags, isSync);
+    // This must precede the invalidation, which then covers the writers that have ended since the reading.
+    const writers = await this.#log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
+    const { invalidated, next } = advance(cursor, reading, writers, tags, isSync);
     if (invalidated.length > 0) await cursors.invalidateTag(invalidated);
     this.invalidations += invalidated.length;
     if (invalidated[0] === tags.everything) this.resets++;
