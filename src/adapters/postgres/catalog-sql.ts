@@ -1,5 +1,5 @@
 /** Queries of PostgreSQL's catalog: which tables have working triggers, and whether any of that has changed. */
-import type { Objects } from "./objects.ts";
+import { missesMerges, type Objects } from "./objects.ts";
 import { digest, textArray } from "./sql.ts";
 
 /** A table with all its partitions or children, which are called its members. */
@@ -74,7 +74,8 @@ export const tablesSql: string = `(WITH RECURSIVE
       OR oid NOT IN (SELECT inhrelid FROM pg_inherits JOIN versions ON oid = inhparent)
     UNION SELECT root, inhrelid FROM members JOIN pg_inherits ON inhparent = oid),
   tracked AS MATERIALIZED (SELECT tgrelid AS oid, min(columns::text)::jsonb AS columns
-    FROM triggers JOIN functions f ON f.oid = tgfoid WHERE is_enabled AND is_working
+    FROM triggers JOIN functions f ON f.oid = tgfoid JOIN pg_proc p ON p.oid = tgfoid
+    WHERE is_enabled AND is_working AND NOT ${missesMerges}
     GROUP BY tgrelid HAVING bit_or(tgtype) = 60 AND count(DISTINCT columns) = 1),
   families AS (SELECT root, array_agg(oid::text) AS members, array_agg(DISTINCT columns) AS logged,
       ${digest("string_agg(version, '' ORDER BY oid)")} AS fingerprint,

@@ -78,7 +78,7 @@ export class Coverage {
     if (!table.hasSchema && !found.is_in_first_schema) this.foundLater.push(found.name);
     if (found.untracked !== null)
       this.#addGap(
-        `a trigger on ${found.untracked} is missing, disabled or not ENABLE ALWAYS: ${runInstall}`,
+        `a trigger on ${found.untracked} is missing, outdated, disabled or not ENABLE ALWAYS: ${runInstall}`,
         key,
       );
     const columns: CoveredTable["columns"] = new Map();

@@ -1,7 +1,7 @@
 /** The SQL that adds and removes ringcache's objects. Each is one statement, so that any migration tool can run it. */
 import { triggersSql } from "./catalog-sql.ts";
 import { hashPattern } from "./column-values.ts";
-import type { Objects } from "./objects.ts";
+import { mergeGuard, missesMerges, type Objects } from "./objects.ts";
 import { digest, literal, textArray } from "./sql.ts";
 import type { WatchedTable } from "./tables.ts";
 
@@ -99,7 +99,10 @@ export function grantSql({ schema, log }: Objects, role: string): string {
   return `GRANT USAGE ON SCHEMA "${schema}" TO ${role}; GRANT SELECT, INSERT, DELETE ON ${log} TO ${role};`;
 }
 
-/** Selects the members whose triggers must change. All keep or get the columns that their root logs, for other versions of the application. */
+/**
+ * Selects the members whose triggers must change. All keep or get the columns that their root logs, for other versions of the
+ * application. Outdated triggers are left to their table's owner, so that an upgrade doesn't fail another role's `install()`.
+ */
 function planOfMembers(objects: Objects): string {
   return `triggers AS (${triggersSql(objects)}),
   wanted AS (SELECT oid, array_agg(DISTINCT name COLLATE "C" ORDER BY name COLLATE "C") FILTER (WHERE name IS NOT NULL) || '{}'::text[] AS columns
@@ -111,7 +114,8 @@ function planOfMembers(objects: Objects): string {
       CASE WHEN oid IN (SELECT tgrelid FROM triggers) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END) ORDER BY oid)
     INTO plan FROM wanted w
     WHERE 4 <> (SELECT count(*) FROM triggers t JOIN pg_proc p ON p.oid = tgfoid
-      WHERE tgrelid = w.oid AND is_enabled AND t.columns = to_jsonb(w.columns) AND ${objects.isWorking});`;
+      WHERE tgrelid = w.oid AND is_enabled AND t.columns = to_jsonb(w.columns) AND ${objects.isWorking}
+        AND NOT (${missesMerges} AND (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = w.oid)));`;
 }
 
 /**
@@ -123,7 +127,8 @@ function ensureTriggerFunction(objects: Objects): string {
       INTO body FROM unnest(step.columns) name;
     -- Fails if a column doesn't exist.
     EXECUTE format('SELECT %s FROM (SELECT (NULL::%s).*) changed', body, (SELECT reltype::regtype FROM pg_class WHERE oid = step.relation));
-    body := format($body$${objects.triggerBody()}$body$, body) || ' -- Owner: ' || ${digest("new_owner::text")};
+    body := format($body$${objects.triggerBody()}$body$, body,
+      (SELECT $guard$${mergeGuard}$guard$ FROM pg_partitioned_table WHERE partrelid = step.relation)) || ' -- Owner: ' || ${digest("new_owner::text")};
     SELECT CASE WHEN has_schema_privilege(relnamespace, 'CREATE') THEN relnamespace::regnamespace::text ELSE '"${objects.schema}"' END
       || '.${objects.functionPrefix}' || ${digest("body")} INTO routine FROM pg_class WHERE oid = step.relation;
     IF NOT EXISTS (SELECT FROM pg_proc WHERE oid = to_regprocedure(routine || '()') AND ${objects.isWorking}) THEN

@@ -10,6 +10,27 @@ export const retention = "10 min";
 const abandonedAfter = "30 min";
 /** A statement that changes more rows is logged as a change of all rows. */
 const rowsMax = 100;
+/** A longer query isn't searched for MERGE, because each statement of a script would search all of it. */
+const queryBytesMax = 100_000;
+
+/**
+ * Part of a partitioned table's trigger function. There, the transition tables of a MERGE omit the rows that change partition,
+ * and can have an inserted row in place of an updated one. A trigger isn't told the command, so an update counts as a change
+ * of all rows unless the client has sent it directly, which leaves one line of context, and its text rules out MERGE.
+ */
+export const mergeGuard: string = `
+      IF TG_OP = 'UPDATE' AND current_setting('server_version_num')::int >= 150000 THEN
+        DECLARE callers text;
+        BEGIN
+          GET DIAGNOSTICS callers = PG_CONTEXT;
+          IF strpos(callers, chr(10)) > 0 OR coalesce(octet_length(current_query()) > ${queryBytesMax}, true)
+            OR current_query() COLLATE "C" ~* '[[:<:]](merge|execute)[[:>:]]' THEN hashes := NULL; END IF;
+        END;
+      END IF;`;
+
+/** A condition on a trigger and its function: it needs {@link mergeGuard} but lacks it, as those of release 0.6.0 do. */
+export const missesMerges: string = `(strpos(prosrc, 'PG_CONTEXT') = 0 AND current_setting('server_version_num')::int >= 150000
+  AND tgrelid IN (SELECT partrelid FROM pg_partitioned_table))`;
 
 /** Quoted names and SQL fragments. The URL parser admits no schema name that needs escaping. */
 export class Objects {
@@ -91,8 +112,8 @@ export class Objects {
   }
 
   /**
-   * A trigger function's body, as a pattern for SQL's `format` with the list of hash expressions. Each set of columns has its
-   * own function, because dynamic SQL would be planned for every write.
+   * A trigger function's body, as a pattern for SQL's `format` with the list of hash expressions, and {@link mergeGuard} or
+   * nothing. Each set of columns has its own function, because dynamic SQL would be planned for every write.
    *
    * It must never fail that write. If it can't read a column, it logs a change of all rows; if it can't log at all, readers
    * see that in the catalog. The INSERT is outside the exception block, where it would use a subtransaction ID per statement.
@@ -124,7 +145,7 @@ export class Objects {
       EXCEPTION
         WHEN undefined_table OR invalid_schema_name OR insufficient_privilege THEN NULL;
         WHEN OTHERS THEN may_log := coalesce(may_log, true);
-      END;
+      END;%2$s
       IF may_log AND hashes IS DISTINCT FROM '{}' THEN
         INSERT INTO ${log} (xid, relation, hashes) VALUES (pg_current_xact_id(), TG_RELID, hashes);
       END IF;
