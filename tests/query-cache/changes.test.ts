@@ -89,6 +89,23 @@ test.each([
   expect(await invalidatedBy(queries, change, [...reads, { t: { v: other } }])).toEqual(reads);
 });
 
+test.each(["role", "inner_domain", "outer_domain"])(
+  "a value that is no label of the enum counts as the whole table, in a column of the type %s",
+  async (type) => {
+    const { open, sql } = await empty();
+    await sql(`CREATE TYPE role AS ENUM ('admin', 'guest'); CREATE DOMAIN inner_domain role;
+      CREATE DOMAIN outer_domain inner_domain; CREATE TABLE users (role ${type})`);
+    const queries = open({ tables: { users: ["role"] } });
+    await queries.install();
+    const affected = ["admin", "ADMIN", 0, ["guest", "ADMIN"]].map((role) => ({ users: { role } }));
+    const guests = { users: { role: "guest" } };
+    const after = (statement: string) => invalidatedBy(queries, () => sql(statement), [...affected, guests]);
+    expect(await after("INSERT INTO users VALUES ('admin')")).toEqual(affected);
+    expect(await after("ALTER TYPE role RENAME VALUE 'guest' TO 'visitor'")).toEqual([...affected, guests]);
+    expect(await after("INSERT INTO users VALUES ('visitor')")).toContain(guests);
+  },
+);
+
 test("stored generated columns are followed, and the virtual ones of PostgreSQL 18 are refused", async () => {
   const { open, sql } = await empty();
   const [{ server_version_num }] = await sql("SHOW server_version_num");

@@ -25,6 +25,8 @@ export interface CatalogColumn {
   readonly type: string;
   /** The type's output function. */
   readonly output: string;
+  /** Those of an enum, or of a domain of one. */
+  readonly labels: readonly string[];
   readonly is_deterministic: boolean;
   readonly is_virtual: boolean;
   readonly is_logged: boolean;
@@ -36,6 +38,12 @@ export function triggersSql({ triggerFunctions }: Objects): string {
       tgenabled = 'A' AND tgtype IN (4, 8, 16, 32) AND tgqual IS NULL AS is_enabled,
       convert_from(nullif(btrim(tgargs, decode('00', 'hex')), ''), getdatabaseencoding())::jsonb AS columns
     FROM pg_trigger t WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))`;
+}
+
+/** The rows of `pg_enum` for the types that the query `types` returns, through any depth of domains and arrays. */
+function labelsIn(types: string): string {
+  return `pg_enum WHERE enumtypid = ANY (ARRAY(WITH RECURSIVE types (id) AS (${types}
+    UNION SELECT (SELECT coalesce(nullif(typbasetype, 0), typelem) FROM pg_type WHERE oid = id) FROM types) TABLE types))`;
 }
 
 /**
@@ -50,8 +58,7 @@ export function catalogSql(objects: Objects, sqlNames: readonly string[]): strin
       FROM pg_proc p WHERE p.oid = ANY (ARRAY(SELECT tgfoid FROM triggers))),
     versions AS (SELECT c.oid, ${digest(`concat(c.oid, ' ', c.xmin, ' ', relnamespace::regnamespace,
         ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum),
-        ARRAY(SELECT xmin FROM pg_enum WHERE enumtypid = ANY (ARRAY(SELECT unnest(ARRAY[atttypid, typbasetype, typelem])
-          FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = c.oid AND atttypid >= 16384)) ORDER BY oid),
+        ARRAY(SELECT xmin FROM ${labelsIn("SELECT atttypid FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= 16384")} ORDER BY oid),
         ARRAY(SELECT (oid, xmin) FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal ORDER BY oid),
         ARRAY(SELECT f FROM functions f WHERE oid = ANY (ARRAY(SELECT tgfoid FROM pg_trigger WHERE tgrelid = c.oid)) ORDER BY oid),
         ARRAY(SELECT (inhrelid, xmin) FROM pg_inherits WHERE inhparent = c.oid OR inhrelid = c.oid ORDER BY inhrelid, inhparent),
@@ -90,6 +97,7 @@ export const tablesSql: string = `(WITH RECURSIVE
       relnamespace::regnamespace::text = quote_ident(current_schema()) AS is_in_first_schema,
       ARRAY(SELECT name FROM requested WHERE oid = root) AS requested_as,
       (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'output', typoutput,
+          'labels', ARRAY(SELECT enumlabel FROM ${labelsIn("SELECT atttypid WHERE atttypid >= 16384")}),
           'is_deterministic', collisdeterministic IS NOT false, 'is_virtual', attgenerated = 'v',
           'is_logged', to_jsonb(attname::text) <@ ALL (logged)))
         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation

@@ -20,7 +20,7 @@ const boolean: Normalize = (input) =>
   /^(t|true|f|false)$/i.test(input) ? input[0]!.toLowerCase() : undefined;
 
 /** The types whose equality is that of their text, by output function. A domain has the function of its base type. */
-export const normalizers: ReadonlyMap<string, Normalize> = new Map([
+const normalizers: ReadonlyMap<string, Normalize> = new Map([
   ["int2out", integer],
   ["int4out", integer],
   ["int8out", integer],
@@ -29,8 +29,13 @@ export const normalizers: ReadonlyMap<string, Normalize> = new Map([
   ["textout", text],
   ["varcharout", text],
   ["bpcharout", text],
-  ["enum_out", text],
 ]);
+
+/** Undefined for an unsupported type. An input that is no label of an enum may be an ORM's name for any of them. */
+export function normalizerOf(output: string, labels: readonly string[]): Normalize | undefined {
+  if (output === "enum_out") return (input) => (labels.includes(input) ? input : undefined);
+  return normalizers.get(output);
+}
 
 const hashBytes = 8;
 

@@ -2,7 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { volatileTag } from "../../cache/keyspace/volatile-tag.ts";
 import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
-import { hashesOf, type Normalize, normalizers } from "./column-values.ts";
+import { hashesOf, type Normalize, normalizerOf } from "./column-values.ts";
 import type { Read } from "./reads.ts";
 import type { WatchedTable, WatchedTables } from "./tables.ts";
 import type { Tags } from "./tags.ts";
@@ -86,7 +86,7 @@ export class Coverage {
       const column = found.columns?.find((each) => each.name === name);
       const problem = problemOf(column, found);
       if (problem === undefined)
-        columns.set(columnKey, { name, normalize: normalizers.get(column!.output)! });
+        columns.set(columnKey, { name, normalize: normalizerOf(column!.output, column!.labels)! });
       else this.#addGap(`the column "${name}" of ${found.name} ${problem}`, key, columnKey);
     }
     this.#tables.set(key, { name: found.name, columns });
@@ -101,7 +101,7 @@ export class Coverage {
 function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTable): string | undefined {
   if (column === undefined) return "doesn't exist: use its name in the database, with the same letter case";
   const remedy = "watch an integer, text, UUID, boolean or enum column, or read the whole table";
-  if (!normalizers.has(column.output))
+  if (normalizerOf(column.output, column.labels) === undefined)
     return `has the type ${column.type}, whose equal values can have different text: ${remedy}`;
   if (!column.is_deterministic) return `has a nondeterministic collation: ${remedy}`;
   if (column.is_virtual)
