@@ -1,8 +1,8 @@
 // @ts-check
 /** Locates the external programs that tests and benchmarks run. `setup-tools.mjs` installs them. */
 import { spawnSync } from "node:child_process";
-import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
-import { delimiter, join, resolve } from "node:path";
+import { accessSync, constants, existsSync, readdirSync, realpathSync, statSync } from "node:fs";
+import { delimiter, dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 /** Where `npm run setup:tools` unpacks servers. */
@@ -13,8 +13,8 @@ export const toolsFolder = fileURLToPath(new URL("../.artefacts/tools", import.m
  * @property {string} [variable] Environment variable that overrides the search.
  * @property {string[]} [aliases] Other names or paths of the executable.
  * @property {string[]} [probe] Arguments with which it succeeds only if the libraries that tests need are installed.
- * @property {string[]} [apt] Debian packages to install.
- * @property {string[]} [unpack] Debian packages to unpack instead, because installing them enables a system service.
+ * @property {string[] | undefined} [apt] Debian packages to install.
+ * @property {string[] | undefined} [unpack] Debian packages to unpack instead, because installing them enables a system service.
  * @property {RegExp} [unpackDependencies] Which of their missing dependencies to unpack too. Installing them needs root.
  * @property {boolean} [isExtended] Only `npm run test:extended` needs it.
  * @property {string} [conda] The conda-forge package of a program that Debian lacks; needs micromamba.
@@ -47,6 +47,18 @@ export const programs = {
     // The server, pg_dump and their libraries, without those of the JIT compiler and of Debian's Perl scripts.
     unpackDependencies: /^(postgresql-(client-)?\d+$|lib(?!llvm|z3|.*perl))/,
     brew: ["postgresql@17"],
+  },
+  // An extension must be in the server's folders, so it is installed or unpacked as the server was.
+  pglogical: {
+    get aliases() {
+      return [join(postgresFolder(), "pglogical_create_subscriber")];
+    },
+    get apt() {
+      return pglogicalPackages("/");
+    },
+    get unpack() {
+      return pglogicalPackages(toolsFolder);
+    },
   },
   pgbouncer: {
     variable: "PGBOUNCER",
@@ -147,6 +159,22 @@ function locate(name) {
     "/usr/sbin",
   ];
   return folders.map((folder) => join(folder, name)).find(isExecutable);
+}
+
+/**
+ * @param {string} root
+ * @returns {string[] | undefined} Undefined unless the server is from a Debian package under `root`.
+ */
+function pglogicalPackages(root) {
+  const folder = postgresFolder();
+  if (!existsSync(root) || !folder.startsWith(join(realpathSync(root), "usr/lib/postgresql")))
+    return undefined;
+  return [`postgresql-${folder.split("/").at(-2)}-pglogical`];
+}
+
+/** @returns {string} The folder of PostgreSQL's programs. */
+function postgresFolder() {
+  return dirname(realpathSync(findProgram("postgres") ?? "/"));
 }
 
 /**

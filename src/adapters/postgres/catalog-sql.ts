@@ -14,7 +14,7 @@ export interface CatalogTable {
   readonly members: readonly string[];
   /** Changes with any DDL on a member. */
   readonly fingerprint: string;
-  readonly obstacle: "view" | "foreign" | "unsupported" | "subscribed" | "child" | null;
+  readonly obstacle: "view" | "foreign" | "unsupported" | "subscribed" | "replicated" | "child" | null;
   /** A member that lacks a working trigger. */
   readonly untracked: string | null;
   readonly columns: readonly CatalogColumn[] | null;
@@ -47,12 +47,21 @@ function labelsIn(types: string): string {
 }
 
 /**
+ * Whether an extension replicates into this database. Only its publisher knows into which tables. Replication origins belong
+ * to the whole server, and the extension's subscriptions need privileges to read, but the size of their table doesn't.
+ */
+const isReplicated = `(EXISTS (SELECT FROM pg_replication_origin WHERE roname !~ '^pg_')
+  AND EXISTS (SELECT FROM pg_extension WHERE extname IN ('pglogical', 'spock', 'bdr', 'pgactive') AND 0 IS DISTINCT FROM
+    (SELECT pg_relation_size(oid) FROM pg_class WHERE relnamespace = extnamespace AND relname = 'subscription' AND relkind = 'r')))`;
+
+/**
  * The WITH clause for {@link fingerprintSql} and {@link tablesSql}. It covers the tables with triggers, whoever installed them,
  * and those in `sqlNames`. Row versions reveal a change that has been undone, such as disabling a trigger for one update.
  */
 export function catalogSql(objects: Objects, sqlNames: readonly string[]): string {
   return `WITH RECURSIVE
     requested AS MATERIALIZED (SELECT name, to_regclass(name)::oid AS oid FROM unnest(${textArray(sqlNames)}) name),
+    replication AS MATERIALIZED (SELECT ${isReplicated}),
     triggers AS (${triggersSql(objects)}),
     functions AS MATERIALIZED (SELECT p.oid, p.xmin, ${objects.isWorking} AS is_working
       FROM pg_proc p WHERE p.oid = ANY (ARRAY(SELECT tgfoid FROM triggers))),
@@ -63,7 +72,7 @@ export function catalogSql(objects: Objects, sqlNames: readonly string[]): strin
         ARRAY(SELECT f FROM functions f WHERE oid = ANY (ARRAY(SELECT tgfoid FROM pg_trigger WHERE tgrelid = c.oid)) ORDER BY oid),
         ARRAY(SELECT (inhrelid, xmin) FROM pg_inherits WHERE inhparent = c.oid OR inhrelid = c.oid ORDER BY inhrelid, inhparent),
         ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = c.oid ORDER BY oid),
-        EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = c.oid))`)} AS version
+        EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = c.oid), (TABLE replication))`)} AS version
       FROM pg_class c WHERE c.oid = ANY (ARRAY(SELECT tgrelid FROM triggers UNION SELECT oid FROM requested)))`;
 }
 
@@ -89,7 +98,7 @@ export const tablesSql: string = `(WITH RECURSIVE
       min(${qualifiedName}) FILTER (WHERE columns IS NULL) AS untracked,
       min(CASE WHEN relkind IN ('v', 'm') THEN 'view' WHEN relkind = 'f' THEN 'foreign'
         WHEN relkind NOT IN ('r', 'p') OR relpersistence = 't' THEN 'unsupported'
-        WHEN oid IN (SELECT srrelid FROM pg_subscription_rel) THEN 'subscribed'
+        WHEN oid IN (SELECT srrelid FROM pg_subscription_rel) THEN 'subscribed' WHEN (TABLE replication) THEN 'replicated'
         WHEN (SELECT count(*) FROM pg_inherits WHERE inhrelid = oid) > (oid <> root)::int THEN 'child' END) AS obstacle
     FROM members JOIN pg_class USING (oid) LEFT JOIN versions USING (oid) LEFT JOIN tracked USING (oid) GROUP BY root)
   SELECT coalesce(json_agg(described), '[]') FROM (

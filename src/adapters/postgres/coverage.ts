@@ -29,6 +29,8 @@ const obstacles: Readonly<Record<NonNullable<CatalogTable["obstacle"]>, string>>
     "is or includes a foreign table, whose changes fire no trigger here: use the URL of the database that stores it",
   subscribed:
     "is the target of a logical subscription, which fires no statement triggers: query the publisher instead",
+  replicated:
+    "is in a database with a logical subscription of pglogical or a similar extension, which fires no statement triggers: query the publisher instead",
   child:
     "can be changed through a parent table: list the root of its hierarchy instead, which must be the only root",
   unsupported: "is not an ordinary or partitioned table: remove it from tables",
