@@ -1,5 +1,5 @@
 /** Checks that a hit would equal the miss. `isDeepStrictEqual` names no culprit, and rejects all objects of another realm, as under Jest. */
-import { types } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
 import { messageOf } from "../../base/errors.ts";
 import type { Serializer } from "../../library/encoding/serializers.ts";
 
@@ -24,35 +24,61 @@ function differenceOf(value: unknown, copy: unknown, field: string, seen: Set<un
   if (Object.is(value, copy) || seen.has(value)) return undefined;
   const [before, after] = [kindOf(value), kindOf(copy)];
   if (before !== after) return `the serializer would change ${field} from ${before} to ${after}`;
-  if (typeof value !== "object") return `the serializer would change ${field}`;
+  const changed = `the serializer would change ${field}`;
+  if (typeof value !== "object" || !hasSameAncestry(value!, copy!)) return changed;
   seen.add(value);
-  const [content, copied] = [contentOf(value!), contentOf(copy!)];
-  const isList = Array.isArray(content);
-  for (const name of Object.getOwnPropertyNames(content)) {
-    if (content[name] === copied[name]) continue;
-    const difference = differenceOf(
-      content[name],
-      copied[name],
-      isList ? field : `the field "${name}"`,
-      seen,
-    );
+  const difference = differenceOf(contentOf(value!), contentOf(copy!), field, seen);
+  if (difference !== undefined) return difference;
+  // Listing a typed array's keys would create a string for each element.
+  if (types.isTypedArray(value))
+    return isDeepStrictEqual(value, value.subarray()) || isDeepStrictEqual(value, copy) ? undefined : changed;
+  return differenceInFields(value as Fields, copy as Fields, field, seen);
+}
+
+type Fields = Readonly<Record<PropertyKey, unknown>>;
+
+function differenceInFields(
+  value: Fields,
+  copy: Fields,
+  field: string,
+  seen: Set<unknown>,
+): string | undefined {
+  const keys = Reflect.ownKeys(value);
+  for (const key of keys) {
+    if (!Object.hasOwn(copy, key)) return `the serializer would change ${field} by dropping "${String(key)}"`;
+    if (Object.is(value[key], copy[key])) continue;
+    const name = Array.isArray(value) ? field : `the field "${String(key)}"`;
+    const difference = differenceOf(value[key], copy[key], name, seen);
     if (difference !== undefined) return difference;
   }
-  return undefined;
+  return Reflect.ownKeys(copy).length > keys.length
+    ? `the serializer would change ${field} by adding fields`
+    : undefined;
 }
 
 function kindOf(value: unknown): string {
   if (value === null) return "null";
-  return typeof value === "object"
-    ? (Object.getPrototypeOf(value)?.constructor?.name ?? "Object")
-    : typeof value;
+  if (typeof value !== "object") return typeof value;
+  const prototype = Object.getPrototypeOf(value);
+  return prototype === null
+    ? "an object without a prototype"
+    : prototype.constructor?.name || "an unnamed class";
 }
 
-function contentOf(value: object): Record<string, unknown> {
-  let content = value;
-  if (types.isDate(value)) content = [value.getTime()];
-  else if (types.isMap(value) || types.isSet(value)) content = [...value];
-  else if (ArrayBuffer.isView(value))
-    content = [Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString("latin1")];
-  return content as Record<string, unknown>;
+/** Compares the prototype chains by name, because each realm has its own built-in prototypes. */
+function hasSameAncestry(value: object, copy: object): boolean {
+  const [a, b] = [Object.getPrototypeOf(value), Object.getPrototypeOf(copy)];
+  return a === b || (kindOf(value) === kindOf(copy) && hasSameAncestry(a, b));
+}
+
+/** What a built-in object holds apart from its fields. */
+function contentOf(value: object): unknown {
+  if (Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype) return undefined;
+  if (types.isDate(value) || types.isBoxedPrimitive(value)) return value.valueOf();
+  if (types.isMap(value) || types.isSet(value)) return [...value];
+  if (types.isRegExp(value)) return String(value);
+  if (types.isAnyArrayBuffer(value)) return Buffer.from(value).toString("latin1");
+  if (ArrayBuffer.isView(value))
+    return Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString("latin1");
+  return undefined;
 }
