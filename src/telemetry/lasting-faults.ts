@@ -39,6 +39,7 @@ type Transient =
 /** The code that logs it emits a warning of its own, or the caller or the refused node gets an error. */
 type ReportedOtherwise =
   | "queries-bypassed"
+  | "queries-degraded"
   | "join-failed"
   | "join-refused"
   | "member-refused"

@@ -218,6 +218,12 @@ export const logEvents = {
     meaning:
       "A query cache runs queries without caching them, because it can't be sure that a hit would be correct. Each reason is logged at most once a minute.",
   },
+  "queries-degraded": {
+    level: "warn",
+    fields: { database: "URL without credentials", error: "the problem and its remedy" },
+    meaning:
+      "A query cache's triggers invalidate more than necessary, or can make a large write fail. Results are still correct.",
+  },
   "values-unstored": {
     level: "warn",
     fields: {

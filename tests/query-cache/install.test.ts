@@ -327,3 +327,121 @@ test("a write that overlaps dropping the log succeeds, and one that can't lock t
   await migration.query("COMMIT");
   expect(await writing).toEqual([{ price: 11 }]);
 });
+
+test.each(["DROP category_id", "RENAME category_id TO kind"])(
+  "after %s, a process that no longer lists the column warns until install()",
+  async (change) => {
+    const { open, sql, warnings } = await installed();
+    await sql(`ALTER TABLE products ${change}`);
+    const queries = open({ tables: { products: ["id"] } });
+    expect(await invalidatedBy(queries, () => sql(update), [seven, eight])).toEqual([seven, eight]);
+    expect(warnings).toEqual([expect.stringMatching(/public.products.*"category_id".*run install/)]);
+    expect(queries.status()).toMatchObject({ warnings, bypassed_reads: 0 });
+    await queries.install();
+    expect(await invalidatedBy(queries, () => sql(update), [seven, eight])).toEqual([seven]);
+    expect(queries.status().warnings).toEqual([]);
+  },
+);
+
+test.each(["DATABASE", "ROLE other IN DATABASE"])(
+  "install() warns that a large write can exceed the temp_file_limit of ALTER %s",
+  async (scope) => {
+    const { queries, sql, admin, connect, name, warnings } = await empty();
+    await sql(
+      `INSERT INTO categories SELECT generate_series(3, 25000), repeat('x', 1000); GRANT ALL ON categories TO other`,
+    );
+    await admin(`ALTER ${scope} ${name} SET temp_file_limit = '20MB'`);
+    await queries.install();
+    const writer = await connect("other");
+    const write = (rows: string) => writer.query(`UPDATE categories SET name = name WHERE ${rows}`);
+    await expect(write("true")).rejects.toThrow("temp_file_limit");
+    expect(warnings).toEqual([expect.stringMatching(/temp_file_limit.*20MB.*batches/)]);
+    await write("id < 5000");
+  },
+);
+
+const ownTable =
+  "CREATE TABLE notes (id int); ALTER TABLE notes OWNER TO other; REVOKE CREATE ON SCHEMA public FROM PUBLIC";
+test.each([
+  ["the log", installed, "", "products", /: GRANT USAGE ON SCHEMA "ringcache"[^;]*; GRANT SELECT[^;]*;$/],
+  ["a schema for its function", installed, ownTable, "notes", /GRANT CREATE ON SCHEMA/],
+  ["the database", empty, ownTable, "notes", /: GRANT CREATE ON DATABASE[^;]*;$/],
+  ["a schema for the log", empty, `${ownTable}; CREATE SCHEMA ringcache`, "notes", /CREATE ON SCHEMA/],
+  ["its own table", installed, `${ownTable}; REVOKE ALL ON notes FROM other`, "notes", /TRIGGER/],
+  ["PL/pgSQL", installed, "REVOKE ALL ON LANGUAGE plpgsql FROM PUBLIC", "products", /ON LANGUAGE/],
+  [
+    "the table's schema",
+    installed,
+    "CREATE SCHEMA s; ALTER TABLE products SET SCHEMA s",
+    "s.products",
+    /USAGE ON SCHEMA s /,
+  ],
+  [
+    "another role's table",
+    installed,
+    `${ownTable}; CREATE ROLE author; ALTER TABLE notes OWNER TO author`,
+    "notes",
+    /GRANT author TO/,
+  ],
+  [
+    "a superuser's table",
+    installed,
+    "CREATE TABLE notes (id int)",
+    "notes",
+    /ALTER TABLE public.notes OWNER/,
+  ],
+])(
+  "install() gives a second role the statements for access to %s",
+  async (_, shop, setUp, table, expected) => {
+    const { open, urlFor, admin } = await shop();
+    await admin(setUp);
+    const queries = open({ url: urlFor("other"), tables: { [table]: ["id"] } });
+    const error = await queries.install().catch((thrown) => thrown);
+    expect(error).toMatchObject({ code: "DATABASE_REFUSED", message: expect.stringMatching(expected) });
+    await admin(error.message.split("The role needs: ")[1]);
+    await queries.install();
+    const reads = { [table]: { id: 9 } };
+    expect(await invalidatedBy(queries, () => admin(`INSERT INTO ${table} VALUES (9)`), [reads])).toEqual([
+      reads,
+    ]);
+  },
+);
+
+test("a second role's migration fails with the GRANT statements for the log", async () => {
+  const { queries, connect } = await installed();
+  await expect((await connect("other")).query(queries.installSql())).rejects.toThrow("GRANT USAGE");
+});
+
+test("a second role's uninstall() says who can run it", async () => {
+  const { open, urlFor } = await installed();
+  for (const tables of [undefined, ["products"]])
+    await expect(open({ url: urlFor("other") }).uninstall(tables)).rejects.toThrow("the role that installed");
+});
+
+test("uninstallSql() undoes installSql(), for some tables or for all, and is safe to repeat", async () => {
+  const shop = await empty();
+  const { queries, open, sql } = shop;
+  await sql(`CREATE TABLE "Events" (n int) PARTITION BY LIST (n); CREATE TABLE rest PARTITION OF "Events" DEFAULT;
+    CREATE TABLE notes ()`);
+  const withNone = await dumpOf(shop, "-s");
+  await sql(queries.installSql());
+  const withTwo = await dumpOf(shop, "-s");
+  await sql(open({ tables: { Events: ["n"], notes: [] } }).installSql());
+  await sql(queries.uninstallSql(["public.Events", "notes"]).repeat(2));
+  expect(await dumpOf(shop, "-s")).toBe(withTwo);
+  await sql(queries.uninstallSql().repeat(2));
+  expect(await dumpOf(shop, "-s")).toBe(withNone);
+});
+
+test("uninstall() of one table bypasses its reads, and neither locks nor invalidates the others", async () => {
+  const { queries, connect } = await installed();
+  const categories = { categories: true } as const;
+  await (await connect()).query(`BEGIN; ${update}`);
+  const uninstall = () => queries.uninstall(["categories"]);
+  expect(await invalidatedBy(queries, uninstall, [seven, categories])).toEqual([categories]);
+  await expectBypassed(queries, "run install()", categories);
+  await expect(queries.uninstall(["product"])).rejects.toThrow('"product" does not exist');
+  for (const wrong of ["products", [undefined], null])
+    await expect(queries.uninstall(wrong as never)).rejects.toMatchObject({ code: "OPTION_INVALID" });
+  expect(await invalidatedBy(queries, () => queries.uninstall([]))).toEqual([]);
+});

@@ -17,6 +17,8 @@ export interface CatalogTable {
   readonly obstacle: "view" | "foreign" | "unsupported" | "subscribed" | "replicated" | "child" | null;
   /** A member that lacks a working trigger. */
   readonly untracked: string | null;
+  /** A column that its triggers log, but that has been dropped or renamed. */
+  readonly missing_column: string | null;
   readonly columns: readonly CatalogColumn[] | null;
 }
 
@@ -105,6 +107,8 @@ export const tablesSql: string = `(WITH RECURSIVE
     SELECT ${qualifiedName} AS name, members, fingerprint, obstacle, untracked,
       relnamespace::regnamespace::text = quote_ident(current_schema()) AS is_in_first_schema,
       ARRAY(SELECT name FROM requested WHERE oid = root) AS requested_as,
+      (SELECT min(name) FROM unnest(logged) list, jsonb_array_elements_text(list) name
+        WHERE NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = root AND attname = name::name)) AS missing_column,
       (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'output', typoutput,
           'labels', ARRAY(SELECT enumlabel FROM ${labelsIn("SELECT atttypid WHERE atttypid >= 16384")}),
           'is_deterministic', collisdeterministic IS NOT false, 'is_virtual', attgenerated = 'v',

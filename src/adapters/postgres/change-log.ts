@@ -1,11 +1,11 @@
 /** Reads and prunes the change log. A position in it is a snapshot, because transactions commit out of order. */
-import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
 import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { type CatalogTable, catalogSql, fingerprintSql, tablesSql } from "./catalog-sql.ts";
 import type { Database } from "./database.ts";
-import { grantSql } from "./install-sql.ts";
 import { type Objects, retention } from "./objects.ts";
-import { identifier, literal } from "./sql.ts";
+import { withGrants } from "./privileges.ts";
+import { literal } from "./sql.ts";
 import type { WatchedTables } from "./tables.ts";
 
 export interface Head {
@@ -65,6 +65,7 @@ const writersSql = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE gra
     GROUP BY written.relation) writers`;
 
 export class ChangeLog {
+  readonly sqlNames: readonly string[];
   readonly #database: Database;
   readonly #objects: Objects;
   readonly #catalogSql: string;
@@ -73,10 +74,8 @@ export class ChangeLog {
   constructor(database: Database, objects: Objects, tables: WatchedTables) {
     this.#database = database;
     this.#objects = objects;
-    this.#catalogSql = catalogSql(
-      objects,
-      Array.from(tables.values(), ({ sqlName }) => sqlName),
-    );
+    this.sqlNames = Array.from(tables.values(), ({ sqlName }) => sqlName);
+    this.#catalogSql = catalogSql(objects, this.sqlNames);
   }
 
   /** Reads only the catalog, which also works before the log is installed. */
@@ -99,10 +98,7 @@ export class ChangeLog {
           `${message}. Use a role that can write to the change log`,
           { cause },
         );
-      const isAboutLog = ["ringcache_", this.#objects.schema].some((name) => messageOf(cause).includes(name));
-      if (state !== SqlState.insufficientPrivilege || !isAboutLog) throw error;
-      const grant = grantSql(this.#objects, identifier(this.#database.target.user));
-      throw new RingcacheError("DATABASE_REFUSED", `${message}. The role needs: ${grant}`, { cause });
+      throw await withGrants(error, this.#database, this.#objects, { sqlNames: this.sqlNames });
     }
   }
 

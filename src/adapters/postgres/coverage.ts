@@ -41,6 +41,8 @@ const tagsMax = 54;
 
 export class Coverage {
   readonly gaps: Gap[] = [];
+  /** Problems that don't prevent caching. */
+  readonly warnings: string[] = [];
   /** The tables that the search path finds after its first schema. Another table could come to hide them. */
   readonly foundLater: string[] = [];
   readonly #tables = new Map<string, CoveredTable>();
@@ -49,7 +51,10 @@ export class Coverage {
     for (const [key, table] of watched) {
       const found = catalog.find(({ requested_as }) => requested_as.includes(table.sqlName));
       if (found === undefined)
-        this.#addGap(`the table ${table.sqlName} doesn't exist: check its schema and letter case`, key);
+        this.#addGap(
+          `the table ${table.sqlName} doesn't exist: check its schema and letter case, and that the role has USAGE on the schema`,
+          key,
+        );
       else if (found.obstacle !== null) this.#addGap(`${found.name} ${obstacles[found.obstacle]}`, key);
       else this.#addTable(key, table, found);
     }
@@ -82,6 +87,10 @@ export class Coverage {
       this.#addGap(
         `a trigger on ${found.untracked} is missing, outdated, disabled or not ENABLE ALWAYS: ${runInstall}`,
         key,
+      );
+    if (found.missing_column !== null)
+      this.warnings.push(
+        `Every write to ${found.name} invalidates all its results, because its triggers watch the column "${found.missing_column}", which no longer exists: ${runInstall}`,
       );
     const columns: CoveredTable["columns"] = new Map();
     for (const [columnKey, name] of table.columns) {

@@ -1,7 +1,8 @@
 /** The SQL that adds and removes ringcache's objects. Each is one statement, so that any migration tool can run it. */
 import { triggersSql } from "./catalog-sql.ts";
 import { hashPattern } from "./column-values.ts";
-import { mergeGuard, missesMerges, type Objects } from "./objects.ts";
+import { logName, mergeGuard, missesMerges, type Objects } from "./objects.ts";
+import { grantSql } from "./privileges.ts";
 import { digest, literal, textArray } from "./sql.ts";
 import type { WatchedTable } from "./tables.ts";
 
@@ -77,6 +78,10 @@ function ensureLog(objects: Objects, role: string): string {
   END IF;
   SELECT CASE WHEN rolsuper THEN nspowner ELSE r.oid END INTO new_owner
     FROM pg_roles r, pg_namespace WHERE rolname = current_user AND nspname = '${schema}';
+  IF (SELECT NOT (has_schema_privilege(new_owner, relnamespace, 'USAGE') AND has_table_privilege(new_owner, oid, 'INSERT'))
+    FROM pg_class WHERE relnamespace = '"${schema}"'::regnamespace AND relname = '${logName}') THEN
+    RAISE insufficient_privilege USING MESSAGE = format('the owner of the change log must grant access: ${grantSql(objects, "%1$s")}', new_owner);
+  END IF;
   IF to_regclass('${log}') IS NULL THEN
     ${objects.createLog()}
     EXECUTE format('ALTER TABLE ${log} OWNER TO %s', new_owner);
@@ -86,17 +91,9 @@ function ensureLog(objects: Objects, role: string): string {
     GRANT EXECUTE ON FUNCTION ${prune} TO PUBLIC;
     EXECUTE format('ALTER FUNCTION ${prune} OWNER TO %s', new_owner);
   END IF;
-  IF NOT has_table_privilege(new_owner, '${log}', 'INSERT') THEN
-    RAISE insufficient_privilege USING MESSAGE = format('the owner of the change log must run: ${grantSql(objects, "%1$s")}', new_owner);
-  END IF;
   FOR item IN SELECT rolname FROM pg_roles WHERE rolname = ${literal(role)} AND NOT has_table_privilege(oid, '${log}', 'DELETE') LOOP
     EXECUTE format('${grantSql(objects, "%1$I")}', item.rolname);
   END LOOP;`;
-}
-
-/** What a role needs to follow the log. `role` must already be quoted. */
-export function grantSql({ schema, log }: Objects, role: string): string {
-  return `GRANT USAGE ON SCHEMA "${schema}" TO ${role}; GRANT SELECT, INSERT, DELETE ON ${log} TO ${role};`;
 }
 
 /**
@@ -168,5 +165,28 @@ BEGIN
   IF obj_description(to_regnamespace('"${schema}"'), 'pg_namespace') = '${schemaComment}' THEN
     BEGIN DROP SCHEMA "${schema}"; EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END;
   END IF;
-END $ringcache$;`;
+END $ringcache$;
+`;
+}
+
+/** Removes the triggers of these tables and their members, and the functions that no other table uses. */
+export function uninstallTablesSql({ triggerFunctions }: Objects, sqlNames: readonly string[]): string {
+  const triggers = "pg_trigger WHERE oid = ANY (unwanted)";
+  return `DO $ringcache$
+DECLARE unwanted oid[]; item record;
+BEGIN
+  ${serialize}
+  WITH RECURSIVE members (oid) AS (SELECT unnest(${textArray(sqlNames)})::regclass::oid
+    UNION SELECT inhrelid FROM members JOIN pg_inherits ON inhparent = oid)
+  SELECT array_agg(oid) INTO unwanted FROM pg_trigger WHERE tgrelid IN (TABLE members) AND tgfoid IN (${triggerFunctions});
+  ${lockAll(`SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode FROM ${triggers}`)}
+  FOR item IN SELECT tgname, tgrelid, tgfoid FROM ${triggers} LOOP
+    EXECUTE format('DROP TRIGGER %I ON %s', item.tgname, item.tgrelid::regclass);
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgfoid = item.tgfoid)
+      AND (SELECT pg_has_role(proowner, 'USAGE') FROM pg_proc WHERE oid = item.tgfoid) THEN
+      EXECUTE format('DROP FUNCTION %s', item.tgfoid::regprocedure);
+    END IF;
+  END LOOP;
+END $ringcache$;
+`;
 }

@@ -3,7 +3,8 @@ import { revokeDefaultGrants } from "../../coordination/postgres/schema.ts";
 import { shortHash } from "./column-values.ts";
 import { digest } from "./sql.ts";
 
-const logName = "ringcache_changes";
+export const logName = "ringcache_changes";
+export const pruneName = "ringcache_prune";
 /** A change stays in the log for at least this long after its commit. */
 export const retention = "10 min";
 /** After this long without a reader that prunes, the triggers take over. */
@@ -54,7 +55,7 @@ export class Objects {
   constructor(schema: string) {
     this.schema = schema;
     this.log = `"${schema}".${logName}`;
-    this.prune = `"${schema}".ringcache_prune`;
+    this.prune = `"${schema}".${pruneName}`;
     this.functionPrefix = `ringcache_log_${shortHash(schema).slice(0, 8)}_`;
     this.isWorking = `prosecdef AND proname = '${this.functionPrefix}' || ${digest("prosrc")} AND (
       SELECT has_schema_privilege(proowner, n.oid, 'USAGE') AND has_table_privilege(proowner, c.oid, 'INSERT')

@@ -11,17 +11,17 @@ import { checkLoad, type LoadOptions, loadOptionNames } from "../../library/opti
 import { type QueryBackend, queryBackendMethod } from "../../library/query-backend.ts";
 import type { Host } from "../../library/requests/host.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
-import { Bypasses, warningOf } from "./bypasses.ts";
 import { ChangeLog } from "./change-log.ts";
-import { Coverage } from "./coverage.ts";
 import { closedError, Database } from "./database.ts";
 import { Follower, type Source } from "./follower.ts";
 import { Freshness } from "./freshness.ts";
-import { installSql, uninstallSql } from "./install-sql.ts";
+import { install, uninstall } from "./install.ts";
+import { installSql, uninstallSql, uninstallTablesSql } from "./install-sql.ts";
 import { Objects } from "./objects.ts";
 import { Reader } from "./reader.ts";
 import { type Reads, readsOf } from "./reads.ts";
-import { invalid, type Tables, type WatchedTables, watchedTablesOf } from "./tables.ts";
+import { invalid, sqlNamesOf, type Tables, type WatchedTables, watchedTablesOf } from "./tables.ts";
+import { Warnings, warningOf } from "./warnings.ts";
 
 export interface QueryCacheOptions<T extends Tables = Tables> {
   /** The URL of the primary, or of a pooler in front of it. Undefined is an error. */
@@ -51,7 +51,7 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   readonly #database: Database;
   readonly #follower: Follower;
   readonly #freshness: Freshness<Source | RingcacheError>;
-  readonly #bypasses: Bypasses;
+  readonly #warnings: Warnings;
   readonly #reader: Reader;
   /** Saves parsing the same duration for every hit. */
   #validTtl: Duration = 1;
@@ -74,9 +74,9 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     const log = new ChangeLog(this.#database, this.#objects, this.#tables);
     this.#follower = new Follower(backend, log, target.schema, this.#tables);
     const maxLagMs = requireDuration(maxLag, "maxLag");
-    this.#freshness = new Freshness((isSync) => this.#follower.catchUp(isSync), this.#runtime, maxLagMs);
-    this.#bypasses = new Bypasses(this.#host, target.location);
-    this.#reader = new Reader(backend, this.#freshness, this.#bypasses);
+    this.#freshness = new Freshness((isSync) => this.#catchUp(isSync), this.#runtime, maxLagMs);
+    this.#warnings = new Warnings(this.#host, target.location);
+    this.#reader = new Reader(backend, this.#freshness, this.#warnings);
     this.#host.queryCaches.add(this);
   }
 
@@ -111,13 +111,7 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
    * and DATABASE_UNAVAILABLE if a table can't be locked within about 7 s.
    */
   install(): Promise<void> {
-    return this.#alter(async (database) => {
-      const log = new ChangeLog(database, this.#objects, this.#tables);
-      const { gaps } = new Coverage(this.#tables, (await log.describe()).tables);
-      const refusal = gaps.find(({ isInstallable }) => !isInstallable);
-      if (refusal !== undefined) throw refusal.error;
-      await database.query(this.installSql());
-    });
+    return this.#alter((database) => install(database, this.#objects, this.#tables, this.#warnings));
   }
 
   /** What `install()` executes, as one statement for a migration. It is safe to repeat. */
@@ -125,23 +119,36 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     return installSql(this.#objects, this.#tables.values(), this.#database.target.user);
   }
 
-  /** Removes the change log and the triggers of all tables, including those of other applications. Throws like `install()`. */
-  uninstall(): Promise<void> {
-    return this.#alter((database) => database.query(uninstallSql(this.#objects)));
+  /**
+   * Removes the triggers of these tables, or without a list, the change log and the triggers of all tables. That affects
+   * every application that watches them. Throws like `install()`, and OPTION_INVALID.
+   */
+  uninstall(tables?: readonly string[]): Promise<void> {
+    return this.#alter(async (database) => await uninstall(database, this.uninstallSql(tables)));
+  }
+
+  /** What `uninstall()` executes, as one statement for a down migration. It is safe to repeat. */
+  uninstallSql(tables?: readonly string[]): string {
+    return tables === undefined
+      ? uninstallSql(this.#objects)
+      : uninstallTablesSql(this.#objects, sqlNamesOf(tables));
   }
 
   /** This process's figures, which `cache.status()` and `cache.metrics()` include. */
   status(): QueryCacheStatus {
     const { state, failure, lagMs } = this.#freshness;
+    const coverage = state instanceof RingcacheError ? undefined : state?.coverage;
     const errors =
-      state instanceof RingcacheError ? [state] : (state?.coverage.gaps.map(({ error }) => error) ?? []);
+      state instanceof RingcacheError ? [state] : (coverage?.gaps.map(({ error }) => error) ?? []);
     return {
       database: this.#database.target.location,
       ...(state !== undefined && { lag_ms: Math.round(lagMs) }),
       invalidations: this.#follower.invalidations,
       resets: this.#follower.resets,
-      bypassed_reads: this.#bypasses.count,
-      warnings: (failure === undefined ? errors : [failure]).map(({ message }) => warningOf(message)),
+      bypassed_reads: this.#warnings.bypassedReads,
+      warnings: (failure === undefined ? errors : [failure])
+        .map(({ message }) => warningOf(message))
+        .concat(coverage?.warnings ?? []),
     };
   }
 
@@ -154,6 +161,12 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #catchUp(isSync: boolean): Promise<Source | RingcacheError> {
+    const state = await this.#follower.catchUp(isSync);
+    if ("coverage" in state) for (const problem of state.coverage.warnings) this.#warnings.degraded(problem);
+    return state;
   }
 
   #check(factory: Factory<unknown>, options: QueryOptions): void {

@@ -6,11 +6,11 @@ import type { Factory } from "../../library/loads/loading.ts";
 import { timeoutMsOf, unlessAborted } from "../../library/options/calls.ts";
 import type { LoadOptions } from "../../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
-import type { Bypasses } from "./bypasses.ts";
 import type { Source } from "./follower.ts";
 import type { Freshness } from "./freshness.ts";
 import type { Read } from "./reads.ts";
 import { alterationOf } from "./round-trip.ts";
+import type { Warnings } from "./warnings.ts";
 
 interface Query {
   readonly key: string;
@@ -22,7 +22,7 @@ interface Query {
 export class Reader {
   readonly #runtime: Runtime;
   readonly #freshness: Freshness<Source | RingcacheError>;
-  readonly #bypasses: Bypasses;
+  readonly #warnings: Warnings;
   /** Bypassed loads are shared only within this object, because another may follow another database. */
   readonly #uncached: QueryResults;
   #runningLoads = 0;
@@ -30,11 +30,11 @@ export class Reader {
   constructor(
     { host, resultsOf }: QueryBackend<unknown>,
     freshness: Freshness<Source | RingcacheError>,
-    bypasses: Bypasses,
+    warnings: Warnings,
   ) {
     this.#runtime = host.runtime;
     this.#freshness = freshness;
-    this.#bypasses = bypasses;
+    this.#warnings = warnings;
     this.#uncached = resultsOf(host.runtime.randomBytes(8).toString("hex"));
   }
 
@@ -75,7 +75,7 @@ export class Reader {
       const value = await factory(context);
       const alteration = alterationOf(value, results.serializer);
       if (alteration === undefined) return value;
-      this.#bypasses.add(
+      this.#warnings.bypassed(
         `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
       );
       return context.skip(value);
@@ -86,7 +86,7 @@ export class Reader {
 
   #bypass(why: RingcacheError, { key, factory, options }: Query): Promise<unknown> {
     if (why.code === "CLOSED") throw why;
-    this.#bypasses.add(why.message);
+    this.#warnings.bypassed(why.message);
     // Callers that share a load get serialized copies.
     const unaltered: Factory<unknown> = async (context) => {
       const value = await factory(context);

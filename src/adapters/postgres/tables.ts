@@ -34,6 +34,13 @@ export function watchedTablesOf(tables: Tables): WatchedTables {
   return new Map(entries.map(([name, columns]) => [name, watchedTableOf(name, columns)]));
 }
 
+/** Quotes a list of table names for SQL. Throws OPTION_INVALID. */
+export function sqlNamesOf(names: readonly string[]): string[] {
+  if (!Array.isArray(names) || names.some((name) => typeof name !== "string"))
+    invalid(`tables must be an array of names, such as ["products"], not ${described(names)}`);
+  return names.map((name) => watchedTableOf(name, []).sqlName);
+}
+
 function watchedTableOf(name: string, columns: readonly string[]): WatchedTable {
   const [, schema, table] =
     tableName.exec(name) ?? invalid(`a table must be named as table or schema.table, not ${described(name)}`);

@@ -13,7 +13,7 @@ export interface QueryCacheStatus {
   readonly resets: number;
   /** Reads that ran their query without the cache. */
   readonly bypassed_reads: number;
-  /** Why reads are being bypassed. */
+  /** Why reads are being bypassed, or results are invalidated more often than necessary. */
   readonly warnings: readonly string[];
 }
 

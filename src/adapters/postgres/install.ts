@@ -1,0 +1,53 @@
+/** `install()` and `uninstall()`: the SQL of a migration, with checks before and after it. */
+import { RingcacheError } from "../../base/errors.ts";
+import { ChangeLog } from "./change-log.ts";
+import { Coverage } from "./coverage.ts";
+import type { Database } from "./database.ts";
+import { installSql } from "./install-sql.ts";
+import type { Objects } from "./objects.ts";
+import { isDenied, withGrants } from "./privileges.ts";
+import type { WatchedTables } from "./tables.ts";
+import type { Warnings } from "./warnings.ts";
+
+/** Any role may write to a watched table, so the settings of all count. */
+const tempFileLimitsSql = `SELECT string_agg(value, ', ') AS limits FROM (SELECT current_setting('temp_file_limit') AS value
+  UNION SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, unnest(setconfig) setting WHERE setting ~ '^temp_file_limit='
+    AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) settings WHERE value !~ '^-'`;
+
+export async function install(
+  database: Database,
+  objects: Objects,
+  tables: WatchedTables,
+  warnings: Warnings,
+): Promise<void> {
+  const log = new ChangeLog(database, objects, tables);
+  let altered: string[] = [];
+  try {
+    const catalog = (await log.describe()).tables;
+    const { gaps } = new Coverage(tables, catalog);
+    const refusal = gaps.find(({ isInstallable }) => !isInstallable);
+    if (refusal !== undefined) throw refusal.error;
+    const withGap = new Set(gaps.map(({ table }) => tables.get(table)!.sqlName));
+    altered = catalog
+      .filter(({ requested_as, missing_column }) =>
+        requested_as.some((name) => withGap.has(name) || missing_column !== null),
+      )
+      .flatMap(({ members }) => members);
+    await database.query(installSql(objects, tables.values(), database.target.user));
+  } catch (error) {
+    throw await withGrants(error, database, objects, { sqlNames: log.sqlNames, altered });
+  }
+  const { limits } = (await database.query(tempFileLimitsSql))!;
+  if (limits)
+    warnings.degraded(
+      `A write to a watched table fails if its old and new rows exceed temp_file_limit (${limits}), because PostgreSQL copies them for the triggers: write in batches, or raise the limit`,
+    );
+}
+
+export async function uninstall(database: Database, sql: string): Promise<void> {
+  await database.query(sql).catch((error: unknown) => {
+    if (!isDenied(error)) throw error;
+    const remedy = "Only an owner can drop these objects: run uninstallSql() as the role that installed them";
+    throw new RingcacheError("DATABASE_REFUSED", `${error.message}. ${remedy}`, { cause: error.cause });
+  });
+}

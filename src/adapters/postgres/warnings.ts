@@ -1,0 +1,49 @@
+/** Reports a query cache's problems, each at most once a minute. Without a logger, each becomes one process warning. */
+import type { Host } from "../../library/requests/host.ts";
+import { warnUnlessLogged } from "../../telemetry/default-log.ts";
+
+const logEveryMs = 60_000;
+const reasonsMax = 100;
+
+export class Warnings {
+  bypassedReads = 0;
+  readonly #host: Host;
+  readonly #database: string;
+  readonly #loggedAtMs = new Map<string, number>();
+
+  constructor(host: Host, database: string) {
+    this.#host = host;
+    this.#database = database;
+  }
+
+  /** Counts a read that doesn't use the cache. */
+  bypassed(reason: string): void {
+    this.bypassedReads++;
+    this.#warn({ event: "queries-bypassed", error: reason }, warningOf(reason));
+  }
+
+  /** For a problem that doesn't prevent caching. */
+  degraded(problem: string): void {
+    this.#warn({ event: "queries-degraded", error: problem }, problem);
+  }
+
+  #warn(fields: { event: "queries-bypassed" | "queries-degraded"; error: string }, message: string): void {
+    const { log, runtime } = this.#host.handle;
+    const [nowMs, lastMs] = [runtime.monotonicMs(), this.#loggedAtMs.get(fields.error)];
+    if (lastMs === undefined ? !this.#makeRoom(nowMs) : nowMs - lastMs < logEveryMs) return;
+    this.#loggedAtMs.set(fields.error, nowMs);
+    log.warn({ ...fields, database: this.#database }, message);
+    if (lastMs === undefined) warnUnlessLogged(log, message, "RINGCACHE_QUERIES");
+  }
+
+  #makeRoom(nowMs: number): boolean {
+    const all = this.#loggedAtMs;
+    if (all.size >= reasonsMax)
+      for (const [reason, atMs] of all) if (nowMs - atMs >= logEveryMs) all.delete(reason);
+    return all.size < reasonsMax;
+  }
+}
+
+export function warningOf(reason: string): string {
+  return `Queries run without the cache: ${reason}`;
+}
