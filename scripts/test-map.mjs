@@ -172,7 +172,11 @@ export const suitesByPath = {
   "docs/postgres.md": inTests("integration", "postgres-refusals", "rotation"),
   "docs/upgrades.md": ["tests/applications/deployments"],
   "docs/recipes.md": ["tests/recipe-coverage", "tests/applications/", "tests/next/"],
-  "docs/query-cache.md": ["tests/recipe-coverage", "tests/applications/query-recipes"],
+  "docs/query-cache.md": [
+    "tests/recipe-coverage",
+    "tests/applications/query-recipes",
+    "tests/query-cache/schema-tools",
+  ],
   "docs/tutorial.md": ["tests/applications/tutorial", "tests/browser/shop"],
   "site/": ["tests/site"],
   "examples/": [

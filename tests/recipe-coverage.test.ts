@@ -12,6 +12,7 @@ test("every code block of the recipes is used by an application test", () => {
     "applications/test-runners",
     "applications/third-party-recipes",
     "next/next",
+    "query-cache/schema-tools",
   ]
     .map((name) => readFileSync(new URL(`${name}.test.ts`, import.meta.url), "utf8"))
     .join();
