@@ -10,6 +10,11 @@ test("a pglogical subscriber is refused until its subscription is dropped, and i
     settings: ["wal_level = logical", "shared_preload_libraries = pglogical"],
   });
   onTestFinished(() => server.stop());
+  // Recent minor versions load only the output plugins that this setting lists.
+  if ((await server.sql("SELECT FROM pg_settings WHERE name = 'output_plugin_libraries'")).length > 0) {
+    await server.sql("ALTER SYSTEM SET output_plugin_libraries = pglogical_output");
+    await server.restart();
+  }
   await server.sql("CREATE DATABASE target OWNER app TEMPLATE template0");
   const [provider, subscriber] = [await openShop(server), await openShop(server, "target")];
   const dsnOf = (name: string) => `'host=${server.folder} port=${server.port} user=postgres dbname=${name}'`;
