@@ -3,6 +3,7 @@
  * process is out of file descriptors. Inside a timer that exception would crash the process, so nothing here
  * throws, and all of `src/` uses this module for such queries.
  */
+import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { homedir, hostname, tmpdir, totalmem } from "node:os";
 import { cgroupMemoryBytes } from "./cgroups.ts";
@@ -28,6 +29,16 @@ export function machineName(): string {
     return hostname();
   } catch {
     return "node";
+  }
+}
+
+/** An address resolves to itself. False for a name that this machine can't resolve. */
+export async function resolvesOnlyToIPv6(host: string): Promise<boolean> {
+  try {
+    const addresses = await dns.lookup(host, { all: true });
+    return addresses.length > 0 && addresses.every(({ family }) => family === 6);
+  } catch {
+    return false;
   }
 }
 

@@ -1,5 +1,6 @@
+import dns from "node:dns/promises";
 import type { NetworkInterfaceInfo } from "node:os";
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
 import { systemRuntime as runtime } from "../base/runtime.ts";
 import { Peers } from "../peers/peers.ts";
 import { tcpTransport } from "../peers/tcp.ts";
@@ -45,6 +46,18 @@ test.each([
     });
   },
 );
+
+test.each([
+  ["only IPv6 addresses", "::", [6, 6]],
+  ["both kinds of address", "0.0.0.0", [6, 4]],
+  ["no address", "0.0.0.0", undefined],
+])("a node whose advertised name has %s listens on %s", async (_name, peerHost, families) => {
+  const lookup = vi.spyOn(dns, "lookup").mockRejectedValue(new Error("ENOTFOUND"));
+  onTestFinished(() => lookup.mockRestore());
+  if (families) lookup.mockResolvedValue(families.map((family) => ({ family })) as never);
+  const given = { ...nothing, advertiseHost: "app.internal" };
+  expect(await chooseHosts(given, async () => "127.0.0.1", interfaces)).toEqual({ ...given, peerHost });
+});
 
 const { docker0, eth0 } = interfaces;
 

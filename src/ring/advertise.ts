@@ -2,6 +2,7 @@
 import { isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
 import { RingcacheError } from "../base/errors.ts";
+import { resolvesOnlyToIPv6 } from "../base/machine.ts";
 import type { StoreRoute } from "../coordination/coordination.ts";
 import { formatAddress, isExposed, plainAddress } from "../net/addresses.ts";
 import type { PeerAddress } from "../peers/messages.ts";
@@ -37,13 +38,15 @@ export async function chooseHosts(
 ): Promise<Hosts> {
   const chosen = given.advertiseHost || (isSpecific(given.peerHost) ? given.peerHost : "");
   const advertiseHost = chosen || withoutZone(await localHostForStore(), interfaces);
-  const hostsOf = (host: string): Hosts => ({
+  const hostsOf = async (host: string): Promise<Hosts> => ({
     advertiseHost: host,
-    peerHost: given.peerHost || choosePeerHost(host),
+    peerHost: given.peerHost || (await choosePeerHost(host)),
   });
   if (chosen !== "" || isExposed(advertiseHost) || route === undefined) return hostsOf(advertiseHost);
   const outward = hostBehindProxy(await route(), interfaces);
-  return outward === undefined ? hostsOf(advertiseHost) : { ...hostsOf(outward), isBehindProxy: true };
+  return outward === undefined
+    ? hostsOf(advertiseHost)
+    : { ...(await hostsOf(outward)), isBehindProxy: true };
 }
 
 /**
@@ -109,7 +112,7 @@ function isLinkLocal(host: string): boolean {
 }
 
 /** A port that is only ever reached over loopback isn't opened to the network. */
-function choosePeerHost(advertiseHost: string): string {
+async function choosePeerHost(advertiseHost: string): Promise<string> {
   if (!isExposed(advertiseHost)) return advertiseHost;
-  return advertiseHost.includes(":") ? "::" : "0.0.0.0";
+  return (await resolvesOnlyToIPv6(advertiseHost)) ? "::" : "0.0.0.0";
 }
