@@ -11,10 +11,12 @@ const keys = Array.from({ length: 200 }, (_, i) => `session:${i}`);
 class Application extends Fleet {
   workers: App[] = [];
   jobs: App[] = [];
+  partitions = 8;
 
   /** With one worker, the job holds every partition. */
   static async run(workers = 1, jobs = 1, options: AppOptions = {}, seed = 1): Promise<Application> {
     const app = new Application(seed);
+    app.partitions = options.partitions ?? app.partitions;
     app.jobs = Array.from({ length: jobs }, (_, i) => app.start(`job-${i}`, options));
     await app.settled(app.jobs);
     await app.startWorkers(workers, app.jobs);
@@ -23,7 +25,9 @@ class Application extends Fleet {
   }
 
   async startWorkers(count = 1, others: App[] = []): Promise<void> {
-    this.workers = Array.from({ length: count }, (_, i) => this.start(`worker-${i}`, { hasDisk: true }));
+    this.workers = Array.from({ length: count }, (_, i) =>
+      this.start(`worker-${i}`, { hasDisk: true, partitions: this.partitions }),
+    );
     await this.settled([...others, ...this.workers]);
   }
 
@@ -88,6 +92,23 @@ test.each<[string, (cache: Cache<string>) => Promise<unknown>, string[]]>([
   },
 );
 
+test.each([
+  [3_000, 1],
+  [5_000, 91],
+  [5_000, 94],
+  [8_000, 1],
+])("only %i invalidated entries are missing from 64 partitions (seed %i)", async (count, seed) => {
+  const app = await Application.run(1, 1, { partitions: 64 }, seed);
+  const pages = Array.from({ length: count }, (_, i) => `page:${i}`);
+  await app.inJob((cache) => Promise.all(pages.map((key) => cache.set(key, "v", { tags: ["pages"] }))));
+  await app.stop(app.workers);
+  await app.inJob((cache) => cache.invalidateTag("pages"));
+  await app.stop(app.jobs);
+  await app.startWorkers();
+  expect(await app.missing([...keys, ...pages])).toEqual(pages);
+  expect(app.workers[0]!.events).not.toContain("entries-salvaged");
+});
+
 test("a large collection returns whole, or not at all if the job has changed it", async () => {
   const app = await Application.run();
   const execute = ({ node }: App, code: Code, key: string, values: string[] = []) =>
@@ -131,7 +152,7 @@ test.each(["is killed", "deletes more than a summary can tell", "is of an earlie
   async (how) => {
     const isEarlier = how === "is of an earlier release";
     const app = await Application.run(1, 1, isEarlier ? { about: { ...thisRelease, level: 5 } } : {});
-    const many = Array.from({ length: how.startsWith("deletes") ? 12_000 : 1 }, (_, i) => `other:${i}`);
+    const many = Array.from({ length: how.startsWith("deletes") ? 20_000 : 1 }, (_, i) => `other:${i}`);
     await app.inJob((cache) => Promise.all(many.map((key) => cache.set(key, "v"))));
     await app.stop(app.workers);
     await app.inJob((cache) => cache.deleteMany(many));

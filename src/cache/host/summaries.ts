@@ -95,7 +95,9 @@ export class Summaries {
       if (fingerprint === undefined) hasExpired = true;
       else toggle(sketch, fingerprint);
     });
-    const differences = drain(sketch);
+    const differences = await drain(sketch, (visit) =>
+      this.#scan(owned.data.store, nowMs, (_, fingerprint) => fingerprint && visit(fingerprint)),
+    );
     if (differences === undefined) return false;
     const collect = (key: Buffer, fingerprint: Buffer | undefined): void => {
       if (fingerprint === undefined || differences.delete(fingerprint.readBigUInt64BE()))
