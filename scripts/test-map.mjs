@@ -133,7 +133,15 @@ export const suitesByPath = {
   ],
   "src/ring/": [
     ...["src/", ...failover, ...releases, "tests/chaos/"],
-    ...inTests("applications", "blocked-reload", "job-process", "lifecycle", "shared-cache", "worker-pool"),
+    ...inTests(
+      "applications",
+      "blocked-reload",
+      "job-process",
+      "lifecycle",
+      "shared-cache",
+      "stopping",
+      "worker-pool",
+    ),
     ...inTests("integration", "clients", "drain", "failure", "move-store", "new-store", "paused-node"),
     ...inTests("integration", "recovery", "refusals", "replica-placement", "rolling", "store-"),
   ],

@@ -1,6 +1,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin, type Timer } from "../base/runtime.ts";
 import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts";
+import { standbyLevel } from "../config/release.ts";
 import type { Ring } from "../ring/ring.ts";
 import { expositionOf } from "../telemetry/metrics/exposition.ts";
 import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
@@ -354,6 +355,12 @@ export class CacheNode implements CacheService {
     await this.ring.drain();
   }
 
+  /** Called by the library on a shutdown signal. Hands over what other nodes can take; with a disk, only if it `evacuates`. */
+  standBy(evacuates = false): Promise<void> {
+    if (this.ring.featureLevel < standbyLevel) return evacuates ? this.evacuate() : this.drain();
+    return this.ring.standBy(evacuates || this.#parts.persistence?.isOn !== true);
+  }
+
   /**
    * Finishes the operations in flight, drains, leaves the ring and calls {@link close}. No acknowledged write
    * is lost.
@@ -423,8 +430,8 @@ export class CacheNode implements CacheService {
   }
 
   #notReady(): string | undefined {
-    const { state, mayServe } = this.ring;
-    if (this.#closed || state !== "open") return "This node is leaving.";
+    const { state, isOnStandby, mayServe } = this.ring;
+    if (this.#closed || state !== "open" || isOnStandby) return "This node is leaving.";
     if (!mayServe) return "This node isn't serving: its store lease and peer leases have expired.";
     const stalledMs = this.#stalls.reportedMs;
     if (stalledMs > 0)

@@ -25,6 +25,13 @@ export type LinkProtection = (typeof linkProtections)[number];
 export type NodeKind = "cache" | "ring";
 
 /**
+ * In order. `running`: the application is finishing its work. `waiting`: it has finished, and the node serves the other
+ * applications. `over`: the node is leaving for good.
+ */
+export const standbyPhases = ["running", "waiting", "over"] as const;
+export type StandbyPhase = (typeof standbyPhases)[number];
+
+/**
  * Metadata that a running node advertises to the others. Receivers preserve unknown fields, which a later
  * release may add.
  */
@@ -45,6 +52,8 @@ export interface About {
    * period.
    */
   readonly returns?: boolean;
+  /** Present once the node's process has had a shutdown signal. Sent from {@link standbyLevel}. */
+  readonly standby?: StandbyPhase;
   /**
    * The consistency of the node's near cache; absent if it has none. Writes don't wait for an `eventual`
    * reader.
@@ -96,6 +105,8 @@ export const handBackLevel = 6;
 export const provisionalLevel = 6;
 /** From this feature level, a data folder has no `.json` files: see `disk/state-files.ts`. */
 export const stateFilesLevel = 6;
+/** From this feature level, a node can be on standby: see `ring/partition-map/standby.ts`. */
+export const standbyLevel = 7;
 
 export const thisRelease: About = { release: "0.7.0", protocols: [2, 4], level: 7 };
 

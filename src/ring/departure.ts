@@ -1,12 +1,12 @@
 /**
  * How a node leaves the cluster: it either hands all partitions over, or withdraws with its data on disk
- * because it will return.
+ * because it will return. It may be on standby first: see `partition-map/standby.ts`.
  */
 
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, raceTimeout, settledWithin } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
-import { thisRelease } from "../config/release.ts";
+import type { About, StandbyPhase } from "../config/release.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import { isSameProcess } from "./membership/incarnation.ts";
@@ -14,6 +14,7 @@ import type { Membership } from "./membership/membership.ts";
 import { hasDisk, type RingDisk } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
 import {
+  type Assignment,
   aboutOf,
   holds,
   includes,
@@ -22,12 +23,15 @@ import {
   type Member,
   memberOf,
 } from "./partition-map/partition-map.ts";
+import { acceptsPartitions, isOnStandby } from "./partition-map/standby.ts";
 import { unavailableIn } from "./partition-map/unavailable.ts";
 import { waitUntil } from "./partition-map/wait.ts";
 import type { HandBack } from "./recovery/hand-back.ts";
 
 /** How long a stopping node waits for the cluster to record that it will return. */
 const announceMs = 3_000;
+/** For how long after its signal a node may wait for the other applications. Docker kills a container after 10 s. */
+const standbyMsMax = 8_000;
 
 export interface DepartureOptions {
   readonly config: NodeConfig;
@@ -56,14 +60,21 @@ export class Departure {
    * store since then.
    */
   #alone: { isConfirmed: boolean } | undefined;
+  #waitsUntilMs = 0;
 
   constructor(options: DepartureOptions) {
     this.#options = options;
   }
 
-  /** Whether a fenced node should rejoin. One that is leaving does so only to hand over the last copy of a partition. */
+  /** Whether a fenced node should rejoin. One that is leaving does so only on standby, or to hand over the last copy of a partition. */
   get shouldRejoin(): boolean {
-    return this.state === "open" || (this.state === "leaving" && this.#mayHoldLastCopy());
+    return (
+      this.state === "open" || (this.state === "leaving" && (this.isOnStandby || this.#mayHoldLastCopy()))
+    );
+  }
+
+  get isOnStandby(): boolean {
+    return isOnStandby(this.#options.membership.self);
   }
 
   #mayHoldLastCopy(): boolean {
@@ -75,6 +86,52 @@ export class Departure {
     if (member.dead === "")
       return mapStore.map.assignments.some((assignment) => holds(assignment, member.id));
     return unavailableIn(mapStore.map).holders.includes(member);
+  }
+
+  /** See `Ring.standBy`. */
+  async standBy(handsOver: boolean): Promise<void> {
+    if (this.state !== "open") return await this.#draining;
+    const { config, coordinator, membership, runtime } = this.#options;
+    const { about } = inPhase(membership.self, "running");
+    if (config.role === "client") return void membership.announce({ about });
+    this.#waitsUntilMs = runtime.monotonicMs() + standbyMsMax;
+    if (handsOver) {
+      this.state = "leaving";
+      return await this.#handOver("running");
+    }
+    const announced = membership.announce({ about }).then(() => coordinator.planNow());
+    const isKnown = (): boolean => this.#member === undefined || isOnStandby(this.#member);
+    await Promise.allSettled([announced, this.#waitFor(isKnown, announceMs, "the partition map")]);
+  }
+
+  /** See `Ring.awaitStandbys`. */
+  async awaitStandbys(fitsInOneMember: boolean): Promise<void> {
+    const { membership, runtime } = this.#options;
+    const leftMs = this.#waitsUntilMs - runtime.monotonicMs();
+    const mayLeave = (): boolean =>
+      !this.isOnStandby || !membership.leaseHolds || !this.#isNeeded(fitsInOneMember);
+    if (leftMs <= 0 || mayLeave()) return;
+    void membership.announce({ about: inPhase(membership.self, "waiting").about });
+    await this.#waitFor(mayLeave, leftMs, "the other applications").catch(() => undefined);
+  }
+
+  /** Whether an application that is still shutting down might lose partitions or entries if this node left now. */
+  #isNeeded(fitsInOneMember: boolean): boolean {
+    const {
+      config,
+      membership,
+      mapStore: { map },
+    } = this.#options;
+    const isRunning = (node: Member): boolean =>
+      node.id !== config.node && aboutOf(node).standby === "running";
+    const members = membership.living().filter(isRunning);
+    if (this.state === "leaving") {
+      if (this.#others().some(({ leaving }) => !leaving)) return false;
+      if (fitsInOneMember && members.some((member) => acceptsPartitions(member, map))) return false;
+    }
+    const holdsAll = (member: Member): boolean =>
+      acceptsPartitions(member, map) && map.assignments.every((assignment) => holds(assignment, member.id));
+    return !members.some(holdsAll) && (members.length > 0 || membership.clients().some(isRunning));
   }
 
   /** See `Ring.drain`. */
@@ -90,16 +147,18 @@ export class Departure {
     if (this.state === "leaving" && this.#alone?.isConfirmed === true && this.hasOthers())
       await this.#handOver();
     if (this.state !== "leaving") return false;
-    const { config, handBack, membership } = this.#options;
+    const { config, handBack, mapStore, membership } = this.#options;
     this.state = "left";
     if (membership.leaseHolds && handBack.isNeeded) await this.#handBack();
     await this.#resign();
     // Stay up until the map omits this node, so that callers that still route here are told to look up the
     // new owner.
     if (config.role === "member" && this.hasOthers()) {
-      await this.#waitFor(() => this.#member === undefined, config.leaseMs, "the partition map").catch(
-        () => undefined,
-      );
+      // If the others have left meanwhile, nobody writes that map.
+      const isOver = (): boolean =>
+        this.#member === undefined ||
+        livingMembers(mapStore.map).every((member) => aboutOf(member).standby === "over");
+      await this.#waitFor(isOver, config.leaseMs, "the partition map").catch(() => undefined);
     }
     return true;
   }
@@ -108,7 +167,7 @@ export class Departure {
   async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
     if (this.state !== "open") return;
     const { coordinator, membership } = this.#options;
-    const { incarnation, about = thisRelease } = membership.self;
+    const { incarnation, about } = inPhase(membership.self, this.#lastPhase);
     await membership.announce({ about: { ...about, returns: true } });
     await settledWithin(this.#options.runtime, this.#renewBoot(), announceMs);
     coordinator.planNow();
@@ -132,11 +191,13 @@ export class Departure {
     await membership.announce({ about: { ...aboutOf(membership.self), disk } });
   }
 
-  /**
-   * Whether another node might take over partitions. Checks both the member records and the map, because
-   * either may be out of date here.
-   */
+  /** Whether another node might take over partitions. */
   hasOthers(): boolean {
+    return this.#others().some((member) => acceptsPartitions(member, this.#options.mapStore.map));
+  }
+
+  /** Checks both the member records and the map, because either may be out of date here. */
+  #others(): Member[] {
     const { membership, mapStore } = this.#options;
     // An outsider, or a node whose join was refused, can't receive partitions.
     const refusals = membership.reports().flatMap((report) => report.refusals);
@@ -147,7 +208,7 @@ export class Departure {
     const known = new Set(records.map(({ id }) => id));
     const isKnown = (member: Member): boolean => known.has(member.id) || membership.isGone(member);
     const named = livingMembers(mapStore.map).filter((member) => !isKnown(member));
-    return [...records, ...named].some(({ id, leaving }) => !leaving && id !== membership.self.id);
+    return [...records, ...named].filter(({ id }) => id !== membership.self.id);
   }
 
   /**
@@ -156,7 +217,10 @@ export class Departure {
    * node appears.
    */
   #isLast(): boolean {
-    if (!this.#options.membership.leaseHolds || this.hasOthers()) {
+    const { membership } = this.#options;
+    // Members on standby don't hand over to each other.
+    const hasSuccessor = this.isOnStandby ? this.#others().some(({ leaving }) => !leaving) : this.hasOthers();
+    if (!membership.leaseHolds || hasSuccessor) {
       this.#alone = undefined;
       return false;
     }
@@ -168,10 +232,30 @@ export class Departure {
       };
       // The next members wait for one that wasn't marked as leaving, and no coordinator may be left to mark it.
       const markLeaving = (member: Member): Member =>
-        member.incarnation === this.#options.incarnation() ? { ...member, leaving: true } : member;
+        member.incarnation === this.#options.incarnation()
+          ? { ...inPhase(member, aboutOf(membership.self).standby), leaving: true }
+          : member;
       this.#options.mapStore.confirm(markLeaving).then(confirmed, () => undefined);
     }
     return this.#alone.isConfirmed;
+  }
+
+  /** On standby, the node keeps the replicas that are planned for it. */
+  #isDrained(): boolean {
+    const {
+      membership: { self },
+      mapStore: { map },
+    } = this.#options;
+    const member = this.#member!;
+    // A map that still shows the node on standby may be followed by one that assigns it partitions.
+    if (!this.isOnStandby) return !isOnStandby(member) && isDrained(map, self);
+    const isHandedOver = ({ owner, incoming, replicas, wanted }: Assignment): boolean =>
+      owner !== self.id && incoming !== self.id && (!replicas.includes(self.id) || wanted.includes(self.id));
+    return member.leaving && map.assignments.every(isHandedOver);
+  }
+
+  get #lastPhase(): StandbyPhase | undefined {
+    return this.isOnStandby ? "over" : undefined;
   }
 
   get #member() {
@@ -186,22 +270,27 @@ export class Departure {
   }
 
   async #drain(): Promise<void> {
-    if (this.state !== "open") return;
+    if (this.state === "left" || this.state === "closed") return;
     this.state = "leaving";
+    this.#alone = undefined;
     // A client has nothing to hand over.
     if (this.#options.config.role !== "client") await this.#handOver();
   }
 
-  async #handOver(): Promise<void> {
-    const { config, coordinator, incarnation, log, owned, membership, mapStore } = this.#options;
+  async #handOver(phase = this.#lastPhase): Promise<void> {
+    const { config, coordinator, incarnation, log, owned, membership } = this.#options;
     try {
-      await membership.announce({ leaving: true });
+      await membership.announce({ leaving: true, about: inPhase(membership.self, phase).about });
       coordinator.planNow();
       const isFenced = (): boolean =>
         this.#member?.incarnation !== incarnation() || membership.isGone(membership.self);
-      const drained = (): boolean =>
-        isFenced() ? !this.shouldRejoin : isDrained(mapStore.map, membership.self) || this.#isLast();
-      await this.#waitFor(drained, config.drainTimeoutMs, "every partition to be handed over");
+      const drained = (): boolean => (isFenced() ? !this.shouldRejoin : this.#isDrained() || this.#isLast());
+      const isSuperseded = (): boolean => phase === "running" && !this.isOnStandby;
+      await this.#waitFor(
+        () => isSuperseded() || drained(),
+        config.drainTimeoutMs,
+        "every partition to be handed over",
+      );
     } catch (error) {
       const message = "not every partition could be handed over";
       log.error({ event: "drain-incomplete", partitions: owned(), err: error }, message);
@@ -224,4 +313,8 @@ export class Departure {
     const { runtime, mapStore } = this.#options;
     return waitUntil(holds, what, timeoutMs, runtime, mapStore);
   }
+}
+
+function inPhase(member: Member, standby: StandbyPhase | undefined): Member & { readonly about: About } {
+  return { ...member, about: { ...aboutOf(member), ...(standby && { standby }) } };
 }

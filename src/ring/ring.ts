@@ -518,6 +518,23 @@ export class Ring extends RingEmitter {
   }
 
   /**
+   * For a process that has had a shutdown signal: see `partition-map/standby.ts`. If it `handsOver`, this resolves like
+   * {@link drain}. Otherwise the node keeps its partitions. Needs `standbyLevel`.
+   */
+  standBy(handsOver: boolean): Promise<void> {
+    return keptAlive(this.#runtime, this.#departure.standBy(handsOver));
+  }
+
+  get isOnStandby(): boolean {
+    return this.#departure.isOnStandby;
+  }
+
+  /** Keeps serving while the applications of other nodes on standby need this one, until 8 s after {@link standBy} at most. */
+  awaitStandbys(fitsInOneMember: boolean): Promise<void> {
+    return keptAlive(this.#runtime, this.#departure.awaitStandbys(fitsInOneMember));
+  }
+
+  /**
    * Reports that the disk has failed. Operations wait until this resolves, which is when no partition can be
    * resumed from that disk any more.
    */

@@ -3,6 +3,7 @@
  * The seed selects one of the combinations in `deployments.ts`. Afterwards every key must be writable within the stated
  * time, nothing that survived may be lost, and nothing deleted may return.
  */
+import { sleep } from "../../src/base/runtime.ts";
 import { forgetMethod } from "../../src/ring/coordinator/coordinator-calls.ts";
 import { isStable } from "../../src/ring/partition-map/partition-map.ts";
 import { unavailableIn } from "../../src/ring/partition-map/unavailable.ts";
@@ -183,7 +184,14 @@ export class DeploymentWorld {
     // Only a short grace period excuses a handover that doesn't finish.
     if (stop === "short grace") this.sim.schedule(this.sim.random.between(1, 30), () => exit(true));
     else this.sim.schedule(graceMs, () => exit(false));
-    app.process.run(() => void (app.node?.leave() ?? Promise.resolve()).then(() => exit(false)));
+    // An application with a signal listener first finishes its requests.
+    const shutdownMs = this.sim.random.pick([undefined, undefined, 0, 1_500]);
+    const shutDown = async (): Promise<void> => {
+      if (shutdownMs !== undefined)
+        await app.handle?.drain().then(() => sleep(app.process.runtime, shutdownMs));
+      await app.handle?.leave();
+    };
+    app.process.run(() => void shutDown().then(() => exit(false)));
   }
 
   /** Applies the manual's remedies, where it says that they may be needed. Returns whether they have helped. */

@@ -37,6 +37,7 @@ export interface App {
   /** Called when the node has joined. */
   joined?(handle: DirectNode): void;
   node?: CacheNode;
+  handle?: DirectNode;
   cache?: Cache<string>;
 }
 
@@ -94,6 +95,7 @@ export class Fleet {
         app.node = await CacheNode.start(options);
         const handle = new DirectNode({ node: app.node, runtime, release: async () => {} });
         app.cache = new Cache(new Host(handle), { codec: new Codec({ serializer: latin1 }) });
+        app.handle = handle;
         app.joined?.(handle);
       } catch (error) {
         app.errors.push(error as Error);

@@ -87,8 +87,13 @@ export class ShutdownSignals {
   #handOver(signal: Signal): void {
     const { runtime } = this.#target;
     const hasOwnShutdown = applicationListeners(signal).length > 0;
-    // Not in a promise reaction, so that a listener's exception stays an uncaught exception.
-    const passOn = (): void => runtime.soon(() => this.#passOn(signal, true));
+    const passOn = (): void => {
+      // Even if the application exits at once, the handover and the wait for other applications lose no time.
+      if (hasOwnShutdown && this.#state !== "released")
+        extendExit(this.#signalledAtMs + delayMsMax - runtime.monotonicMs());
+      // Not in a promise reaction, so that a listener's exception stays an uncaught exception.
+      runtime.soon(() => this.#passOn(signal, true));
+    };
     keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, passOn);
     this.#supervise(hasOwnShutdown, passOn);
   }
@@ -103,11 +108,8 @@ export class ShutdownSignals {
       const progress = handle.backgroundProgress;
       if (progress === undefined || progress !== last.progress) last = { progress, atMs: waitedMs };
       if (handle.isStalled && waitedMs >= stalledAfterMs) passOn();
-      else if (hasOwnShutdown && (waitedMs >= delayMsMax || waitedMs - last.atMs >= idleMsMax)) {
-        // The handover loses no time, even if the application exits at once.
-        extendExit(delayMsMax - waitedMs);
-        passOn();
-      } else runtime.after(checkEveryMs, check);
+      else if (hasOwnShutdown && (waitedMs >= delayMsMax || waitedMs - last.atMs >= idleMsMax)) passOn();
+      else runtime.after(checkEveryMs, check);
     };
     check();
   }

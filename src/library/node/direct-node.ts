@@ -24,6 +24,7 @@ import { NearCache } from "../near/near-cache.ts";
 import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
+import { fitsInOneMember } from "./cache-size.ts";
 import { forLevel, isInEveryPartition } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
 import type { NodeFacts, NodeHandle } from "./node-handle.ts";
@@ -40,6 +41,8 @@ export interface StartedNode {
   readonly nearBytesMax?: number | undefined;
   /** Whether that near cache has `consistency: "eventual"`. */
   readonly isNearEventual?: boolean;
+  /** Replaces `CacheNode.standBy`. */
+  standBy?(): Promise<void>;
   /** Called before the node drains or leaves, possibly more than once. */
   prepareToLeave?(): Promise<void>;
   /** Closes the resources that were opened for the node. Called after it has left. */
@@ -181,16 +184,29 @@ export class DirectNode implements NodeHandle {
   async drain(): Promise<void> {
     if (this.joining !== undefined)
       await this.#stopJoining(new RingcacheError("NOT_READY", "the process is shutting down"));
-    if (this.#started?.prepareToLeave !== undefined) await this.#started.prepareToLeave();
+    await (this.#started?.standBy?.() ?? this.#started?.node.standBy());
+  }
+
+  /** Gives up the partitions for good, because the application has finished. Operations are still routed. */
+  async handOver(): Promise<void> {
+    await this.#prepareToLeave();
     await this.#started?.node.drain();
   }
 
   async leave(): Promise<void> {
     if (this.joining !== undefined)
       await this.#stopJoining(new RingcacheError("CLOSED", "the cache was closed"));
-    if (this.#started?.prepareToLeave !== undefined) await this.#started.prepareToLeave();
+    const prepared = this.#prepareToLeave();
+    if (prepared !== undefined) await prepared;
     await this.#started?.node.leave();
     await this.#started?.release();
+  }
+
+  #prepareToLeave(): Promise<void> | undefined {
+    if (this.#started === undefined) return undefined;
+    const { node, prepareToLeave } = this.#started;
+    if (!node.ring.isOnStandby) return prepareToLeave?.();
+    return node.ring.awaitStandbys(fitsInOneMember(node)).then(prepareToLeave);
   }
 
   #invalidate(request: Request, done: Done, deadlineMs: number | undefined): void {

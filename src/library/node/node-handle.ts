@@ -56,7 +56,7 @@ export interface NodeHandle {
   tryRead(request: Request, done: Done, waitMs: number): void;
   /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
   poll(): void;
-  /** Hands over the node's partitions but keeps executing operations. A cache that has never joined stops joining. */
+  /** After a signal: puts the node on standby, where it keeps executing operations. A cache that has never joined stops joining. */
   drain(): Promise<void>;
   /** Leaves the ring and releases the node's resources. Later calls fail with CLOSED. */
   leave(): Promise<void>;

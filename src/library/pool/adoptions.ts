@@ -12,9 +12,9 @@ import { hasDisk } from "../../ring/partition-map/disks.ts";
 import { holds, memberOf } from "../../ring/partition-map/partition-map.ts";
 import { unavailableIn } from "../../ring/partition-map/unavailable.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { fitsInOneMember } from "../node/cache-size.ts";
 import type { StartedNode } from "../node/direct-node.ts";
 import type { LockedFolder } from "./choose-folder.ts";
-import { fitsInOneMember } from "./evacuation.ts";
 import { neededBy, survey } from "./survey.ts";
 
 const pollMs = 50;

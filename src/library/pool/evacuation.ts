@@ -5,21 +5,12 @@
 import type { Runtime } from "../../base/runtime.ts";
 import type { CacheNode } from "../../cache/node.ts";
 import { hasDisk, isStopping } from "../../ring/partition-map/disks.ts";
-import { aboutOf, holds, livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import { livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import { isOnStandby } from "../../ring/partition-map/standby.ts";
+import { fitsInOneMember } from "../node/cache-size.ts";
 
-/** Leaves room for overhead, and for partitions that are larger than those of this node. */
-const fitsUpToShare = 0.7;
 /** For how long after its join a new member counts as a replacement. */
 const replacementMs = 120_000;
-
-/** Whether any one member could hold the entries of the whole cluster, judging by this node's partitions. */
-export function fitsInOneMember(node: CacheNode): boolean {
-  const { map } = node.ring;
-  const held = map.assignments.filter((assignment) => holds(assignment, node.nodeId)).length;
-  if (held === 0) return true;
-  const totalBytes = (node.stats().memory_bytes / held) * map.assignments.length;
-  return livingMembers(map).every((member) => totalBytes <= fitsUpToShare * (aboutOf(member).memory ?? 0));
-}
 
 export class Evacuation {
   readonly #node: CacheNode;
@@ -47,8 +38,9 @@ export class Evacuation {
     );
     if (!staying.every(hasDisk)) return false;
     const nowMs = this.#runtime.monotonicMs();
+    const remaining = staying.filter((member) => !isOnStandby(member)).length;
     const isReplaced = [...this.#grownAtMs].some(
-      ([size, atMs]) => staying.length >= size && nowMs - atMs < replacementMs,
+      ([size, atMs]) => remaining >= size && nowMs - atMs < replacementMs,
     );
     return isReplaced || nodes.every(fitsInOneMember);
   }

@@ -44,6 +44,15 @@ function withAdoptions(started: StartedNode, adoptions: Adoptions): StartedNode 
   adoptions.follow(node);
   return {
     ...started,
+    async standBy() {
+      const adopted = [...adoptions.nodes];
+      const handsOver = evacuation.isSafe([node, ...adopted]);
+      await Promise.all([
+        node.standBy(handsOver),
+        ...(handsOver ? adopted.map((one) => one.evacuate()) : []),
+      ]);
+      if (!node.ring.isOnStandby) adoptions.stop();
+    },
     async prepareToLeave() {
       adoptions.stop();
       const nodes = [node, ...adoptions.nodes];

@@ -2,7 +2,7 @@
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { type Absence, allowsRestart, decideHolder, type Verdicts } from "../decisions/partitions.ts";
-import { type DiskReport, returnOf } from "../partition-map/disks.ts";
+import { type DiskReport, hasDisk, returnOf } from "../partition-map/disks.ts";
 import { describeNewerMap, type NewerMap } from "../partition-map/newer-map.ts";
 import {
   aboutOf,
@@ -13,6 +13,7 @@ import {
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
 import { recoveryLevel } from "../partition-map/position.ts";
+import { isOnStandby } from "../partition-map/standby.ts";
 import { type MemberStates, memberStatesOf } from "../placement/member-states.ts";
 import { lacksReports } from "../placement/resumption.ts";
 
@@ -33,6 +34,11 @@ export interface GracePeriodsOptions {
 
 type Reports = ReadonlyMap<string, DiskReport>;
 type PlanInput = Verdicts & { readonly members: readonly Member[]; readonly awaited: ReadonlySet<string> };
+
+/** A process that is killed during its shutdown has been stopped too. */
+function isExpectedBack(member: Member): boolean {
+  return aboutOf(member).returns === true || (isOnStandby(member) && hasDisk(member) && !member.leaving);
+}
 
 export class GracePeriods {
   readonly #options: GracePeriodsOptions;
@@ -69,7 +75,7 @@ export class GracePeriods {
       featureLevelOf(map) >= recoveryLevel && lacksReports(map, states) && this.#lasts("disks", leaseMs);
     const isRestarted = (id: string): boolean => folders.has(id) || returned.get(id)?.with === "disk";
     const members = expected.filter(({ id, dead }) => !isCollecting || dead !== "" || !isRestarted(id));
-    const stopped = expected.filter((member) => member.dead !== "" && aboutOf(member).returns === true);
+    const stopped = expected.filter((member) => member.dead !== "" && isExpectedBack(member));
     const awaited = stopped.map((one) => one.incarnation).filter((one) => this.#lasts(one, recoveryWaitMs));
     const verdicts = this.#judge(map, memberStatesOf(map, members, reports), reports);
     if (isCollecting || verdicts.paused.size > 0) this.#replanLater();

@@ -3,6 +3,7 @@ import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Membership } from "../membership/membership.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
 import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
+import { hasEarlierPhase } from "../partition-map/standby.ts";
 
 const proofsMax = 1024;
 const departedMax = 1024;
@@ -60,8 +61,8 @@ export class Roster {
       const isSame = current?.incarnation === member.incarnation;
       if (member.dead !== "" || isGone) expected.push({ ...member, dead: this.#howDead(member) });
       // Keep a member that isn't known to be gone: this node has seen no record of it, or only that of an
-      // earlier incarnation.
-      else if (!isSame) expected.push(member);
+      // earlier incarnation or standby phase.
+      else if (!isSame || hasEarlierPhase(current, member)) expected.push(member);
       // An incarnation never stops leaving, so a record that says otherwise is stale.
       else {
         // Likewise, it never regains a disk that has failed.

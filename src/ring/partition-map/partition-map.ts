@@ -16,7 +16,7 @@ export interface Member extends PeerAddress {
   readonly redis?: string;
   /** Failure zone; empty if none is named. */
   readonly zone: string;
-  /** A leaving member keeps what it owns until it has been handed over, and gets nothing new. */
+  /** A leaving member keeps what it owns until it has been handed over, and gets nothing new, unless it is on standby. */
   readonly leaving: boolean;
   /**
    * Empty while the member is alive. A dead member stays in the map while an assignment names it. It is

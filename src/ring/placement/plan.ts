@@ -18,6 +18,7 @@ import {
   type PartitionMap,
   withoutSummary,
 } from "../partition-map/partition-map.ts";
+import { withStandbys } from "../partition-map/standby.ts";
 import { withInitialLevel } from "../partition-map/upgrade.ts";
 import { balance, type Layout, noMember } from "./balance.ts";
 import { disklessOf } from "./failure-domains.ts";
@@ -86,7 +87,11 @@ export function plan(
   const isOpen = (target: number, partition: number): boolean =>
     target === noMember && layout.excluded[partition] === 0;
   const isInGracePeriod = away.length > 0 && !layout.target.some(isOpen);
-  const eligible = [...states.living, ...(isInGracePeriod ? away : [])];
+  const eligible = withStandbys(
+    [...states.living, ...(isInGracePeriod ? away : [])],
+    options.replicaCount + 1,
+    map,
+  );
   const room = Room.of(eligible, layout);
   const unbalanced = layout.target.slice();
   if (!isInGracePeriod) balance(layout, options.replicaCount);
@@ -197,7 +202,8 @@ function wantedOf(
  * still valid.
  */
 function layoutOf(map: PartitionMap, states: MemberStates, dispositions: readonly Disposition[]): Layout {
-  const { living, survivors } = states;
+  const { survivors } = states;
+  const living = withStandbys(states.living, 1, map);
   const size = map.assignments.length;
   const owner = new Int32Array(size).fill(noMember);
   const target = new Int32Array(size).fill(noMember);

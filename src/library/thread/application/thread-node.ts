@@ -259,7 +259,7 @@ export class ThreadNode implements NodeHandle {
         this.#learn(event.facts, event.nodeCount);
         break;
       case "stalled":
-        this.isStalled = true;
+        this.isStalled = event.isStalled;
         break;
       default:
         if (this.#isExiting && event.type === "warning") warnAtExit(event);

@@ -193,7 +193,7 @@ export class NodeServer {
   /** Redis clients are served until the handover has ended, and their last requests need the node. */
   async #closeRedis(): Promise<void> {
     if (this.#redis === undefined) return;
-    if (this.#handle.joining === undefined) await this.#handle.drain();
+    if (this.#handle.joining === undefined) await this.#handle.handOver();
     await this.#redis.close();
   }
 
@@ -221,21 +221,25 @@ export class NodeServer {
     await this.#finishWrites();
     // The writes of `exit` listeners are still to come. Draining would stop a join, and members with disks that drain
     // together would leave their partitions unavailable.
-    if (this.#handle.joining === undefined && !this.#hasDisk) await this.#handle.drain();
+    if (this.#handle.joining === undefined && !this.#hasDisk) await this.#handle.handOver();
   }
 
   /** Publishes the handover's progress. Resolves, and tells the application, if it can't continue. */
   #whenStalled(): Promise<void> {
-    this.#stalled ??= new Promise((resolve) => {
+    this.#stalled ??= new Promise<void>((resolve) => {
+      // A node on standby may have outlasted an earlier outage.
+      if (!this.#handle.isStalled) this.#requests.post({ type: "stalled", isStalled: false });
       const check = (): void => {
         if (this.#hasLeft) return;
         Atomics.store(this.#flags, Flag.progress, this.#handle.progress);
         if (this.#handle.isStalled) {
-          this.#requests.post({ type: "stalled" });
+          this.#requests.post({ type: "stalled", isStalled: true });
           resolve();
         } else this.#runtime.after(stalledCheckMs, check);
       };
       check();
+    }).then(() => {
+      this.#stalled = undefined;
     });
     return this.#stalled;
   }

@@ -97,7 +97,7 @@ export type FromNode =
       readonly table: SharedArrayBuffer | undefined;
     }
   | { readonly type: "facts"; readonly facts: NodeFacts; readonly nodeCount: number }
-  | { readonly type: "stalled" }
+  | { readonly type: "stalled"; readonly isStalled: boolean }
   /** Precedes the result of the operation with this ID. */
   | { readonly type: "clientSpan"; readonly id: number; readonly span: SpanRecord }
   | { readonly type: "reply"; readonly id: number; readonly value?: unknown; readonly error?: SentError };
