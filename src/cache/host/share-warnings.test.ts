@@ -18,6 +18,8 @@ async function fillUntilWarned(cache: Cache): Promise<void> {
   expect(await cache.metrics()).toMatch(/^ringcache_warnings\S* 1$/m);
   await sessions.clear();
   await expect.poll(async () => (await cache.status()).warnings).toEqual([]);
+  // The warning ends as soon as the first cleared entries are freed.
+  await expect.poll(() => cache.metrics()).toMatch(/^ringcache_memory_exempt_bytes\S* 0$/m);
 }
 
 describe.each(entryPoints)("$name", ({ cluster }) => {
