@@ -164,7 +164,8 @@ export class CacheNode implements CacheService {
     via: Via = Via.library,
   ): void {
     if (isWindowUpdate(request)) {
-      if (!this.#closed) sendWindowUpdate(this.#parts.router, request as AtomicBatch);
+      const { host, router } = this.#parts;
+      if (!this.#closed) sendWindowUpdate(router, request as AtomicBatch, host.hasNestedLoads);
       done(undefined, null, this.nodeId);
     } else this.#execute(request, done, deadlineMs, via, false);
   }

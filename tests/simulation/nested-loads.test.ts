@@ -80,6 +80,14 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     }
   });
 
+  test("a window closes although its caller sends nothing more", async () => {
+    const { caller, cache, row, pages, settle, wait } = await start();
+    await settle(caller.invalidateTag("product"));
+    await wait(100);
+    await settle(cache.getOrSet(pages[0], () => cache.getOrSet(row, () => "new"), tagged));
+    expect(await settle(cache.has(pages[0]))).toBe(true);
+  });
+
   test.each([
     ["value", () => "old"],
     ["undefined", () => undefined],

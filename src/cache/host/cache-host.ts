@@ -191,6 +191,10 @@ export class CacheHost implements PartitionHost {
     return this.#replicas;
   }
 
+  get hasNestedLoads(): boolean {
+    return this.#windowHandover.windows.hasNestedLoads;
+  }
+
   get warnings(): string[] {
     const { ring, stores } = this.#options;
     return [

@@ -20,6 +20,8 @@ export interface RemovalWindow {
 }
 
 export class RemovalWindows {
+  /** Whether a nested load has ever ended on this node. */
+  hasNestedLoads = false;
   readonly #runtime: Runtime;
   readonly #open = new Map<number, RemovalWindow>();
   /** The IDs of the latest closed windows, which a delayed message must not reopen. */

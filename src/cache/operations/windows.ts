@@ -26,6 +26,14 @@ export function isWindowUpdate(request: Request): boolean {
   return code === Code.openWindow || code === Code.closeWindow;
 }
 
+/** A flag of `closeWindow`: it may wait briefly for another request to its owner, which saves a message. */
+export const deferrableFlag = 1;
+
+export function isDeferrable(request: Request): boolean {
+  const part = request.code === atomicBatchCode ? request.parts[0] : undefined;
+  return part?.code === Code.closeWindow && part.flags === deferrableFlag;
+}
+
 /** The removal's own part of a request that also opens its window. Any other request is returned as it is. */
 export function withoutWindow(request: Request): Request {
   if (request.code !== atomicBatchCode || request.parts[0]?.code !== Code.openWindow) return request;

@@ -14,7 +14,7 @@ import {
 } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { keySelectorOf, selectorOf } from "../keyspace/selectors.ts";
-import { windowsLevel } from "../operations/windows.ts";
+import { deferrableFlag, windowsLevel } from "../operations/windows.ts";
 import type { Done } from "../protocol/answers.ts";
 import { everyPartition } from "./all-partitions.ts";
 import type { Router } from "./router.ts";
@@ -93,9 +93,12 @@ export function removedIn(results: Result): Result {
 }
 
 /** Sends a request for which `isWindowUpdate` holds to one partition of each owner that it concerns. */
-export function sendWindowUpdate(router: Router, { parts }: AtomicBatch): void {
-  const { config, featureLevel, map } = router.ring;
+export function sendWindowUpdate(router: Router, request: AtomicBatch, hasNestedLoads: boolean): void {
+  const { config, featureLevel, isClient, map } = router.ring;
   if (featureLevel < windowsLevel) return;
+  // An open window costs nothing without nested loads. A client owns no keys, so it can't tell whether there are any.
+  const parts =
+    hasNestedLoads || isClient ? request.parts : [{ ...request.parts[0]!, flags: deferrableFlag }];
   const slots = parts[0]!.code === Code.closeWindow ? parts[0]!.numbers.slice(1) : [];
   const partitions =
     slots.length === 0 ? map.assignments.keys() : slots.map((slot) => partitionOf(slot, config.partitions));
