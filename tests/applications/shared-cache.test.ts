@@ -317,7 +317,7 @@ test.each(backends)(
     await store.terminate();
     const child = await spawn(store).ready();
     expect(await child.run("return cache.getOrSet('key', () => 'from the source')")).toBe("from the source");
-    await expect(child.run("await cache.get('key', { timeout: '50ms' })")).rejects.toMatchObject({
+    await expect(child.run("await cache.get('key')")).rejects.toMatchObject({
       // A folder that has been replaced by a file needs an operator.
       code: backend === folder ? "COORDINATION_REFUSED" : "NOT_READY",
     });

@@ -43,7 +43,10 @@ async function poolOf({ options, valueBytes }: { options: object; valueBytes: nu
     ],
     /** Expects the latest values and writes new ones, so that an outdated folder fails the next check. */
     async check(workers: readonly SharedProcess[]) {
-      const found = `return [...(await cache.getMany(${keys})).values()].filter((one) => one === ${value()}).length`;
+      const found = `
+        const values = await cache.getMany(${keys});
+        for (const error of values.errors.values()) throw error;
+        return [...values.values()].filter((one) => one === ${value()}).length`;
       expect(await workers.at(-1)!.run(found)).toBe(entries);
       await write(workers[0]!);
       for (const worker of workers) expect(await worker.run("return seen.warnings")).toEqual([]);

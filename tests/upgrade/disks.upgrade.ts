@@ -8,7 +8,7 @@ import { programOf, releases } from "./releases.ts";
 
 test.each(releases.filter(({ level }) => level >= 2))(
   "data folders of $version survive an upgrade, a rollback and a crash at the new level, with empty attics",
-  async ({ commit }) => {
+  async ({ commit, level }) => {
     const old = programOf(commit);
     const folder = mkdtempSync(join(tmpdir(), "ringcache-upgrade-"));
     const nats = await startNatsServer();
@@ -54,7 +54,9 @@ test.each(releases.filter(({ level }) => level >= 2))(
       args: ["--data", join(folder, "node-1"), "--platform", "other"],
     });
     expect((await refused.exited).code).not.toBe(0);
-    expect(refused.stdout + refused.stderr).toContain("has a journal, but no identity.json");
+    expect(refused.stdout + refused.stderr).toContain(
+      level < 6 ? "has a journal, but no identity.json" : "belongs to node node-1 of cluster cache-platform",
+    );
     nodes = await Promise.all(ids.map((id) => start(id)));
     await checkAndOverwrite("last");
     expect(ids.flatMap((id) => readdirSync(join(folder, id, "attic")))).toEqual([]);
