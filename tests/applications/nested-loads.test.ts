@@ -1,6 +1,7 @@
 /** Pages whose factories read a cached row, in three processes with default settings. */
 import { expect, onTestFinished, test } from "vitest";
 import { temporaryFolder } from "../compatibility/stored-cluster.ts";
+import { NodeProcess } from "../support/node-process.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 
 const removals = [
@@ -9,6 +10,7 @@ const removals = [
   { rounds: 15, call: "cache.deleteMany([...pages, row])" },
   { rounds: 15, call: "redis.del(...pages, row)" },
   { rounds: 15, call: "redis.flushdb()" },
+  { rounds: 15, call: 'post("/invalidate", { tag: "product" })' },
 ];
 
 test("no page keeps an old row after the call that removed both, although a process stalls", async () => {
@@ -26,7 +28,16 @@ test("no page keeps an old row after the call that removed both, although a proc
     globalThis.changeRow = () => (fs.appendFileSync(file, "x"), fs.statSync(file).size);
     globalThis.pages = Array.from({ length: 20 }, (_, i) => "page:" + i);
     globalThis.readPage = (page) => cache.getOrSet(page, loadRow, options);`);
+  const server = new NodeProcess({ node: "http", nats: `${home}/store`, args: ["--role", "client"] });
+  onTestFinished(async () => {
+    server.signal("SIGKILL");
+    await server.exited;
+  });
+  await server.serving();
   await writer.run(`
+    globalThis.post = (path, body) => fetch("http://127.0.0.1:${server.httpPort}" + path, {
+      method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body),
+    }).then((response) => response.json());
     const { Redis } = process.getBuiltinModule("node:module").createRequire(process.argv[1])("ioredis");
     globalThis.redis = new Redis(await cache.redisUrl());
     changeRow();`);
