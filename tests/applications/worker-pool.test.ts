@@ -107,7 +107,8 @@ test.each([2, 6])(
 );
 
 test("a large cache evicts nothing when its workers stop or die, and start one by one", async () => {
-  const pool = await poolOf(large);
+  // A worker has no room for a third more partitions than its share.
+  const pool = await poolOf({ ...large, options: { ...large.options, maxMemory: "14mb" } });
   let workers = await pool.start(4);
   await pool.write(workers[0]!);
   for (const how of ["stop", "kill"]) {

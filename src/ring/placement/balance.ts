@@ -3,6 +3,7 @@
  * of moves first, and then the amount of data to transfer.
  */
 import type { Member } from "../partition-map/partition-map.ts";
+import { giveAlongChains } from "./handover-chains.ts";
 import { ownerShares } from "./shares.ts";
 
 /** The member index that means "none". */
@@ -27,13 +28,18 @@ export interface Layout {
 /**
  * Gives every partition that isn't `excluded` a target, unless all members are leaving. Counted by target, the
  * staying members then have their shares. As few partitions as possible change their existing target or
- * owner.
+ * owner, unless `holders` are given: then further handovers between those are preferred to a transfer.
  */
-export function balance(layout: Layout, replicaCount: number): void {
+export function balance(
+  layout: Layout,
+  replicaCount: number,
+  holders?: readonly (readonly number[])[],
+): void {
   const surplus = surplusOf(layout, replicaCount);
   if (surplus === undefined) return;
   cancelMoves(layout, surplus);
   for (const moving of [true, false]) giveToReplicas(layout, surplus, moving);
+  if (holders !== undefined) giveAlongChains(layout.target, holders, surplus);
   for (const moving of [true, false]) releaseSurplus(layout, surplus, moving);
   assign(layout, surplus);
 }

@@ -1,8 +1,17 @@
 /** Planning for nodes that keep their partitions on disks. */
+import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { settle } from "../../../tests/support/planned-maps.ts";
 import { thisRelease } from "../../config/release.ts";
 import { type DiskReport, diskReport, withoutDisk } from "../partition-map/disks.ts";
-import type { Assignment, Member, PartitionMap } from "../partition-map/partition-map.ts";
+import {
+  type Assignment,
+  emptyMap,
+  livingMembers,
+  type Member,
+  namedIn,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
 import { plan } from "./plan.ts";
 
 const partitions = 6;
@@ -172,3 +181,70 @@ describe("during a stopped node's restart grace period", () => {
     expect(late.members.map(({ id }) => id)).toEqual(["b", "c"]);
   });
 });
+
+test("nodes that stop and return in any order are assigned the partitions on their disks, and own equal shares", () => {
+  const steps = (ids: string[]) =>
+    fc.record({
+      order: fc.shuffledSubarray(ids, { minLength: ids.length }),
+      sharePlan: fc.subarray(ids),
+      precedeSync: fc.subarray(ids),
+    });
+  const restarts = fc.integer({ min: 2, max: 8 }).chain((count) => {
+    const ids = [..."abcdefgh"].slice(0, count);
+    return fc.tuple(fc.subarray(ids, { minLength: 1 }), steps(ids), steps(ids));
+  });
+  fc.assert(
+    fc.property(
+      restarts,
+      fc.boolean(),
+      fc.constantFrom(1, 2),
+      ([some, stops, starts], allStop, replicaCount) => {
+        const ids = stops.order.toSorted();
+        const members = new Map<string, Member>();
+        let map = emptyMap(64);
+        for (const id of ids) map = settle(map, [...members.set(id, started(id, 1)).values()], replicaCount);
+        const partitionsOf = (id: string) => map.assignments.flatMap((one, i) => (namedIn(one, id) ? i : []));
+        const onDisks = ids.map(partitionsOf);
+        const disks = new Map(
+          ids.map((id, i) => [`${id}2`, diskReport([`${id}1`, `${id}2`], onDisks[i]!, 64)]),
+        );
+        const awaited = new Set(ids.map((id) => `${id}1`));
+        const stopped = (id: string): Member => ({ ...started(id, 1), dead: "gone" });
+        for (const [step, change] of [
+          [stops, stopped],
+          [starts, (id: string) => started(id, 2)],
+        ] as const) {
+          const order = step.order.filter((id) => allStop || some.includes(id));
+          for (const id of order) {
+            members.set(id, change(id));
+            if (step.sharePlan.includes(id) && id !== order.at(-1)) continue;
+            map = plan(map, [...members.values()], { replicaCount, disks, awaited }) ?? map;
+            const added = ids.map(
+              (one, i) => partitionsOf(one).filter((at) => !onDisks[i]!.includes(at)).length,
+            );
+            // If the shares are rounded, other members may get the remainder than before.
+            expect(Math.max(...added)).toBeLessThanOrEqual(64 % ids.length === 0 ? 0 : 2);
+            if (!step.precedeSync.includes(id)) map = synced(map);
+          }
+        }
+        const owned = ids.map(
+          (id) => map.assignments.filter((one) => (one.incoming || one.owner) === id).length,
+        );
+        expect(Math.max(...owned) - Math.min(...owned)).toBeLessThanOrEqual(1);
+        expect(plan(map, [...members.values()], { replicaCount, disks })).toBeUndefined();
+      },
+    ),
+    { numRuns: 300 },
+  );
+});
+
+/** The live owners drop their dead replicas and sync the planned ones. */
+function synced(map: PartitionMap): PartitionMap {
+  const living = new Set(livingMembers(map).map(({ id }) => id));
+  const assignments = map.assignments.map((one) =>
+    living.has(one.owner)
+      ? { ...one, replicas: one.wanted.filter((id) => living.has(id) && id !== one.owner) }
+      : one,
+  );
+  return { ...map, assignments };
+}

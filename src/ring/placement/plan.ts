@@ -64,8 +64,8 @@ type Disposition = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awa
  *
  * The result is balanced: counted by final owner (`incoming`, else `owner`) and excluding orphans, all live
  * members that aren't leaving have their shares (`shares.ts`). It is also minimal: no balanced plan changes
- * the final owner of fewer partitions that have a live or promoted owner. See `placement.ts` for replicas,
- * and `room.ts` for the exception of members without room.
+ * the final owner of fewer partitions that have a live or promoted owner. See `placement.ts` for replicas. The exceptions
+ * are members without room (`room.ts`) and nodes that return with their disks (`handover-chains.ts`).
  */
 export function plan(
   map: PartitionMap,
@@ -94,7 +94,7 @@ export function plan(
   );
   const room = Room.of(eligible, layout);
   const unbalanced = layout.target.slice();
-  if (!isInGracePeriod) balance(layout, options.replicaCount);
+  if (!isInGracePeriod) balance(layout, options.replicaCount, holdersAtRestart(map, layout, states));
   if (room !== undefined) redirectOwners(layout, unbalanced, room);
   const wantedBefore = map.assignments.map((assignment, partition) =>
     wantedOf(assignment, layout.target[partition]!, eligible, states, options.replicaCount),
@@ -113,14 +113,19 @@ export function plan(
     const target = idOf(layout.target[partition]!);
     const owned = ownedAssignment(assignment, dispositions[partition]!, partition, layout, states, epoch);
     const isSame = !isInGracePeriod && wanted[partition] === wantedBefore[partition];
-    const next = aimedAssignment(owned, target, isSame ? assignment.wanted : wanted[partition]!.map(idOf));
+    // A partition that waits keeps its planned replicas, because it is on their disks.
+    const planned =
+      isInGracePeriod && layout.excluded[partition] === 1
+        ? wantedBefore[partition]!.filter((i) => isStayingDisk(eligible[i]!) && idOf(i) !== owned.owner)
+        : wanted[partition]!;
+    const next = aimedAssignment(owned, target, isSame ? assignment.wanted : planned.map(idOf));
     if (next !== assignment) changed = true;
     named.add(next.owner);
     for (const id of next.replicas) named.add(id);
     if (isInGracePeriod) for (const id of next.wanted) named.add(id);
     return next;
   });
-  // A partition that waits has no planned replicas. Forgetting them would restart the cluster on too few members.
+  // Forgetting a stopped node that no assignment names would restart the cluster on too few members.
   if (layout.excluded.includes(1)) for (const { id } of away) named.add(id);
   const present = states.all.filter((member) => member.dead === "" || named.has(member.id));
   if (!changed && sameMembers(map.members, present)) return undefined;
@@ -232,6 +237,23 @@ function disksWith(partition: number, { living, returned }: MemberStates): numbe
   return [...returned.values()]
     .filter(({ index, positionOf }) => hasDisk(living[index]!) && positionOf(partition) !== undefined)
     .map(({ index }) => index);
+}
+
+/**
+ * If a node has returned with its disk: per partition, the staying members that hold it or are planned to. A node that
+ * returned a moment earlier may be only a planned replica yet.
+ */
+function holdersAtRestart(map: PartitionMap, layout: Layout, states: MemberStates): number[][] | undefined {
+  if (![...states.returned.values()].some((node) => node.with === "disk")) return undefined;
+  return map.assignments.map(({ wanted }, partition) =>
+    [layout.owner[partition]!, ...layout.replicas[partition]!, ...indexesOf(wanted, states)].filter(
+      (i) => i !== noMember && !layout.members[i]!.leaving,
+    ),
+  );
+}
+
+function isStayingDisk(member: Member): boolean {
+  return hasDisk(member) && !member.leaving;
 }
 
 /**
