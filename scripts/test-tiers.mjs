@@ -25,9 +25,10 @@ export const quickStages = [{ projects: ["unit", "standalone", "optional"], work
  */
 export const slowStages = [
   { projects: ["system", "optional"], workers: 3 },
+  // Before the simulations: Linux shares CPU time between sessions regardless of priority, and PM2 starts its own session.
+  { projects: ["exclusive"], workers: 1 },
   // Simulations run on a virtual clock, so they can use the CPU time that the remaining stages leave idle.
   { projects: ["simulation"], workers: 2, isBackground: true },
-  { projects: ["exclusive"], workers: 1 },
   { projects: ["scenarios"], workers: 3 },
   { projects: ["edges"], workers: 2 },
 ];
