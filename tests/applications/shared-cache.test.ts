@@ -361,8 +361,11 @@ test.each(["its own node", "another process"])(
   "350 unread results of 1 MiB from %s take little memory",
   async (owner) => {
     const store = await storeOf(folder);
-    const member = await spawn(store).ready();
-    const reader = owner === "its own node" ? member : await spawn(store, { role: "client" }).ready();
+    // A busy machine can't transfer 350 MiB in what the pause leaves of the default deadline.
+    const options = { requestDeadlineMs: 30_000 };
+    const member = await spawn(store, options).ready();
+    const reader =
+      owner === "its own node" ? member : await spawn(store, { ...options, role: "client" }).ready();
     const [grownBytes, lengths] = await reader.run<[number, number[]]>(`
     await cache.set("large", "x".repeat(2 ** 20));
     const before = process.memoryUsage.rss();

@@ -50,6 +50,14 @@ class Application extends Program {
     return this;
   }
 
+  /** Waits until a write that has not begun yet is acknowledged. */
+  async nextWrite(): Promise<void> {
+    const nowMs = Number(process.hrtime.bigint()) / 1e6;
+    const isNext = ({ kind, invokedAt, completedAt }: Operation): boolean =>
+      kind === "set" && invokedAt > nowMs && completedAt !== undefined;
+    await this.until(() => this.read().operations.find(isNext), `${this.id} writes`, startMsMax);
+  }
+
   /** Parses the operations that the process has reported so far. */
   read(): { operations: Operation[]; near: number; errors: string[] } {
     const operations = new Map<string, Operation>();
@@ -155,8 +163,9 @@ test.each(runs)(`${title}: $entryPoint`, async ({ entryPoint, lastsMs, kinds }) 
         running = running.filter((one) => one !== victim);
       }
     }
-    // A node that has just resumed would rejoin only after the others have stopped, and find the cluster empty.
     await pause(3_000);
+    // A node that rejoined only after the others had stopped would find the cluster empty.
+    await Promise.all(running.map((one) => one.nextWrite()));
     for (const one of [...running, client]) one.signal("SIGTERM");
     await Promise.all(all.map(({ exited }) => exited));
     const seen = all.map((application) => application.read());
