@@ -362,7 +362,7 @@ test.each(["its own node", "another process"])(
   async (owner) => {
     const store = await storeOf(folder);
     // A busy machine can't transfer 350 MiB in what the pause leaves of the default deadline.
-    const options = { requestDeadlineMs: 30_000 };
+    const options = owner === "its own node" ? {} : { requestDeadlineMs: 30_000 };
     const member = await spawn(store, options).ready();
     const reader =
       owner === "its own node" ? member : await spawn(store, { ...options, role: "client" }).ready();
