@@ -96,7 +96,7 @@ export async function rateLimit(
   }
   // The key includes the window, because a burst limit and a sustained limit often have the same subject.
   const key = `rate-limit:${windowMs}${suffixOf(name)}:${requireKey(subject)}`;
-  const local = tolerance === 0 ? undefined : localCounterOf(scope, key, options);
+  const local = tolerance === 0 ? undefined : localCounterOf(scope, key, windowMs, options);
   const { sum, resetAt } =
     local?.take({ limit, tolerance }) ?? (await countOnOwner(scope, key, options, local));
   const count = sumOf(subject, sum);
@@ -107,13 +107,14 @@ export async function rateLimit(
 function localCounterOf(
   scope: Scope<unknown>,
   key: string,
+  windowMs: number,
   { signal, timeout }: CallOptions,
 ): LocalCounter | undefined {
   if (timeout !== undefined) timeoutMsOf(timeout);
   throwIfAborted(signal);
   if (!hasCountCalls(scope)) return undefined;
   const { counters } = scope.host;
-  return counters.find(scope.prefix + key) ?? counters.create(scope.key(key));
+  return counters.find(scope.prefix + key) ?? counters.create(scope.key(key), windowMs);
 }
 
 function hasCountCalls({ host: { handle } }: Scope<unknown>): boolean {

@@ -21,10 +21,12 @@ export class LocalCounter {
   /** The latest window that the owner has named. Unreported calls of earlier ones are dropped. */
   window: LocalWindow | undefined;
   inFlight = 0;
+  readonly windowMs: number;
   readonly #node: CounterNode;
   readonly #key: string;
 
-  constructor(node: CounterNode, key: string) {
+  constructor(node: CounterNode, key: string, windowMs: number) {
+    this.windowMs = windowMs;
     this.#node = node;
     this.#key = key;
   }

@@ -27,15 +27,20 @@ export class LocalCounters {
   }
 
   /** Undefined if the counter doesn't fit. Evicting another one would give that a second allowance. */
-  create(key: Buffer): LocalCounter | undefined {
+  create(key: Buffer, windowMs: number): LocalCounter | undefined {
     if (this.#isClosed || this.#counters.size >= localCountersMax || key.length > keyBytesMax)
       return undefined;
     // Decoded from the bytes, because the caller's string may be a slice that retains a much larger one.
     const text = key.toString();
-    const counter = new LocalCounter(this.#node, text);
+    const counter = new LocalCounter(this.#node, text, windowMs);
     this.#counters.set(text, counter);
     this.#scheduleSweep();
     return counter;
+  }
+
+  /** For a reset: drops the counter's unreported calls and its denials. */
+  delete(key: string): void {
+    this.#counters.delete(key);
   }
 
   /** Passes all unsent calls to the node before it returns. Later calls are exact. */
