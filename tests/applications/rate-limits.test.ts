@@ -57,12 +57,56 @@ test("five members and three clients allow all of a limit, and at most its toler
     expect(flood).toBeGreaterThanOrEqual(1_000);
     expect(flood).toBeLessThanOrEqual(1_100);
   }
-  // The worst case: seven processes still have their allowance of 12 when the eighth reaches the limit.
-  expect([
-    await inAll("worst", 1),
-    await allowed(fleet[0]!, "worst", 2_000),
-    await inAll("worst", 100),
-  ]).toEqual([8, 992, 84]);
+  for (const slowCalls of [1, 6, 12]) {
+    const key = `slow-${slowCalls}`;
+    for (const child of fleet) expect(await allowed(child, key, slowCalls)).toBe(slowCalls);
+    expect(await fleet[0]!.run(`return cache.has("rate-limit:3600000:${key}")`)).toBe(false);
+    expect(await inAll(key, 125 - slowCalls, 8)).toBe(1_000 - 8 * slowCalls);
+    expect(await inAll(key, 200, 8)).toBeLessThanOrEqual(100);
+  }
+  // The worst case: seven processes haven't used their allowance of 12 when the eighth reaches the limit.
+  expect([await allowed(fleet[0]!, "worst", 2_000), await inAll("worst", 100)]).toEqual([1_000, 84]);
+});
+
+test("among eight processes, subjects that start slowly and then flood keep both bounds in successive windows", async () => {
+  const fleet = await fleetOf(5, 3);
+  const windowMs = 3_000;
+  const options = JSON.stringify({ limit: 400, window: `${windowMs}ms`, tolerance: 0.1 });
+  // Each process has an allowance of 5. A subject makes up to 4 slow calls in each, and its flood reaches them in turn.
+  const callsOf = (child: SharedProcess, at: number, subject: number) =>
+    child.run<{ fromMs: number; toMs: number; allowed: boolean; resetAt: number }[]>(`
+      const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+      const calls = [];
+      const call = async () => {
+        const fromMs = Date.now();
+        calls.push({ ...(await cache.rateLimit("ip-${subject}", ${options})), fromMs, toMs: Date.now() });
+      };
+      await pause(${at * 150});
+      for (let i = 0; i <= ${subject}; i++) await call().then(() => pause(1_000));
+      for (let i = 0; i < 60; i++) await Promise.all([call(), call(), call(), call(), pause(100)]);
+      await Promise.all(Array.from({ length: 1_000 }, call));
+      return calls;`);
+  const check = async (subject: number) => {
+    const calls = (await Promise.all(fleet.map((child, at) => callsOf(child, at, subject)))).flat();
+    const denials = calls.filter(({ allowed }) => !allowed);
+    expect(denials.length).toBeGreaterThan(0);
+    // A reported time is late by up to the duration of its request.
+    const lagMs = 2 + calls.reduce((most, { fromMs, toMs }) => Math.max(most, toMs - fromMs), 0);
+    for (const endMs of new Set(denials.map(({ resetAt }) => resetAt))) {
+      const deniedAtMs = Math.min(
+        ...denials.filter(({ resetAt }) => resetAt === endMs).map(({ toMs }) => toMs),
+      );
+      const before = calls.filter(
+        ({ fromMs, toMs }) => toMs >= endMs - windowMs - 2 * lagMs && fromMs <= deniedAtMs,
+      );
+      const within = calls.filter(
+        ({ fromMs, toMs }) => fromMs > endMs - windowMs + 2 && toMs < endMs - lagMs,
+      );
+      expect(before.length).toBeGreaterThan(400);
+      expect(within.filter(({ allowed }) => allowed).length).toBeLessThanOrEqual(440);
+    }
+  };
+  await Promise.all([0, 1, 3].map(check));
 });
 
 test("each call is counted once although an owner is killed during reports and exact calls", async () => {
@@ -99,7 +143,7 @@ test("a process reports its calls however it ends, except by kill -9", async () 
     ["process.stdin.destroy()", 10],
     ["setImmediate(() => { throw new Error('fatal') })", 10],
     ["process.kill(process.pid, 'SIGTERM')", 10],
-    ["process.kill(process.pid, 'SIGKILL')", 1],
+    ["process.kill(process.pid, 'SIGKILL')", null],
   ] as const;
   const [survivor, ...others] = await fleetOf(4, 2);
   for (const [i, [end, count]] of ends.entries()) {
@@ -134,10 +178,10 @@ test("the rate limit recipe sends few requests for its general limit, allowed or
     }
     return (await app.operations()) - before;
   };
-  expect(await costOf(1, "GET", "/", 200)).toBe(1);
+  expect(await costOf(1, "GET", "/", 200)).toBe(0);
   expect([await costOf(5, "POST", "/login", 200), await costOf(5, "POST", "/login", 429)]).toEqual([5, 5]);
-  expect(await costOf(40, "GET", "/", 200)).toBe(0);
-  expect(await costOf(949, "GET", "/", 200)).toBe(24);
+  expect(await costOf(39, "GET", "/", 200)).toBe(0);
+  expect(await costOf(950, "GET", "/", 200)).toBe(24);
   const fromMs = performance.now();
   const checks = await costOf(200, "GET", "/", 429);
   // A denial is checked every 900 ms, so the bound widens on a slow machine.

@@ -1,4 +1,4 @@
-/** Owners before level 6 can't count a report, so a tolerance must wait for that level. */
+/** Owners before level 6 can't count a report, so a tolerance must wait for that level. Early calls wait for level 7. */
 import { expect, onTestFinished, test } from "vitest";
 import { ringcache, urlOf } from "../support/deployment.ts";
 import { startNatsServer } from "../support/nats-server.ts";
@@ -26,7 +26,8 @@ function counts(child: SharedProcess): Promise<number[]> {
   );
 }
 
-test("a rate limit with a tolerance is exact beside 0.5.0, and continues its windows locally from level 6", async () => {
+/** A member of that release, and a member and a client of this one. */
+async function clusterWith(release: Parameters<typeof folderOf>[0]) {
   const nats = await startNatsServer();
   const cluster = new Cluster(nats.url, ["--partitions", "8"]);
   onTestFinished(async () => {
@@ -37,23 +38,39 @@ test("a rate limit with a tolerance is exact beside 0.5.0, and continues its win
     cluster
       .add(new SharedProcess({ coordination: nats.url, partitions: 8, role }, undefined, folder))
       .ready();
-  const old = await start("member", folderOf("55037c1d"));
+  const old = await start("member", folderOf(release));
   const [member, client] = [await start("member"), await start("client")];
+  const upgrade = async () => {
+    const upgraded = await cluster.spawn("new").serving();
+    await old.run("await cache.close()");
+    await expect
+      .poll(() => ringcache("upgrade", "--finish", "--url", urlOf(upgraded)))
+      .toMatchObject({ code: 0 });
+    await expect
+      .poll(() => client.run("return (await cache.status()).feature_level"))
+      .toBeGreaterThanOrEqual(7);
+  };
+  return { old, member, client, upgrade };
+}
+
+test("a rate limit with a tolerance is exact beside 0.5.0, and continues its windows locally after the upgrade", async () => {
+  const { old, member, client, upgrade } = await clusterWith("55037c1d");
   expect(await allowed(old, 10, {})).toEqual(each(10));
   expect(await allowed(member, 20, { tolerance: 0.5 })).toEqual(each(20));
   expect(await allowed(client, 30, { tolerance: 0.5 })).toEqual(each(20));
   expect(await counts(old)).toEqual(each(60));
-
-  const upgraded = await cluster.spawn("new").serving();
-  await old.run("await cache.close()");
-  await expect
-    .poll(() => ringcache("upgrade", "--finish", "--url", urlOf(upgraded)))
-    .toMatchObject({ code: 0 });
-  await expect
-    .poll(() => client.run("return (await cache.status()).feature_level"))
-    .toBeGreaterThanOrEqual(6);
+  await upgrade();
   expect(await allowed(client, 10, { limit: 1_000, tolerance: 0.1 })).toEqual(each(10));
-  expect(await counts(member)).toEqual(each(61));
+  expect(await counts(member)).toEqual(each(60));
   await client.run("await cache.close()");
   expect(await counts(member)).toEqual(each(70));
+});
+
+test("a rate limit with a tolerance sends its first call beside 0.6.0, and loses no call in the upgrade", async () => {
+  const { old, member, client, upgrade } = await clusterWith("4a000d75");
+  const options = { limit: 1_000, tolerance: 0.1 };
+  for (const child of [old, client]) expect(await allowed(child, 10, options)).toEqual(each(10));
+  expect(await counts(member)).toEqual(each(2));
+  await upgrade();
+  expect(await allowed(client, 1_000, options)).toEqual(each(980));
 });

@@ -95,6 +95,7 @@ const anyOperation = fc.oneof(
     ),
   any(Code.find, 1),
   any(Code.outdate, 1),
+  any(Code.countCalls, 1, fc.record({ numbers: fc.constant([-60_000, 0, -1, 60_000, 10, 10, 0]) })),
   any(Code.countCalls, 1, fc.record({ numbers: numbers(fc.constantFrom(0, -60_000), fc.nat(), fc.nat(1)) })),
   any(Code.delete, 2),
   any(Code.exists, 2),

@@ -13,8 +13,8 @@ describe.each(entryPoints)("$name", ({ cluster }) => {
     for (const [i, cache] of caches.entries()) {
       await expect.poll(async () => (await cache.status()).clients).toHaveLength(2);
       for (let call = 0; call < 50; call++) await cache.rateLimit(`node-${i}`, general);
-      // The first call, an allowance of 40, and the call that reports it.
-      expect(await member.get(counterOf(`node-${i}`))).toBe(42);
+      // An allowance of 40, and the call that reports it.
+      expect(await member.get(counterOf(`node-${i}`))).toBe(41);
     }
     const keys = Array.from({ length: 200 }, (_, i) => `${i}`);
     for (const _ of [1, 2]) await Promise.all(keys.map((key) => client.rateLimit(key, general)));

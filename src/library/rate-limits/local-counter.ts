@@ -2,11 +2,17 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
-import { countOf, type WindowCount, windowCountOf } from "../../cache/operations/types/rate-limits.ts";
+import {
+  countOf,
+  earlyCallsLevel,
+  type WindowCount,
+  windowCountOf,
+} from "../../cache/operations/types/rate-limits.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
-import { instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
+import { EarlyCalls } from "./early-calls.ts";
+import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
 
-export type CounterNode = Pick<NodeHandle, "runtime" | "nodeCount" | "execute">;
+export type CounterNode = Pick<NodeHandle, "runtime" | "facts" | "nodeCount" | "execute">;
 
 export interface Counted {
   /** The call's position in its window, or the owner's failure. */
@@ -17,25 +23,59 @@ export interface Counted {
 
 export type Send = (request: Request) => Promise<WindowCount>;
 
+/** What the counters of a process share. */
+export interface CounterTable {
+  readonly node: CounterNode;
+  /** Returns whether there is memory for another early call. */
+  reserveCall(): boolean;
+}
+
 export class LocalCounter {
   /** The latest window that the owner has named. Unreported calls of earlier ones are dropped. */
   window: LocalWindow | undefined;
   inFlight = 0;
-  readonly windowMs: number;
-  readonly #node: CounterNode;
+  readonly early: EarlyCalls;
+  readonly #table: CounterTable;
   readonly #key: string;
 
-  constructor(node: CounterNode, key: string, windowMs: number) {
-    this.windowMs = windowMs;
-    this.#node = node;
+  constructor(table: CounterTable, key: string, windowMs: number) {
+    this.#table = table;
     this.#key = key;
+    this.early = new EarlyCalls(windowMs);
+  }
+
+  get unsent(): number {
+    return this.early.unsent + (this.window?.unsent ?? 0);
+  }
+
+  get #node(): CounterNode {
+    return this.#table.node;
+  }
+
+  get #hasEarlyCalls(): boolean {
+    return this.#node.facts.featureLevel >= earlyCallsLevel;
+  }
+
+  /** Drops what belongs to windows that have ended, and returns whether nothing is left. */
+  expire(now: Instant): boolean {
+    if (this.inFlight > 0) return false;
+    if (this.window?.isOver(now) === true) this.window = undefined;
+    this.early.expire(now.wallMs);
+    return this.window === undefined && this.early.held === 0;
   }
 
   /** Counts a call without a message. Undefined if the owner must decide. */
   take(rule: Rule): Counted | undefined {
-    const { window } = this;
-    const sum = window?.take(rule, this.inFlight, instantOf(this.#node.runtime));
-    return sum === undefined ? undefined : { sum, resetAt: resetAtOf(window!.reading) };
+    const now = instantOf(this.#node.runtime);
+    this.expire(now);
+    const { window, early, inFlight } = this;
+    if (window !== undefined) {
+      const sum = window.take(rule, inFlight, early.held, now);
+      return sum === undefined ? undefined : { sum, resetAt: resetAtOf(window.reading) };
+    }
+    if (inFlight > 0 || !this.#hasEarlyCalls || !this.#table.reserveCall()) return undefined;
+    const sum = early.take(Math.floor((rule.limit * rule.tolerance) / this.#node.nodeCount), now.wallMs);
+    return sum === undefined ? undefined : { sum, resetAt: early.resetAt };
   }
 
   /** Counts a call on the owner, after this process's unsent calls. Calls `send` synchronously. For `expiry`, see `countOf`. */
@@ -45,14 +85,18 @@ export class LocalCounter {
     const calls = window?.unsent ?? 0;
     const report = calls === 0 ? undefined : { calls, windowId: known!.windowId };
     const sent = instantOf(this.#node.runtime);
+    const early = this.#hasEarlyCalls ? this.early.report(sent.wallMs) : undefined;
     markSent(window, calls);
     this.inFlight++;
     let counted: WindowCount;
     try {
-      counted = await send(countOf(Buffer.from(this.#key), expiry, report));
+      counted = await send(countOf(Buffer.from(this.#key), expiry, report, early));
     } catch (error) {
       // Repeating a report that may have been counted could deny a call that is within the limit.
-      if (wasRefused(error)) markSent(window, -calls);
+      if (wasRefused(error)) {
+        markSent(window, -calls);
+        if (early !== undefined) this.early.refused(early);
+      }
       throw error;
     } finally {
       this.inFlight--;
@@ -64,6 +108,7 @@ export class LocalCounter {
     if (sum !== null && Number.isSafeInteger(reading.count)) {
       // The allowance is freed in the same step that learns the count, or it could be spent beyond the limit again.
       if (calls > 0) window!.unconfirmed -= calls;
+      this.early.confirmed(counted.earlyCalls);
       this.#learn(reading, known);
     }
     return { sum, resetAt: resetAtOf(reading) };
@@ -71,7 +116,7 @@ export class LocalCounter {
 
   /** Sends the unsent calls, if any, in the background. After a failure they still count against the allowance. */
   report(): void {
-    if (this.window === undefined || this.window.unsent === 0) return;
+    if (this.unsent === 0) return;
     const send: Send = (request) =>
       new Promise((resolve, reject) => {
         this.#node.execute(request, (error, result) =>

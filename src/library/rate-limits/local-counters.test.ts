@@ -1,6 +1,6 @@
 /** Several libraries share one real owner. The tests decide when time passes, and what becomes of each request. */
 import fc from "fast-check";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
@@ -11,7 +11,6 @@ import type { RateLimitOptions } from "../counters.ts";
 import { Codec } from "../encoding/codec.ts";
 import { DirectNode } from "../node/direct-node.ts";
 import { Host } from "../requests/host.ts";
-import { localCountersMax } from "./local-counters.ts";
 
 const fates = ["answered", "refused", "request lost", "reply lost"] as const;
 /** The allowance of each of four processes is 25. */
@@ -20,7 +19,10 @@ const counterKey = "rate-limit:3600000:ip";
 
 let owner: TestCache;
 let runtime: ManualRuntime;
+/** Tests of a known window use level 6, at which a process learns it with its first call. */
+let featureLevel: number;
 beforeEach(async () => {
+  featureLevel = 6;
   owner = await createTestCache();
   // Waits until every partition is active, so that requests are executed as they arrive.
   await owner.clear();
@@ -42,6 +44,10 @@ class Process extends DirectNode {
 
   override get nodeCount(): number {
     return 4;
+  }
+
+  override get facts() {
+    return { ...super.facts, featureLevel };
   }
 
   override execute(request: Request, done: Done): void {
@@ -67,7 +73,7 @@ function advance(ms: number): Promise<void> {
   return runtime.advance(ms);
 }
 
-test("a process with a tolerance sends its first call, and then one after each allowance", async () => {
+test("below level 7, a process with a tolerance sends its first call, and then one after each allowance", async () => {
   const one = new Process();
   const first = await one.cache.rateLimit("ip", general);
   expect(await one.cache.rateLimit("ip", general)).toEqual({ ...first, remaining: 998 });
@@ -140,7 +146,7 @@ test("a report neither creates a counter nor adds to a later window", async () =
   expect([late.requests, await owner.get(counterKey)]).toEqual([2, 1]);
 });
 
-test("unreported calls are sent after a minute, unless their window has ended, and then no timer remains", async () => {
+test("unreported calls are sent after a minute, unless their window has ended, and no timer outlasts the windows", async () => {
   const one = new Process();
   await one.allowed(10);
   await one.allowed(10, { window: "1m" });
@@ -148,7 +154,7 @@ test("unreported calls are sent after a minute, unless their window has ended, a
   expect(one.requests).toBe(2);
   await advance(1_000);
   expect([one.requests, await owner.get(counterKey)]).toEqual([3, 10]);
-  await advance(60_000);
+  await advance(3_700_000);
   expect([one.requests, runtime.timers]).toEqual([3, 0]);
 });
 
@@ -198,15 +204,13 @@ test("a local call checks its signal and timeout, and a counter that isn't a num
     await expect(one.allowed(1, {}, "ip2")).rejects.toMatchObject({ code: "FIELD_INVALID" });
 });
 
-test("counters that don't fit in the table are exact, and a full table is reported within two minutes", async () => {
+test("long keys are exact, and 10,000 counters are reported within two minutes", async () => {
   const one = new Process();
   expect([await one.allowed(5, {}, "x".repeat(256)), one.requests]).toEqual([5, 5]);
-  for (let i = 0; i < localCountersMax; i++) await one.allowed(2, {}, `${i}`);
+  for (let i = 0; i < 10_000; i++) await one.allowed(2, {}, `${i}`);
   one.requests = 0;
-  expect([await one.allowed(5), one.requests]).toEqual([5, 5]);
   await advance(120_000);
-  expect(one.requests).toBe(5 + localCountersMax);
-  expect([await one.allowed(5), one.requests]).toEqual([5, 6 + localCountersMax]);
+  expect(one.requests).toBe(10_000);
 });
 
 test("a test cache ignores the tolerance, so a reset takes effect at once", async () => {
@@ -216,41 +220,192 @@ test("a test cache ignores the tolerance, so a reset takes effect at once", asyn
   }
 });
 
-test("the bound holds and no call within the limit is denied, however requests are reordered or lost", async () => {
-  const options = { ...general, limit: 60, tolerance: 0.2 };
-  const step = fc.record({
-    process: fc.nat(3),
-    calls: fc.nat(4),
-    fate: fc.oneof({ weight: 4, arbitrary: fc.constant(fates[0]) }, fc.constantFrom(...fates)),
-    arrivals: fc.array(fc.nat(), { maxLength: 8 }),
-  });
-  const steps = fc.array(step, { minLength: 80, maxLength: 80 });
-  const property = fc.asyncProperty(steps, steps, async (...windows) => {
-    const processes = Array.from({ length: 4 }, () => new Process());
-    const transit: (() => void)[] = [];
-    for (const each of processes) each.carry = (arrive) => transit.push(arrive);
-    for (const window of windows) {
-      const verdicts: Promise<string>[] = [];
-      const denial = () => (verdicts.length > options.limit ? "denied" : "denied early");
-      const call = (one: Process) =>
-        one.allowed(1, options).then(
-          (count) => (count === 1 ? "allowed" : denial()),
-          () => "failed",
-        );
-      for (const { process, calls, fate, arrivals } of window) {
-        processes[process]!.fate = fate;
-        verdicts.push(...Array.from({ length: calls }, () => call(processes[process]!)));
-        arrivals.forEach((at) => void transit.splice(at % transit.length, 1)[0]?.());
-        await new Promise(setImmediate);
+test.each([6, 7])(
+  "at level %i, the bound holds and no call within the limit is denied, however requests are reordered or lost",
+  async (level) => {
+    featureLevel = level;
+    const options = { ...general, limit: 60, tolerance: 0.2 };
+    const step = fc.record({
+      process: fc.nat(3),
+      calls: fc.nat(4),
+      fate: fc.oneof({ weight: 4, arbitrary: fc.constant(fates[0]) }, fc.constantFrom(...fates)),
+      arrivals: fc.array(fc.nat(), { maxLength: 8 }),
+    });
+    const steps = fc.array(step, { minLength: 80, maxLength: 80 });
+    const property = fc.asyncProperty(steps, steps, async (...windows) => {
+      const processes = Array.from({ length: 4 }, () => new Process());
+      const transit: (() => void)[] = [];
+      for (const each of processes) each.carry = (arrive) => transit.push(arrive);
+      for (const window of windows) {
+        const verdicts: Promise<string>[] = [];
+        const denial = () => (verdicts.length > options.limit ? "denied" : "denied early");
+        const call = (one: Process) =>
+          one.allowed(1, options).then(
+            (count) => (count === 1 ? "allowed" : denial()),
+            () => "failed",
+          );
+        for (const { process, calls, fate, arrivals } of window) {
+          processes[process]!.fate = fate;
+          verdicts.push(...Array.from({ length: calls }, () => call(processes[process]!)));
+          arrivals.forEach((at) => void transit.splice(at % transit.length, 1)[0]?.());
+          await new Promise(setImmediate);
+        }
+        while (transit.length > 0) transit.pop()!();
+        const all = await Promise.all(verdicts);
+        expect(all).not.toContain("denied early");
+        expect(all.filter((verdict) => verdict === "allowed").length).toBeLessThanOrEqual(72);
+        expect(await owner.get(counterKey)).toBeLessThanOrEqual(all.length);
+        owner.advance("1h");
+        runtime.stall(3_600_000);
       }
-      while (transit.length > 0) transit.pop()!();
-      const all = await Promise.all(verdicts);
-      expect(all).not.toContain("denied early");
-      expect(all.filter((verdict) => verdict === "allowed").length).toBeLessThanOrEqual(72);
-      expect(await owner.get(counterKey)).toBeLessThanOrEqual(all.length);
-      owner.advance("1h");
-      runtime.stall(3_600_000);
-    }
+    });
+    await fc.assert(property, { numRuns: 40 });
+  },
+);
+
+describe("from level 7", () => {
+  const minute = { window: "1m" } as const;
+  const fourProcesses = () => Array.from({ length: 4 }, () => new Process());
+  /** Like `advance`, without the sweeps. */
+  const skip = (ms: number) => {
+    owner.advance(`${ms}ms`);
+    runtime.stall(ms);
+  };
+  beforeEach(() => {
+    featureLevel = 7;
   });
-  await fc.assert(property, { numRuns: 40 });
+
+  test("a subject within its allowance never causes a message or a counter, and is then forgotten", async () => {
+    const one = new Process();
+    for (let i = 0; i < 200; i++) {
+      expect(await one.allowed(1, minute)).toBe(1);
+      await advance(2_500);
+    }
+    await advance(70_000);
+    expect([one.requests, runtime.timers, (await owner.keys().next()).done]).toEqual([0, 0, true]);
+  });
+
+  test.each(["1h", "3650d"] as const)(
+    "the call after the allowance reports the early ones, in a window of %s",
+    async (window) => {
+      const one = new Process();
+      const first = await one.cache.rateLimit("ip", { ...general, window });
+      skip(600_000);
+      expect([await one.allowed(24, { window }), one.requests]).toEqual([24, 0]);
+      expect(await one.cache.rateLimit("ip", { ...general, window })).toEqual({ ...first, remaining: 974 });
+      expect([await one.allowed(25, { window }), one.requests]).toEqual([25, 1]);
+    },
+  );
+
+  test("a crowd of 150,000 sends nothing, and subjects beyond the table's memory are exact until it has room", async () => {
+    const one = new Process();
+    let subjects = 0;
+    while (one.requests === 0) await one.allowed(1, minute, `2001:db8:${subjects++}::/56`);
+    expect(subjects).toBeGreaterThan(150_000);
+    expect(subjects).toBeLessThan(200_000);
+    expect([await one.allowed(5, minute, "x".repeat(40)), one.requests]).toEqual([5, 6]);
+    await advance(70_000);
+    expect([await one.allowed(5, minute, "x".repeat(40)), one.requests]).toEqual([5, 6]);
+  });
+
+  test("a subject that is over its limit gains no allowance by pausing", async () => {
+    const one = new Process();
+    expect(await one.allowed(1_001)).toBe(1_000);
+    await advance(600_000);
+    expect(await one.allowed(50)).toBe(0);
+  });
+
+  test.each([0, 0.1])(
+    "early calls can't start a window that overlaps one begun with tolerance %d",
+    async (tolerance) => {
+      const [first, ...others] = fourProcesses();
+      await first!.allowed(1, { ...minute, tolerance });
+      await first!.allowed(1_000, minute);
+      for (const each of others) {
+        skip(15_000);
+        await each.allowed(1, minute);
+      }
+      const allowed: number[] = [];
+      for (const each of others) {
+        skip(15_001);
+        allowed.push(await each.allowed(1_100, minute));
+      }
+      expect(allowed).toEqual([1_000, 24, 24]);
+    },
+  );
+
+  test.each([
+    ["refused", 26],
+    ["request lost", 1],
+    ["reply lost", 27],
+  ] as const)(
+    "a failed report of early calls (%s) frees no allowance, and is counted at most once",
+    async (fate, count) => {
+      const one = new Process();
+      one.fate = fate;
+      expect(await one.allowed(25)).toBe(25);
+      await expect(one.allowed(1)).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
+      one.fate = "answered";
+      expect([await one.allowed(1), await owner.get(counterKey)]).toEqual([1, count]);
+    },
+  );
+
+  test("early calls aren't counted if the clock has gone back, because their age is unknown", async () => {
+    const one = new Process();
+    await one.allowed(10);
+    runtime.wallOffsetMs -= 7_200_000;
+    expect([await one.allowed(1), await owner.get(counterKey)]).toEqual([1, 1]);
+  });
+
+  const options = { ...minute, limit: 40, tolerance: 0.5 };
+  const bursts = fc.array(
+    fc.record({
+      process: fc.nat(3),
+      pauseMs: fc.oneof(fc.nat(3_000), fc.nat(20_000), fc.nat(70_000)),
+      calls: fc.oneof({ weight: 3, arbitrary: fc.nat(5) }, fc.nat(60)),
+    }),
+    { minLength: 60, maxLength: 60 },
+  );
+
+  test("a subject that calls one process gets the answers of the exact limit", async () => {
+    const property = fc.asyncProperty(bursts, async (steps) => {
+      const one = new Process();
+      for (const { pauseMs, calls } of steps) {
+        skip(pauseMs);
+        for (let i = 0; i < calls; i++) {
+          const exact = await one.cache.rateLimit("exact", { ...options, tolerance: 0 });
+          expect(await one.cache.rateLimit("ip", options)).toEqual(exact);
+        }
+      }
+      skip(200_000);
+    });
+    await fc.assert(property, { numRuns: 15 });
+  });
+
+  test("with slow starts and floods in any processes, windows don't overlap, and both bounds hold in each", async () => {
+    const property = fc.asyncProperty(bursts, async (steps) => {
+      const processes = fourProcesses();
+      const made: { atMs: number; allowed: boolean }[] = [];
+      const callsUntil = (endMs: number) => made.filter(({ atMs }) => atMs >= endMs - 60_000 && atMs < endMs);
+      const ends = new Set<number>();
+      for (const { process, pauseMs, calls } of steps) {
+        skip(pauseMs);
+        const { cache } = processes[process]!;
+        for (let i = 0; i < calls; i++) {
+          const { allowed, resetAt } = await cache.rateLimit("ip", options);
+          if (!allowed) expect(callsUntil(resetAt).length).toBeGreaterThanOrEqual(40);
+          made.push({ atMs: runtime.wallMs(), allowed });
+        }
+        const counter = await cache.entry("rate-limit:60000:ip");
+        if (counter?.isStale === false) ends.add(counter.expiresAt!);
+      }
+      for (const [i, endMs] of [...ends].entries())
+        expect(endMs - ([...ends][i - 1] ?? 0)).toBeGreaterThanOrEqual(60_000);
+      // An exact limit would have begun with the first call.
+      for (const endMs of [...ends, made[0]!.atMs + 60_000])
+        expect(callsUntil(endMs).filter(({ allowed }) => allowed).length).toBeLessThanOrEqual(60);
+      skip(200_000);
+    });
+    await fc.assert(property, { numRuns: 30 });
+  });
 });

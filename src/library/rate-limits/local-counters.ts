@@ -1,25 +1,34 @@
 /** The bounded table of the rate-limit counters for which this process may answer calls itself. */
 import type { Timer } from "../../base/runtime.ts";
-import { type CounterNode, LocalCounter } from "./local-counter.ts";
+import { type CounterNode, type CounterTable, LocalCounter } from "./local-counter.ts";
 import { instantOf } from "./local-window.ts";
 
-export const localCountersMax = 10_000;
+/** Enough for about 180,000 subjects. The sizes below it are estimates of heap use. */
+const tableBytesMax = 64 * 1024 * 1024;
+const counterBytes = 320;
+const callBytes = 8;
 const keyBytesMax = 256;
+/** The owner stores the length as a stale period, which has 48 bits. */
+const windowMsMax = 2 ** 48 - 1;
 const sweepEveryMs = 10_000;
 /** Reports by age only limit what a crash loses. Each is a replicated write, so frequent ones would undo the saving. */
 const reportAfterMs = 60_000;
-/** Leaves room for the application's requests, yet covers a full table before the first counters are due again. */
+/** Leaves room for the application's requests. */
 const reportsPerSweepMax = 2_000;
+/** Leaves an exiting process the time to hand over its partitions. */
+const reportsAtCloseMax = 10_000;
 
-export class LocalCounters {
-  readonly #node: CounterNode;
+export class LocalCounters implements CounterTable {
+  readonly node: CounterNode;
   /** By the counter's key, including its namespace. */
   readonly #counters = new Map<string, LocalCounter>();
+  /** Grows between sweeps, which recompute it. */
+  #sizeBytes = 0;
   #timer: Timer | undefined;
   #isClosed = false;
 
   constructor(node: CounterNode) {
-    this.#node = node;
+    this.node = node;
   }
 
   find(key: string): LocalCounter | undefined {
@@ -28,11 +37,11 @@ export class LocalCounters {
 
   /** Undefined if the counter doesn't fit. Evicting another one would give that a second allowance. */
   create(key: Buffer, windowMs: number): LocalCounter | undefined {
-    if (this.#isClosed || this.#counters.size >= localCountersMax || key.length > keyBytesMax)
-      return undefined;
+    if (this.#isClosed || key.length > keyBytesMax || windowMs > windowMsMax) return undefined;
+    if (!this.#reserve(counterBytes + key.length)) return undefined;
     // Decoded from the bytes, because the caller's string may be a slice that retains a much larger one.
     const text = key.toString();
-    const counter = new LocalCounter(this.#node, text, windowMs);
+    const counter = new LocalCounter(this, text, windowMs);
     this.#counters.set(text, counter);
     this.#scheduleSweep();
     return counter;
@@ -43,17 +52,28 @@ export class LocalCounters {
     this.#counters.delete(key);
   }
 
-  /** Passes all unsent calls to the node before it returns. Later calls are exact. */
+  reserveCall(): boolean {
+    return this.#reserve(callBytes);
+  }
+
+  /** Passes the unsent calls of the busiest counters to the node before it returns. Later calls are exact. */
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
-    for (const counter of this.#counters.values())
-      if (counter.window?.isOver(instantOf(this.#node.runtime)) === false) counter.report();
+    this.#sweep();
+    const busiest = [...this.#counters.values()].sort((one, other) => other.unsent - one.unsent);
+    for (const counter of busiest.slice(0, reportsAtCloseMax)) counter.report();
     this.#counters.clear();
   }
 
+  #reserve(sizeBytes: number): boolean {
+    if (this.#sizeBytes + sizeBytes > tableBytesMax) return false;
+    this.#sizeBytes += sizeBytes;
+    return true;
+  }
+
   #scheduleSweep(): void {
-    this.#timer ??= this.#node.runtime.after(sweepEveryMs, () => {
+    this.#timer ??= this.node.runtime.after(sweepEveryMs, () => {
       this.#timer = undefined;
       // Reports of one tick share a frame per owner.
       for (const counter of this.#sweep().slice(0, reportsPerSweepMax)) counter.report();
@@ -61,17 +81,20 @@ export class LocalCounters {
     });
   }
 
-  /** Removes the counters that have ended or are unused, and returns those whose report is due. */
+  /**
+   * Removes the counters that have ended, and returns those whose report is due. An idle counter stays while its window is
+   * open, or a subject that is over its limit would get a new allowance.
+   */
   #sweep(): LocalCounter[] {
-    const now = instantOf(this.#node.runtime);
+    const now = instantOf(this.node.runtime);
     const due: LocalCounter[] = [];
+    this.#sizeBytes = 0;
     for (const [key, counter] of this.#counters) {
+      if (counter.expire(now)) this.#counters.delete(key);
+      else this.#sizeBytes += counterBytes + key.length + counter.early.held * callBytes;
       const { window, inFlight } = counter;
-      if (inFlight > 0) continue;
-      if (window === undefined || window.isOver(now)) this.#counters.delete(key);
-      else if (window.ageMs(now) < reportAfterMs) continue;
-      else if (window.unsent + window.unconfirmed === 0) this.#counters.delete(key);
-      else if (window.unsent > 0 && window.isOpen(now)) due.push(counter);
+      if (inFlight > 0 || window === undefined || window.unsent === 0) continue;
+      if (window.ageMs(now) >= reportAfterMs && window.isOpen(now)) due.push(counter);
     }
     return due;
   }

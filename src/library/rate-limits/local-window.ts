@@ -11,7 +11,7 @@ const denialMsMax = 1_000;
 /** One call renews the count early, so that the others of a flood can still be denied locally. */
 const renewAfterMs = 900;
 /** How much faster or slower the owner's clock may run. */
-const drift = 0.02;
+export const drift = 0.02;
 /** The owner rounds its clock down to whole milliseconds. */
 const roundingMs = 1;
 /** After a failover, a partition's clock may lag by this much. */
@@ -59,9 +59,9 @@ export class LocalWindow {
 
   /**
    * Counts a call and returns its estimated position in the window, or undefined if the owner must decide. `inFlight` is the
-   * number of this process's unanswered requests for the counter.
+   * number of this process's unanswered requests for the counter, and `early` that of the calls in its `EarlyCalls`.
    */
-  take({ limit, tolerance }: Rule, inFlight: number, now: Instant): number | undefined {
+  take({ limit, tolerance }: Rule, inFlight: number, early: number, now: Instant): number | undefined {
     if (!this.isOpen(now)) return undefined;
     const { count, nodeCount } = this.reading;
     const held = this.unsent + this.unconfirmed;
@@ -69,7 +69,7 @@ export class LocalWindow {
     const isLocal =
       count >= limit
         ? this.ageMs(now) < (inFlight === 0 ? renewAfterMs : denialMsMax)
-        : held < Math.floor(Math.min(limit * tolerance, limit - count - inFlight) / nodeCount);
+        : held + early < Math.floor(Math.min(limit * tolerance, limit - count - inFlight) / nodeCount);
     if (!isLocal) return undefined;
     this.unsent++;
     return count + held + 1;
