@@ -7,9 +7,13 @@
  * three at once. There are 2,000 rows of 300 bytes, each with a tag of its own, chosen with Zipf exponent 1. One request
  * in 50 also invalidates a tag, chosen in the same way. An error, a 429 or a wrong response fails the run.
  *
- * Rate limits. A measurement is shorter than a window, so a user gets a new counter after as many requests as a window
- * holds at 100 requests a second. That gives windows' first calls their long-run share. With 32 requests in flight, a
- * user gets a new counter every 500 requests, so none is denied. Both rules apply to all stores. Redis's limit is exact.
+ * Users. Each request comes from any of 100 users, or of 10,000, or from one of 600 current visitors. A visitor leaves after
+ * ten requests, which take a minute on average, and a new one arrives. Visitors and the 10,000 have logged in over a minute
+ * earlier, so their sessions are due for renewal. The warm-up and both measurements each get another 10,000.
+ *
+ * Rate limits. A visit has one counter. Other users get a new one after as many requests as a window holds at 100 requests
+ * a second, because a measurement is shorter than a window. With 32 requests in flight, they get one every 500 requests,
+ * so none is denied. These rules apply to all stores. Redis's limit is exact.
  *
  * CPU time is that of all threads of all workers and servers (NATS, or Redis and its replica), without the load
  * generator. "Net CPU" and "RSS added" subtract the same application without a cache, which keeps its session library.

@@ -1,5 +1,6 @@
 /** CPU time, latency, throughput and memory of the web application with each store. */
 import { execFileSync } from "node:child_process";
+import { setTimeout as sleep } from "node:timers/promises";
 import { startFleet } from "../fleet/deployment.mjs";
 import { compare, sum } from "../support/compare.mjs";
 import { startWorker } from "../support/processes.mjs";
@@ -10,7 +11,7 @@ import { inRounds } from "./rounds.mjs";
 /**
  * @typedef {import("../web.mjs").Plan} Plan
  * @typedef {import("./rounds.mjs").Figures} Figures
- * @typedef {{ framework: import("../workers/web-application.mjs").Framework, workers: number, users: number }} Application
+ * @typedef {{ framework: import("../workers/web-application.mjs").Framework, workers: number, audience: keyof typeof import("./audiences.mjs").audiences }} Application
  * @typedef {keyof typeof stores} StoreName
  * @typedef {Application & { name: string, store: StoreName, baseline: StoreName, targets?: Figures }} Scenario
  */
@@ -23,10 +24,17 @@ const stores = {
   "ringcache, exact": { subject: "sharedCache" },
 };
 
-const standard = { framework: "Fastify", workers: 4, users: 100, store: "ringcache", baseline: "Redis" };
+const standard = {
+  framework: "Fastify",
+  workers: 4,
+  audience: "100 users",
+  store: "ringcache",
+  baseline: "Redis",
+};
 
 /** @type {Scenario[]} */
 const scenarios = [
+  { ...standard, name: "visits", audience: "visits" },
   { ...standard, name: "4 workers", targets: { netCpuMs: 1.4, p50Ms: 2, perSecond: 1.3 } },
   {
     ...standard,
@@ -37,7 +45,12 @@ const scenarios = [
   { ...standard, name: "tuned baseline", baseline: "bentocache" },
   { ...standard, name: "8 workers", workers: 8, targets: { netCpuMs: 1, p50Ms: 2, perSecond: 1.1 } },
   { ...standard, name: "Express", framework: "Express" },
-  { ...standard, name: "10,000 users", users: 10_000 },
+  {
+    ...standard,
+    name: "10,000 users",
+    audience: "10,000 users",
+    targets: { netCpuMs: 1, p50Ms: 1.1, perSecond: 0.9 },
+  },
 ];
 
 const columns = [
@@ -51,6 +64,8 @@ const columns = [
 
 /** Throughput is measured over a fixed count, so that a faster store doesn't end up with warmer caches. */
 const saturatingRequestsPerSecond = 600;
+/** After this pause, every session is due for renewal. Redis renews one with each request anyway. */
+const sessionSlackMs = 60_000;
 const fastForwardRequests = 2_000;
 /** After full load, V8 shrinks its heaps and recompiles for about this long, which raises the CPU time of any store. */
 const pacedWarmUpSeconds = 30;
@@ -58,8 +73,8 @@ const pacedWarmUpSeconds = 30;
 const missRatioMax = 0.05;
 
 /** @type {(application: Application, store: StoreName) => string} */
-const titleOf = ({ workers, framework, users }, store) =>
-  `${workers} ${framework} workers, ${users} users, ${store}`;
+const titleOf = ({ workers, framework, audience }, store) =>
+  `${workers} ${framework} workers, ${audience}, ${store}`;
 
 /** @param {Plan} plan */
 export async function measureRequests(plan) {
@@ -93,17 +108,22 @@ function comparisonsOf(scenario, measured) {
 }
 
 /** @type {(title: string, application: Application, store: StoreName, plan: Plan) => Promise<Figures>} */
-async function measureStore(title, { framework, workers, users }, store, plan) {
+async function measureStore(title, { framework, workers, audience }, store, plan) {
   const { release, seconds, warmUpRequests } = plan;
   const { subject, tolerance } = stores[store];
   const load = startWorker("users", "web-load.mjs");
   const fleet = await startFleet(subject, workers, "web-application.mjs", { release, tolerance });
   if (await fleet.applications[0].call("lacksTolerance"))
     say("This release has no tolerance, so its limit is exact.");
-  await load.call("logIn", await fleet.callAll("listen", framework), users);
+  await load.call("logIn", await fleet.callAll("listen", framework), audience);
+  if (subject === "sharedCache" && audience !== standard.audience) await sleep(sessionSlackMs);
   await load.call("fill");
-  for (let i = 0; i < workers; i++) await load.call("saturate", warmUpRequests);
-  const perSecond = await load.call("saturate", Math.ceil(seconds * saturatingRequestsPerSecond));
+  for (let i = 0; i < workers; i++) await load.call("saturate", warmUpRequests, "warm-up");
+  const perSecond = await load.call(
+    "saturate",
+    Math.ceil(seconds * saturatingRequestsPerSecond),
+    "throughput",
+  );
   await load.call("fastForward", fastForwardRequests);
   await load.call("pace", pacedWarmUpSeconds);
   const paced = await measurePaced(title, fleet, seconds, (duration) => load.call("pace", duration));

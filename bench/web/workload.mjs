@@ -4,6 +4,8 @@
 
 export const rowCount = 2_000;
 export const ttlSeconds = 3_600;
+/** The rate of the paced load. */
+export const perSecond = 100;
 export const limit = 1_000;
 export const windowSeconds = 60;
 

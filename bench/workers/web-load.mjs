@@ -4,18 +4,15 @@ import { repeat } from "../support/closed-loop.mjs";
 import { randomNumbers, zipfKeys } from "../support/eviction-workloads.mjs";
 import { timedOpenLoop } from "../support/open-loop.mjs";
 import { serve } from "../support/serve.mjs";
-import { limit, rowCount, rowOf, windowSeconds } from "../web/workload.mjs";
+import { audiences } from "../web/audiences.mjs";
+import { perSecond, rowCount, rowOf } from "../web/workload.mjs";
 
 /**
- * @typedef {object} User
- * @property {string} name
- * @property {string} cookie
- * @property {number} requests
- * @property {number} phase From 0 to 1. Keeps the users from changing their counters together.
+ * @typedef {{ name: string, cookie: string }} User
+ * @typedef {import("../web/audiences.mjs").Stage} Stage
  */
 
 const inFlight = 32;
-const perSecond = 100;
 const rowsPerPage = 5;
 const requestsPerInvalidation = 50;
 const rowsPerFill = 50;
@@ -27,13 +24,13 @@ const nextRow = zipfKeys(1, rowCount, 0x85ebca6b);
 let workers;
 /** @type {User[]} */
 const users = [];
+/** @type {import("../web/audiences.mjs").Audience} */
+let audience;
 let requests = 0;
 let loads = 0;
 
 /** @type {<T>(list: T[]) => T} */
 const anyOf = (list) => list[Math.floor(random() * list.length)];
-/** A window's first request, and those that follow within it. */
-const pacedRequestsPerWindow = () => 1 + (perSecond * windowSeconds) / users.length;
 
 /** @type {(worker: Pool, request: import("undici").Dispatcher.RequestOptions) => Promise<{ headers: object, text: string }>} */
 async function send(worker, request) {
@@ -53,23 +50,23 @@ async function getPage(worker, { name, cookie }, ids, query) {
   loads += page.loads;
 }
 
-/** @param {number} requestsPerCounter */
-function visit(requestsPerCounter) {
-  const user = anyOf(users);
-  const counter = `${requestsPerCounter}-${Math.floor(user.phase + user.requests++ / requestsPerCounter)}`;
+/** @param {Stage} stage */
+function nextPage(stage) {
+  const { user, counter } = audience.next(stage);
   const invalidation = ++requests % requestsPerInvalidation === 0 ? `&invalidate=${nextRow()}` : "";
   const ids = Array.from({ length: rowsPerPage }, nextRow);
-  return getPage(anyOf(workers), user, ids, `counter=${counter}${invalidation}`);
+  return getPage(anyOf(workers), users[user], ids, `counter=${counter}${invalidation}`);
 }
 
 serve({
-  /** @type {(ports: number[], userCount: number) => Promise<void>} */
-  async logIn(ports, userCount) {
+  /** @type {(ports: number[], audienceName: keyof typeof audiences) => Promise<void>} */
+  async logIn(ports, audienceName) {
+    audience = audiences[audienceName]();
     workers = ports.map((port) => new Pool(`http://127.0.0.1:${port}`, { keepAliveTimeout: 600_000 }));
-    await repeat(userCount, inFlight, async (i) => {
-      const [name, phase] = [`user-${i}`, random()];
+    await repeat(audience.userCount, inFlight, async (i) => {
+      const name = `user-${i}`;
       const { headers } = await send(anyOf(workers), { method: "POST", path: `/login?user=${name}` });
-      users[i] = { name, cookie: String(headers["set-cookie"]).split(";")[0], requests: 0, phase };
+      users[i] = { name, cookie: String(headers["set-cookie"]).split(";")[0] };
     });
   },
   /** With Zipf keys alone, the rare rows would take minutes to reach every worker. */
@@ -77,7 +74,7 @@ serve({
     for (const worker of [...workers, ...workers]) {
       await repeat(rowCount / rowsPerFill, 4, (page) => {
         const ids = Array.from({ length: rowsPerFill }, (_, i) => page * rowsPerFill + i);
-        return getPage(worker, anyOf(users), ids, "counter=fill");
+        return getPage(worker, users[page], ids, "counter=fill");
       });
     }
     loads = 0;
@@ -86,10 +83,11 @@ serve({
    * Resolves with the requests a second.
    *
    * @param {number} count
+   * @param {Stage} stage
    */
-  async saturate(count) {
+  async saturate(count, stage) {
     const fromMs = performance.now();
-    await repeat(count, inFlight, () => visit(limit / 2));
+    await repeat(count, inFlight, () => nextPage(stage));
     return (1_000 * count) / (performance.now() - fromMs);
   },
   /**
@@ -97,8 +95,8 @@ serve({
    *
    * @param {number} count
    */
-  fastForward: (count) => repeat(count, 4, () => visit(pacedRequestsPerWindow())),
+  fastForward: (count) => repeat(count, 4, () => nextPage("paced")),
   /** @param {number} seconds */
-  pace: (seconds) => timedOpenLoop(() => visit(pacedRequestsPerWindow()), perSecond, seconds),
+  pace: (seconds) => timedOpenLoop(() => nextPage("paced"), perSecond, seconds),
   missRatio: () => loads / (requests * rowsPerPage),
 });
