@@ -53,8 +53,8 @@ export class TestCache<V = unknown> extends Cache<V> {
 
   constructor(node: CacheNode, clock: TestClock, options: TestCacheOptions<V>) {
     const host = new Host(new DirectNode({ node, runtime: clock, log: defaultLog, release: async () => {} }));
-    // Rate limits are exact, because a frozen clock can't tell a window from the one that follows a reset.
-    host.counters.close();
+    // `advance` would overtake a deferred renewal, and a frozen clock can't tell a rate-limit window from the one after a reset.
+    host.stopDeferring();
     super(host, { codec: new Codec(options), defaults: options.defaults, policy: policyOf(options) });
     this.#clock = clock;
   }

@@ -28,8 +28,9 @@ export interface SessionStoreOptions {
   /** Whether sessions may be evicted like cached values. Default: false. */
   readonly evict?: boolean;
   /**
-   * How much longer than its lifetime a session may last. An unchanged session is renewed once per this time, so 0 gives
-   * exact lifetimes and a write per request. Default: a hundredth of the lifetime, and at most a minute.
+   * How much longer than its lifetime a session may last. An unchanged session is renewed once per this time, usually
+   * in the background. 0 gives exact lifetimes, and each request waits for a write. Default: a hundredth of the lifetime,
+   * and at most a minute.
    */
   readonly slack?: Duration;
 }

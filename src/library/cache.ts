@@ -37,8 +37,9 @@ import { checkLoad, type LoadOptions } from "./options/load-options.ts";
 import { cursorScope, type QueryBackend, QueryResults, queryBackendMethod } from "./query-backend.ts";
 import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, type Results, setMany } from "./requests/many.ts";
-import { exists, read, readRecord, readRecordMethod } from "./requests/reading.ts";
+import { exists, read } from "./requests/reading.ts";
 import { Scope, type ScopeOptions } from "./requests/scope.ts";
+import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
 /** A cache of type `V` returns that type, and an untyped one the type `T` of the factory's result. */
@@ -52,9 +53,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
   readonly #release: (() => Promise<void>) | undefined;
 
   static {
-    Object.defineProperty(Cache.prototype, readRecordMethod, {
-      value(this: Cache, key: string): unknown {
-        return readRecord(this.#scope, key);
+    Object.defineProperty(Cache.prototype, sessionBackendMethod, {
+      value(this: Cache): SessionBackend {
+        return new SessionBackend(this.#scope);
       },
     });
     Object.defineProperty(Cache.prototype, queryBackendMethod, {

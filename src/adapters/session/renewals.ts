@@ -3,13 +3,17 @@
  * slack on top. So no session ends early, and requests within the slack write nothing.
  */
 import { systemRuntime } from "../../base/runtime.ts";
-import { continues, driftMsMax, haveSameMaxAge, type Lifetime } from "./data.ts";
-import type { StoredSession } from "./stored-session.ts";
+import type { EntryRecord } from "../../library/encoding/entry-record.ts";
+import type { Renewal } from "../../library/session-backend.ts";
+import { continues, driftMsMax, haveSameMaxAge, type Lifetime, lifetimeOf } from "./data.ts";
+import { dataIn, type StoredSession } from "./stored-session.ts";
 
 const defaultSlackShare = 0.01;
 const defaultSlackMsMax = 60_000;
 /** Allows for the time between a read and the library's check of the cookie's expiry. */
 const checkDelayMsMax = 10_000;
+/** A deferred renewal needs time for its batch and a failover. The share bounds what a session loses if its process is killed. */
+const deferral = { leftMsMin: 10_000, leftShareMin: 0.5 };
 
 /** In all methods, `cookie` is the lifetime to store, and `before` the one that the request last read or wrote. */
 export class Renewals {
@@ -44,15 +48,38 @@ export class Renewals {
 
   /** Whether the entry lasts as long as the cookie needs, and no longer than a renewal would make it. */
   covers({ record, lifetime }: StoredSession, cookie: Lifetime, before: Lifetime = cookie): boolean {
-    const { expiresAt, lastsUntilMs } = record;
+    const { expiresAt } = record;
     if (expiresAt === undefined) return false;
     const hasExpiry = cookie.expiresAtMs !== 0;
     if (hasExpiry && cookie.maxAgeMs === 0)
       return cookie.expiresAtMs === lifetime.expiresAtMs && expiresAt >= cookie.expiresAtMs - driftMsMax;
     if (hasExpiry && !continues(cookie, before)) return false;
-    const leftMs = Math.min(expiresAt - systemRuntime.wallMs(), lastsUntilMs - systemRuntime.monotonicMs());
+    const leftMs = leftMsOf(record);
     const leftMsMax = this.#withSlack(hasExpiry ? cookie.maxAgeMs : this.#ttlMs) + driftMsMax;
     return leftMs >= this.exactMsOf(cookie) && leftMs <= leftMsMax;
+  }
+
+  /** The extension of a sliding lifetime that the entry needs, if the request doesn't have to wait for it. */
+  deferrable(key: string, stored: StoredSession, cookie: Lifetime, before: Lifetime): Renewal | undefined {
+    if (this.#slackMs === 0 || !(cookie.expiresAtMs === 0 || continues(cookie, before))) return undefined;
+    const leftMs = leftMsOf(stored.record);
+    const neededMs = this.exactMsOf(cookie);
+    if (leftMs >= neededMs || leftMs < Math.max(neededMs * deferral.leftShareMin, deferral.leftMsMin))
+      return undefined;
+    const nowMs = systemRuntime.wallMs();
+    const appliesTo = (record: EntryRecord): boolean => {
+      const lifetime = lifetimeOf(dataIn(record, key));
+      const hasSameSettings =
+        cookie.expiresAtMs === 0 ? lifetime.expiresAtMs === 0 : haveSameMaxAge(lifetime, cookie);
+      const wasShortened = (record.expiresAt ?? Infinity) < nowMs + leftMs - driftMsMax;
+      return hasSameSettings && !wasShortened && systemRuntime.wallMs() + leftMsOf(record) < nowMs + neededMs;
+    };
+    return {
+      key,
+      version: stored.record.version,
+      untilMs: nowMs + this.ttlMsOf(cookie, before, stored),
+      appliesTo,
+    };
   }
 
   /**
@@ -71,4 +98,9 @@ export class Renewals {
   #slackMsOf(lifetimeMs: number): number {
     return this.#slackMs ?? Math.min(Math.floor(lifetimeMs * defaultSlackShare), defaultSlackMsMax);
   }
+}
+
+/** A lower bound of the entry's TTL. */
+function leftMsOf({ expiresAt = Infinity, lastsUntilMs }: EntryRecord): number {
+  return Math.min(expiresAt - systemRuntime.wallMs(), lastsUntilMs - systemRuntime.monotonicMs());
 }

@@ -8,10 +8,13 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, sleep, systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
-import type { EntryRecord } from "../../library/encoding/entry-record.ts";
 import { tooManyConflicts, updateAttemptsMax } from "../../library/entries.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
-import { type Read, type RecordReader, readRecordMethod } from "../../library/requests/reading.ts";
+import {
+  type HasSessionBackend,
+  type SessionBackend,
+  sessionBackendMethod,
+} from "../../library/session-backend.ts";
 import { PendingWrites } from "../shared/pending-writes.ts";
 import {
   extendedTo,
@@ -19,6 +22,7 @@ import {
   haveSameMaxAge,
   isEmpty,
   isRequestSession,
+  type Lifetime,
   lifetimeOf,
   type SessionData,
 } from "./data.ts";
@@ -36,6 +40,7 @@ export class Sessions {
   readonly entries: Cache<SessionData>;
   /** The same keys. */
   readonly #evictable: Cache<SessionData>;
+  readonly #backend: SessionBackend;
   readonly #renewals: Renewals;
   readonly #evicts: boolean;
   /** The parallel requests of one page would otherwise conflict with each other. */
@@ -47,13 +52,14 @@ export class Sessions {
     const options = { serializer: "json", failFast: true } as const;
     this.entries = cache.namespace(namespace, { ...options, evict });
     this.#evictable = cache.namespace(namespace, { ...options, evict: true });
+    this.#backend = (this.entries as Cache<SessionData> & HasSessionBackend)[sessionBackendMethod]();
     this.#renewals = renewals;
     this.#evicts = evict;
   }
 
   /** `renews` says whether the read restarts the `ttl` of a session whose cookie has no expiry. */
   async read(id: string, renews?: (data: SessionData) => boolean): Promise<SessionData | undefined> {
-    const record = await this.#readRecord(id);
+    const record = await this.#backend.read(id);
     if (record === undefined || record.isStale) return undefined;
     const value = dataIn(record, id);
     const stored = new StoredSession(record, value);
@@ -61,7 +67,7 @@ export class Sessions {
     const renewals = this.#renewals;
     const data = extendedTo(value, renewals.cookieExpiryOf(stored));
     const isRenewing = lifetime.expiresAtMs === 0 && renews?.(data) === true;
-    if (isRenewing && !(renewals.covers(stored, lifetime) && this.#hasRightExemption(stored))) {
+    if (isRenewing && !(this.#hasRightExemption(stored) && this.#coverInBackground(id, stored, lifetime))) {
       // A conflicting write has renewed it too. A full memory or disk must not fail the read, which a logout needs.
       await this.#replace(id, data, renewals.ttlMsOf(lifetime), { version: record.version }).catch(
         unlessFull,
@@ -104,7 +110,7 @@ export class Sessions {
     let isSaved = false;
     await this.#retried(id, origin, async (stored) => {
       if ((stored.generation ?? id) !== generation) return true;
-      isSaved = origin !== undefined && this.#hasRightMetadata(stored, data, origin) && stored.holds(data);
+      isSaved = origin !== undefined && stored.holds(data) && this.#saveUnchanged(stored, data, origin);
       if (isSaved) return true;
       // An expired session gets the shortest TTL, because a delete would be unconditional.
       const ttlMs = Math.max(this.#renewals.ttlMsOf(lifetimeOf(data), origin?.lifetime, stored), 1);
@@ -127,7 +133,7 @@ export class Sessions {
       if (!isChanged && !haveSameMaxAge(stored.lifetime, origin.lifetime)) return true;
       // Rewriting stores the new `maxAge`, and exempts an empty session whose visitor has returned.
       const mustRewrite = isChanged || (stored.isEmpty && !this.#hasRightExemption(stored));
-      if (!mustRewrite && renewals.covers(stored, lifetime, origin.lifetime)) return true;
+      if (!mustRewrite && this.#coverInBackground(id, stored, lifetime, origin.lifetime)) return true;
       const ttlMs = renewals.ttlMsOf(lifetime, origin.lifetime, stored);
       if (ttlMs <= 0 || !mustRewrite) return this.#expireIn(id, ttlMs);
       const { record } = stored;
@@ -178,7 +184,7 @@ export class Sessions {
     if (stored === undefined) return;
     const lifetime = lifetimeOf(data);
     const isSame = stored === loaded ? isAsLoaded : stored.holds(data);
-    if (!(isSame && this.#hasRightMetadata(stored, data, origin))) {
+    if (!(isSame && this.#saveUnchanged(stored, data, origin))) {
       const ttlMs = this.#renewals.ttlMsOf(lifetime, origin.lifetime, stored);
       origin.stored = undefined;
       if (ttlMs <= 0) return await this.delete(id);
@@ -187,11 +193,19 @@ export class Sessions {
     origin.lifetime = lifetime;
   }
 
-  /** Whether saving `data` would leave the entry's expiry and exemption as they are. */
-  #hasRightMetadata(stored: StoredSession, data: SessionData, { lifetime, isLoaded }: Origin): boolean {
+  /** For data that the entry already holds. Returns false if its expiry or exemption needs a write now. */
+  #saveUnchanged(stored: StoredSession, data: SessionData, { id, lifetime, isLoaded }: Origin): boolean {
     return (
-      this.#renewals.covers(stored, lifetimeOf(data), lifetime) && this.#hasRightExemption(stored, isLoaded)
+      this.#hasRightExemption(stored, isLoaded) &&
+      this.#coverInBackground(id, stored, lifetimeOf(data), lifetime)
     );
+  }
+
+  /** Defers a renewal if one is due. Returns false if the entry's expiry needs a write now. */
+  #coverInBackground(id: string, stored: StoredSession, cookie: Lifetime, before = cookie): boolean {
+    if (this.#renewals.covers(stored, cookie, before)) return true;
+    const renewal = this.#renewals.deferrable(id, stored, cookie, before);
+    return renewal !== undefined && this.#backend.renewLater(renewal);
   }
 
   #hasRightExemption({ record, isEmpty }: StoredSession, hasReturned = true): boolean {
@@ -237,14 +251,10 @@ export class Sessions {
 
   /** Reads the current entry. It is decoded only if it isn't the one that the request loaded. */
   async #find(id: string, origin?: Origin): Promise<StoredSession | undefined> {
-    const record = await this.#readRecord(id);
+    const record = await this.#backend.read(id);
     if (record === undefined || record.isStale) return undefined;
     const loaded = origin?.stored;
     return loaded?.record.version === record.version ? loaded : new StoredSession(record, dataIn(record, id));
-  }
-
-  #readRecord(id: string): Read<EntryRecord> {
-    return (this.entries as Cache<SessionData> & RecordReader)[readRecordMethod](id);
   }
 }
 

@@ -14,6 +14,7 @@ import type { NodeHandle } from "../node/node-handle.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import { LocalCounters } from "../rate-limits/local-counters.ts";
 import { CircuitBreaker } from "./circuit-breaker.ts";
+import { DeferredTouches } from "./deferred-touches.ts";
 
 export class Host {
   readonly handle: NodeHandle;
@@ -22,6 +23,7 @@ export class Host {
   readonly runtime: Runtime;
   readonly breaker: CircuitBreaker;
   readonly counters: LocalCounters;
+  readonly touches: DeferredTouches;
   readonly unsent: UnsentRequests;
   readonly closed: Promise<void>;
   /** The open query caches, which are included in reports and closed with the node. */
@@ -42,6 +44,7 @@ export class Host {
     });
     this.breaker = new CircuitBreaker(handle);
     this.counters = new LocalCounters(handle);
+    this.touches = new DeferredTouches(handle.runtime);
     this.unsent = new UnsentRequests(handle.runtime);
   }
 
@@ -131,10 +134,16 @@ export class Host {
     this.#unfollowExit = onProcessExit(reportingLostWrites(this, finish));
   }
 
+  /** Passes the writes that no caller waits for to the node. Later calls wait for theirs. */
+  stopDeferring(): void {
+    this.touches.close();
+    this.counters.close();
+  }
+
   /** See `NodeHandle.drain`. */
   drain(): Promise<void> {
     // The process may end at any moment after the handover.
-    this.counters.close();
+    this.stopDeferring();
     return this.#closing ?? this.handle.drain();
   }
 
@@ -148,7 +157,7 @@ export class Host {
   }
 
   async #leave(): Promise<void> {
-    this.counters.close();
+    this.stopDeferring();
     for (const queries of this.queryCaches) void queries.close();
     // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.
     if (!this.unsent.isEmpty) await this.unsent.sent(this.handle.requestDeadlineMs);

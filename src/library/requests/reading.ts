@@ -144,14 +144,6 @@ export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions)
   return scope.run(findOf(scope, key, pendingRead, FindFlag.withStale), decode, call) as Read<EntryRecord>;
 }
 
-/** The name of the method by which the session store calls {@link readRecord}, also on a cache of the package's other build. */
-export const readRecordMethod: unique symbol = Symbol.for("ringcache.readRecord");
-
-/** Every `Cache` has this method, which is not part of the public API. */
-export interface RecordReader {
-  [readRecordMethod](key: string): Read<EntryRecord>;
-}
-
 /** The {@link FindFlag}s in `wanted` apply only to a read for the near cache. */
 function findOf(
   scope: Scope<unknown>,

@@ -1,0 +1,73 @@
+/** What the session store needs from a cache beyond its public API. */
+import { fromNow } from "../cache/keyspace/expiry.ts";
+import { atomicBatchOf, Code, operation } from "../cache/keyspace/operation.ts";
+import type { Result } from "../cache/keyspace/result.ts";
+import { ExpireFlag } from "../cache/operations/types/keys.ts";
+import type { EntryRecord } from "./encoding/entry-record.ts";
+import { versionOf } from "./encoding/versions.ts";
+import { type Read, readRecord } from "./requests/reading.ts";
+import type { Scope } from "./requests/scope.ts";
+
+/** The name of the method that returns a cache's backend, also on a cache of the package's other build. */
+export const sessionBackendMethod: unique symbol = Symbol.for("ringcache.sessionBackend");
+
+/** Every `Cache` has this method, which is not part of the public API. */
+export interface HasSessionBackend {
+  [sessionBackendMethod](): SessionBackend;
+}
+
+export interface Renewal {
+  readonly key: string;
+  /** The version of the entry to extend. */
+  readonly version: string;
+  /** The new expiry, in Unix milliseconds. */
+  readonly untilMs: number;
+  /** Whether to extend an entry that has been written since. */
+  appliesTo(record: EntryRecord): boolean;
+}
+
+/** Attempts are at least a second apart, so a renewal outlasts a failover or a short outage. */
+const attemptsMax = 60;
+
+export class SessionBackend {
+  readonly #scope: Scope<unknown>;
+
+  constructor(scope: Scope<unknown>) {
+    this.#scope = scope;
+  }
+
+  /** See {@link readRecord}. */
+  read(key: string): Read<EntryRecord> {
+    return readRecord(this.#scope, key);
+  }
+
+  /** Extends the entry with the next batch. Returns false if the caller must do so itself, as during a shutdown. */
+  renewLater(renewal: Renewal, attempt = 1): boolean {
+    const { host, prefix } = this.#scope;
+    const { key, version, untilMs } = renewal;
+    const send = (): void =>
+      void this.#renew(renewal).catch(() => attempt < attemptsMax && this.renewLater(renewal, attempt + 1));
+    return host.touches.add(`${version} ${prefix}${key}`, { untilMs, send });
+  }
+
+  async #renew(renewal: Renewal): Promise<void> {
+    if (await this.#touchIfUnchanged(renewal)) return;
+    // Not every write renews the session, so a conflict doesn't make the renewal unnecessary.
+    const record = await this.read(renewal.key);
+    if (record === undefined || record.isStale || !renewal.appliesTo(record)) return;
+    this.renewLater({ ...renewal, version: record.version });
+  }
+
+  #touchIfUnchanged({ key, version, untilMs }: Renewal): Promise<boolean> {
+    const scope = this.#scope;
+    const keys = [scope.key(key)];
+    const { lsn, since } = versionOf(version);
+    const ttlMs = Math.max(Math.ceil(untilMs - scope.host.runtime.wallMs()), 1);
+    const request = atomicBatchOf([
+      operation(Code.guard, keys, { numbers: [lsn, since] }),
+      // The condition keeps a step of this machine's clock from shortening the session.
+      operation(Code.expire, keys, { numbers: [fromNow(ttlMs)], flags: ExpireFlag.ifLater }),
+    ]);
+    return scope.run(request, (results) => (results as readonly Result[])[0] === 1);
+  }
+}
