@@ -22,6 +22,7 @@ const exclusive = [
 /** Unit tests that take over three seconds of CPU time or wait for long, and are left to the full tier. */
 const slowUnits = [
   "src/adapters/{host-cache,unstorage}.test.ts",
+  "src/adapters/rate-limit/{express,fastify}.test.ts",
   "src/adapters/session/{lifetimes,logout,memory,messages}.test.ts",
   "src/cache/{host/counter-share,partition/exempt-share,persistence/persistence,routing/lane}.test.ts",
   "src/cache/operations/types/{hashes,large,lists}.test.ts",

@@ -8,6 +8,7 @@ import { type Cache, createCache, Embedded, RingcacheError } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 import { KeyvRingcache } from "./keyv.ts";
 import { nextCaches } from "./next.ts";
+import { expressStore, fastifyStore } from "./rate-limit.ts";
 import { RingcacheSessionStore } from "./session.ts";
 import { failedInvalidationsMax } from "./shared/failed-invalidations.ts";
 import { UndiciRingcache } from "./undici.ts";
@@ -98,6 +99,9 @@ test("during an outage adapters open the circuit and fail fast, and afterwards t
   const undici = new UndiciRingcache(cache);
   const { CacheHandler, useCacheHandler } = nextCaches({ cache });
   const next = new CacheHandler({});
+  const express = expressStore(cache, { name: "express" });
+  express.init({ windowMs: 60_000 });
+  const fastify = new (fastifyStore(cache, { name: "fastify" }))({ timeWindow: 60_000 });
   await member.node.close();
   await member.close();
   expect(await manager.wrap("key", () => 1)).toBe(1);
@@ -113,17 +117,20 @@ test("during an outage adapters open the circuit and fail fast, and afterwards t
     next.revalidateTag("tag").catch(code),
     useCacheHandler.get("function", []),
     new Promise((resolve) => new RingcacheSessionStore(cache).get("id", resolve)).then(code as never),
+    express.increment("key").catch(code),
+    new Promise((resolve) => fastify.incr("key", resolve, 60_000, 5)).then(code as never),
   ]);
   // No call may wait for a timer, so all must finish within a few ticks.
   let results: unknown;
   void calls.then((all) => (results = all));
   for (let tick = 0; tick < 20; tick++) await new Promise((resolve) => setImmediate(resolve));
   const open = "DEADLINE_EXCEEDED";
-  expect(results).toEqual([2, open, open, open, undefined, null, open, undefined, open]);
+  expect(results).toEqual([2, open, open, open, undefined, null, open, undefined, open, open, open]);
 
   const replacement = await createCache({ nats, partitions: 4 });
   onTestFinished(() => replacement.close());
   await expect.poll(() => manager.wrap("key", () => 3).then(() => manager.get("key"))).toBe(3);
+  await expect.poll(() => express.increment("key")).toHaveProperty("totalHits");
 });
 
 test("a Next.js revalidation that fails applies to its own instance at once, and to the others after the outage", async () => {

@@ -23,6 +23,7 @@ import {
 import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { entriesOf, type IterationOptions, keysOf } from "./iteration.ts";
 import { type BindOptions, bindToProcess } from "./lifecycle/process-binding.ts";
+import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
 import type { FactoryContext } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
 import type { Factory } from "./loads/loading.ts";
@@ -56,6 +57,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
     Object.defineProperty(Cache.prototype, sessionBackendMethod, {
       value(this: Cache): SessionBackend {
         return new SessionBackend(this.#scope);
+      },
+    });
+    Object.defineProperty(Cache.prototype, limitCountersMethod, {
+      value(this: Cache, name: string, windowMs: number) {
+        return new LimitCounters(this.#scope, name, windowMs);
       },
     });
     Object.defineProperty(Cache.prototype, queryBackendMethod, {

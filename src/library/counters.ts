@@ -88,19 +88,33 @@ export async function rateLimit(
     );
   }
   const windowMs = requireDuration(window, "window", { minMs: 1 });
+  requireTolerance(tolerance);
+  const key = `${counterNamespaceOf(windowMs, name)}:${requireKey(subject)}`;
+  const counting = countCall(scope, key, windowMs, options);
+  const { sum, resetAt } = "sum" in counting ? counting : await counting;
+  const count = sumOf(subject, sum);
+  return { allowed: count <= limit, remaining: Math.max(limit - count, 0), resetAt };
+}
+
+/** Counts a call in the counter `key`, synchronously if that needs no message. The caller has checked the options. */
+export function countCall(
+  scope: Scope<unknown>,
+  key: string,
+  windowMs: number,
+  options: RateLimitOptions,
+): Counted | Promise<Counted> {
+  const { limit, tolerance = 0 } = options;
+  const local = tolerance === 0 ? undefined : localCounterOf(scope, key, windowMs, options);
+  return local?.take({ limit, tolerance }) ?? countOnOwner(scope, key, options, local);
+}
+
+export function requireTolerance(tolerance: number): void {
   if (typeof tolerance !== "number" || !(tolerance >= 0 && tolerance <= 1)) {
     throw new RingcacheError(
       "OPTION_INVALID",
       `tolerance must be a number from 0 to 1, such as 0.1, not ${described(tolerance)}`,
     );
   }
-  // The key includes the window, because a burst limit and a sustained limit often have the same subject.
-  const key = `rate-limit:${windowMs}${suffixOf(name)}:${requireKey(subject)}`;
-  const local = tolerance === 0 ? undefined : localCounterOf(scope, key, windowMs, options);
-  const { sum, resetAt } =
-    local?.take({ limit, tolerance }) ?? (await countOnOwner(scope, key, options, local));
-  const count = sumOf(subject, sum);
-  return { allowed: count <= limit, remaining: Math.max(limit - count, 0), resetAt };
 }
 
 /** Undefined if the call must be exact. Checks the call's options as a request would. */
@@ -152,10 +166,16 @@ function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOpti
   return scope.run(atomicBatchOf([...one.parts, ofKey(Code.expiry, key)]), counted, options);
 }
 
-/** Follows the window in a counter's key. Encoding removes colons, which would let keys collide, and hash tags. */
-function suffixOf(name: string | undefined): string {
-  if (name === undefined) return "";
-  if (typeof name === "string" && name !== "" && name.isWellFormed()) return `/${encodeURIComponent(name)}`;
+/**
+ * Includes the window, because a burst limit and a sustained limit often have the same subject. Encoding the name
+ * removes colons, which would let keys collide, and hash tags.
+ */
+export function counterNamespaceOf(windowMs: number, name: string | undefined): string {
+  return `rate-limit:${windowMs}${name === undefined ? "" : `/${encodeURIComponent(requireName(name))}`}`;
+}
+
+export function requireName(name: string): string {
+  if (typeof name === "string" && name !== "" && name.isWellFormed()) return name;
   throw new RingcacheError(
     "OPTION_INVALID",
     `name must be a non-empty, well-formed string, such as "login", not ${described(name)}`,
@@ -171,8 +191,9 @@ function addition(key: Buffer, by: number, put: Put): { parts: readonly Operatio
   return { parts: expiry === 0 ? [...create, add] : [...create, add, expire], at: create.length };
 }
 
-function sumOf(key: string, sum: Result): number {
+export function sumOf(key: string, sum: Result): number {
   if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnInteger(key);
+  if (typeof sum === "number" && !Number.isInteger(sum)) throw notAnInteger(key);
   if (typeof sum === "bigint" && BigInt(Number(sum)) !== sum) throw inexactSum(key, sum);
   return Number(sum);
 }

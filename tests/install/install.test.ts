@@ -87,6 +87,7 @@ const typedProgram = `
   import { KeyvRingcache } from "ringcache/keyv";
   import { nextCaches } from "ringcache/next";
   import { queryCache } from "ringcache/postgres";
+  import { expressStore, fastifyStore } from "ringcache/rate-limit";
   import { RingcacheSessionStore } from "ringcache/session";
   import { UndiciRingcache } from "ringcache/undici";
   import driver from "ringcache/unstorage";
@@ -98,6 +99,7 @@ const typedProgram = `
         (
           cache,
         ) => `new KeyvRingcache(${cache}); new RingcacheSessionStore(${cache}); new UndiciRingcache(${cache});
+          expressStore(${cache}, { name: "a" }); fastifyStore(${cache}, { name: "a" });
           nextCaches({ cache: ${cache} }); driver({ cache: ${cache} });
           queryCache(${cache}, { url: process.env.DATABASE_URL, tables: { users: ["id"] } })
             .getOrSet("k", async () => 1, { ttl: "1h", reads: { users: { id: 1 } } }).then((n) => n.toFixed());`,

@@ -1,0 +1,136 @@
+/** The store of `@fastify/rate-limit`. The plugin constructs it for the global limit, and asks for a child for every other. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Cache } from "../../library/cache.ts";
+import type { Count, LimitCounters } from "../../library/limit-counters.ts";
+import type { Rule } from "../../library/rate-limits/local-window.ts";
+import {
+  type RateLimitStoreOptions,
+  requireWindowMs,
+  ruleOf,
+  type Settings,
+  settingsOf,
+} from "./settings.ts";
+import { subjectOf } from "./subjects.ts";
+
+/** What the plugin passes to a store. Its own types declare less. */
+interface LimiterOptions {
+  readonly max?: unknown;
+  readonly timeWindow?: unknown;
+  readonly ban?: number;
+  readonly continueExceeding?: boolean;
+  readonly exponentialBackoff?: boolean;
+  readonly groupId?: string;
+  readonly store?: { readonly source?: Source };
+  /** Missing for the global limit, and empty for `createRateLimit` and `rateLimit`. */
+  readonly routeInfo?: {
+    readonly method?: string | string[];
+    readonly url?: string;
+    readonly constraints?: object;
+  };
+}
+
+/** The state of one call of {@link fastifyStore}. */
+interface Source extends Settings {
+  /** The limiters that no route or group identifies. */
+  readonly claimed: Set<string>;
+}
+
+type Callback = (error: Error | null, result?: { current: number; ttl: number }) => void;
+
+/**
+ * Creates the `store` of one registration of `@fastify/rate-limit`. As the `store` of a route or of `createRateLimit`,
+ * it overrides the registration's name and tolerance. The application closes the cache. Throws OPTION_INVALID.
+ */
+export function fastifyStore(
+  cache: Cache<never> | Cache,
+  options: RateLimitStoreOptions,
+): new (
+  options: object,
+) => FastifyStore {
+  const source: Source = { ...settingsOf(cache, options, "fastifyStore"), claimed: new Set() };
+  return class extends FastifyStore {
+    static readonly source = source;
+
+    constructor(limiter: object) {
+      super(source, limiter);
+    }
+  };
+}
+
+export class FastifyStore {
+  readonly #source: Source;
+  readonly #options: LimiterOptions;
+  readonly #counters: LimitCounters;
+  readonly #rule: Rule;
+
+  constructor(source: Source, options: LimiterOptions) {
+    const { max, timeWindow, ban = -1, continueExceeding, exponentialBackoff, groupId } = options;
+    // A key keeps its counter when a function returns another window, such as the time until midnight.
+    const windowMs = typeof timeWindow === "function" ? 0 : requireWindowMs(timeWindow, "timeWindow");
+    // The routes of a group can have different limits.
+    const isExact = windowMs === 0 || ban >= 0 || continueExceeding || exponentialBackoff || groupId;
+    this.#source = source;
+    this.#options = options;
+    this.#counters = source.countersOf(claimName(source, options, windowMs), windowMs);
+    this.#rule = ruleOf(max, isExact ? 0 : source.tolerance);
+  }
+
+  incr(key: string, callback: Callback, timeWindow: number, max: number): void {
+    settle(() => this.#increment(subjectOf(key), requireWindowMs(timeWindow, "timeWindow"), max), callback);
+  }
+
+  /** With a tolerance, the count lacks the requests that processes haven't reported yet. */
+  read(key: string, callback: Callback): void {
+    settle(() => this.#counters.read(subjectOf(key)), callback);
+  }
+
+  child(options: object): FastifyStore {
+    const { store }: LimiterOptions = options;
+    const source = store ? store.source : this.#source;
+    if (source === undefined)
+      throw new RingcacheError(
+        "OPTION_INVALID",
+        "the store of a route or limiter must come from fastifyStore()",
+      );
+    return new FastifyStore(source, options);
+  }
+
+  async #increment(subject: string, windowMs: number, max: number): Promise<Count> {
+    const count = await this.#counters.increment(subject, windowMs, this.#rule);
+    const { calls } = count;
+    const { continueExceeding, exponentialBackoff } = this.#options;
+    if (!(calls > max && (continueExceeding || exponentialBackoff))) return count;
+    const factor = continueExceeding ? 1 : 2 ** (calls - max - 1);
+    const ttlMs = Math.min(Math.ceil(windowMs * factor), Number.MAX_SAFE_INTEGER);
+    await this.#counters.extend(subject, ttlMs);
+    return { calls, ttlMs: Math.max(ttlMs, count.ttlMs) };
+  }
+}
+
+/** The name of a limiter's counters. It must be the same in all processes, so it can't depend on the order of creation. */
+function claimName(
+  { name, claimed }: Source,
+  { routeInfo, groupId, max }: LimiterOptions,
+  windowMs: number,
+): string {
+  if (groupId) return `${name} group ${groupId}`;
+  if (routeInfo?.url !== undefined)
+    return [name, routeInfo.method, routeInfo.url, ...Object.entries(routeInfo.constraints ?? {})].join(" ");
+  const own = routeInfo === undefined ? name : `${name} max ${typeof max === "number" ? max : "varies"}`;
+  const claim = `${windowMs} ${own}`;
+  if (claimed.has(claim)) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `two limiters would share the counters "${own}"; give each its own store: fastifyStore(cache, { name })`,
+    );
+  }
+  claimed.add(claim);
+  return own;
+}
+
+function settle(count: () => Promise<Count | undefined>, callback: Callback): void {
+  new Promise<Count | undefined>((resolve) => resolve(count())).then(
+    (result) => callback(null, { current: result?.calls ?? 0, ttl: result?.ttlMs ?? 0 }),
+    callback,
+  );
+}

@@ -1,0 +1,48 @@
+/** Validates the options of both stores. */
+import { RingcacheError } from "../../base/errors.ts";
+import { described, requireOptions } from "../../config/options.ts";
+import { requireName, requireTolerance } from "../../library/counters.ts";
+import { type LimitCounters, limitCountersMethod } from "../../library/limit-counters.ts";
+import type { Rule } from "../../library/rate-limits/local-window.ts";
+
+export interface RateLimitStoreOptions {
+  /** Identifies the limit in all processes, such as `"login"`. Limits with the same name and window share their counters. */
+  readonly name: string;
+  /**
+   * The share of the limit, from 0 to 1, by which a window may exceed it, so that most requests send no message. Limiters
+   * whose options depend on the exact count don't use it. Default: 0, an exact limit.
+   */
+  readonly tolerance?: number | undefined;
+}
+
+export interface Settings {
+  readonly name: string;
+  readonly tolerance: number;
+  countersOf(name: string, windowMs: number): LimitCounters;
+}
+
+export function settingsOf(cache: unknown, options: RateLimitStoreOptions, caller: string): Settings {
+  const method = (cache as { [limitCountersMethod]?: Settings["countersOf"] } | undefined)?.[
+    limitCountersMethod
+  ];
+  if (method === undefined)
+    throw new RingcacheError("OPTION_INVALID", `${caller} takes a cache, not ${described(cache)}`);
+  requireOptions(options, ["name", "tolerance"], caller, '{ name: "login" }');
+  const { name, tolerance = 0 } = options;
+  requireTolerance(tolerance);
+  return { name: requireName(name), tolerance, countersOf: method.bind(cache) };
+}
+
+/** A tolerance needs a fixed limit. express-slow-down passes 0, and derives its delay from the count. */
+export function ruleOf(limit: unknown, tolerance: number): Rule {
+  const isFixed = typeof limit === "number" && Number.isSafeInteger(limit) && limit > 0;
+  return isFixed ? { limit, tolerance } : { limit: 0, tolerance: 0 };
+}
+
+export function requireWindowMs(given: unknown, option: string): number {
+  if (typeof given === "number" && given > 0 && given < Infinity) return Math.ceil(given);
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `${option} must be a positive number of milliseconds, not ${described(given)}`,
+  );
+}

@@ -1,0 +1,91 @@
+/** What `ringcache/rate-limit` needs of a cache beyond its public API. */
+import { fromNow } from "../cache/keyspace/expiry.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
+import { isFailure, type Result } from "../cache/keyspace/result.ts";
+import { ExpireFlag } from "../cache/operations/types/keys.ts";
+import type { Span } from "../storage/span.ts";
+import { countCall, counterNamespaceOf, sumOf } from "./counters.ts";
+import type { Rule } from "./rate-limits/local-window.ts";
+import { Scope, separator } from "./requests/scope.ts";
+
+/** The name of the `Cache` method that returns {@link LimitCounters}, also on a cache of the package's other build. */
+export const limitCountersMethod: unique symbol = Symbol.for("ringcache.limitCounters");
+
+export interface Count {
+  readonly calls: number;
+  /** The time until the window ends. */
+  readonly ttlMs: number;
+}
+
+const minusOne = Buffer.from("-1");
+/** A timestamp in 1970. */
+const expired = 1;
+
+/** The counters of one limit, by subject. All methods fail fast. */
+export class LimitCounters {
+  readonly namespace: string;
+  readonly #scope: Scope<unknown>;
+
+  /** `windowMs` is 0 if it varies between calls. */
+  constructor(scope: Scope<unknown>, name: string, windowMs: number) {
+    const { host, codec, prefix, namespace } = scope;
+    this.namespace = counterNamespaceOf(windowMs, name);
+    this.#scope = new Scope(host, {
+      codec,
+      namespace,
+      prefix: prefix + this.namespace + separator,
+      policy: { failFast: true },
+    });
+  }
+
+  get prefix(): string {
+    return this.#scope.prefix;
+  }
+
+  async increment(subject: string, windowMs: number, { limit, tolerance }: Rule): Promise<Count> {
+    const scope = this.#scope;
+    const { sum, resetAt } = await countCall(scope, subject, windowMs, {
+      limit,
+      tolerance,
+      window: `${windowMs}ms`,
+    });
+    return {
+      calls: sumOf(subject, sum),
+      ttlMs: Math.max(Math.floor(resetAt - scope.host.runtime.wallMs()), 0),
+    };
+  }
+
+  /** The owner's count, which lacks unreported calls. Undefined outside a window. */
+  read(subject: string): Promise<Count | undefined> {
+    const key = this.#scope.key(subject);
+    return this.#scope.run(atomicBatchOf([ofKey(Code.get, key), ofKey(Code.expiry, key)]), (results) => {
+      const [value, ttlMs] = results as readonly [Result, number];
+      if (value === null) return undefined;
+      const sum = isFailure(value) ? value : Number((value as Span).buffer.toString());
+      return { calls: sumOf(subject, sum), ttlMs: Math.max(ttlMs, 0) };
+    });
+  }
+
+  /** A counter that was missing or 0 is removed in the same atomic batch. A conditional write would starve on a busy key. */
+  async decrement(subject: string): Promise<void> {
+    const key = this.#scope.key(subject);
+    const request = atomicBatchOf([
+      operation(Code.add, [key], { numbers: [-1] }),
+      operation(Code.compareAndSet, [key], { values: [minusOne, minusOne], numbers: [expired] }),
+    ]);
+    await this.#scope.run(request, (results) => sumOf(subject, (results as readonly Result[])[0]!));
+  }
+
+  /** Never shortens the window, because concurrent extensions arrive in any order. */
+  extend(subject: string, ttlMs: number): Promise<void> {
+    const expiry = { numbers: [fromNow(ttlMs)], flags: ExpireFlag.ifLater };
+    return this.#scope.run(operation(Code.expire, [this.#scope.key(subject)], expiry), () => {});
+  }
+
+  async reset(subject: string): Promise<void> {
+    const scope = this.#scope;
+    await scope.run(ofKey(Code.delete, scope.key(subject)), () => {});
+    // Afterwards, or a reply from before the removal could bring the old count back.
+    scope.host.counters.delete(scope.prefix + subject);
+  }
+}
