@@ -8,20 +8,16 @@ import { createAdapter } from "@socket.io/redis-adapter";
 import fastify from "fastify";
 import { Redis } from "ioredis";
 import { sharedCache } from "ringcache";
+import { fastifyStore } from "ringcache/rate-limit";
 import { RingcacheSessionStore } from "ringcache/session";
 import { Server } from "socket.io";
 
 const { COORDINATION = "./.ringcache", PORT = "3000", SESSION_SECRET } = process.env;
 const page = readFileSync(new URL("page.html", import.meta.url), "utf8");
 
-const cache = sharedCache({
-  coordination: COORDINATION,
-  platform: "shop",
-  redis: true,
-  noEvict: ["limit:*"],
-});
+const cache = sharedCache({ coordination: COORDINATION, platform: "shop", redis: true });
 await cache.bindToProcess();
-// For the libraries that were written for Redis.
+// For socket.io's adapter, which was written for Redis.
 const redis = new Redis(await cache.redisUrl());
 
 /** Stands in for your database. */
@@ -35,15 +31,14 @@ async function selectProducts() {
   return { products, loadedAt: new Date().toISOString(), loadedBy: process.pid };
 }
 
-/** A hook that limits the requests from one address, counted over all workers. */
-const limited = (options) => async (request, reply) => {
-  const { allowed } = await cache.rateLimit(request.ip, options);
-  if (!allowed) return reply.code(429).send({ message: "Too many requests" });
-};
-
 const app = fastify();
 // Tolerating 10% more saves most messages between the workers.
-app.addHook("onRequest", limited({ name: "general", limit: 1000, window: "1m", tolerance: 0.1 }));
+const store = fastifyStore(cache, { name: "general", tolerance: 0.1 });
+await app.register(rateLimit, { store, max: 1000, timeWindow: "1 minute" });
+/** The `config` of a route that has its own, exact limit. */
+const limited = (name, max, timeWindow) => ({
+  rateLimit: { store: fastifyStore(cache, { name }), max, timeWindow },
+});
 await app.register(fastifyCookie);
 await app.register(fastifySession, {
   store: new RingcacheSessionStore(cache),
@@ -51,7 +46,6 @@ await app.register(fastifySession, {
   cookie: { secure: "auto", sameSite: "lax" },
   saveUninitialized: false,
 });
-await app.register(rateLimit, { redis, nameSpace: "limit:", global: false });
 
 // The adapter doesn't handle failed commands, so its clients keep retrying.
 const connect = () => redis.duplicate({ maxRetriesPerRequest: null }).on("error", console.error);
@@ -81,14 +75,14 @@ app.get("/products", () => cache.getOrSet("products", selectProducts, { ttl: "1h
 app.delete("/products", () => cache.delete("products"));
 
 app.get("/session", async ({ session }) => ({ user: session.user }));
-const loginLimit = limited({ name: "login", limit: 10, window: "1m" }); // exact
-app.post("/session", { schema: bodyWith("user", 40), onRequest: loginLimit }, async (request) => {
+const loginLimit = limited("login", 10, "1 minute");
+app.post("/session", { schema: bodyWith("user", 40), config: loginLimit }, async (request) => {
   await request.session.regenerate();
   request.session.user = request.body.user; // after checking the credentials
   return { user: request.session.user };
 });
 
-const fiveIn10Minutes = { rateLimit: { max: 5, timeWindow: "10 minutes" } };
+const fiveIn10Minutes = limited("messages", 5, "10 minutes");
 app.post(
   "/messages",
   { schema: bodyWith("text", 200), config: fiveIn10Minutes },

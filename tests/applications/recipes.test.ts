@@ -1,7 +1,7 @@
 /** The behaviour of the blocks in docs/recipes.md. Those of Next.js and Nitro run in the tests that build such servers. */
 import { once } from "node:events";
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { recipe } from "../support/recipes.ts";
 import { projectOf, RecipeProcess, twoProcesses } from "./recipe-process.ts";
@@ -112,6 +112,53 @@ test("the rate limit recipe counts each limit separately, over all processes", a
   const { status, headers } = await send("GET", origins[0]!);
   expect([status, headers.get("retry-after")]).toEqual([429, expect.stringMatching(/^\d{1,3}$/)]);
 });
+
+const rateLimitRecipes = [
+  ["Express 4", recipe("Rate limits and feature flags").replace('from "express"', 'from "express4"')],
+  ["Express 5", recipe("Rate limits and feature flags")],
+  ["Fastify", recipe("Rate limits in Fastify")],
+];
+
+test.each(rateLimitRecipes)(
+  "the rate limit recipe on %s survives a reset connection and a failing cache",
+  async (_, text) => {
+    const app = new RecipeProcess(projectOf(text));
+    const origin = await app.listen();
+    await app.evaluate("cache.whenJoined()");
+    await app.evaluate(`(await import("node:diagnostics_channel")).subscribe("http.server.request.start",
+    ({ socket }) => (globalThis.hadNoAddress ||= socket.remoteAddress === undefined))`);
+    // The reset must arrive before the server reads the request.
+    while (!(await app.evaluate("globalThis.hadNoAddress"))) {
+      const socket = connect(Number(new URL(origin).port), "127.0.0.1");
+      socket.write("GET / HTTP/1.1\r\nHost: shop\r\n\r\n", () => socket.resetAndDestroy());
+      await once(socket, "close");
+    }
+    expect((await send("POST", `${origin}/login`)).status).toBe(200);
+    await app.evaluate("cache.close()");
+    expect((await send("POST", `${origin}/login`)).status).toBe(503);
+  },
+);
+
+test.each(rateLimitRecipes)(
+  "the rate limit recipe on %s allows five logins per IPv6 network",
+  async (_, text) => {
+    const behindProxy = text
+      .replace("express()", 'express().set("trust proxy", "loopback")')
+      .replace("fastify()", 'fastify({ trustProxy: "loopback" })');
+    const origins = await Promise.all((await twoProcesses(behindProxy)).map((app) => app.listen()));
+    for (const network of ["2001:db8:1::", "2001:db8:2::"]) {
+      const responses = await Promise.all(
+        Array.from({ length: 50 }, (_, i) =>
+          fetch(`${origins[i % 2]}/login`, {
+            method: "POST",
+            headers: { "x-forwarded-for": network + (i + 1) },
+          }),
+        ),
+      );
+      expect(responses.filter(({ ok }) => ok).length).toBe(5);
+    }
+  },
+);
 
 test("the feature flag recipe keeps concurrent changes", async () => {
   const apps = await twoProcesses(recipe("Rate limits and feature flags", 1));
