@@ -90,6 +90,11 @@ async function expectToFollowDatabase(project: string): Promise<void> {
     await expect.poll(() => app.evaluate("productsIn(7)")).toEqual([]);
     await expect.poll(() => app.evaluate("queries.status()")).toMatchObject({ warnings: [] });
   }
+
+  // A pool without an error listener ends the process when it loses an idle connection.
+  await one.evaluate("rename(1, 'Cup')");
+  await postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'");
+  await expect.poll(() => one.evaluate("rename(1, 'Mug').catch(String)")).toBeUndefined();
 }
 
 test("queries through pg follow the database", async () => {

@@ -85,4 +85,10 @@ test("better-auth shares sessions, tokens and rate limits, and a full cache evic
   const statuses: number[] = [];
   for (const app of [one, other, one]) statuses.push((await send(app, "sign-in/email", {}, user)).status);
   expect(statuses).toEqual([200, 200, 429]);
+
+  // A pool without an error listener ends the process when it loses an idle connection.
+  const query = 'auth.options.database.query("SELECT 1").then(() => "ok", String)';
+  await one.evaluate(query);
+  await postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'");
+  await expect.poll(() => one.evaluate(query)).toBe("ok");
 });

@@ -59,19 +59,29 @@ test.each(["NATS", "a folder"])(
   },
 );
 
+const firstExample = /^```[jt]s\n(.*?)^```$/ms.exec(readFileSync(join(root, "README.md"), "utf8"))![1]!;
+
+async function serve(script: string) {
+  const port = await freePort();
+  const program = new Program([], script, ["env", `PORT=${port}`]);
+  onTestFinished(async () => void (await program.kill()));
+  await program.until(() => /ready/.exec(program.stdout)?.[0], "it listens", 60_000);
+  const url = `http://localhost:${port}/`;
+  return { program, url, user: async () => (await fetch(url)).json() };
+}
+
+test("the README's first example survives a failed query", async () => {
+  const script = join(folder, "failing.mjs");
+  const failing = firstExample.replace("process.pid", 'await Promise.reject(new Error("down"))');
+  writeFileSync(script, failing.replace("./.ringcache", join(folder, "failing")));
+  const { url } = await serve(script);
+  expect([(await fetch(url)).status, (await fetch(url)).status]).toEqual([500, 500]);
+});
+
 test("the README's first example runs as two processes that share a value", async () => {
-  const readme = readFileSync(join(root, "README.md"), "utf8");
-  const example = /^```[jt]s\n(.*?)^```$/ms.exec(readme)![1]!;
   const script = join(folder, "app.mjs");
-  writeFileSync(script, example.replace("./.ringcache", join(folder, "first")));
-  const serve = async () => {
-    const port = await freePort();
-    const program = new Program([], script, ["env", `PORT=${port}`]);
-    onTestFinished(async () => void (await program.kill()));
-    await program.until(() => /ready/.exec(program.stdout)?.[0], "it listens", 60_000);
-    return { program, user: async () => (await fetch(`http://localhost:${port}/`)).json() };
-  };
-  const [first, second] = await Promise.all([serve(), serve()]);
+  writeFileSync(script, firstExample.replace("./.ringcache", join(folder, "first")));
+  const [first, second] = await Promise.all([serve(script), serve(script)]);
   const user = { name: "Alice", loadedBy: first.program.pid };
   expect([await first.user(), await second.user()]).toEqual([user, user]);
   first.program.signal("SIGINT");
