@@ -299,11 +299,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /** Deletes the entry and returns whether it existed. */
   async delete(key: string, call?: CallOptions | number): Promise<boolean> {
-    return await this.#scope.run(
-      ofKey(Code.delete, this.#scope.key(key)),
-      isOne,
-      callOptionsOf(call, "delete"),
-    );
+    return await this.#scope.run(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete"));
   }
 
   /** Atomically reads and deletes the entry: of concurrent callers, only one gets the value. */

@@ -74,6 +74,7 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
   if (only !== undefined && only !== "cached") {
     throw new RingcacheError("OPTION_INVALID", `only must be "cached", not ${described(only)}`);
   }
+  if (only === undefined) scope.host.counters.clear(scope.prefix);
   const send = (part: Operation): Promise<void> =>
     scope.host.removing(options, (removal) => inAll(scope, removal, part, options));
   if (only === undefined && scope.prefix === "") return send(clearEverything);

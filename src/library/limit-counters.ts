@@ -83,9 +83,6 @@ export class LimitCounters {
   }
 
   async reset(subject: string): Promise<void> {
-    const scope = this.#scope;
-    await scope.run(ofKey(Code.delete, scope.key(subject)), () => {});
-    // Afterwards, or a reply from before the removal could bring the old count back.
-    scope.host.counters.delete(scope.prefix + subject);
+    await this.#scope.run(this.#scope.deletion(subject), () => {});
   }
 }

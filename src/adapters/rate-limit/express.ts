@@ -98,7 +98,7 @@ export class ExpressStore {
     await this.#limit.counters.reset(subjectOf(key));
   }
 
-  /** With a tolerance, any process may deny requests for another second. */
+  /** With a tolerance, other processes may deny requests for another second. */
   async resetAll(): Promise<void> {
     await this.#cache.namespace(this.#limit.counters.namespace, { failFast: true }).clear();
   }

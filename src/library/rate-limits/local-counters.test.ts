@@ -308,6 +308,19 @@ describe("from level 7", () => {
     expect([await one.allowed(5, minute, "x".repeat(40)), one.requests]).toEqual([5, 6]);
   });
 
+  test.each<[string, (cache: Cache) => Promise<unknown>, number]>([
+    ["delete", (cache) => cache.delete(counterKey), 1_000],
+    ["deleteMany", (cache) => cache.deleteMany([counterKey]), 1_000],
+    ["clear", (cache) => cache.clear(), 1_000],
+    ["a clear of cached values", (cache) => cache.clear({ only: "cached" }), 990],
+    ["a clear of another namespace", (cache) => cache.namespace("other").clear(), 990],
+  ])("%s treats the process's early calls as it treats the counter", async (_, remove, left) => {
+    const one = new Process();
+    await one.allowed(10);
+    await remove(one.cache);
+    expect(await one.allowed(1_100)).toBe(left);
+  });
+
   test("a subject that is over its limit gains no allowance by pausing", async () => {
     const one = new Process();
     expect(await one.allowed(1_001)).toBe(1_000);

@@ -52,6 +52,11 @@ export class LocalCounters implements CounterTable {
     this.#counters.delete(key);
   }
 
+  /** Like {@link delete}, for a namespace. */
+  clear(prefix: string): void {
+    for (const key of this.#counters.keys()) if (key.startsWith(prefix)) this.#counters.delete(key);
+  }
+
   reserveCall(): boolean {
     return this.#reserve(callBytes);
   }

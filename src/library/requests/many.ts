@@ -1,6 +1,5 @@
 /** `getMany`, `setMany` and `deleteMany`. Each key succeeds or fails independently. */
 
-import { Code, ofKey } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
 import { removedIn } from "../../cache/routing/removal.ts";
 import { requireIterable } from "../../config/options.ts";
@@ -83,7 +82,7 @@ export async function deleteMany(
   const existed = (results: Result): boolean => isOne(removedIn(results));
   return await scope.host.removing(call, (removal) =>
     each(scope.host, all(), call, ([key]) =>
-      scope.run(removal.requestOf(ofKey(Code.delete, scope.key(key))), existed, call),
+      scope.run(removal.requestOf(scope.deletion(key)), existed, call),
     ),
   );
 }

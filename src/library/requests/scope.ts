@@ -4,7 +4,14 @@
  */
 
 import { RingcacheError } from "../../base/errors.ts";
-import { Code, type Operation, operation, type Request, setOf } from "../../cache/keyspace/operation.ts";
+import {
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  type Request,
+  setOf,
+} from "../../cache/keyspace/operation.ts";
 import {
   type Failure,
   isFailure,
@@ -98,6 +105,13 @@ export class Scope<V> {
   key(key: string): Buffer {
     requireKey(key);
     return keyBytes(this.prefix + key);
+  }
+
+  /** The operation that deletes the key. That resets a rate limit, so this process also forgets its unreported calls. */
+  deletion(key: string): Operation {
+    const request = ofKey(Code.delete, this.key(key));
+    this.host.counters.delete(this.prefix + key);
+    return request;
   }
 
   /** Like {@link NearValues.find}. Throws what a request with the options `call` would throw before it is sent. */
