@@ -65,6 +65,9 @@ export class QueryResults {
     why: RingcacheError,
   ): Promise<unknown> {
     const { runtime } = this.#scope.host;
-    return keptAlive(runtime, load(this.#scope, key, factory, options, runtime.monotonicMs(), why));
+    return keptAlive(
+      runtime,
+      load(this.#scope, key, factory, options, runtime.monotonicMs(), { bypassedBy: why }),
+    );
   }
 }

@@ -39,3 +39,13 @@ test("each factory call has a span, which is the parent of the spans that the fa
   expect(loads[2]!.attributes).toMatchObject({ "ringcache.namespace": "users", "error.type": "TypeError" });
   expect(JSON.stringify(loads.map(({ attributes, events }) => [attributes, events]))).not.toContain("secret");
 });
+
+test("the read of getOrSet has the outcome absent for a miss, and found for a hit", async () => {
+  const before = exporter.getFinishedSpans().length;
+  for (let i = 0; i < 2; i++) await cache.getOrSet("outcome", () => "v", { ttl: 600, eager: 0.9 });
+  const reads = exporter
+    .getFinishedSpans()
+    .slice(before)
+    .filter(({ name }) => name === "GET traced");
+  expect(reads.map(({ attributes }) => attributes["ringcache.outcome"])).toEqual(["absent", "found"]);
+});

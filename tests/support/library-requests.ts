@@ -6,8 +6,10 @@ import { DirectNode } from "../../src/library/node/direct-node.ts";
 import { ThreadNode } from "../../src/library/thread/application/thread-node.ts";
 import { until } from "./recorder.ts";
 
-/** Counts for all caches of this process. */
-export async function requestsDuring(work: () => unknown): Promise<{ all: number; writes: number }> {
+/** Counts for all caches of this process. `sent` omits the attempts to read synchronously. */
+export async function requestsDuring(
+  work: () => unknown,
+): Promise<{ all: number; sent: number; writes: number }> {
   const local = vi.spyOn(LocalReads.prototype, "read");
   const spies = [DirectNode, ThreadNode].flatMap(({ prototype }) => [
     vi.spyOn(prototype, "execute"),
@@ -16,7 +18,11 @@ export async function requestsDuring(work: () => unknown): Promise<{ all: number
   try {
     await work();
     const requests = spies.flatMap(({ mock }) => mock.calls.map(([request]) => request));
-    return { all: requests.length + local.mock.calls.length, writes: requests.filter(mayChange).length };
+    return {
+      all: requests.length + local.mock.calls.length,
+      sent: requests.length,
+      writes: requests.filter(mayChange).length,
+    };
   } finally {
     for (const spy of [local, ...spies]) spy.mockRestore();
   }

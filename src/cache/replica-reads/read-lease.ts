@@ -12,11 +12,12 @@ import { mutants } from "../../base/mutants.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
-import type { Request } from "../keyspace/operation.ts";
+import { Code, type Request } from "../keyspace/operation.ts";
 import { CachedBuckets } from "../near/cached-buckets.ts";
 import { type NearReader, Source, type Tracked } from "../near/near-reader.ts";
 import { allBuckets, bucketIdOf, placeOf } from "../near/near-wire.ts";
 import { execute } from "../operations/execute.ts";
+import { readCodeOf } from "../operations/types/loads.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { driftFactor } from "../protocol/leases.ts";
@@ -145,7 +146,10 @@ export class ReadLease implements ReplicaReads {
     const space = this.#space;
     const key = request.keys[0]!;
     const { hits } = space;
-    const result = execute(space, request);
+    // Only the owner grants loads.
+    const read =
+      request.code === Code.load ? { ...request, code: readCodeOf(request) as Code, flags: 0 } : request;
+    const result = execute(space, read);
     const isHit = space.hits > hits || result === 1;
     if (isHit) this.lessor.hints.add(this.#partition, key.hash);
     this.#partitions.readAtReplica(key, isHit);

@@ -49,6 +49,17 @@ async function untilLocal(call: () => Promise<unknown>, reader: Cache = cache): 
   await expect.poll(() => sourcesOf(call, reader)).toEqual(["replica"]);
 }
 
+test.each([{}, { eager: 0.9 }])(
+  "after a miss at the replica, getOrSet with %j gets its token from the owner",
+  async (options) => {
+    const key = replicatedKey();
+    await cluster.cache(1).delete(key);
+    await untilLocal(() => cache.get(key));
+    await cache.getOrSet(key, () => "loaded", options);
+    expect(await cluster.cache(1).get(key)).toBe("loaded");
+  },
+);
+
 test("get, getMany, has and a getOrSet hit are answered by the replica, and counted", async () => {
   const key = replicatedKey();
   await cluster.cache(1).set(key, "value");

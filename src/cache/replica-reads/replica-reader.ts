@@ -8,6 +8,7 @@ import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { Code, type Request } from "../keyspace/operation.ts";
 import type { NearReader } from "../near/near-reader.ts";
+import { readCodeOf } from "../operations/types/loads.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
 import { readLeaseLevel } from "../replication/granted-read-lease.ts";
@@ -30,9 +31,10 @@ export interface ReplicaReaderOptions {
 const thriftyReadsMin = 4;
 
 /** Whether a replica can answer requests of that kind. */
-export function isReplicaRead({ code, keys }: Request): boolean {
+export function isReplicaRead(request: Request): boolean {
+  const code = readCodeOf(request);
   const isRead = code === Code.get || code === Code.find || code === Code.exists;
-  return isRead && keys.length === 1;
+  return isRead && request.keys.length === 1;
 }
 
 export class ReplicaReader {

@@ -13,6 +13,7 @@ import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { atomicBatchSizeBytesMax, costOf, kindOf, partsOf } from "../operations/execute.ts";
 import { exemptLevel } from "../operations/types/entries.ts";
+import { readCodeOf } from "../operations/types/loads.ts";
 import { isWindowUpdate } from "../operations/windows.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { isExemptFull } from "../protocol/refusals.ts";
@@ -81,7 +82,7 @@ class ServedRequests implements Listener {
       const sent = this.#sent[i]!;
       invariant(sent.after === undefined || sent.after < i, "a record must follow its predecessor");
       // Reading the clock costs a good part of a small read, and `isFull` bounds the large ones.
-      if (i > 0 && this.#sent[i - 1]!.request.code !== Code.get) nowMs = runtime.monotonicMs();
+      if (i > 0 && readCodeOf(this.#sent[i - 1]!.request) !== Code.get) nowMs = runtime.monotonicMs();
       if (sent.after !== undefined && !this.#isExecuted[sent.after]) this.#refuse(i, AnswerCode.behind);
       else if (responder.isFull || nowMs - this.#startMs > messageMs) this.#refuse(i, AnswerCode.alone);
       else {
@@ -171,7 +172,7 @@ function replyBytesOf(request: Request, store: PartitionStore, wallMs: number): 
 
 /** Frees the large values that GETs have gathered from storage, once the reply has copied them. */
 function freeValues(request: Request, result: Result | undefined): void {
-  if (request.code === Code.get && result instanceof Span && result.isOwn) freeBuffer(result.buffer);
+  if (readCodeOf(request) === Code.get && result instanceof Span && result.isOwn) freeBuffer(result.buffer);
   if (request.code !== atomicBatchCode || !Array.isArray(result)) return;
   const parts = partsOf(request);
   for (let i = 0; i < parts.length; i++) freeValues(parts[i]!, result[i]);

@@ -6,10 +6,11 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { apis, Kind, type Via } from "../../telemetry/metrics/operations.ts";
 import type { Attributes, OpenSpan, OperationSpans } from "../../telemetry/tracing.ts";
-import type { Request } from "../keyspace/operation.ts";
+import { Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, partsOf } from "../operations/execute.ts";
 import { operationTable } from "../operations/table.ts";
+import { isLoaded, loadedOf } from "../operations/types/loads.ts";
 import { withoutWindow } from "../operations/windows.ts";
 import type { AwaitedReplica } from "../protocol/answers.ts";
 import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
@@ -49,7 +50,7 @@ export class OperationTraces {
   /** Starts the span of an operation of this node's clients. Undefined if it isn't recorded. */
   begin(request: Request, partition: number, via: Via): ClientSpan | undefined {
     const span = this.open(request, partition, via);
-    return span && new ClientSpan(span, kindOf(request), this.#node);
+    return span && new ClientSpan(span, request, this.#node);
   }
 
   /** Like {@link begin}, for a thread that leaves the operation to another. */
@@ -64,7 +65,7 @@ export class OperationTraces {
   serve({ request, partition, trace }: SentRequest, origin: string): ServerSpan | undefined {
     const attributes = { ...this.#attributes(request, partition), "ringcache.origin": origin };
     const span = this.#spans.server(this.#nameOf(request), attributes, trace!);
-    return span && new ServerSpan(span, kindOf(request));
+    return span && new ServerSpan(span, request);
   }
 
   #nameOf(request: Request): string {
@@ -85,11 +86,13 @@ export class OperationTraces {
 class OperationSpan {
   readonly #span: OpenSpan;
   readonly #kind: Kind;
+  readonly #isLoad: boolean;
   #replication: OpenSpan | undefined;
 
-  constructor(span: OpenSpan, kind: Kind) {
+  constructor(span: OpenSpan, request: Request) {
     this.#span = span;
-    this.#kind = kind;
+    this.#kind = kindOf(request);
+    this.#isLoad = request.code === Code.load;
   }
 
   /** The trace context that is sent to the owner with the request. */
@@ -109,6 +112,8 @@ class OperationSpan {
   }
 
   protected outcomeOf(result: Result): string {
+    if (this.#isLoad && isLoaded(result))
+      return loadedOf(result).found?.isStale === false ? "found" : "absent";
     const own = this.#kind === Kind.delete && Array.isArray(result) ? result.at(-1) : result;
     const found = own !== null && own !== 0;
     if (this.#kind === Kind.run) return "done";
@@ -120,8 +125,8 @@ class OperationSpan {
 export class ClientSpan extends OperationSpan {
   readonly #self: string;
 
-  constructor(span: OpenSpan, kind: Kind, self: string) {
-    super(span, kind);
+  constructor(span: OpenSpan, request: Request, self: string) {
+    super(span, request);
     this.#self = self;
   }
 

@@ -1,10 +1,11 @@
-/** `getOrSet`. A hit is a plain read: only a miss, a stale entry or a due refresh enters the single-flight code. */
+/** `getOrSet`. A hit is one read: only a miss, a stale entry or a due refresh enters the single-flight code. */
 import { keptAlive } from "../../base/runtime.ts";
 import { Detail } from "../near/near-entry.ts";
-import { timeoutMsOf } from "../options/calls.ts";
+import { unlessAborted } from "../options/calls.ts";
 import type { LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type Read, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
+import { FirstRead } from "./first-read.ts";
 import { type Factory, load } from "./loading.ts";
 
 const noOptions: LoadOptions = {};
@@ -21,7 +22,9 @@ export function getOrSet<V>(
 ): Promise<V | undefined> {
   const { host } = scope;
   const { runtime } = host;
-  const found = options.forceFresh === true ? undefined : tryHit(scope, key, options);
+  const { forceFresh, signal } = options;
+  const first = new FirstRead(scope, options);
+  const found = forceFresh === true || signal?.aborted ? undefined : tryHit(scope, key, first);
   if (found === undefined)
     return keptAlive(runtime, load(scope, key, factory, options, runtime.monotonicMs()));
   if (!(found instanceof Promise)) return Promise.resolve(hit(scope, found));
@@ -30,9 +33,16 @@ export function getOrSet<V>(
   const miss = (): Promise<V | undefined> => {
     const { breaker } = host;
     if (runtime.monotonicMs() - askedAtMs >= breaker.slowMs) breaker.suspect(scope.key(key));
-    return keptAlive(runtime, load(scope, key, factory, options, askedAtMs));
+    const loaded = load(scope, key, factory, options, askedAtMs, { first });
+    first.release();
+    return keptAlive(runtime, loaded);
   };
-  return found.then((value) => (value === undefined ? miss() : hit(scope, value)), miss);
+  // The read continues after an abort, because it may bring a token that has to be released.
+  const answer = found.then(
+    (value) => (value === undefined || signal?.aborted ? miss() : hit(scope, value)),
+    miss,
+  );
+  return signal === undefined ? answer : unlessAborted(answer, signal, "none");
 }
 
 function hit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
@@ -40,26 +50,12 @@ function hit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
   return value === negative ? undefined : value;
 }
 
-/**
- * Tries a plain read. If that is slow or fails, the load takes over, which can fall back to the factory and
- * reports errors.
- */
-function tryHit<V>(
-  scope: Scope<V>,
-  key: string,
-  { eager = scope.defaults?.eager, signal, timeout }: LoadOptions,
-): Read<V | Negative> {
-  const { breaker } = scope.host;
-  const share = eager === 0 ? undefined : eager;
+/** Leaves errors to the load. */
+function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
   try {
-    const call = signal && { signal };
-    if (breaker.isProbing) {
-      const kept = scope.findNear(key, Detail.value, call, share);
-      return kept && scope.near!.valueIn<Negative>(kept, negative);
-    }
-    const waitMs =
-      timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
-    return read<V, Negative>(scope, key, call, { eager: share, waitMs, ifNegative: negative });
+    if (!scope.host.breaker.isProbing) return read<V, Negative>(scope, key, undefined, first);
+    const kept = scope.findNear(key, Detail.value, undefined, first.eager);
+    return kept && scope.near!.valueIn<Negative>(kept, negative);
   } catch {
     return undefined;
   }

@@ -1,8 +1,8 @@
 /** `getOrSetMany`: reads the cached values, and loads the missing ones with one factory call per batch. */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, raceTimeout, type Timer } from "../../base/runtime.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../../config/options.ts";
-import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
+import { checkLoad, type LoadOptions, loadRulesOf } from "../options/load-options.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { Results, readMany } from "../requests/many.ts";
 import { type Negative, negative } from "../requests/reading.ts";
@@ -13,6 +13,7 @@ import {
 } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
 import type { FactoryContext } from "./factory-call.ts";
+import { FirstRead } from "./first-read.ts";
 import { Loading, loadTargetOf } from "./loading.ts";
 
 export interface ManyContext<V> {
@@ -118,21 +119,6 @@ function valuesOf<V>(made: Iterable<readonly [string, V | undefined]>): Readonly
   return values;
 }
 
-/** Reads the stored values in one batch. It gives up on a slow batch: single loads find them too, and can fall back key by key. */
-async function readHits<V>(
-  scope: Scope<V>,
-  keys: readonly string[],
-  rules: LoadRules,
-): Promise<Results<V | Negative>> {
-  const { breaker, runtime } = scope.host;
-  const { eager, forceFresh, timeoutMs = Number.POSITIVE_INFINITY } = rules;
-  if (forceFresh || breaker.isProbing) return new Results();
-  const waitMs = Math.min(breaker.slowMs, timeoutMs / 2);
-  const share = eager === 0 ? undefined : eager / 1_000;
-  const hits = readMany<V, Negative>(scope, keys, undefined, { eager: share, ifNegative: negative });
-  return await raceTimeout(runtime, hits, waitMs, () => new Results());
-}
-
 /** See `Cache.getOrSetMany`. */
 export async function getOrSetMany<V>(
   scope: Scope<V>,
@@ -144,12 +130,14 @@ export async function getOrSetMany<V>(
   requireFunction(factory, "factory");
   checkLoad(options, "getOrSetMany");
   const { entry, call, rules } = loadRulesOf(options, scope.defaults);
-  const { runtime } = scope.host;
+  const { breaker, runtime } = scope.host;
   scope.put(entry, "getOrSetMany");
   const results = new Results<V>();
   await inChunks(new Set(keys), { signal: call.signal }, async (part) => {
     const askedAtMs = runtime.monotonicMs();
-    const found = await readHits(scope, part, rules);
+    const readKeys = rules.forceFresh || breaker.isProbing ? [] : part;
+    const reads = new Map(readKeys.map((key) => [key, new FirstRead(scope, options)]));
+    const found = await readMany<V, Negative>(scope, readKeys, undefined, reads);
     scope.counts.hits += found.size;
     const missing = part.filter((key) => !found.has(key));
     const batcher = new LoadBatcher(scope.traced(factory), runtime, missing);
@@ -158,12 +146,16 @@ export async function getOrSetMany<V>(
         const subject = { ...loadTargetOf(scope, key), waits: () => batcher.markDecided(key) };
         const error = found.errors.get(key);
         if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
-        return await new Loading(subject, batcher.make, rules, entry, askedAtMs).run();
+        return await new Loading(subject, batcher.make, rules, entry, askedAtMs).run({
+          first: reads.get(key),
+        });
       } finally {
         batcher.markDecided(key);
       }
     };
-    const loaded = await Promise.allSettled(missing.map(load));
+    const loading = missing.map(load);
+    for (const first of reads.values()) first.release();
+    const loaded = await Promise.allSettled(loading);
     const outcomes = new Map(missing.map((key, i) => [key, loaded[i]!]));
     for (const key of part) {
       const outcome = outcomes.get(key);

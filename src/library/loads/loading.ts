@@ -20,6 +20,7 @@ import { isUnavailable } from "../requests/circuit-breaker.ts";
 import { enclosingFactories, recordRead, runFactory } from "../requests/running-factories.ts";
 import type { Scope } from "../requests/scope.ts";
 import { FactoryCall, type FactoryContext } from "./factory-call.ts";
+import type { FirstRead } from "./first-read.ts";
 import { loadStateOf } from "./load-state.ts";
 import type { Limited, Outcome, SharedLoads } from "./shared-loads.ts";
 
@@ -51,6 +52,13 @@ export interface LoadTarget<V> {
   undecodable(found: Found, why: unknown): void;
   /** Called when this load starts waiting for another caller's factory. */
   waits?(): void;
+}
+
+export interface LoadStart {
+  /** The read that missed. Its reply is taken synchronously or not at all. */
+  readonly first?: FirstRead | undefined;
+  /** The cache counts as unavailable for this reason. */
+  readonly bypassedBy?: RingcacheError;
 }
 
 const retryMs = 5;
@@ -94,10 +102,9 @@ export class Loading<V> {
     this.#askedAtMs = askedAtMs;
   }
 
-  /** With `bypassedBy`, the cache counts as unavailable for that reason. */
-  async run(bypassedBy?: RingcacheError): Promise<V | undefined> {
+  async run(start: LoadStart): Promise<V | undefined> {
     try {
-      const value = await this.#load(bypassedBy);
+      const value = await this.#load(start);
       if (this.#rules.forceFresh && !this.#isOldValueHandled) await this.#removeOlder();
       return value;
     } catch (error) {
@@ -119,7 +126,7 @@ export class Loading<V> {
     }
   }
 
-  async #load(bypassedBy: RingcacheError | undefined): Promise<V | undefined> {
+  async #load({ first, bypassedBy }: LoadStart): Promise<V | undefined> {
     const { name, key, reader, loads, runtime } = this.#target;
     const { hardTimeoutMs, eager, forceFresh } = this.#rules;
     const nowMs = runtime.monotonicMs();
@@ -139,7 +146,7 @@ export class Loading<V> {
     while (runtime.monotonicMs() < untilMs) {
       const answer = forceFresh
         ? loads.force(key, hardTimeoutMs)
-        : loads.request(key, hardTimeoutMs, eager, reader);
+        : (first?.take(reader) ?? loads.request(key, hardTimeoutMs, eager, reader));
       let loaded: Loaded;
       try {
         loaded = await this.#withTimeout(answer, () => this.#timedOut("the cache did not answer"));
@@ -475,23 +482,23 @@ function foundOf(value: Buffer, flags: number, plainBytes: number, basis: Basis)
 
 function ignored(): void {}
 
-/** The rest of a `getOrSet` that found no fresh value. `askedAtMs`: when the call began. See also {@link Loading.run}. */
+/** The rest of a `getOrSet` that found no fresh value. `askedAtMs`: when the call began. */
 export async function load<V>(
   scope: Scope<V>,
   key: string,
   factory: Factory<V>,
   options: LoadOptions,
   askedAtMs: number,
-  bypassedBy?: RingcacheError,
+  start: LoadStart = {},
 ): Promise<V | undefined> {
   throwIfAborted(options.signal);
   const { entry, call, rules } = loadRulesOf(options, scope.defaults);
   const target = loadTargetOf(scope, key);
   // A caller that bypasses the cache logs the reason itself.
-  if (bypassedBy !== undefined) target.unstored = () => scope.counts.unstored++;
+  if (start.bypassedBy !== undefined) target.unstored = () => scope.counts.unstored++;
   // Invalid options fail before the factory runs.
   scope.put(entry, "getOrSet");
-  const loaded = new Loading(target, scope.traced(factory), rules, entry, askedAtMs).run(bypassedBy);
+  const loaded = new Loading(target, scope.traced(factory), rules, entry, askedAtMs).run(start);
   return await (call.signal === undefined ? loaded : unlessAborted(loaded, call.signal, "none"));
 }
 

@@ -1,5 +1,6 @@
 /** Refreshes, forced refreshes and failures of `getOrSet`, across nodes. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { mayBlock } from "../../cache/operations/types/loads.ts";
 import { type Cache, createCache, Embedded, type LoadOptions } from "../../index.ts";
 
 let nats: Embedded;
@@ -191,7 +192,7 @@ async function failures(key: string, thrown: unknown, options: LoadOptions = {})
   onTestFinished(() => sent.mockRestore());
   const waiter = other.getOrSet(key, () => "loaded again", options).then(fails, (error) => error);
   // The second request waits at the owner, and a later read of the key arrives after it.
-  await expect.poll(() => sent.mock.calls.length).toBeGreaterThanOrEqual(2);
+  await expect.poll(() => sent.mock.calls.some(([request]) => mayBlock(request))).toBe(true);
   await other.has(key);
   return await Promise.all([call.fail(thrown).then(fails, (error) => error), waiter]);
 }

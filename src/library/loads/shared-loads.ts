@@ -23,8 +23,10 @@ import {
   forcedLoadLevel,
   type Loaded,
   type LoadRequest,
+  type LoadTerms,
   loadedOf,
   loadOf,
+  readOrLoadLevel,
 } from "../../cache/operations/types/loads.ts";
 import { windowsLevel } from "../../cache/operations/windows.ts";
 import { decodeThrown, encodeThrown } from "../encoding/thrown.ts";
@@ -80,6 +82,11 @@ export class SharedLoads {
     return this.#host.handle.facts.clusterId;
   }
 
+  /** See {@link LoadRequest.call}. */
+  nextCall(): number {
+    return ++this.#calls;
+  }
+
   /**
    * Asks the owner for the value or the right to load it, without waiting for another load. Simultaneous
    * callers share one request, and only the first may get the right to load.
@@ -91,7 +98,7 @@ export class SharedLoads {
     const asked = this.#requests.get(name);
     if (asked !== undefined) return asked.then(asWaiter);
     const answer = this.#load(key, {
-      call: ++this.#calls,
+      call: this.nextCall(),
       lifeMs,
       waitMs: 0,
       eager,
@@ -105,6 +112,16 @@ export class SharedLoads {
     return answer;
   }
 
+  /** Repeats an unanswered request, even if the circuit is open: only its reply reveals a token that was granted. */
+  repeat(key: Buffer, terms: LoadTerms, reader?: number): Promise<Loaded> {
+    const request = loadOf(key, { ...terms, waitMs: 0, waitsForLoad: false, reader });
+    const answer = run(this.#host.handle, request, copyOfLoaded);
+    return this.#host.breaker.guard(key, answer, "none").catch((error: unknown) => {
+      this.decline(key, answer);
+      throw error;
+    });
+  }
+
   /** Asks for the right to load the value, whatever is stored or being loaded. Throws UPGRADE_INCOMPLETE. */
   async force(key: Buffer, lifeMs: number): Promise<Loaded> {
     if (this.#host.handle.joining !== undefined) await this.#joined(key);
@@ -115,7 +132,7 @@ export class SharedLoads {
       );
     }
     return await this.#load(key, {
-      call: ++this.#calls,
+      call: this.nextCall(),
       lifeMs,
       waitMs: 0,
       eager: 0,
@@ -130,9 +147,11 @@ export class SharedLoads {
    */
   decline(key: Buffer, answer: Promise<Loaded>): void {
     answer
-      .then(({ status, token }) =>
-        status === Status.granted ? this.abandon(key, token, { outcome: "refused" }) : undefined,
-      )
+      .then(({ status, token }) => {
+        if (status !== Status.granted) return undefined;
+        const outcome = this.#host.handle.facts.featureLevel < readOrLoadLevel ? "refused" : "declined";
+        return this.abandon(key, token, { outcome });
+      })
       .catch(() => {});
   }
 
@@ -214,7 +233,7 @@ export class SharedLoads {
   }
 
   async #await(key: Buffer): Promise<Outcome> {
-    const waiting = { call: ++this.#calls, lifeMs: 0, waitMs, eager: 0, waitsForLoad: true };
+    const waiting = { call: this.nextCall(), lifeMs: 0, waitMs, eager: 0, waitsForLoad: true };
     const { status, token, found, message, cause } = await this.#load(key, waiting, { timeout: waitSeconds });
     const onlyBefore = token.id === 0 ? undefined : token;
     switch (status) {
@@ -238,13 +257,8 @@ export class SharedLoads {
 
   #load(key: Buffer, load: LoadRequest, call?: CallOptions): Promise<Loaded> {
     const request = loadOf(key, load);
-    const loadedAs = (result: Result): Loaded => {
-      const { found, ...loaded } = loadedOf(result);
-      // A result's bytes are valid only during this callback, so they are copied.
-      return { ...loaded, found: found && copyOfFound(found) };
-    };
     let answer: Promise<Loaded> | undefined;
-    const send = (): Promise<Loaded> => (answer = run(this.#host.handle, request, loadedAs, call));
+    const send = (): Promise<Loaded> => (answer = run(this.#host.handle, request, copyOfLoaded, call));
     return this.#host.breaker.call(key, "none", send, load.waitMs).catch((error: unknown) => {
       if (answer !== undefined) this.decline(key, answer);
       throw error;
@@ -258,6 +272,12 @@ export class SharedLoads {
   #run<T>(key: Buffer, request: Request, of: (result: Result) => T): Promise<T> {
     return this.#host.breaker.guard(key, run(this.#host.handle, request, of));
   }
+}
+
+/** Like {@link loadedOf}, but outlives the result. */
+export function copyOfLoaded(result: Result): Loaded {
+  const { found, ...loaded } = loadedOf(result);
+  return { ...loaded, found: found && copyOfFound(found) };
 }
 
 /**

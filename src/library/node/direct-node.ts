@@ -3,7 +3,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { type Reword, rewordFor } from "../../base/option-names.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Code, type Operation, type Request } from "../../cache/keyspace/operation.ts";
+import type { Operation, Request } from "../../cache/keyspace/operation.ts";
 import type { NearReader } from "../../cache/near/near-reader.ts";
 import type { CacheNode } from "../../cache/node.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
@@ -127,12 +127,12 @@ export class DirectNode implements NodeHandle {
     if (node === undefined)
       this.onceJoined(deadlineMs, done, (leftMs) => this.execute(request, done, leftMs));
     else if (request.keys.length === 0 && mayChange(request)) this.#invalidate(request, done, deadlineMs);
-    else if (request.code !== Code.load) node.execute(request, done, deadlineMs);
     else node.execute(withHolder(request, node.ring.incarnation), done, deadlineMs);
   }
 
   tryRead(request: Request, done: Done, waitMs: number): void {
-    if (this.#started !== undefined) this.#started.node.tryRead(request, done, waitMs);
+    const node = this.#started?.node;
+    if (node !== undefined) node.tryRead(withHolder(request, node.ring.incarnation), done, waitMs);
     else this.execute(request, done, waitMs);
   }
 

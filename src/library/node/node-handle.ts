@@ -52,7 +52,7 @@ export interface NodeHandle {
 
   /** Like `CacheNode.execute`, but waits for the node to join. Names the node as the holder of a load. */
   execute(request: Request, done: Done, deadlineMs?: number): void;
-  /** Like `CacheNode.tryRead`, but waits for the node to join. */
+  /** Like `CacheNode.tryRead`, with the same differences as {@link execute}. */
   tryRead(request: Request, done: Done, waitMs: number): void;
   /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
   poll(): void;

@@ -103,9 +103,9 @@ export function loadRulesOf(
   const {
     revalidate = "wait",
     softTimeout,
-    hardTimeout = 30,
+    hardTimeout,
     retryAfter = 5,
-    eager = 0,
+    eager,
     forceFresh = false,
     rethrow = false,
     onError,
@@ -126,18 +126,15 @@ export function loadRulesOf(
   requireOneOf(whenUnavailable, ["factory", "throw"], "whenUnavailable");
   requireBoolean(rethrow, "rethrow");
   if (onError !== undefined) requireFunction(onError, "onError");
-  if (typeof eager !== "number" || !(eager >= 0 && eager <= 1)) {
-    throw new RingcacheError("OPTION_INVALID", `eager must be a number from 0 to 1, not ${described(eager)}`);
-  }
   return {
     entry: { ttl, jitter, idle, stale, tags } as EntryOptions,
     call: { ...(signal && { signal }) },
     rules: {
       revalidate,
       softTimeoutMs: softTimeout === undefined ? undefined : requireDuration(softTimeout, "softTimeout"),
-      hardTimeoutMs: requireDuration(hardTimeout, "hardTimeout", hardTimeoutBounds),
+      hardTimeoutMs: hardTimeoutMsOf(hardTimeout),
       retryAfterMs: requireDuration(retryAfter, "retryAfter"),
-      eager: Math.round(eager * 1_000),
+      eager: eagerOf(eager),
       forceFresh,
       rethrow,
       onError,
@@ -146,6 +143,17 @@ export function loadRulesOf(
       whenUnavailable,
     },
   };
+}
+
+/** Throws OPTION_INVALID. */
+export function hardTimeoutMsOf(hardTimeout: Duration = 30): number {
+  return requireDuration(hardTimeout, "hardTimeout", hardTimeoutBounds);
+}
+
+/** In thousandths. Throws OPTION_INVALID. */
+export function eagerOf(eager = 0): number {
+  if (typeof eager === "number" && eager >= 0 && eager <= 1) return Math.round(eager * 1_000);
+  throw new RingcacheError("OPTION_INVALID", `eager must be a number from 0 to 1, not ${described(eager)}`);
 }
 
 function requireOneOf(given: unknown, all: readonly string[], name: string): void {

@@ -36,12 +36,12 @@ export async function getMany<V>(
   return found;
 }
 
-/** Like {@link getMany}, but doesn't count hits and misses. */
+/** Like {@link getMany}, but doesn't count hits and misses. `rules` are by key. */
 export async function readMany<V, N = never>(
   scope: Scope<V>,
   keys: Iterable<string>,
   call: CallOptions | undefined,
-  rules?: ReadRules<N>,
+  rules?: ReadonlyMap<string, ReadRules<N>>,
 ): Promise<Results<V | N>> {
   const found = new Results<V | N>();
   // `inChunks` watches the signal, so the reads needn't.
@@ -112,7 +112,7 @@ async function readChunk<V, N>(
   keys: readonly string[],
   found: Results<V | N>,
   call: CallOptions | undefined,
-  rules: ReadRules<N> | undefined,
+  rules: ReadonlyMap<string, ReadRules<N>> | undefined,
 ): Promise<void> {
   const values = new Array<V | N | undefined>(keys.length);
   const pending: Promise<unknown>[] = [];
@@ -120,7 +120,7 @@ async function readChunk<V, N>(
     const keep = (value: V | N | undefined): unknown => (values[i] = value);
     const fail = (error: unknown): unknown => found.errors.set(key, error as Error);
     try {
-      const value = read(scope, key, call, rules);
+      const value = read(scope, key, call, rules?.get(key));
       if (value instanceof Promise) pending.push(value.then(keep, fail));
       else keep(value);
     } catch (error) {

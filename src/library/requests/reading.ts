@@ -35,10 +35,10 @@ export type Negative = typeof negative;
 export interface ReadRules<N> {
   /** An entry is a miss once this fraction of its lifetime has passed. */
   readonly eager?: number | undefined;
-  /** Makes the read best effort; see `CacheNode.tryRead`. */
-  readonly waitMs?: number;
   /** The result for a negative entry, if the read can tell it from a missing one. */
   readonly ifNegative?: N;
+  /** Replaces `Scope.run`. */
+  send?<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined>;
 }
 
 const noRules: ReadRules<never> = {};
@@ -51,7 +51,7 @@ export function read<V, N = never>(
   rules: ReadRules<N> = noRules,
 ): Read<V | N> {
   const { codec, near } = scope;
-  const { eager, waitMs } = rules;
+  const { eager } = rules;
   const kept = scope.findNear(name, Detail.value, call, eager);
   if (kept !== undefined) return near!.valueIn(kept, rules.ifNegative);
   const isAdmitted = near?.admits(name) === true;
@@ -62,12 +62,9 @@ export function read<V, N = never>(
   const own = call === undefined ? scope.readOwn(name) : notLocal;
   if (own !== notLocal) return own;
   const request = getOf(keySpan(scope.prefix + requireKey(name)));
-  return scope.run(
-    request,
-    (value) => (value === null ? undefined : codec.decode(value as Span, name)),
-    call,
-    waitMs,
-  );
+  const decode = (value: Result): V | undefined =>
+    value === null ? undefined : codec.decode(value as Span, name);
+  return rules.send?.(request, decode) ?? scope.run(request, decode, call);
 }
 
 /** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
@@ -76,7 +73,7 @@ function readEntry<V, N>(
   name: string,
   isNear: boolean,
   call: CallOptions | undefined,
-  { eager, waitMs, ifNegative }: ReadRules<N>,
+  rules: ReadRules<N>,
 ): Promise<V | N | undefined> {
   const key = scope.key(name);
   const pendingRead = isNear ? scope.near!.beginRead(key, true) : undefined;
@@ -85,14 +82,15 @@ function readEntry<V, N>(
     if (found === undefined || found.isStale) return undefined;
     if (isNegative(found)) {
       if (pendingRead !== undefined) scope.near!.keepExistence(name, pendingRead, found);
-      return ifNegative;
+      return rules.ifNegative;
     }
-    if (isDue(found, eager)) return undefined;
+    if (isDue(found, rules.eager)) return undefined;
     return pendingRead === undefined
       ? scope.codec.decodeResult(found, name)
       : scope.near!.keep(name, pendingRead, found);
   };
-  return scope.run(findOf(scope, key, pendingRead), decode, call, waitMs) as Promise<V | N | undefined>;
+  const request = findOf(scope, key, pendingRead);
+  return (rules.send?.(request, decode) ?? scope.run(request, decode, call)) as Promise<V | N | undefined>;
 }
 
 /** See `Cache.has`. May throw synchronously. */

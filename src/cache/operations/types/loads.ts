@@ -21,7 +21,7 @@ import {
   Status,
   type Token,
 } from "./load-completion.ts";
-import type { Execute } from "./strings.ts";
+import { type Execute, get } from "./strings.ts";
 
 export interface LoadRequest {
   /**
@@ -73,9 +73,45 @@ export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
   });
 }
 
-/** The same load with another {@link LoadRequest.holder}. */
-export function withHolder(load: Operation, holder: string): Operation {
-  return load.flags === untilRemoved ? load : { ...load, values: [spanOf(Buffer.from(holder, "latin1"))] };
+export type LoadTerms = Pick<LoadRequest, "call" | "lifeMs" | "eager">;
+
+/** The feature level of {@link readOrLoadOf}, and of the outcome `declined`. */
+export const readOrLoadLevel = 7;
+const noHolder = [spanOf(noBytes)];
+
+/**
+ * Combines a `get`, `find` or `nearFind` with the load that would follow its miss. A hit has the result of the read, as
+ * does any answer from a replica. {@link isLoaded} tells the results apart.
+ */
+export function readOrLoadOf(
+  { code, keys, numbers }: Operation,
+  { call, lifeMs, eager }: LoadTerms,
+): Operation {
+  return {
+    code: Code.load,
+    keys,
+    values: noHolder,
+    numbers: [call, lifeMs, 0, eager, code === Code.nearFind ? numbers[0]! : -1],
+    flags: code === Code.get ? afterGet : afterFind,
+  };
+}
+
+/** The code of the read in a {@link readOrLoadOf}, or of any other request itself. */
+export function readCodeOf(request: Request): Request["code"] {
+  if (request.code !== Code.load || request.flags < afterGet) return request.code;
+  if (request.flags === afterGet) return Code.get;
+  return hasReader(request) ? Code.nearFind : Code.find;
+}
+
+/** Whether a result of {@link load} is one for {@link loadedOf}, rather than that of a read. */
+export function isLoaded(result: Result): result is readonly Result[] {
+  return Array.isArray(result) && typeof result[0] === "number";
+}
+
+/** The same load with another {@link LoadRequest.holder}. Any other request is returned as it is. */
+export function withHolder(request: Request, holder: string): Request {
+  if (request.code !== Code.load || request.flags === untilRemoved) return request;
+  return { ...request, values: [spanOf(Buffer.from(holder, "latin1"))] };
 }
 
 /** Whether the load has a {@link LoadRequest.reader}. */
@@ -90,7 +126,7 @@ export function withReader(load: Operation, reader = -1): Operation {
 
 /** The same result of {@link load}, with its entry replaced by what `change` returns. */
 export function withFound(result: Result, change: (found: Result) => Result): Result {
-  return Array.isArray(result) ? result.with(3, change(result[3])) : result;
+  return isLoaded(result) ? result.with(3, change(result[3]!)) : change(result);
 }
 
 /** Decodes the result of {@link load}. The bytes are valid only as long as the result's. */
@@ -116,6 +152,8 @@ export function loadedOf(result: Result): Loaded {
 /** Further values of the flags, where 1 means `waitsForLoad`. */
 const untilRemoved = 2;
 const forced = 3;
+const afterGet = 4;
+const afterFind = 5;
 /** Owners of a lower feature level would treat a forced load as an ordinary one. */
 export const forcedLoadLevel = 3;
 
@@ -142,19 +180,36 @@ export function blockingMsOf(request: Request): number {
 }
 
 /** {@link loadOf} builds the operation, and {@link loadedOf} decodes its result. */
-export const load: Execute = (space, { keys, numbers, values, flags }) => {
+export const load: Execute = (space, request) => {
+  const { keys, numbers, flags } = request;
   const key = keys[0]!;
-  const [call, lifeMs, waitMs, eager, reader] = numbers as readonly [number, number, number, number, number];
+  const [, , waitMs, eager, reader] = numbers as LoadNumbers;
   if (flags === untilRemoved) return awaitChange(space, key, waitMs);
-  const holder = values[0]!.buffer.toString("latin1");
-  const entry = space.find(key);
-  if (flags !== forced && entry !== undefined && !entry.isStale && !isDueForRefresh(space, entry, eager)) {
-    const place = reader < 0 ? -1 : space.readers?.register(reader, key);
-    return [Status.hit, 0, 0, resultOf(space, entry, place)];
+  if (flags === afterGet) {
+    const value = get(space, request);
+    if (value !== null) return value;
+    // The next lookup counts the request.
+    space.misses--;
   }
+  const entry = space.find(key);
+  if (flags === forced || entry === undefined || entry.isStale || isDueForRefresh(space, entry, eager))
+    return beginOrJoin(space, request, entry);
+  const found = resultOf(space, entry, reader < 0 ? -1 : space.readers?.register(reader, key));
+  return flags === afterFind ? found : [Status.hit, 0, 0, found];
+};
+
+type LoadNumbers = readonly [call: number, lifeMs: number, waitMs: number, eager: number, reader: number];
+
+function beginOrJoin(
+  space: Keyspace,
+  { keys, numbers, values, flags }: Operation,
+  entry: Entry | undefined,
+): Result {
+  const [call, lifeMs, waitMs] = numbers as LoadNumbers;
+  const holder = values[0]!.buffer.toString("latin1");
   const found = entry === undefined ? null : resultOf(space, entry);
   const { loads } = space;
-  const name = nameOf(key);
+  const name = nameOf(keys[0]!);
   // A retry of a call whose reply was lost gets the same token.
   const granted = loads.grantedTo(name, holder, call);
   if (granted !== undefined) return [Status.granted, space.ownershipEpoch, granted.id, found];
@@ -174,7 +229,7 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   return begun === undefined
     ? [Status.full, 0, 0, found]
     : [Status.granted, space.ownershipEpoch, begun.id, found];
-};
+}
 
 function awaitChange(space: Keyspace, key: Key, waitMs: number): Result {
   const entry = space.peek(key);
@@ -191,9 +246,9 @@ function isDueForRefresh(space: Keyspace, { extension, expiresAtMs, flags }: Ent
   return space.nowMs - storedAtMs >= ((expiresAtMs - storedAtMs) * eager) / 1_000;
 }
 
-/** Why a load delivers no value: none exists, the factory failed, or the cluster rejects the value. */
-const Outcome = { nothing: 0, failed: 1, refused: 2 } as const;
-const statusOf = [Status.nothing, Status.failed, Status.full] as const;
+/** Why a load delivers no value: none exists, the factory failed, the cluster rejects the value, or no factory ran. */
+const Outcome = { nothing: 0, failed: 1, refused: 2, declined: 3 } as const;
+const statusOf = [Status.nothing, Status.failed, Status.full, Status.again] as const;
 /** Added to the outcome if the factory has read the cache. */
 const nestedFlag = 4;
 

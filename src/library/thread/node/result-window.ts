@@ -9,6 +9,7 @@ import { atomicBatchCode, Code, type Request } from "../../../cache/keyspace/ope
 import { type Result, resultSizeBytes } from "../../../cache/keyspace/result.ts";
 import { changesValue } from "../../../cache/operations/execute.ts";
 import { Status } from "../../../cache/operations/types/load-completion.ts";
+import { isLoaded } from "../../../cache/operations/types/loads.ts";
 import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";
 import type { SentRequest } from "../shared/operations-wire.ts";
 
@@ -148,7 +149,5 @@ function slotOf(request: Request): number {
 }
 
 function isRepeatable(request: Request, result: Result): boolean {
-  return request.code === Code.load
-    ? Array.isArray(result) && result[0] === Status.hit
-    : !changesValue(request);
+  return request.code === Code.load ? !isLoaded(result) || result[0] === Status.hit : !changesValue(request);
 }

@@ -1,0 +1,78 @@
+/** The read with which `getOrSet` begins. If it misses at the owner, it also serves as the first load request. */
+import type { Operation } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
+import {
+  isLoaded,
+  type Loaded,
+  type LoadTerms,
+  readOrLoadLevel,
+  readOrLoadOf,
+} from "../../cache/operations/types/loads.ts";
+import { timeoutMsOf } from "../options/calls.ts";
+import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";
+import { type Negative, negative, type ReadRules } from "../requests/reading.ts";
+import type { Scope } from "../requests/scope.ts";
+import { loadStateOf } from "./load-state.ts";
+import { copyOfLoaded, type SharedLoads } from "./shared-loads.ts";
+
+/** A read that ends without a hit may hold the key's token, so {@link take} or {@link release} must follow. */
+export class FirstRead implements ReadRules<Negative> {
+  readonly eager: number | undefined;
+  readonly ifNegative: Negative = negative;
+  readonly #scope: Scope<unknown>;
+  readonly #options: LoadOptions;
+  /** Undefined unless the owner may have executed the load. */
+  #sent: { readonly read: Operation; readonly terms: LoadTerms } | undefined;
+  #loaded: Loaded | undefined;
+
+  constructor(scope: Scope<unknown>, options: LoadOptions) {
+    const { eager = scope.defaults?.eager } = options;
+    this.eager = eager === 0 ? undefined : eager;
+    this.#scope = scope;
+    this.#options = options;
+  }
+
+  get #loads(): SharedLoads {
+    return loadStateOf(this.#scope.host).loads;
+  }
+
+  /** Makes one short attempt. If that fails, the load takes over, which can fall back to the factory and reports errors. */
+  send<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined> {
+    const scope = this.#scope;
+    const { breaker, handle } = scope.host;
+    const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.#options;
+    const waitMs =
+      timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
+    if (handle.facts.featureLevel < readOrLoadLevel) return scope.run(read, decode, undefined, waitMs);
+    const terms = {
+      call: this.#loads.nextCall(),
+      lifeMs: hardTimeoutMsOf(hardTimeout),
+      eager: eagerOf(this.eager),
+    };
+    this.#sent = { read, terms };
+    const decodeEither = (result: Result): T | undefined => {
+      if (isLoaded(result)) {
+        this.#loaded = copyOfLoaded(result);
+        return undefined;
+      }
+      this.#sent = undefined;
+      return decode(result);
+    };
+    return scope.run(readOrLoadOf(read, terms), decodeEither, undefined, waitMs);
+  }
+
+  /** Returns the owner's reply to the load, at most once. Undefined if no load was requested. For `reader`, see `LoadRequest`. */
+  take(reader?: number): Promise<Loaded> | undefined {
+    const sent = this.#sent;
+    if (sent === undefined) return undefined;
+    this.#sent = undefined;
+    return this.#loaded === undefined
+      ? this.#loads.repeat(sent.read.keys[0]!.buffer, sent.terms, reader)
+      : Promise.resolve(this.#loaded);
+  }
+
+  /** Gives up the token, unless the reply has been taken. */
+  release(): void {
+    if (this.#sent !== undefined) this.#loads.decline(this.#sent.read.keys[0]!.buffer, this.take()!);
+  }
+}
