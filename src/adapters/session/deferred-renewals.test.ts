@@ -25,11 +25,11 @@ import { RingcacheSessionStore, type SessionStoreOptions } from "../session.ts";
 const minute = 60_000;
 
 class Worker extends DirectNode {
-  writes = 0;
+  writeCount = 0;
   isFailing = false;
 
   override execute(request: Request, done: Done): void {
-    if (mayChange(request)) this.writes++;
+    if (mayChange(request)) this.writeCount++;
     if (this.isFailing) done(new RingcacheError("DISK_FULL", "refused"), null, "");
     else super.execute(request, done);
   }
@@ -69,10 +69,10 @@ describe.each(settings)("with $library and $options", ({ library, options }) => 
   test("requests write nothing, and one renewal follows a second later", async () => {
     const { worker, timers, advance, visit, endMinute } = await returned(10);
     await visit();
-    expect([worker.writes, await endMinute()]).toEqual([0, 60.6]);
+    expect([worker.writeCount, await endMinute()]).toEqual([0, 60.6]);
     advance(1_000);
     await timers.advance(1_000);
-    expect([worker.writes, await endMinute()]).toEqual([1, 70.6]);
+    expect([worker.writeCount, await endMinute()]).toEqual([1, 70.6]);
     advance(60 * minute);
     expect(await visit()).toBe("alice");
   });
