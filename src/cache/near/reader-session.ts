@@ -26,14 +26,16 @@ export interface RemoteSessionOptions {
   readonly isEventual: boolean;
   /** Sends invalidations to the reader, and resolves when it has acknowledged them. */
   sendInvalidations(buckets: readonly number[]): Promise<unknown>;
-  /** `isLost` means that the reader's lease expired with invalidations still unacknowledged. */
-  ended(isLost: boolean): void;
+  /** The lease has expired with invalidations unacknowledged. Called once per lease. */
+  lapsed(): void;
+  ended(): void;
 }
 
 /** One invalidation message. */
 interface Notice {
   readonly sentAtMs: number;
-  readonly gates: readonly Gate[];
+  /** Undefined once the writes have been answered, which needs no acknowledgement if the lease has expired. */
+  gates: readonly Gate[] | undefined;
 }
 
 /** A reader on another node. */
@@ -47,6 +49,8 @@ export class RemoteSession implements ReaderSession {
   /** In the order in which they were sent. */
   readonly #unconfirmed = new Set<Notice>();
   #timer: Timer | undefined;
+  #lapsedAtMs: number | undefined;
+  #hasFailed = false;
   #isOver = false;
 
   constructor(options: RemoteSessionOptions) {
@@ -69,7 +73,8 @@ export class RemoteSession implements ReaderSession {
     const [oldest] = this.#unconfirmed;
     if (oldest !== undefined && nowMs - oldest.sentAtMs > confirmMsMax) return false;
     this.#leaseEndsAtMs = Math.max(this.#leaseEndsAtMs, nowMs + leaseMs * driftFactor);
-    return true;
+    // The reader may still have a value whose write was answered. Writes now wait for it again, so its next renewal can succeed.
+    return oldest === undefined || oldest.gates !== undefined;
   }
 
   drop(bucket: number, gate: Gate): void {
@@ -82,15 +87,15 @@ export class RemoteSession implements ReaderSession {
     if (this.#buckets.length === 1) microtask(() => this.#send());
   }
 
-  end(isLost = false): void {
+  end(): void {
     if (this.#isOver) return;
     this.#isOver = true;
     this.#timer?.cancel();
-    const gates = [...this.#gates, ...[...this.#unconfirmed].flatMap((notice) => notice.gates)];
+    const gates = [...this.#gates, ...[...this.#unconfirmed].flatMap((notice) => notice.gates ?? [])];
     this.#gates = [];
     this.#unconfirmed.clear();
     for (const partition of [...this.knownTo]) partition.forget(this);
-    this.#options.ended(isLost);
+    this.#options.ended();
     for (const gate of gates) gate.leave();
   }
 
@@ -106,28 +111,42 @@ export class RemoteSession implements ReaderSession {
     // The invalidation may not have arrived, so the gates stay closed until the lease expires.
     const failed = (): void => {
       if (mutants.lostIsDropped) this.#confirmed(notice);
+      else this.#hasFailed = true;
+      this.#timer ??= this.#watch();
     };
     sendInvalidations(buckets).then(() => this.#confirmed(notice), failed);
     this.#timer ??= this.#watch();
   }
 
   #confirmed(notice: Notice): void {
-    if (!this.#unconfirmed.delete(notice)) return;
-    for (const gate of notice.gates) gate.leave();
+    if (this.#unconfirmed.delete(notice)) release(notice);
   }
 
-  /**
-   * Ends the session if its lease expires with invalidations unacknowledged. That releases the waiting
-   * replies, and the reader must start a new session.
-   */
   #watch(): Timer | undefined {
     if (this.#unconfirmed.size === 0 || this.#isOver) return undefined;
     const { runtime } = this.#options;
     const leftMs = Math.max(this.#leaseEndsAtMs - runtime.monotonicMs(), 0) + 1;
     return runtime.after(untilCheck(runtime, leftMs), () => {
       this.#timer = undefined;
-      if (this.#unconfirmed.size > 0 && runtime.monotonicMs() >= this.#leaseEndsAtMs) this.end(true);
-      else this.#timer = this.#watch();
+      if (runtime.monotonicMs() < this.#leaseEndsAtMs) this.#timer = this.#watch();
+      else if (this.#unconfirmed.size > 0) this.#lapse();
     });
   }
+
+  /**
+   * Releases the waiting replies. The session ends only if an invalidation has failed: leases also lapse on a saturated
+   * machine, where refilling the near cache would add to the load.
+   */
+  #lapse(): void {
+    if (this.#lapsedAtMs !== this.#leaseEndsAtMs) this.#options.lapsed();
+    this.#lapsedAtMs = this.#leaseEndsAtMs;
+    if (this.#hasFailed) this.end();
+    else for (const notice of this.#unconfirmed) release(notice);
+  }
+}
+
+function release(notice: Notice): void {
+  const { gates = [] } = notice;
+  notice.gates = undefined;
+  for (const gate of gates) gate.leave();
 }

@@ -39,6 +39,8 @@ import { type ReaderSession, RemoteSession } from "./reader-session.ts";
  */
 const bitmapsMax = 16_384;
 const sessionsMax = 4_096;
+/** A reader that takes longer loses its session, and all its entries from this owner. Writes wait only for its lease. */
+const acknowledgeMsMax = 5_000;
 const reviewEveryMs = 5_000;
 
 /** This node's own near cache, which also holds entries of partitions that the node owns. */
@@ -216,10 +218,10 @@ export class Readers {
           member,
           PeerKind.near,
           encodeDrops(NearMessage.drop, buckets),
-          2 * readLeaseMs,
+          acknowledgeMsMax,
         ),
-      ended: (isLost) => {
-        if (isLost) this.#lost++;
+      lapsed: () => this.#lost++,
+      ended: () => {
         this.#sessions.delete(id);
       },
     });
