@@ -84,7 +84,7 @@ const bugs: Record<Bug, Found> = {
   noMatchBeforeCommit: { profile: "tag races", seeds: 20, first: 5 },
   noMatchBeforeReaders: { profile: "tag races", seeds: 20 },
   markerSparesReaders: { profile: "applications", seeds: 20, first: 2 },
-  ackBeforeReaders: { profile: "nearCaches", seeds: 60, first: 59 },
+  ackBeforeReaders: { profile: "tag races", seeds: 20 },
   ignoreReaders: { profile: "quickFailovers", seeds: 150, first: 16 },
   ignoreClients: { profile: "clientNearCaches", seeds: 300, first: 79 },
   keepOvertakenEntry: { profile: "nearCaches", seeds: 10 },
