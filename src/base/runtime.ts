@@ -100,9 +100,15 @@ class SystemTimer implements Timer {
   }
 }
 
+/** When a test file ends, Jest deletes the methods of its fake `Date`, or makes them warn. The file's node outlives that. */
+function wallMsUnderJest(): number {
+  const isIntact = typeof Object.getOwnPropertyDescriptor(Date, "now")?.value === "function";
+  return isIntact ? Date.now() : Math.floor(performance.timeOrigin + performance.now());
+}
+
 export const systemRuntime: Runtime = {
   monotonicMs: () => performance.now(),
-  wallMs: () => Date.now(),
+  wallMs: process.env.JEST_WORKER_ID === undefined ? () => Date.now() : wallMsUnderJest,
   originMs: performance.timeOrigin,
   after: (delayMs, fn) => new SystemTimer(delayMs, fn),
   soon: (fn) => void setImmediate(fn),

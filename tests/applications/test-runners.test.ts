@@ -72,10 +72,16 @@ const leavesFakeTimers = `
   jest.useFakeTimers();
   jest.resetModules();
   await require("./cache.js").cache.get("user");`;
+const leavesUnreportedCalls = `
+  jest.useFakeTimers({ now: 0 });
+  const rule = { limit: 1000, window: "1m", tolerance: 0.1 };
+  await cache.rateLimit("first", rule);
+  expect((await cache.rateLimit(__filename, rule)).resetAt).toBe(60_000);`;
 
 test.each([
   ["jest --runInBand", leavesCalls + hasOneNode],
   ["jest --runInBand --forceExit", leavesFakeTimers + hasOneNode],
+  ['jest --runInBand --testEnvironmentOptions={"globalsCleanup":"on"}', leavesUnreportedCalls],
   ["jest --maxWorkers=3", hasOneNode],
   ["vitest --pool=forks --maxWorkers=3", ""],
   ["vitest --pool=threads --maxWorkers=6", ""],
