@@ -74,3 +74,25 @@ test("a rate limit with a tolerance sends its first call beside 0.6.0, and loses
   await upgrade();
   expect(await allowed(client, 1_000, options)).toEqual(each(980));
 });
+
+test.each(["55037c1d", "4a000d75"] as const)(
+  "the store of express-rate-limit counts, refunds and resets beside %s",
+  async (release) => {
+    const { member, client, upgrade } = await clusterWith(release);
+    const call = (child: SharedProcess, method: string) =>
+      child.run(`
+        const { expressStore } = await import("ringcache/rate-limit");
+        const store = expressStore(cache, { name: "login" });
+        store.init({ windowMs: 3_600_000, limit: 5 });
+        return Promise.all(${JSON.stringify(keys)}.map(async (key) => (await store.${method}(key))?.totalHits ?? 0));`);
+    await call(client, "decrement");
+    expect(await call(member, "increment")).toEqual(each(1));
+    expect(await call(client, "increment")).toEqual(each(2));
+    await call(client, "decrement");
+    expect(await call(member, "get")).toEqual(each(1));
+    await call(member, "resetKey");
+    expect(await call(client, "increment")).toEqual(each(1));
+    await upgrade();
+    expect(await call(member, "increment")).toEqual(each(2));
+  },
+);

@@ -88,3 +88,28 @@ test.each(["await cache.close()", "process.exit()"])(
     }
   },
 );
+
+test("concurrent misses load once beside 0.6.0, whose owners can't combine a read with a load", async () => {
+  const nats = await startNatsServer();
+  const cluster = new Cluster(nats.url, []);
+  onTestFinished(async () => {
+    await cluster.end();
+    await nats.stop();
+  });
+  const start = (role: string, folder?: string) =>
+    cluster
+      .add(new SharedProcess({ coordination: nats.url, partitions: 8, role }, undefined, folder))
+      .ready();
+  const children = [
+    await start("member", folderOf("4a000d75")),
+    await start("member"),
+    await start("client"),
+  ];
+  const load = `
+    const load = async (key) => key + " load " + await cache.increment("loads of " + key);
+    return Promise.all(${JSON.stringify(keys)}.map((key) => cache.getOrSet(key, () => load(key))));`;
+  for (const round of ["misses", "hits"]) {
+    for (const values of await Promise.all(children.map((child) => child.run(load))))
+      expect(values, round).toEqual(keys.map((key) => `${key} load 1`));
+  }
+});
