@@ -18,7 +18,7 @@
  * CPU time is that of all threads of all workers and servers (NATS, or Redis and its replica), without the load
  * generator. "Net CPU" and "RSS added" subtract the same application without a cache, which keeps its session library.
  *
- * Each store runs alone, in new processes for each round, and gets the same requests: the logins, every row twice at
+ * Each store runs alone, in new processes for each round, and gets the same requests: the logins and any pause, every row twice at
  * every worker, and `--warm-up` requests per worker. Throughput is then measured over 600 requests for each of
  * `--seconds`. Another 2,000 requests and 30 s of the paced load precede the measurement of CPU time and latency.
  *

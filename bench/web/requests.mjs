@@ -64,7 +64,7 @@ const columns = [
 
 /** Throughput is measured over a fixed count, so that a faster store doesn't end up with warmer caches. */
 const saturatingRequestsPerSecond = 600;
-/** After this pause, every session is due for renewal. Redis renews one with each request anyway. */
+/** After this pause, every session is due for renewal. All stores get it, because V8 discards optimized code while idle. */
 const sessionSlackMs = 60_000;
 const fastForwardRequests = 2_000;
 /** After full load, V8 shrinks its heaps and recompiles for about this long, which raises the CPU time of any store. */
@@ -116,7 +116,7 @@ async function measureStore(title, { framework, workers, audience }, store, plan
   if (await fleet.applications[0].call("lacksTolerance"))
     say("This release has no tolerance, so its limit is exact.");
   await load.call("logIn", await fleet.callAll("listen", framework), audience);
-  if (subject === "sharedCache" && audience !== standard.audience) await sleep(sessionSlackMs);
+  if (audience !== standard.audience) await sleep(sessionSlackMs);
   await load.call("fill");
   for (let i = 0; i < workers; i++) await load.call("saturate", warmUpRequests, "warm-up");
   const perSecond = await load.call(
