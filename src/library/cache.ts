@@ -38,7 +38,7 @@ import { checkLoad, type LoadOptions } from "./options/load-options.ts";
 import { cursorScope, type QueryBackend, QueryResults, queryBackendMethod } from "./query-backend.ts";
 import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, type Results, setMany } from "./requests/many.ts";
-import { exists, read } from "./requests/reading.ts";
+import { exists, read, readRecord } from "./requests/reading.ts";
 import { Scope, type ScopeOptions } from "./requests/scope.ts";
 import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
@@ -54,6 +54,12 @@ export class Cache<V = unknown> implements AsyncDisposable {
   readonly #release: (() => Promise<void>) | undefined;
 
   static {
+    // The session store of 0.6.0 calls this, if an application has both releases.
+    Object.defineProperty(Cache.prototype, Symbol.for("ringcache.readRecord"), {
+      value(this: Cache, key: string): unknown {
+        return readRecord(this.#scope, key);
+      },
+    });
     Object.defineProperty(Cache.prototype, sessionBackendMethod, {
       value(this: Cache): SessionBackend {
         return new SessionBackend(this.#scope);
