@@ -111,6 +111,10 @@ test("among eight processes, subjects that start slowly and then flood keep both
 
 test("each call is counted once although an owner is killed during reports and exact calls", async () => {
   const [victim, ...callers] = await fleetOf(4, 0);
+  // Opens the windows. Otherwise a process's early calls could precede the window that another one starts.
+  await victim!.run(
+    `for (let i = 0; i < 32; i++) await cache.rateLimit("ip-" + i, { limit: 1e7, window: "1h" })`,
+  );
   const counting = callers.map((child) =>
     child.run<number[]>(`
       return Promise.all(Array.from({ length: 32 }, async (_, i) => {
@@ -132,7 +136,7 @@ test("each call is counted once although an owner is killed during reports and e
     // This tolerance gives no allowance, so the call carries the process's last report.
     const options = JSON.stringify({ limit: 1e7, window: "1h", tolerance: 1e-9 });
     expect(await callers[0]!.run(`return cache.rateLimit("ip-${i}", ${options})`)).toMatchObject({
-      remaining: 1e7 - 1 - sum(calls.map((counts) => counts[i]!)),
+      remaining: 1e7 - 2 - sum(calls.map((counts) => counts[i]!)),
     });
   }
 });
