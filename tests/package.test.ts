@@ -31,12 +31,16 @@ function shippedCode(): [path: string, text: string][] {
     .map((path) => [path, readFileSync(join(root, "dist", path), "utf8")]);
 }
 
-test("the thread's program ships once, and the only encoded data is the Lua binary", () => {
+test("the thread's program ships once, and the only encoded data is the Lua and SQL parser binaries", () => {
   const code = shippedCode();
   const pathsWith = (pattern: RegExp) => code.flatMap(([path, text]) => (pattern.test(text) ? [path] : []));
   expect(pathsWith(/function servePort\(/)).toEqual(["thread/node-program.js"]);
   const longLines = code.flatMap(([, text]) => text.split("\n").filter((line) => line.length > 20_000));
-  expect(longLines.map((line) => line.slice(0, 15))).toEqual(["const luaBinary", "const luaBinary"]);
+  expect(longLines.map((line) => line.slice(0, 15)).sort()).toEqual([
+    "const luaBinary",
+    "const luaBinary",
+    'return {"binary',
+  ]);
 });
 
 test("installing ringcache pulls in at most 30 packages", () => {

@@ -56,6 +56,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
 const layers: Readonly<Record<string, string>> = {
   src: ".|cli|adapters http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next|postgres|rate-limit|session shared",
+  "src/adapters/postgres": ". analysis",
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts|bitmaps|hyperloglog types",

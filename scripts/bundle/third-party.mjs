@@ -18,8 +18,33 @@ This package is under the MIT terms that are printed elsewhere in this file:
 Copyright (c) 2022-2023, Redis, inc.
 `;
 
+const parserNotice = `
+The binary contains the following software, under the MIT and BSD terms that are printed elsewhere in this file:
+libpg_query (BSD-3-Clause), Copyright (c) 2015-2023, Lukas Fittl <lukas@fittl.com>
+xxHash (BSD-2-Clause), Copyright (c) Yann Collet
+musl (MIT), Copyright (c) 2005-2020 Rich Felker, et al.
+Emscripten (MIT), Copyright (c) 2010-2014 Emscripten authors
+
+It also contains parts of PostgreSQL:
+Portions Copyright (c) 1996-2025, PostgreSQL Global Development Group
+Portions Copyright (c) 1994, The Regents of the University of California
+
+Permission to use, copy, modify, and distribute this software and its documentation for any purpose, without fee, and
+without a written agreement is hereby granted, provided that the above copyright notice and this paragraph and the
+following two paragraphs appear in all copies.
+
+IN NO EVENT SHALL THE UNIVERSITY OF CALIFORNIA BE LIABLE TO ANY PARTY FOR DIRECT, INDIRECT, SPECIAL, INCIDENTAL, OR
+CONSEQUENTIAL DAMAGES, INCLUDING LOST PROFITS, ARISING OUT OF THE USE OF THIS SOFTWARE AND ITS DOCUMENTATION, EVEN IF
+THE UNIVERSITY OF CALIFORNIA HAS BEEN ADVISED OF THE POSSIBILITY OF SUCH DAMAGE.
+
+THE UNIVERSITY OF CALIFORNIA SPECIFICALLY DISCLAIMS ANY WARRANTIES, INCLUDING, BUT NOT LIMITED TO, THE IMPLIED
+WARRANTIES OF MERCHANTABILITY AND FITNESS FOR A PARTICULAR PURPOSE. THE SOFTWARE PROVIDED HEREUNDER IS ON AN "AS IS"
+BASIS, AND THE UNIVERSITY OF CALIFORNIA HAS NO OBLIGATIONS TO PROVIDE MAINTENANCE, SUPPORT, UPDATES, ENHANCEMENTS, OR
+MODIFICATIONS.
+`;
+
 /** @type {Record<string, string>} */
-const notices = { [luaPackage]: luaNotice, "@redis/client": redisNotice };
+const notices = { [luaPackage]: luaNotice, "@redis/client": redisNotice, "libpg-query": parserNotice };
 
 /** The folders of the packages in all builds so far. */
 const found = new Set(
