@@ -3,7 +3,7 @@ import type { Cache } from "../library/cache.ts";
 import { QueryCache, type QueryCacheOptions } from "./postgres/query-cache.ts";
 import type { Tables } from "./postgres/tables.ts";
 
-export type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";
+export type { QueryCacheStatus, StatementStatus } from "../telemetry/metrics/query-metrics.ts";
 export type { QueryCache, QueryCacheOptions, QueryOptions } from "./postgres/query-cache.ts";
 export type { ColumnValue, Reads } from "./postgres/reads.ts";
 export type { Tables } from "./postgres/tables.ts";

@@ -108,6 +108,68 @@ test("ringcache dashboard shows the cluster without taking partitions or a membe
   expect((await ask(["dashboard", "--help"])).stdout).toMatch(/default\s+127\.0\.0\.1:8090/);
 });
 
+test("the dashboard sums the SQL statements of createCache and sharedCache, and shows them as text", async () => {
+  const direct = await application({ platform: "sql", partitions: 8 });
+  const shared = await application({
+    platform: "sql",
+    partitions: 8,
+    role: "client",
+    entryPoint: "sharedCache",
+    nats: undefined,
+    coordination: nats.url,
+  });
+  for (const one of [direct, shared]) await one.run((cache) => cache.get("k"));
+  const address = await dashboard("--platform", "sql").url();
+  const watched = await visit(address);
+  await watched.page.locator("#namespaces table").waitFor();
+  expect(await watched.page.locator("#statements").count()).toBe(0);
+  for (const one of [direct, shared])
+    await one.run((cache) => {
+      const tables = ["public.products (id)", "public.categories"];
+      const statements = [
+        {
+          statement: 'TABLE\n"<img>"',
+          calls: 1,
+          hits: 0,
+          hit_rate: 0,
+          saved_ms: 0,
+          tables: [],
+          reason: "<img> is a view",
+        },
+        {
+          statement: "SELECT".padEnd(1_000, " name,"),
+          calls: 800,
+          hits: 600,
+          hit_rate: 0.75,
+          saved_ms: 900,
+          tables,
+        },
+      ];
+      const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")]();
+      host.queryCaches.add({ status: () => ({ statements }), close() {} });
+    });
+  await expect
+    .poll(() => watched.page.locator("#statements tbody tr > *").allTextContents())
+    .toEqual([
+      ...[
+        expect.stringMatching(/^SELECT/),
+        "1,600",
+        "75 %",
+        "1.8 s",
+        "public.products (id), public.categories",
+        "–",
+      ],
+      ...['TABLE "<img>"', "2", "0 %", "0 ms", "–", "<img> is a view"],
+    ]);
+  await watched.screenshot("statements", true);
+
+  // The node's thread answers for a blocked application.
+  await shared.run(() => setImmediate(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)));
+  const report = await json("/namespaces", address);
+  await shared.kill();
+  expect(report).toMatchObject({ missing_nodes: [], statements: [{ calls: 1_600 }, { calls: 2 }] });
+});
+
 test("without a cluster, the dashboard says what it waits for, then serves one that starts, and its successor", async () => {
   const hint = /waiting for a member of the cluster \\?"later\\?"\. .* --platform and --coordination/;
   const impatient = dashboard("--platform", "later", "--start-timeout", "1s");

@@ -3,8 +3,8 @@ import { createInterface } from "node:readline";
 import { runInThisContext } from "node:vm";
 
 const [library, options] = process.argv.slice(2);
-const { createCache } = await import(library);
-const cache = await createCache(JSON.parse(options));
+const { entryPoint = "createCache", ...rest } = JSON.parse(options);
+const cache = await (await import(library))[entryPoint](rest);
 for await (const line of createInterface({ input: process.stdin })) {
   const [id, source] = JSON.parse(line);
   await runInThisContext(`(${source})`)(cache);

@@ -2,11 +2,13 @@
  * One node's view of the whole cluster: its partition map, the samples of all nodes, and recent events. The
  * other nodes are polled once a second, but only while there are watchers.
  */
+
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
+import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { collectWarnings, type Health, type HealthAnswer } from "./cluster-warnings.ts";
 import { logClusterEvents } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
@@ -27,6 +29,7 @@ import { type Measures, Sampler, sampleEveryMs } from "./sampler.ts";
 
 const sampleMethod = "cache.sample";
 const eventsMethod = "cache.events";
+const statementsLevel = 7;
 /** A node that doesn't reply within this time is left out of the report. */
 const answerMsMax = 800;
 /** The limit on concurrent watchers. Each is cheap, but not free. */
@@ -48,6 +51,7 @@ export interface ClusterViewOptions {
   readonly platform: string;
   measure(): Measures;
   health(): Health;
+  statements(): Promise<readonly StatementStatus[]>;
   readonly sampleEveryMs: number | undefined;
   /** The maps that arrived before this view was created. */
   readonly maps: RecentMaps;
@@ -59,6 +63,8 @@ interface SampleRequest {
   readonly history: boolean;
   /** Asks for the figures of all namespaces. Releases before 0.4.0 ignore it. */
   readonly usage?: boolean;
+  /** Asks for the statements of attached query caches. Sent from {@link statementsLevel}. */
+  readonly statements?: boolean;
   /** Asks for the current warnings. Releases before 0.4.0 ignore it. */
   readonly standing?: boolean;
 }
@@ -138,7 +144,11 @@ export class ClusterView {
       this.#areClientsNew = true;
     });
     ring.on("fenced", () => this.#recordEvents([{ kind: "fenced", node: ring.nodeId }], true));
-    ring.handle<SampleRequest, SampleAnswer>(sampleMethod, (request) => this.#answer(request));
+    ring.handle<SampleRequest, SampleAnswer>(sampleMethod, (request) =>
+      request.statements
+        ? options.statements().then((statements) => ({ ...this.#answer(request), statements }))
+        : this.#answer(request),
+    );
     ring.handle<undefined, readonly ClusterEvent[]>(eventsMethod, () => this.#log.events);
   }
 
@@ -154,7 +164,12 @@ export class ClusterView {
   /** Asks every member and client. Concurrent callers share one result. */
   namespaces(): Promise<NamespaceReport> {
     const { ring } = this.#options;
-    const payload: SampleRequest = { since: Number.MAX_SAFE_INTEGER, history: false, usage: true };
+    const payload: SampleRequest = {
+      since: Number.MAX_SAFE_INTEGER,
+      history: false,
+      usage: true,
+      ...(ring.featureLevel >= statementsLevel && { statements: true }),
+    };
     this.#summing ??= poll<SampleAnswer>(ring, { method: sampleMethod, payload }, nodesOf(ring)).then(
       (answers) => {
         this.#summing = undefined;

@@ -4,6 +4,7 @@ import { Component } from "preact";
 import { request } from "./api.js";
 import * as format from "./format.js";
 import { html } from "./html.js";
+import { StatementTable } from "./statements.js";
 import { visible } from "./value-text.js";
 
 /** @typedef {import("../../cache/reports/namespace-report.ts").NamespaceReport} Report */
@@ -78,8 +79,10 @@ export class NamespaceTable extends Component {
 
   render() {
     const { report, error } = this.state;
+    if (report === undefined) return null;
+    const statements = report.statements && html`<${StatementTable} statements=${report.statements} />`;
     // Clients that were not reached may be the only readers.
-    if (report === undefined || report.namespaces.length + report.missing_nodes.length === 0) return null;
+    if (report.namespaces.length + report.missing_nodes.length === 0) return statements;
     const { namespaces, missing_nodes: missing, partial_nodes: partial } = report;
     return html`
       <h2>Namespaces <small>library reads of all running processes</small></h2>
@@ -87,6 +90,7 @@ export class NamespaceTable extends Component {
       ${missing.length > 0 && html`<p class="notice bad">Not included, because they could not be reached: ${listed(missing)}.</p>`}
       ${partial.length > 0 && html`<p class="notice bad">Not included in totals and near-cache hits, because they run an older release: ${listed(partial)}.</p>`}
       ${namespaces.length > 0 && html`<${Table} namespaces=${namespaces} />`}
+      ${statements}
     `;
   }
 }

@@ -138,7 +138,8 @@ export const descriptions = {
   },
   "/namespaces": {
     operationId: "getNamespaces",
-    summary: "Reads, hits and loads per namespace, of all members and clients",
+    summary:
+      "Reads, hits and loads per namespace, and the busiest SQL statements, of all members and clients",
     responses: { 200: schemas.namespaces },
   },
   "/lookup": {

@@ -163,11 +163,28 @@ export const cluster: Schema = object({
 const figures = (figure: Schema): Schema =>
   object(Object.fromEntries(figureNames.map((name) => [name, figure])));
 
-export const namespaces: Schema = object({
-  namespaces: list(object({ namespace: text, total: figures(count), per_second: figures(number) })),
-  missing_nodes: list(text),
-  partial_nodes: list(text),
-});
+export const namespaces: Schema = object(
+  {
+    namespaces: list(object({ namespace: text, total: figures(count), per_second: figures(number) })),
+    missing_nodes: list(text),
+    partial_nodes: list(text),
+  },
+  {
+    statements: list(
+      object(
+        {
+          statement: text,
+          calls: count,
+          hits: count,
+          hit_rate: number,
+          saved_ms: number,
+          tables: list(text),
+        },
+        { reason: text },
+      ),
+    ),
+  },
+);
 
 export const lookUp: Schema = object({
   key: text,

@@ -2,6 +2,7 @@
  * Counts the library's use of each namespace. The application chooses the names, so only a limited number are
  * tracked individually.
  */
+import type { StatementStatus } from "./statement-status.ts";
 
 /** Running totals. */
 export interface NamespaceReading {
@@ -52,6 +53,8 @@ export const otherNamespaces = "*";
 
 /** The namespace counters of one node. */
 export class Namespaces {
+  /** Reads the statements of the application's query caches, which are reported with the namespaces. */
+  statements: () => Promise<readonly StatementStatus[]> = async () => [];
   readonly #counts = new Map<string, NamespaceCounts>();
 
   of(name: string): NamespaceCounts {

@@ -1,5 +1,8 @@
 /** The figures of a process's query caches (`ringcache/postgres`). */
 import type { Metric, Sample } from "./metric.ts";
+import type { StatementStatus } from "./statement-status.ts";
+
+export type { StatementStatus };
 
 /** One query cache of one process. The counts start when it is created. */
 export interface QueryCacheStatus {
@@ -15,6 +18,10 @@ export interface QueryCacheStatus {
   readonly bypassed_reads: number;
   /** Why reads are being bypassed, or results are invalidated more often than necessary. */
   readonly warnings: readonly string[];
+  /** The totals of all statements seen. Present only after `attach`. */
+  readonly attached?: { readonly calls: number; readonly hits: number };
+  /** The 50 busiest statements, most calls first. Present only after `attach`. */
+  readonly statements?: readonly StatementStatus[];
 }
 
 type Statuses = readonly QueryCacheStatus[];
@@ -67,5 +74,21 @@ export const queryMetrics: readonly Metric<Statuses>[] = [
     labels: ["database"],
     advice: "If it keeps rising, see `queries-bypassed` in the log, or the warnings in `cache.status()`.",
     read: byDatabase(({ bypassed_reads }) => bypassed_reads),
+  },
+  {
+    name: "ringcache_query_statements_total",
+    type: "counter",
+    help: "Statements seen by `attach`, including writes.",
+    labels: ["database"],
+    advice: "If it stays at 0, the application may use another copy of `pg`.",
+    read: byDatabase(({ attached }) => attached?.calls),
+  },
+  {
+    name: "ringcache_query_statement_hits_total",
+    type: "counter",
+    help: "Statements that `attach` answered from the cache.",
+    labels: ["database"],
+    advice: "The dashboard and `queries.status()` say why a statement isn't cached.",
+    read: byDatabase(({ attached }) => attached?.hits),
   },
 ];

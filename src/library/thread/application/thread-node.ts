@@ -258,6 +258,12 @@ export class ThreadNode implements NodeHandle {
       case "facts":
         this.#learn(event.facts, event.nodeCount);
         break;
+      case "statementsWanted":
+        this.namespaces
+          .statements()
+          .then((statements) => thread.post({ type: "statements", statements }))
+          .catch(ignored);
+        break;
       case "stalled":
         this.isStalled = event.isStalled;
         break;

@@ -1,8 +1,10 @@
 /** The node's side of the thread boundary. It serves the application's messages in the order in which they were sent. */
+
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, settledWithin } from "../../../base/runtime.ts";
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
+import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
 import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
@@ -15,6 +17,8 @@ import type { SpanRecorder } from "./span-recorder.ts";
 
 const changesPerReplyMax = 256;
 const stalledCheckMs = 100;
+/** Well within the time that a node has to answer a poll. */
+const statementsWaitMs = 300;
 const callsWithoutNode: readonly (keyof NodeCalls)[] = ["redisPort", "drain", "leave"];
 
 export interface NodeServerOptions {
@@ -40,6 +44,10 @@ export class NodeServer {
   #backlog: ToNode[] | undefined;
   #left: Promise<void> | undefined;
   #hasLeft = false;
+  #statements: readonly StatementStatus[] = [];
+  /** The unanswered request for statements. A blocked application gets only one. */
+  #statementsAsked: Promise<unknown> | undefined;
+  #onStatements: (() => void) | undefined;
   #stalled: Promise<void> | undefined;
 
   /** Starts the node, unless it has joined already. */
@@ -51,6 +59,7 @@ export class NodeServer {
     this.#flags = flags;
     this.#requests = new RequestServer(handle, spans, post);
     post({ type: "started" });
+    handle.namespaces.statements = () => this.#askStatements();
     handle.onJoinChange = () => this.#reportJoin();
     if (handle.joining === undefined) this.#reportJoin();
     else handle.joining.start();
@@ -70,6 +79,7 @@ export class NodeServer {
       return message.byteLength > messageBytesMax / 2;
     }
     if (message.type === "usage") this.#requests.record(message);
+    else if (message.type === "statements") this.#receiveStatements(message.statements);
     else if (message.type === "read") this.#requests.window.release(message.sizeBytes);
     else if (message.type === "network") adoptNetworkDefaults(message.defaults);
     else if (message.type === "exit") void this.#exit(message.step);
@@ -84,6 +94,26 @@ export class NodeServer {
         if (this.#serve(message)) return this.#continueSoon(backlog);
       this.#backlog = undefined;
     });
+  }
+
+  /** Returns the previous statements if the application's thread is busy. */
+  async #askStatements(): Promise<readonly StatementStatus[]> {
+    this.#statementsAsked ??= settledWithin(
+      this.#runtime,
+      new Promise<void>((resolve) => {
+        this.#onStatements = resolve;
+        this.#requests.post({ type: "statementsWanted" });
+      }),
+      statementsWaitMs,
+    );
+    await this.#statementsAsked;
+    return this.#statements;
+  }
+
+  #receiveStatements(statements: readonly StatementStatus[]): void {
+    this.#statements = statements;
+    this.#statementsAsked = undefined;
+    this.#onStatements?.();
   }
 
   #reportJoin(): void {

@@ -7,6 +7,7 @@ import type { StatusReport } from "../../../cache/reports/report.ts";
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import type { NamespaceReading } from "../../../telemetry/metrics/namespaces.ts";
+import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { Attributes } from "../../../telemetry/tracing.ts";
 import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { NodeFacts } from "../../node/node-handle.ts";
@@ -42,6 +43,7 @@ export interface Usage {
 export type ToNode =
   | ArrayBuffer
   | Usage
+  | { readonly type: "statements"; readonly statements: readonly StatementStatus[] }
   /** The application has read results of this size since its last such message. */
   | { readonly type: "read"; readonly sizeBytes: number }
   | { readonly type: "network"; readonly defaults: NetworkDefaults }
@@ -97,6 +99,7 @@ export type FromNode =
       readonly table: SharedArrayBuffer | undefined;
     }
   | { readonly type: "facts"; readonly facts: NodeFacts; readonly nodeCount: number }
+  | { readonly type: "statementsWanted" }
   | { readonly type: "stalled"; readonly isStalled: boolean }
   /** Precedes the result of the operation with this ID. */
   | { readonly type: "clientSpan"; readonly id: number; readonly span: SpanRecord }
