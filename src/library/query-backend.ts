@@ -5,9 +5,12 @@ import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
 import { type Factory, load } from "./loads/loading.ts";
+import { type Lookup, lookUp } from "./loads/unshared-loads.ts";
+import type { EntryOptions } from "./options/entry-options.ts";
 import type { LoadOptions } from "./options/load-options.ts";
 import type { Host } from "./requests/host.ts";
-import { enclosingFactories } from "./requests/running-factories.ts";
+import { read } from "./requests/reading.ts";
+import { enclosingFactories, runWithinFactories } from "./requests/running-factories.ts";
 import { Scope, type ScopeOptions, separator } from "./requests/scope.ts";
 
 /** The name of the `Cache` method that returns a {@link QueryBackend}, also on a cache of the package's other build. */
@@ -32,6 +35,7 @@ export function cursorScope(): ScopeOptions<unknown> {
 /** The cached results from one source. All sources are counted together, as the namespace `queries`. */
 export class QueryResults {
   readonly serializer: Serializer<unknown>;
+  readonly texts: TextResults;
   readonly #scope: Scope<unknown>;
 
   constructor({ host, codec, defaults, policy, prefix }: Scope<unknown>, sourceId: string) {
@@ -45,11 +49,19 @@ export class QueryResults {
       policy: host.handle.near?.options.isEventual === true ? { ...policy, near: false } : policy,
     });
     this.serializer = this.#scope.codec.serializer;
+    this.texts = new TextResults(this.#scope, sourceId);
   }
 
   /** When the factory started from which this is called, if any. */
   get enclosingLoadAtMs(): number | undefined {
     return enclosingFactories().at(-1)?.startedAtMs;
+  }
+
+  /** Makes `callback` run inside the factories from which this is called. */
+  bindToLoads<Args extends unknown[]>(callback: (...args: Args) => void): (...args: Args) => void {
+    const factories = enclosingFactories();
+    if (factories.length === 0) return callback;
+    return (...args) => runWithinFactories(factories, () => callback(...args));
   }
 
   /** The caller has checked `factory` and `options`. */
@@ -69,5 +81,38 @@ export class QueryResults {
       runtime,
       load(this.#scope, key, factory, options, runtime.monotonicMs(), { bypassedBy: why }),
     );
+  }
+}
+
+/** The entries of an attached driver. They inherit no `defaults`, and can always be evicted. */
+export class TextResults {
+  readonly #scope: Scope<unknown>;
+
+  constructor({ host, codec, policy, namespace }: Scope<unknown>, sourceId: string) {
+    this.#scope = new Scope(host, {
+      namespace,
+      prefix: `${namespace + separator + sourceId}-sql${separator}`,
+      // A custom serializer stays, because it may encrypt.
+      codec: isBuiltIn(codec.serializer) ? new Codec({ ...codec.options, serializer: "string" }) : codec,
+      policy: { ...policy, evict: true, failFast: true },
+    });
+  }
+
+  lookUp(key: string): string | Promise<Lookup> {
+    return lookUp(this.#scope, key);
+  }
+
+  /** Adds a lookup to the namespace's metrics. */
+  count(outcome: "hits" | "misses"): void {
+    this.#scope.counts[outcome]++;
+  }
+
+  async has(key: string): Promise<boolean> {
+    return (await read(this.#scope, key, undefined)) !== undefined;
+  }
+
+  set(key: string, text: string, options: EntryOptions): Promise<void> {
+    const scope = this.#scope;
+    return scope.store(scope.key(key), scope.codec.encode(text), scope.put(options, "set"), () => {});
   }
 }

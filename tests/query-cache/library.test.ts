@@ -52,7 +52,9 @@ test("invalid arguments get a clear error, even for a key that is cached", async
   for (const [wrong, message] of [
     [{ url: undefined }, "url must be a PostgreSQL URL"],
     [{ url: "mysql://localhost" }, "must look like postgres://"],
-    [{ tables: ["products"] }, "tables must name"],
+    [{ tables: [] }, "tables must name"],
+    [{ tables: "products" }, "tables must name"],
+    [{ tables: ["products", 7] }, "must be an array of names"],
     [{ tables: { products: "id" } }, "must be an array of columns"],
     [{ tables: { "a.b.c": [] } }, "table or schema.table"],
     [{ tables: { products: ["x".repeat(64)] } }, "1 to 63 bytes"],

@@ -6,6 +6,10 @@ import { digest, textArray } from "./sql.ts";
 export interface CatalogTable {
   /** With the schema, and quoted where necessary. */
   readonly name: string;
+  /** The parts of `name`, without quotes. */
+  readonly schema: string;
+  readonly relation: string;
+  readonly has_row_security: boolean;
   /** It is in the first schema of the search path. */
   readonly is_in_first_schema: boolean;
   /** The requested names that resolve to it. */
@@ -25,6 +29,8 @@ export interface CatalogTable {
 export interface CatalogColumn {
   readonly name: string;
   readonly type: string;
+  /** The type's OID. */
+  readonly type_id: string;
   /** The type's output function. */
   readonly output: string;
   /** Those of an enum, or of a domain of one. */
@@ -105,11 +111,12 @@ export const tablesSql: string = `(WITH RECURSIVE
     FROM members JOIN pg_class USING (oid) LEFT JOIN versions USING (oid) LEFT JOIN tracked USING (oid) GROUP BY root)
   SELECT coalesce(json_agg(described), '[]') FROM (
     SELECT ${qualifiedName} AS name, members, fingerprint, obstacle, untracked,
+      (SELECT nspname FROM pg_namespace WHERE oid = relnamespace) AS schema, relname AS relation, relrowsecurity AS has_row_security,
       relnamespace::regnamespace::text = quote_ident(current_schema()) AS is_in_first_schema,
       ARRAY(SELECT name FROM requested WHERE oid = root) AS requested_as,
       (SELECT min(name) FROM unnest(logged) list, jsonb_array_elements_text(list) name
         WHERE NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = root AND attname = name::name)) AS missing_column,
-      (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'output', typoutput,
+      (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'type_id', atttypid, 'output', typoutput,
           'labels', ARRAY(SELECT enumlabel FROM ${labelsIn("SELECT atttypid WHERE atttypid >= 16384")}),
           'is_deterministic', collisdeterministic IS NOT false, 'is_virtual', attgenerated = 'v',
           'is_logged', to_jsonb(attname::text) <@ ALL (logged)))

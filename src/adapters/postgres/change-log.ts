@@ -9,6 +9,8 @@ import { literal } from "./sql.ts";
 import type { WatchedTables } from "./tables.ts";
 
 export interface Head {
+  /** See `Objects.origin`. */
+  readonly origin: string;
   /** Names one unbroken log on one running server. Snapshots are comparable only within a generation. */
   readonly generation: string;
   /** The changes that are visible in this snapshot may have been deleted. */
@@ -41,6 +43,8 @@ export interface LogReading {
   readonly head: Head;
   readonly changes: readonly Change[];
   readonly fingerprint: string;
+  /** The value of {@link ChangeLog.definitionsSql}. */
+  readonly definitions: string | null;
   readonly tables: readonly CatalogTable[];
 }
 
@@ -66,6 +70,8 @@ const writersSql = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE gra
 
 export class ChangeLog {
   readonly sqlNames: readonly string[];
+  /** An expression for the version of the functions, types and roles, which only an attached driver needs. */
+  definitionsSql = "NULL";
   readonly #database: Database;
   readonly #objects: Objects;
   readonly #catalogSql: string;
@@ -100,6 +106,20 @@ export class ChangeLog {
         );
       throw await withGrants(error, this.#database, this.#objects, { sqlNames: this.sqlNames });
     }
+  }
+
+  /** Like {@link read}, but assumes that the catalog is unchanged. Undefined if the log contradicts that. */
+  async readRows(since: string): Promise<LogReading | undefined> {
+    const last = this.#last;
+    if (last === undefined) return undefined;
+    const { head, ...rest } = await this.#select<Pick<Reply, "head" | "snapshot" | "changes">>(
+      this.#logColumns(since),
+      "",
+    );
+    const isKnown = ({ relation }: Change): boolean =>
+      last.tables.some(({ members }) => members.includes(relation));
+    if (head?.generation !== last.head.generation || !rest.changes.every(isKnown)) return undefined;
+    return { ...last, ...rest, head };
   }
 
   /** The writers of these tables at present. `pg_locks` has IDs of 32 bits, which a recent `snapshot` extends to 64. */
@@ -140,19 +160,23 @@ export class ChangeLog {
   }
 
   #columns(since: string | undefined, withTables: boolean): string {
+    return `current_database() AS database, current_schemas(false) AS search_path, ${this.#logColumns(since)},
+      ${fingerprintSql} AS fingerprint, ${this.definitionsSql} AS definitions, ${withTables ? tablesSql : "NULL"} AS tables`;
+  }
+
+  #logColumns(since: string | undefined): string {
     const { log, origin } = this.#objects;
     const head = `SELECT head || jsonb_build_object('is_prunable', (head->>'pending_at')::timestamptz < now() - interval '${retention}')
       FROM (SELECT (array_agg(head))[1] AS head FROM ${log} WHERE xid = '0' HAVING count(*) = 1) only_head
       WHERE head->>'origin' = ${origin}`;
-    return `current_database() AS database, current_schemas(false) AS search_path, pg_current_snapshot() AS snapshot,
-      (${head}) AS head, ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes,
-      ${fingerprintSql} AS fingerprint, ${withTables ? tablesSql : "NULL"} AS tables`;
+    return `pg_current_snapshot() AS snapshot, (${head}) AS head,
+      ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes`;
   }
 
   /** One statement, so that all columns share a snapshot. The log's statistics are always outdated, hence the setting. */
-  async #select<T>(columns: string): Promise<T> {
+  async #select<T>(columns: string, withClause = this.#catalogSql): Promise<T> {
     const row = await this.#database.query(
-      `SET LOCAL enable_seqscan = off; ${this.#catalogSql} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
+      `SET LOCAL enable_seqscan = off; ${withClause} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
     );
     return JSON.parse(row!.json!) as T;
   }

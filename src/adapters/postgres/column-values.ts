@@ -31,6 +31,8 @@ const normalizers: ReadonlyMap<string, Normalize> = new Map([
   ["bpcharout", text],
 ]);
 
+export const supportedOutputs: readonly string[] = [...normalizers.keys(), "enum_out"];
+
 /** Undefined for an unsupported type. An input that is no label of an enum may be an ORM's name for any of them. */
 export function normalizerOf(output: string, labels: readonly string[]): Normalize | undefined {
   if (output === "enum_out") return (input) => (labels.includes(input) ? input : undefined);

@@ -16,8 +16,11 @@ export interface Gap {
   readonly isInstallable: boolean;
 }
 
-interface CoveredTable {
-  readonly name: string;
+export interface CoveredTable {
+  /** The name in `tables`. */
+  readonly key: string;
+  readonly catalog: CatalogTable;
+  /** The watched columns, by their names in `reads`. */
   readonly columns: Map<string, { readonly name: string; readonly normalize: Normalize }>;
 }
 
@@ -45,7 +48,8 @@ export class Coverage {
   readonly warnings: string[] = [];
   /** The tables that the search path finds after its first schema. Another table could come to hide them. */
   readonly foundLater: string[] = [];
-  readonly #tables = new Map<string, CoveredTable>();
+  /** By their names in `tables`. */
+  readonly tables = new Map<string, CoveredTable>();
 
   constructor(watched: WatchedTables, catalog: readonly CatalogTable[]) {
     for (const [key, table] of watched) {
@@ -73,10 +77,10 @@ export class Coverage {
     const keys = new Set(reads.map(({ table }) => table));
     let reserved = ownTagCount + keys.size;
     for (const key of keys) {
-      const table = this.#tables.get(key)!;
+      const table = this.tables.get(key)!;
       const ofTable = reads.filter((read) => read.table === key);
       const hashes = hashesIn(table, ofTable, tagsMax - all.length - reserved--);
-      for (const tag of tags.ofRead(table.name, hashes)) all.push(tag);
+      for (const tag of tags.ofRead(table.catalog.name, hashes)) all.push(tag);
     }
     return all;
   }
@@ -93,20 +97,26 @@ export class Coverage {
         `Every write to ${found.name} invalidates all its results, because its triggers watch the column "${found.missing_column}", which no longer exists: ${runInstall}`,
       );
     const columns: CoveredTable["columns"] = new Map();
-    for (const [columnKey, name] of table.columns) {
+    for (const [columnKey, name] of table.columns ?? loggedColumnsOf(found)) {
       const column = found.columns?.find((each) => each.name === name);
       const problem = problemOf(column, found);
       if (problem === undefined)
         columns.set(columnKey, { name, normalize: normalizerOf(column!.output, column!.labels)! });
       else this.#addGap(`the column "${name}" of ${found.name} ${problem}`, key, columnKey);
     }
-    this.#tables.set(key, { name: found.name, columns });
+    this.tables.set(key, { key, catalog: found, columns });
   }
 
   #addGap(message: string, table: string, column?: string): void {
     const error = new RingcacheError("DATABASE_REFUSED", message);
     this.gaps.push({ table, column, error, isInstallable: message.endsWith(runInstall) });
   }
+}
+
+function loggedColumnsOf(table: CatalogTable): [string, string][] {
+  return (table.columns ?? [])
+    .filter((column) => column.is_logged && problemOf(column, table) === undefined)
+    .map(({ name }) => [name, name]);
 }
 
 function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTable): string | undefined {
@@ -123,9 +133,8 @@ function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTabl
 function hashesIn(table: CoveredTable, reads: readonly Read[], countMax: number): string[] | undefined {
   const all = new Set<string>();
   for (const { column, value } of reads) {
-    if (column === undefined) return undefined;
-    const { name, normalize } = table.columns.get(column)!;
-    const hashes = hashesOf(name, value, normalize);
+    const watched = column === undefined ? undefined : table.columns.get(column);
+    const hashes = watched && hashesOf(watched.name, value, watched.normalize);
     for (const hash of hashes ?? []) all.add(hash);
     if (hashes === undefined || all.size > countMax) return undefined;
   }

@@ -12,10 +12,14 @@ export interface Cursor {
   readonly lost: readonly string[];
   /** The writers that were open when a gap ended. The log may lack their changes, so their end invalidates the table. */
   readonly writers: readonly Writer[];
+  /** See {@link LogReading.definitions}. Processes without an attached driver pass it on. */
+  readonly definitions?: string | undefined;
 }
 
 export interface Advance {
   readonly invalidated: readonly string[];
+  /** The reading's catalog differs from the cursor's, or may differ. */
+  readonly isCatalogChanged: boolean;
   /** To be stored after the invalidation. Undefined if the stored cursor will do. */
   readonly next: Cursor | undefined;
 }
@@ -46,19 +50,32 @@ export function advance(
   const lost = [...new Set([...known, ...tables.map(({ name }) => name)])].filter(
     (name) => !(name in fingerprints),
   );
-  const next = { snapshot, fingerprints, lost: lost.slice(0, lostMax), writers: [...newWriters] };
-  if (cursor === undefined || !isComplete(reading, cursor)) return { invalidated: [tags.everything], next };
+  const definitions = reading.definitions ?? cursor?.definitions;
+  const next = {
+    snapshot,
+    fingerprints,
+    definitions,
+    lost: lost.slice(0, lostMax),
+    writers: [...newWriters],
+  };
+  if (cursor === undefined || !isComplete(reading, cursor))
+    return { invalidated: [tags.everything], isCatalogChanged: true, next };
 
   const changes = changesByTable(reading);
-  for (const name in { ...cursor.fingerprints, ...fingerprints })
-    if (cursor.fingerprints[name] !== fingerprints[name]) changes.set(name, undefined);
+  const altered = Object.keys({ ...cursor.fingerprints, ...fingerprints }).filter(
+    (name) => cursor.fingerprints[name] !== fingerprints[name],
+  );
+  for (const name of altered) changes.set(name, undefined);
   for (const writer of cursor.writers) {
     if (hasEnded(writer, snapshot)) changes.set(writer.table, undefined);
     else if (cursor.fingerprints[writer.table] === fingerprints[writer.table]) next.writers.push(writer);
   }
   const mustStore = changes.size + reading.changes.length > 0 || !seesAllOf(cursor.snapshot, head.pending);
   if (isSync) for (const name of lost) changes.set(name, undefined);
-  return { invalidated: tagsOf(changes, tags), next: mustStore ? next : undefined };
+  const invalidated = tagsOf(changes, tags);
+  if (definitions !== cursor.definitions)
+    return { invalidated: [...invalidated, tags.statements], isCatalogChanged: true, next };
+  return { invalidated, isCatalogChanged: altered.length > 0, next: mustStore ? next : undefined };
 }
 
 function isLogged({ obstacle, untracked }: CatalogTable): boolean {

@@ -10,11 +10,12 @@ import { advance, type Cursor, tablesAfterGap } from "./cursor.ts";
 import type { WatchedTables } from "./tables.ts";
 import { Tags } from "./tags.ts";
 
-/** What reads need in order to use the cache. */
+/** The state of the last catch-up, which a read needs before it can use a cached result. */
 export interface Source {
   readonly results: QueryResults;
   readonly coverage: Coverage;
   readonly tags: Tags;
+  readonly reading: LogReading;
 }
 
 /** Part of all keys, so that a release with another cursor or other tags shares no entries with this one. */
@@ -52,13 +53,12 @@ export class Follower {
     const tags = this.#tagsOf(reading);
     // This must precede the invalidation, which then covers the writers that have ended since the reading.
     const writers = await this.#log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
-    const { invalidated, next } = advance(cursor, reading, writers, tags, isSync);
-    if (invalidated.length > 0) await cursors.invalidateTag(invalidated);
-    this.invalidations += invalidated.length;
+    const { invalidated, isCatalogChanged, next } = advance(cursor, reading, writers, tags, isSync);
+    // Permits go first, so that no result of an outdated analysis is stored after the invalidation.
+    if (isCatalogChanged) await cursors.invalidateTag(tags.permits);
+    await this.#invalidate(invalidated);
     if (invalidated[0] === tags.everything) this.resets++;
-    if (next !== undefined) await cursors.set(this.#cursorKey, next, { ttl: cursorTtl, tags: [volatileTag] });
-    // After a failure, a later catch-up or the triggers prune instead.
-    if (reading.head.is_prunable) this.#log.prune().catch(() => {});
+    await this.#store(next, reading);
     if (host.handle.facts.featureLevel >= volatileTagLevel) return this.#sourceOf(reading, tags);
     return new RingcacheError(
       "UPGRADE_INCOMPLETE",
@@ -66,14 +66,45 @@ export class Follower {
     );
   }
 
-  get #cursorKey(): string {
-    return `${format}:${this.#generation}`;
+  /**
+   * A catch-up after a write that has changed only rows. It skips the catalog, so it doesn't count towards `maxLag`.
+   * Resolves with false if a complete one is needed instead.
+   */
+  async catchUpOnRows(): Promise<boolean> {
+    const generation = this.#generation;
+    const cursor = await this.#backend.cursors.get<Cursor>(this.#cursorKey(generation));
+    const reading = cursor && (await this.#log.readRows(cursor.snapshot).catch(() => undefined));
+    if (reading === undefined || reading.head.generation !== generation) return false;
+    const { invalidated, isCatalogChanged, next } = advance(cursor, reading, [], this.#tagsOf(reading), true);
+    if (isCatalogChanged) return false;
+    await this.#invalidate(invalidated);
+    this.#store(next, reading).catch(() => {});
+    return true;
+  }
+
+  async #invalidate(tags: readonly string[]): Promise<void> {
+    if (tags.length > 0) await this.#backend.cursors.invalidateTag(tags);
+    this.invalidations += tags.length;
+  }
+
+  async #store(next: Cursor | undefined, { head }: LogReading): Promise<void> {
+    if (next !== undefined)
+      await this.#backend.cursors.set(this.#cursorKey(head.generation), next, {
+        ttl: cursorTtl,
+        tags: [volatileTag],
+      });
+    // After a failure, a later catch-up or the triggers prune instead.
+    if (head.is_prunable) this.#log.prune().catch(() => {});
+  }
+
+  #cursorKey(generation = this.#generation): string {
+    return `${format}:${generation}`;
   }
 
   /** Each generation has its own cursor, so a reading that reveals a new generation is repeated. */
   async #read(mayRepeat = true): Promise<{ cursor: Cursor | undefined; reading: LogReading | undefined }> {
     const { cursors } = this.#backend;
-    const cursor = this.#generation === undefined ? undefined : await cursors.get<Cursor>(this.#cursorKey);
+    const cursor = this.#generation === undefined ? undefined : await cursors.get<Cursor>(this.#cursorKey());
     const reading = await this.#log.read(cursor?.snapshot);
     if (reading === undefined || reading.head.generation === this.#generation) return { cursor, reading };
     this.#generation = reading.head.generation;
@@ -85,10 +116,16 @@ export class Follower {
   }
 
   /** Processes share results only if they follow the same log with the same cursor, and their table names mean the same. */
-  #sourceOf({ tables, search_path }: LogReading, tags: Tags): Source {
+  #sourceOf(reading: LogReading, tags: Tags): Source {
+    const { tables, search_path } = reading;
     const { host, resultsOf } = this.#backend;
     const coverage = new Coverage(this.#tables, tables);
-    const identity = [this.#cursorKey, host.handle.facts.clusterId, search_path, coverage.foundLater.sort()];
-    return { results: resultsOf(shortHash(JSON.stringify(identity))), coverage, tags };
+    const identity = [
+      this.#cursorKey(),
+      host.handle.facts.clusterId,
+      search_path,
+      coverage.foundLater.sort(),
+    ];
+    return { results: resultsOf(shortHash(JSON.stringify(identity))), coverage, tags, reading };
   }
 }

@@ -15,12 +15,15 @@ export class Freshness<State> {
   state: State | undefined;
   /** Why the latest catch-up has failed, or that it is overdue. */
   failure: RingcacheError | undefined;
+  /** How long the last complete catch-up took. */
+  durationMs = 0;
   readonly #catchUp: (isSync: boolean) => Promise<State>;
   readonly #runtime: Runtime;
   readonly #maxLagMs: number;
   readonly #resumes: ResumeGuard;
   /** When the last complete catch-up started. */
   #asOfMs = Number.NEGATIVE_INFINITY;
+  #expiredAtMs = Number.NEGATIVE_INFINITY;
   #refreshAtMs = Number.NEGATIVE_INFINITY;
   #running: { readonly done: Promise<void>; doneOrOverdue?: Promise<void> } | undefined;
   /** The catch-up that follows the running one, for all calls of {@link sync} since that one started. */
@@ -47,7 +50,13 @@ export class Freshness<State> {
       void this.#start(false);
     }
     // The monotonic clock stands still while the machine is suspended, so after that, earlier catch-ups prove nothing.
-    return this.#resumes.trustsLeases(nowMs) ? nowMs - this.#maxLagMs : nowMs;
+    return this.#resumes.trustsLeases(nowMs) ? Math.max(nowMs - this.#maxLagMs, this.#expiredAtMs) : nowMs;
+  }
+
+  /** Makes reads need a catch-up that starts after this call. The next read starts one. */
+  expire(): void {
+    this.#expiredAtMs = this.#runtime.monotonicMs();
+    if (this.failure === undefined) this.#refreshAtMs = this.#expiredAtMs;
   }
 
   /** The state, unless its catch-up started before `neededMs`. */
@@ -107,7 +116,8 @@ export class Freshness<State> {
       this.state = await this.#catchUp(isSync);
       this.failure = undefined;
       this.#asOfMs = startedAtMs;
-      this.#refreshAtMs = startedAtMs + this.#maxLagMs / 2;
+      this.durationMs = this.lagMs;
+      this.#refreshAtMs = startedAtMs + (startedAtMs < this.#expiredAtMs ? 0 : this.#maxLagMs / 2);
     } catch (error) {
       this.failure = error as RingcacheError;
       this.#refreshAtMs = this.#runtime.monotonicMs() + retryMs;

@@ -1,6 +1,6 @@
 /** The SQL that adds and removes ringcache's objects. Each is one statement, so that any migration tool can run it. */
 import { triggersSql } from "./catalog-sql.ts";
-import { hashPattern } from "./column-values.ts";
+import { hashPattern, supportedOutputs } from "./column-values.ts";
 import { logName, mergeGuard, missesMerges, type Objects } from "./objects.ts";
 import { grantSql } from "./privileges.ts";
 import { digest, literal, textArray } from "./sql.ts";
@@ -10,6 +10,13 @@ import type { WatchedTable } from "./tables.ts";
 const schemaComment = "Created for ringcache/postgres";
 /** Lets processes that start together install one after the other. The key is arbitrary. */
 const serialize = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
+
+/** The columns of the table `root` that are part of a primary, unique or foreign key, and can be watched. */
+const keyColumnsSql = `SELECT attname::text FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation
+        WHERE attrelid = root AND typoutput::text = ANY (${textArray(supportedOutputs)})
+          AND collisdeterministic IS NOT false AND attgenerated <> 'v'
+          AND attnum IN (SELECT unnest(indkey[:indnkeyatts - 1]) FROM pg_index WHERE indrelid = root AND indisunique
+            UNION SELECT unnest(conkey) FROM pg_constraint WHERE conrelid = root AND contype = 'f')`;
 
 /**
  * Locks the tables of the query `locks`, which has the columns `relation` and `mode`. Writers queue behind a waiting lock, so
@@ -41,7 +48,8 @@ function lockAll(locks: string): string {
 export function installSql(objects: Objects, tables: Iterable<WatchedTable>, role: string): string {
   const rows = Array.from(
     tables,
-    ({ sqlName, columns }) => `(${literal(sqlName)}::regclass::oid, ${textArray(columns.values())})`,
+    ({ sqlName, columns }) =>
+      `(${literal(sqlName)}::regclass::oid, ${columns ? textArray(columns.values()) : "NULL::text[]"})`,
   );
   const planned = "jsonb_to_recordset(plan) AS planned (relation regclass, columns text[], mode text)";
   return `DO $ringcache$
@@ -103,7 +111,7 @@ function ensureLog(objects: Objects, role: string): string {
 function planOfMembers(objects: Objects): string {
   return `triggers AS (${triggersSql(objects)}),
   wanted AS (SELECT oid, array_agg(DISTINCT name COLLATE "C" ORDER BY name COLLATE "C") FILTER (WHERE name IS NOT NULL) || '{}'::text[] AS columns
-    FROM members LEFT JOIN (SELECT root, unnest(columns) AS name FROM requested
+    FROM members LEFT JOIN (SELECT root, unnest(coalesce(columns, ARRAY(${keyColumnsSql}))) AS name FROM requested
       UNION SELECT attrelid, attname::text FROM triggers JOIN pg_attribute ON attrelid = tgrelid
         WHERE columns @> to_jsonb(attname::text)) names USING (root)
     GROUP BY oid)

@@ -11,6 +11,7 @@ import { checkLoad, type LoadOptions, loadOptionNames } from "../../library/opti
 import { type QueryBackend, queryBackendMethod } from "../../library/query-backend.ts";
 import type { Host } from "../../library/requests/host.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
+import type { Attachment, QueryCacheParts } from "./attach/attachment.ts";
 import { ChangeLog } from "./change-log.ts";
 import { closedError, Database } from "./database.ts";
 import { Follower, type Source } from "./follower.ts";
@@ -20,13 +21,20 @@ import { installSql, uninstallSql, uninstallTablesSql } from "./install-sql.ts";
 import { Objects } from "./objects.ts";
 import { Reader } from "./reader.ts";
 import { type Reads, readsOf } from "./reads.ts";
-import { invalid, sqlNamesOf, type Tables, type WatchedTables, watchedTablesOf } from "./tables.ts";
+import {
+  invalid,
+  sqlNamesOf,
+  type TableNames,
+  type Tables,
+  type WatchedTables,
+  watchedTablesOf,
+} from "./tables.ts";
 import { Warnings, warningOf } from "./warnings.ts";
 
-export interface QueryCacheOptions<T extends Tables = Tables> {
+export interface QueryCacheOptions<T extends Tables | TableNames = Tables> {
   /** The URL of the primary, or of a pooler in front of it. Undefined is an error. */
   readonly url: string | undefined;
-  /** The tables that cached queries read, each with the columns by which they select rows. */
+  /** The tables that cached queries read: a list of names, or each name with the columns by which they select rows. */
   readonly tables: T;
   /** How long after a commit a read may still return the old result. With 0, every read waits for a catch-up. Default: 1 s. */
   readonly maxLag?: Duration;
@@ -53,12 +61,14 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   readonly #freshness: Freshness<Source | RingcacheError>;
   readonly #warnings: Warnings;
   readonly #reader: Reader;
+  readonly #parts: QueryCacheParts;
+  #attachment: Attachment | undefined;
   /** Saves parsing the same duration for every hit. */
   #validTtl: Duration = 1;
   #isClosed = false;
 
   /** Use `queryCache` instead of calling this. */
-  constructor(cache: Cache, options: QueryCacheOptions<T>) {
+  constructor(cache: Cache, options: QueryCacheOptions<T | TableNames>) {
     const backend: QueryBackend<Cache> =
       Object(cache)[queryBackendMethod]?.() ?? invalid(`queryCache needs a cache, not ${described(cache)}`);
     requireOptions(options, ["url", "tables", "maxLag"], "queryCache", "{ url, tables }");
@@ -77,7 +87,30 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     this.#freshness = new Freshness((isSync) => this.#catchUp(isSync), this.#runtime, maxLagMs);
     this.#warnings = new Warnings(this.#host, target.location);
     this.#reader = new Reader(backend, this.#freshness, this.#warnings);
+    this.#parts = {
+      backend,
+      log,
+      objects: this.#objects,
+      database: this.#database,
+      follower: this.#follower,
+      freshness: this.#freshness,
+      reader: this.#reader,
+      warnings: this.#warnings,
+    };
     this.#host.queryCaches.add(this);
+  }
+
+  /**
+   * Caches the SELECT statements that any client of the module `pg` sends for `tables`, and makes its writes resolve only once
+   * all processes see them. It also succeeds in an outage, within 3 s. Throws OPTION_INVALID for an unsupported version.
+   */
+  async attach(pg: { readonly Client: unknown } | { readonly default: unknown }): Promise<void> {
+    const { Attachment, driverOf, loadParser } = await import("./attach/attachment.ts");
+    const driver = driverOf(pg);
+    const parse = await loadParser();
+    if (this.#isClosed) throw closedError();
+    this.#attachment ??= new Attachment(this.#parts, parse);
+    await keptAlive(this.#runtime, this.#attachment.add(driver));
   }
 
   /**
@@ -148,13 +181,15 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
       bypassed_reads: this.#warnings.bypassedReads,
       warnings: (failure === undefined ? errors : [failure])
         .map(({ message }) => warningOf(message))
-        .concat(coverage?.warnings ?? []),
+        .concat(coverage?.warnings ?? [], this.#attachment?.warnings ?? []),
+      ...this.#attachment?.status(),
     };
   }
 
-  /** Closes the connection, as closing the cache does. Later calls throw CLOSED. */
+  /** Undoes `attach` and closes the connection, as closing the cache does. Later calls throw CLOSED. */
   close(): Promise<void> {
     this.#isClosed = true;
+    this.#attachment?.close();
     this.#host.queryCaches.delete(this);
     return keptAlive(this.#runtime, this.#database.close());
   }
@@ -164,7 +199,7 @@ export class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   }
 
   async #catchUp(isSync: boolean): Promise<Source | RingcacheError> {
-    const state = await this.#follower.catchUp(isSync);
+    const state = await (this.#attachment?.catalog ?? this.#follower).catchUp(isSync);
     if ("coverage" in state) for (const problem of state.coverage.warnings) this.#warnings.degraded(problem);
     return state;
   }

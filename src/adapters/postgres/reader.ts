@@ -38,6 +38,11 @@ export class Reader {
     this.#uncached = resultsOf(host.runtime.randomBytes(8).toString("hex"));
   }
 
+  /** Whether a factory is running whose result will be stored. */
+  get isLoading(): boolean {
+    return this.#runningLoads > 0;
+  }
+
   read(query: Query): Promise<unknown> {
     let neededMs = this.#freshness.beginRead();
     // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.

@@ -40,7 +40,7 @@ function addRows(all: Read[], rows: unknown, table: string, columns: WatchedTabl
   const before = all.length;
   if (isRecord(rows)) {
     for (const column in rows) {
-      if (!columns.has(column)) unlisted("column", column, `tables.${table}`, columns);
+      if (columns?.has(column) === false) unlisted("column", column, `tables.${table}`, columns);
       const given = rows[column];
       if (!Array.isArray(given)) all.push(readOf(table, column, given));
       // An empty list selects no row, but its query still depends on the table's definition.

@@ -9,12 +9,15 @@ import { identifier } from "./sql.ts";
  */
 export type Tables = Readonly<Record<string, readonly string[]>>;
 
+/** Names as in {@link Tables}. The columns of their primary, foreign and unique keys are watched, if their types allow it. */
+export type TableNames = readonly string[];
+
 export interface WatchedTable {
   /** Quoted for SQL. */
   readonly sqlName: string;
   readonly hasSchema: boolean;
-  /** The names in the catalog, by the application's spelling. */
-  readonly columns: ReadonlyMap<string, string>;
+  /** The names in the catalog, by the application's spelling. Undefined stands for the key columns. */
+  readonly columns: ReadonlyMap<string, string> | undefined;
 }
 
 /** By the application's spelling. */
@@ -27,31 +30,40 @@ const quotedName = new RegExp(`^${quoted}$`);
 const tableName = new RegExp(`^(?:(${quoted}|[^.]+)\\.)??(${quoted}|[^.]+)$`);
 
 /** Throws OPTION_INVALID. */
-export function watchedTablesOf(tables: Tables): WatchedTables {
-  const entries = isRecord(tables) ? Object.entries(tables) : [];
-  if (entries.length === 0)
-    invalid(`tables must name at least one table, as in { products: ["id"] }, not ${described(tables)}`);
-  return new Map(entries.map(([name, columns]) => [name, watchedTableOf(name, columns)]));
+export function watchedTablesOf(tables: Tables | TableNames): WatchedTables {
+  if (typeof tables !== "object" || Object.keys(tables ?? {}).length === 0)
+    invalid(`tables must name at least one table, as in ["products"], not ${described(tables)}`);
+  return new Map(
+    isRecord(tables)
+      ? Object.entries(tables).map(([name, given]) => [name, watchedTableOf(name, columnsOf(name, given))])
+      : requireNames(tables).map((name) => [name, watchedTableOf(name)]),
+  );
 }
 
 /** Quotes a list of table names for SQL. Throws OPTION_INVALID. */
-export function sqlNamesOf(names: readonly string[]): string[] {
-  if (!Array.isArray(names) || names.some((name) => typeof name !== "string"))
-    invalid(`tables must be an array of names, such as ["products"], not ${described(names)}`);
-  return names.map((name) => watchedTableOf(name, []).sqlName);
+export function sqlNamesOf(names: TableNames): string[] {
+  return requireNames(names).map((name) => watchedTableOf(name).sqlName);
 }
 
-function watchedTableOf(name: string, columns: readonly string[]): WatchedTable {
+function requireNames(names: TableNames): TableNames {
+  if (Array.isArray(names) && names.every((name) => typeof name === "string")) return names;
+  invalid(`tables must be an array of names, such as ["products"], not ${described(names)}`);
+}
+
+function watchedTableOf(name: string, columns?: WatchedTable["columns"]): WatchedTable {
   const [, schema, table] =
     tableName.exec(name) ?? invalid(`a table must be named as table or schema.table, not ${described(name)}`);
-  if (!Array.isArray(columns))
-    invalid(`tables.${name} must be an array of columns, such as ["id"] or [], not ${described(columns)}`);
   const parts = schema === undefined ? [table!] : [schema, table!];
   return {
     sqlName: parts.map((part) => identifier(catalogNameOf(part))).join("."),
     hasSchema: schema !== undefined,
-    columns: new Map(columns.map((column) => [column, catalogNameOf(column)])),
+    columns,
   };
+}
+
+function columnsOf(table: string, given: unknown): Map<string, string> {
+  if (Array.isArray(given)) return new Map(given.map((column) => [column, catalogNameOf(column)]));
+  invalid(`tables.${table} must be an array of columns, such as ["id"] or [], not ${described(given)}`);
 }
 
 function catalogNameOf(given: string): string {

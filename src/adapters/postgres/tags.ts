@@ -7,10 +7,16 @@ import { shortHash } from "./column-values.ts";
 export class Tags {
   /** Every result has this tag. */
   readonly everything: string;
+  /** Every result of an attached driver has this tag. */
+  readonly statements: string;
+  /** The tag of the permits that `attach/catalog.ts` describes. */
+  readonly permits: string;
 
   /** `schema` is ringcache's own. */
   constructor(database: string, schema: string) {
     this.everything = `pg:${shortHash(`${schema}.${database}`)}`;
+    this.statements = `${this.everything}:statements`;
+    this.permits = `${this.everything}:permits`;
   }
 
   /** The tags of a result that reads the rows with these value hashes, or without them, the whole table. */

@@ -16,6 +16,9 @@ export type Row = Readonly<Record<string, string | null>>;
 const asText = { getTypeParser: () => (text: string) => text } as CustomTypesConfig;
 const closeTimeoutMs = 500;
 
+/** The `pg` clients that ringcache uses itself, which `QueryCache.attach` must not intercept. */
+export const ownClients: WeakSet<object> = new WeakSet();
+
 /** Ignores the host that `pg` passes, which is also the name that it sends with TLS. */
 class ServerSocket extends Socket {
   readonly #server: ServerAddress;
@@ -96,6 +99,7 @@ export class PostgresClient {
       types: asText,
       stream: () => this.#socket,
     });
+    ownClients.add(this.#client);
     this.#client.on("error", (error) => this.destroy(error));
     this.#client.on("notification", ({ channel, payload = "" }) => this.onNotification(channel, payload));
     const { connection } = this.#client;

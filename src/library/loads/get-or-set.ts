@@ -51,7 +51,7 @@ function hit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
 }
 
 /** Leaves errors to the load. */
-function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
+export function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
   try {
     if (!scope.host.breaker.isProbing) return read<V, Negative>(scope, key, undefined, first);
     const kept = scope.findNear(key, Detail.value, undefined, first.eager);

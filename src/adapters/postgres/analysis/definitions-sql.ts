@@ -1,0 +1,112 @@
+/** Queries of the catalog for what a result depends on besides its tables: functions, operators, types, names and roles. */
+import type { Objects } from "../objects.ts";
+import { digest, textArray } from "../sql.ts";
+import { Effect } from "./effect.ts";
+
+/** The highest effect among the objects of each name. */
+type Effects = Readonly<Record<string, Effect>> | null;
+
+export interface DefinitionsReply {
+  readonly version: string;
+  readonly functions: Effects;
+  /** The functions whose first argument can be a row. */
+  readonly row_functions: Effects;
+  readonly operators: Effects;
+  /** The views and the tables with policies, with the effect of the functions that reading them calls. */
+  readonly relations: Effects;
+  /** The schemas of all relations that are named like a table with triggers, by that name. */
+  readonly namesakes: Readonly<Record<string, readonly string[]>> | null;
+  /** The OIDs of the types whose text depends only on the value and the session's settings. */
+  readonly plain_types: readonly string[];
+  /** The names of those to which a cast is safe. That excludes domains, whose constraints can call any function. */
+  readonly cast_types: readonly string[];
+  /** A user-defined function that any statement may call without naming it, through a cast or an operator class. */
+  readonly implicit_function: string | null;
+}
+
+/** Built-in functions with an overload that isn't immutable, but depends only on settings and on the objects in {@link versionSql}. */
+const contextFunctions =
+  `array_to_json array_to_string concat concat_ws convert_from convert_to date date_part date_trunc extract
+  format generate_series json_agg json_build_array json_build_object json_object_agg jsonb_agg jsonb_build_array jsonb_build_object
+  jsonb_object_agg length make_timestamptz overlaps phraseto_tsquery plainto_tsquery quote_literal quote_nullable row_to_json timezone
+  to_char to_date to_json to_jsonb to_number to_timestamp to_tsquery to_tsvector ts_headline websearch_to_tsquery`.split(
+    /\s+/,
+  );
+
+/** Volatile functions of PostgreSQL and its extensions that change neither rows nor the session's context. */
+const harmlessFunction =
+  "^(random|gen_random_|gen_salt$|uuid_generate_|uuidv|clock_timestamp$|timeofday$|(next|curr|last|set)val$|pg_sleep|pg_notify$|pg_is_in_recovery$)";
+
+/** Objects with lower OIDs are built in. */
+const firstUserOid = 16384;
+
+function isFromExtension(catalog: string, oid: string): string {
+  return `EXISTS (SELECT FROM pg_depend WHERE classid = '${catalog}'::regclass AND objid = ${oid} AND deptype = 'e')`;
+}
+
+function namesakes({ triggerFunctions }: Objects): string {
+  return `pg_class WHERE relpersistence <> 't' AND relname = ANY (ARRAY(SELECT relname FROM pg_class
+    WHERE oid = ANY (ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))))))`;
+}
+
+/** An expression that changes with these definitions and with the roles' privileges. It has the same value for every role. */
+export function versionSql(objects: Objects): string {
+  const rows = [
+    ...["operator", "cast", "amproc", "collation", "rewrite"].map(
+      (name) => `pg_${name} WHERE oid >= ${firstUserOid}`,
+    ),
+    ...["enum", "policy", "auth_members", "extension", "ts_config", "ts_config_map", "ts_dict"].map(
+      (name) => `pg_${name}`,
+    ),
+    `pg_proc WHERE oid >= ${firstUserOid} OR proacl IS NOT NULL`,
+    `pg_type WHERE oid >= ${firstUserOid} AND typrelid = 0 AND typelem = 0`,
+    "pg_namespace WHERE nspname !~ '^pg_(toast_)?temp_'",
+    "pg_database WHERE datname = current_database()",
+  ];
+  return digest(`concat(${rows.map((from) => `ARRAY(SELECT xmin::text::bigint FROM ${from} ORDER BY 1)`).join(", ")},
+    ARRAY(SELECT (oid, rolname, rolsuper, rolinherit) FROM pg_roles ORDER BY oid),
+    ARRAY(SELECT (relnamespace, relname) FROM ${namesakes(objects)} ORDER BY relnamespace, relname))`);
+}
+
+/** A user's function isn't trusted whatever it declares, because PostgreSQL doesn't check that. */
+const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_type, is_trusted, CASE
+    WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)}) THEN ${Effect.pure}
+    WHEN NOT is_trusted THEN CASE provolatile WHEN 'v' THEN ${Effect.catalog} ELSE ${Effect.rows} END
+    WHEN provolatile = 'i' AND proname !~ '^pg_|acl' AND prorettype <> 'timetz'::regtype THEN ${Effect.pure}
+    WHEN provolatile <> 'v' OR proname ~ '${harmlessFunction}' THEN ${Effect.readOnly}
+    WHEN proname ~ '^(set_config$|pg_(try_)?advisory_)' THEN ${Effect.session}
+    ELSE ${Effect.catalog} END AS effect
+  FROM pg_proc p, LATERAL (SELECT p.oid < ${firstUserOid} OR ${isFromExtension("pg_proc", "p.oid")}) origin (is_trusted)`;
+
+/** `pg_depend` omits built-in functions, so this searches the stored expression trees. */
+const relationsSql = `mentions AS MATERIALIZED (SELECT DISTINCT relation, found[1] = 'relid' AS is_relation, found[2]::oid AS oid
+    FROM (SELECT ev_class, ev_action::text FROM pg_rewrite WHERE oid >= ${firstUserOid}
+      UNION ALL SELECT polrelid, polqual::text FROM pg_policy) trees (relation, tree),
+    regexp_matches(tree, ':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') found),
+  relations (oid, effect) AS (SELECT relation, effect FROM mentions JOIN functions USING (oid) WHERE NOT is_relation
+    UNION SELECT relation, effect FROM mentions JOIN relations USING (oid) WHERE is_relation)`;
+
+/** The `reg` types and `aclitem` print names from the catalog, and the input of `timetz` depends on the date. */
+const typesSql = `types (oid) AS (SELECT oid FROM pg_type t WHERE typtype = 'e' OR typtype IN ('b', 'r', 'm') AND typcategory <> 'A'
+      AND typname !~ '^(reg|aclitem$|timetz$)' AND (oid < ${firstUserOid} OR ${isFromExtension("pg_type", "t.oid")})
+    UNION SELECT t.oid FROM pg_type t JOIN types ON types.oid = coalesce(nullif(typbasetype, 0), typelem))`;
+
+/** One statement, whose column `json` is a {@link DefinitionsReply}. The built-in operators all depend only on settings. */
+export function definitionsSql(objects: Objects): string {
+  const byName = (rows: string): string =>
+    `(SELECT json_object_agg(name, effect) FROM (SELECT name, max(effect) AS effect FROM (${rows}) objects (name, effect) GROUP BY name) names)`;
+  return `WITH RECURSIVE functions AS MATERIALIZED (${functionsSql}), ${relationsSql}, ${typesSql}
+  SELECT to_json(reply) AS json FROM (SELECT ${versionSql(objects)} AS version,
+    ${byName("SELECT name, effect FROM functions")} AS functions,
+    ${byName("SELECT name, effect FROM functions JOIN pg_type t ON t.oid = first_type WHERE typcategory = 'C' OR typname ~ '^(any|record$)'")} AS row_functions,
+    ${byName(`SELECT oprname, CASE WHEN o.oid < ${firstUserOid} THEN ${Effect.pure} ELSE effect END FROM pg_operator o JOIN functions f ON f.oid = oprcode`)} AS operators,
+    ${byName(`SELECT relname, effect FROM relations JOIN pg_class USING (oid) WHERE relkind <> 'm' AND effect > ${Effect.readOnly}`)} AS relations,
+    (SELECT json_object_agg(relname, schemas) FROM (SELECT relname, array_agg((SELECT nspname FROM pg_namespace WHERE oid = relnamespace)) AS schemas
+      FROM ${namesakes(objects)} GROUP BY relname) names) AS namesakes,
+    ARRAY(TABLE types) AS plain_types,
+    ARRAY(SELECT typname FROM pg_type WHERE typtype <> 'c' AND (typcategory <> 'A' OR typtype = 'd')
+      GROUP BY typname HAVING bool_and(typtype <> 'd' AND oid IN (TABLE types))) AS cast_types,
+    (SELECT min(name) FROM functions WHERE NOT is_trusted
+      AND oid IN (SELECT castfunc FROM pg_cast JOIN pg_type t ON t.oid = casttarget WHERE typtype <> 'm'
+        UNION SELECT amproc FROM pg_amproc)) AS implicit_function) reply`;
+}

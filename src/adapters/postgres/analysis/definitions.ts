@@ -1,0 +1,71 @@
+/** Assesses a statement by the names that it uses. A name counts like the worst object that has it, in any schema. */
+import type { DefinitionsReply } from "./definitions-sql.ts";
+import { type Assessment, atLeast, Effect } from "./effect.ts";
+import type { Syntax } from "./syntax.ts";
+
+export class Definitions {
+  readonly version: string;
+  readonly #reply: DefinitionsReply;
+  readonly #assessments = new WeakMap<Syntax, Assessment>();
+
+  constructor(reply: DefinitionsReply) {
+    this.version = reply.version;
+    this.#reply = reply;
+  }
+
+  assess(syntax: Syntax): Assessment {
+    if (!this.#assessments.has(syntax)) this.#assessments.set(syntax, this.#assess(syntax));
+    return this.#assessments.get(syntax)!;
+  }
+
+  /** The schema in which the search path finds a name. Undefined unless a table of that name has triggers. */
+  schemaOf(relation: string, searchPath: readonly string[]): string | undefined {
+    const schemas = ownValue(this.#reply.namesakes, relation);
+    return searchPath.find((schema) => schemas?.includes(schema));
+  }
+
+  /** See {@link DefinitionsReply.plain_types}. */
+  isPlainType(oid: string): boolean {
+    return this.#reply.plain_types.includes(oid);
+  }
+
+  #assess(syntax: Syntax): Assessment {
+    const { functions, row_functions, operators, relations, namesakes, cast_types, implicit_function } =
+      this.#reply;
+    let result = syntax.assessment;
+    const uses = (kind: string, names: Set<string>, effects: typeof functions, ifUnknown: Effect): void => {
+      for (const name of names)
+        result = atLeast(
+          result,
+          ownValue(effects, name) ?? ifUnknown,
+          `the ${kind} ${name} may not be immutable`,
+        );
+    };
+    const refuse = (refusal: string): void => {
+      result = atLeast(result, Effect.readOnly, refusal);
+    };
+    uses("function", syntax.functions, functions, Effect.catalog);
+    uses("function", syntax.rowFields, row_functions, Effect.pure);
+    uses("function", syntax.scalarFields, functions, Effect.pure);
+    uses("operator", syntax.operators, operators, Effect.catalog);
+    uses("view or row-level security of", syntax.relations, relations, Effect.pure);
+    for (const name of syntax.types) if (!cast_types.includes(name)) refuse(`it casts to the type ${name}`);
+    for (const name of syntax.relations)
+      if (!syntax.ctes.has(name) && ownValue(namesakes, name) === undefined) refuse(notWatched(name));
+    if (syntax.relations.size === 0) refuse(readsNoTable);
+    if (implicit_function !== null)
+      refuse(`a user-defined cast or operator class may call the function ${implicit_function}`);
+    return result;
+  }
+}
+
+export const readsNoTable = "it reads no table";
+
+export function notWatched(name: string): string {
+  return `${name} is not a watched table`;
+}
+
+/** A name such as `constructor` must not find a property of `Object`. */
+function ownValue<V>(record: Readonly<Record<string, V>> | null, name: string): V | undefined {
+  return record !== null && Object.hasOwn(record, name) ? record[name] : undefined;
+}

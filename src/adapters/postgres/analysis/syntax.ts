@@ -1,0 +1,99 @@
+/** What a statement's syntax reveals without the catalog: its own effect, and the names that it uses. */
+import type * as Sql from "@pgsql/types";
+import { type Assessment, atLeast, Effect, pure } from "./effect.ts";
+import { baseNameOf, partsOf, walk } from "./tree.ts";
+
+const pureNodes = new Set(
+  `SelectStmt ResTarget RangeVar RangeSubselect RangeFunction JoinExpr CommonTableExpr SubLink SortBy WindowDef GroupingSet
+  GroupingFunc ColumnRef ParamRef A_Const A_Star A_Expr A_ArrayExpr A_Indirection A_Indices BoolExpr BooleanTest NullTest CaseExpr
+  CaseWhen CoalesceExpr MinMaxExpr RowExpr FuncCall NamedArgExpr TypeCast CollateClause List String Integer`.split(
+    /\s+/,
+  ),
+);
+
+/** Any other statement counts as a change of the catalog, and any other expression as a change of rows. */
+const otherNodes: readonly [RegExp, Effect, string][] = [
+  [/^(Insert|Update|Delete|Merge|Copy)Stmt$/, Effect.rows, "it is a write"],
+  [/^(VariableSet|Discard|Load)Stmt$/, Effect.session, "it changes the session"],
+  [
+    /^((Transaction|VariableShow|Listen|Unlisten|Notify|Lock|Explain|DeclareCursor|Fetch|ClosePortal|Deallocate)Stmt|DefElem)$/,
+    Effect.readOnly,
+    "it is not a SELECT",
+  ],
+  [/^ConstraintsSetStmt$/, Effect.rows, "it is not a SELECT"],
+  [/Stmt$/, Effect.catalog, "it is not a SELECT"],
+  [/^LockingClause$/, Effect.readOnly, "it locks rows"],
+  [/^RangeTableSample$/, Effect.readOnly, "it uses TABLESAMPLE"],
+  [/^SQLValueFunction$/, Effect.readOnly, "it reads the current time or a property of the session"],
+];
+
+const systemColumn = /^(ctid|xmin|xmax|cmin|cmax|tableoid)$/;
+
+/** Names have no schema, so each stands for all objects of that name. */
+export class Syntax {
+  assessment: Assessment = pure;
+  /** Whether it is valid and consists of queries and DML, in which every value is a literal or a parameter. */
+  isQuery = true;
+  readonly relations = new Set<string>();
+  readonly ctes = new Set<string>();
+  readonly functions = new Set<string>();
+  /** Joins, CASE, IN and BETWEEN use these without naming them. */
+  readonly operators = new Set(["=", "<", "<=", ">", ">="]);
+  readonly types = new Set<string>();
+  /** The `f` of each `row.f`, which calls a function if the row has no such column. */
+  readonly rowFields = new Set<string>();
+  /** The same where `row` may be a scalar, which any function might take. */
+  readonly scalarFields = new Set<string>();
+
+  /** `tree` is undefined for a statement that wasn't parsed. */
+  constructor(tree: Sql.ParseResult | undefined, unparsed = "it can't be parsed") {
+    const columns: string[][] = [];
+    const scalars = new Set<string | undefined>();
+    const visit = (name: string, node: object): boolean => {
+      if (name === "ColumnRef") columns.push(partsOf((node as Sql.ColumnRef).fields));
+      else if (name === "RangeFunction") scalars.add((node as Sql.RangeFunction).alias?.aliasname);
+      else this.#add(name, node);
+      return name !== "ColumnRef";
+    };
+    if (tree === undefined || !walk(tree, visit)) {
+      this.#raise(Effect.catalog, tree === undefined ? unparsed : "it is nested too deeply");
+      this.isQuery = false;
+    } else if (tree.stmts?.length !== 1) this.#raise(Effect.readOnly, "it is not a single statement");
+    for (const parts of columns) {
+      const [field, row] = parts.reverse() as [string, string?];
+      if (systemColumn.test(field)) this.#raise(Effect.readOnly, `it reads the system column ${field}`);
+      if (row !== undefined)
+        (scalars.has(row) || scalars.has(undefined) ? this.scalarFields : this.rowFields).add(field);
+    }
+  }
+
+  #add(name: string, node: object): void {
+    if (/^[A-Z]/.test(name) && !pureNodes.has(name)) this.#addOther(name, node);
+    else if (name === "intoClause") this.#raise(Effect.catalog, "it creates a table");
+    else if (name === "RangeVar" || name === "relation")
+      this.relations.add((node as Sql.RangeVar).relname ?? "");
+    else if (name === "CommonTableExpr") this.ctes.add((node as Sql.CommonTableExpr).ctename!);
+    else if (name === "funcname") this.functions.add(baseNameOf(node as Sql.Node[]));
+    else if (name === "typeName") this.types.add(baseNameOf((node as Sql.TypeName).names));
+    else if (name === "useOp" || name === "operName") this.operators.add(baseNameOf(node as Sql.Node[]));
+    else if (name === "A_Expr" && !(node as Sql.A_Expr).kind!.includes("BETWEEN"))
+      this.operators.add(baseNameOf((node as Sql.A_Expr).name));
+    else if (name === "indirection")
+      for (const field of partsOf(node as Sql.Node[])) {
+        if (systemColumn.test(field)) this.#raise(Effect.readOnly, `it reads the system column ${field}`);
+        this.scalarFields.add(field);
+      }
+  }
+
+  #addOther(name: string, node: object): void {
+    const [, effect = Effect.rows, refusal = `it uses unsupported syntax (${name})`] =
+      otherNodes.find(([pattern]) => pattern.test(name)) ?? [];
+    const commitsAnother = (node as Sql.TransactionStmt).kind === "TRANS_STMT_COMMIT_PREPARED";
+    this.#raise(commitsAnother ? Effect.catalog : effect, refusal);
+    if (/(?<!^Insert|^Update|^Delete|^Merge)Stmt$/.test(name)) this.isQuery = false;
+  }
+
+  #raise(effect: Effect, refusal: string): void {
+    this.assessment = atLeast(this.assessment, effect, refusal);
+  }
+}

@@ -1,0 +1,161 @@
+/** `QueryCache.attach`: decides for each statement of the application whether it may use the cache. Only that call loads this. */
+import type { RingcacheError } from "../../../base/errors.ts";
+import { type Runtime, settledWithin, type Timer } from "../../../base/runtime.ts";
+import type { QueryBackend } from "../../../library/query-backend.ts";
+import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import { versionSql } from "../analysis/definitions-sql.ts";
+import { atLeast, Effect } from "../analysis/effect.ts";
+import type { Parameter } from "../analysis/operands.ts";
+import { loadParser, type Parse } from "../analysis/parser.ts";
+import type { ChangeLog } from "../change-log.ts";
+import type { Database } from "../database.ts";
+import type { Follower, Source } from "../follower.ts";
+import type { Freshness } from "../freshness.ts";
+import type { Objects } from "../objects.ts";
+import type { Reader } from "../reader.ts";
+import type { Warnings } from "../warnings.ts";
+import { AttachedCatalog } from "./catalog.ts";
+import { ClientSession } from "./client-session.ts";
+import { type Driver, driverOf, type PgClient } from "./driver.ts";
+import { type Call, installHooks, type Submitted } from "./hooks.ts";
+import { StatementReader } from "./statement-reader.ts";
+import { type Statement, Statements } from "./statements.ts";
+import { WriteBarrier } from "./write-barrier.ts";
+
+export { driverOf, loadParser };
+
+export interface QueryCacheParts {
+  readonly backend: QueryBackend<unknown>;
+  readonly database: Database;
+  readonly objects: Objects;
+  readonly log: ChangeLog;
+  readonly follower: Follower;
+  readonly freshness: Freshness<Source | RingcacheError>;
+  readonly reader: Reader;
+  readonly warnings: Warnings;
+}
+
+const firstCatchUpMsMax = 3_000;
+/** Statements that aren't cached also start a catch-up after this long, because their assessment uses the definitions. */
+const definitionsLifeMs = 5_000;
+const unusedAfterMs = 30_000;
+const unusedWarning =
+  "attach() has seen no statement. If the application has sent any, it uses another copy of pg or another driver: see `npm ls pg`";
+
+export class Attachment {
+  readonly catalog: AttachedCatalog;
+  readonly #parts: QueryCacheParts;
+  readonly #runtime: Runtime;
+  readonly #barrier: WriteBarrier;
+  readonly #statements: Statements;
+  readonly #reader: StatementReader;
+  readonly #sessions = new WeakMap<PgClient, ClientSession>();
+  /** The functions that remove the hooks, by copy of `pg`. */
+  readonly #hooks = new Map<Driver["Client"], () => void>();
+  readonly #unusedTimer: Timer;
+  #calls = 0;
+
+  constructor(parts: QueryCacheParts, parse: Parse) {
+    const { backend, objects, log, follower, freshness, warnings } = parts;
+    const { runtime } = backend.host;
+    log.definitionsSql = versionSql(objects);
+    this.#parts = parts;
+    this.#runtime = runtime;
+    this.catalog = new AttachedCatalog(parts, runtime);
+    this.#barrier = new WriteBarrier(follower, freshness, runtime);
+    this.#statements = new Statements(parse);
+    this.#reader = new StatementReader(this.#statements, freshness, warnings, runtime);
+    this.#unusedTimer = runtime.after(unusedAfterMs, () => {
+      if (this.#calls === 0) warnings.degraded(unusedWarning);
+    });
+  }
+
+  get warnings(): string[] {
+    return this.#calls === 0 ? [unusedWarning] : [];
+  }
+
+  async add(driver: Driver): Promise<void> {
+    const { backend, freshness } = this.#parts;
+    if (!this.#hooks.has(driver.Client))
+      this.#hooks.set(
+        driver.Client,
+        installHooks(driver, this.#runtime, backend.resultsOf(""), (call) => this.#submit(call)),
+      );
+    freshness.expire();
+    await settledWithin(this.#runtime, freshness.sync(), firstCatchUpMsMax);
+  }
+
+  status(): Pick<QueryCacheStatus, "attached" | "statements"> {
+    return {
+      attached: { calls: this.#calls, hits: this.#reader.hits },
+      statements: this.#statements.busiest(),
+    };
+  }
+
+  close(): void {
+    this.#barrier.isClosed = true;
+    this.#unusedTimer.cancel();
+    for (const remove of this.#hooks.values()) remove();
+  }
+
+  #submit(call: Call): Submitted {
+    if (this.#barrier.isClosed) return call.send();
+    const { client, query } = call;
+    const { freshness } = this.#parts;
+    if (freshness.lagMs > definitionsLifeMs) freshness.beginRead();
+    if (!this.#sessions.has(client))
+      this.#sessions.set(client, new ClientSession(call, this.#runtime, this.#barrier));
+    const session = this.#sessions.get(client)!;
+    const statement = this.#statements.of(preparedTextOf(call) ?? query.text ?? query.cursor?.text);
+    const { syntax, stats } = statement;
+    const { effect, refusal } =
+      this.catalog.definitions?.assess(syntax) ??
+      atLeast(
+        syntax.assessment,
+        syntax.functions.size > 0 ? Effect.catalog : Effect.session,
+        "the catalog hasn't been read yet",
+      );
+    this.#calls++;
+    stats.calls++;
+    session.begin(call, effect);
+    const parameters = refusal ?? this.#obstacleOf(call, session, statement) ?? parametersOf(call);
+    if (typeof parameters !== "string") {
+      this.#reader.read({ call, session, statement, parameters });
+      return null;
+    }
+    stats.reason = parameters;
+    session.time(stats);
+    return call.send();
+  }
+
+  /** Why this call of a pure statement can't use the cache. */
+  #obstacleOf(call: Call, session: ClientSession, { text, stats }: Statement): string | undefined {
+    const { client, driver, query } = call;
+    if (client.pipeline) return "the client is in pipeline mode";
+    if (!session.isIdle) return "it runs inside a transaction";
+    if (query.constructor !== driver.Query || query.rows) return "it uses a cursor or stream";
+    if (query.binary || Array.isArray(query.types)) return "it uses binary mode or typed parameters";
+    // A later call may give only the name.
+    if (query.name && preparedTextOf(call) !== (query.text || text)) return "it is being prepared";
+    // A factory would keep an outdated result for its whole TTL. A batching ORM can run its statements in any async context.
+    if (call.isInFactory || this.#parts.reader.isLoading) return "it runs during a getOrSet factory";
+    return stats.isPaused(this.#runtime.monotonicMs()) ? "its hits don't pay for its misses" : undefined;
+  }
+}
+
+function preparedTextOf({ client, query }: Call): string | undefined {
+  return query.name ? client.connection.parsedStatements[query.name] : undefined;
+}
+
+/** Returns text if `pg` is going to refuse them. */
+function parametersOf({ driver, query }: Call): Parameter[] | string {
+  try {
+    const values = query.values ?? [];
+    if (Array.isArray(values))
+      return Array.from(values, (value) => {
+        const prepared = driver.prepareValue(value);
+        return Buffer.isBuffer(prepared) ? Buffer.from(prepared) : prepared;
+      });
+  } catch {}
+  return "its parameters are invalid";
+}

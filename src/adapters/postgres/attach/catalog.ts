@@ -1,0 +1,71 @@
+/**
+ * Keeps the definitions current, and guards against an outdated analysis. When another process has seen DDL, this one may
+ * still consider a table free of row-level security, say. It therefore stores results only while it has a *permit*: an entry
+ * that it wrote before it last read the catalog, and that any process invalidates on seeing the catalog change.
+ */
+import { RingcacheError } from "../../../base/errors.ts";
+import type { Runtime } from "../../../base/runtime.ts";
+import { volatileTag } from "../../../cache/keyspace/volatile-tag.ts";
+import { Definitions } from "../analysis/definitions.ts";
+import { definitionsSql } from "../analysis/definitions-sql.ts";
+import type { Database } from "../database.ts";
+import type { Follower, Source } from "../follower.ts";
+import type { Objects } from "../objects.ts";
+import type { Warnings } from "../warnings.ts";
+
+export interface AttachedSource extends Source {
+  readonly definitions: Definitions;
+  /** The permit's key. */
+  readonly permit: string;
+}
+
+interface CatalogParts {
+  readonly follower: Follower;
+  readonly database: Database;
+  readonly objects: Objects;
+  readonly warnings: Warnings;
+}
+
+export class AttachedCatalog {
+  /** The latest ones, which tell reads from writes even while the cache is unavailable. */
+  definitions: Definitions | undefined;
+  readonly #parts: CatalogParts;
+  readonly #runtime: Runtime;
+  #permit = "none";
+
+  constructor(parts: CatalogParts, runtime: Runtime) {
+    this.#parts = parts;
+    this.#runtime = runtime;
+  }
+
+  /** Like {@link Follower.catchUp}. Returns a plain source if statements can't be cached until the next catch-up. */
+  async catchUp(isSync: boolean): Promise<Source | RingcacheError> {
+    this.definitions ??= await this.#load().catch(() => undefined);
+    const source = await this.#parts.follower.catchUp(isSync);
+    if (source instanceof RingcacheError) return source;
+    return await this.#complete(source).catch((error: RingcacheError) => {
+      if (error.code !== "CLOSED") this.#parts.warnings.bypassed(error.message);
+      return source;
+    });
+  }
+
+  async #complete(first: Source): Promise<AttachedSource | Source | RingcacheError> {
+    const source = (await first.results.texts.has(this.#permit)) ? first : await this.#renewPermit(first);
+    if (source instanceof RingcacheError) return source;
+    if (source.reading.definitions !== this.definitions?.version) this.definitions = await this.#load();
+    if (source.reading.definitions !== this.definitions.version) return source;
+    return { ...source, definitions: this.definitions, permit: this.#permit };
+  }
+
+  async #renewPermit({ results, tags }: Source): Promise<Source | RingcacheError> {
+    const key = this.#runtime.randomBytes(12).toString("hex");
+    await results.texts.set(key, "permit", { ttl: "1h", tags: [volatileTag, tags.permits] });
+    this.#permit = key;
+    return await this.#parts.follower.catchUp(false);
+  }
+
+  async #load(): Promise<Definitions> {
+    const row = await this.#parts.database.query(definitionsSql(this.#parts.objects));
+    return new Definitions(JSON.parse(row!.json!));
+  }
+}

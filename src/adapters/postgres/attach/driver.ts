@@ -1,0 +1,120 @@
+/** The parts of `pg` that are used here, and a check that a given module has them. */
+import type { EventEmitter } from "node:events";
+import { createRequire } from "node:module";
+import { described } from "../../../config/options.ts";
+import { ownClients } from "../../../coordination/postgres/client.ts";
+import type { Parameter } from "../analysis/operands.ts";
+import { invalid } from "../tables.ts";
+
+/** Sends the messages of PostgreSQL's protocol, and emits each one that it receives. */
+export interface PgConnection extends EventEmitter {
+  readonly stream: { readonly destroyed: boolean; cork?(): void; uncork?(): void };
+  /** The texts of named statements. */
+  readonly parsedStatements: Readonly<Record<string, string | undefined>>;
+  query(text: string): void;
+  parse(statement: { text: string }): void;
+  bind(portal: { values?: readonly Parameter[] }): void;
+  describe(portal: { type: "P" }): void;
+  execute(portal: object): void;
+  sync(): void;
+}
+
+/** A `Query`, cursor or stream. Its client calls `submit` once the previous one has ended. */
+export interface PgQuery {
+  readonly text?: unknown;
+  readonly cursor?: { readonly text?: unknown };
+  readonly name?: string;
+  readonly types?: unknown;
+  readonly rows?: number;
+  readonly binary?: boolean;
+  values?: unknown;
+  submit(connection: PgConnection): Error | null | undefined;
+}
+
+export interface PgClient {
+  readonly connection: PgConnection;
+  readonly connectionParameters: { readonly query_timeout?: unknown };
+  readonly database: string | undefined;
+  readonly processID: number | null;
+  readonly hasExecuted?: boolean;
+  /** In this mode, queries are submitted at once, and wait for their replies in `_sentQueryQueue`. */
+  readonly pipeline?: boolean;
+  readonly _sentQueryQueue?: readonly PgQuery[];
+  readonly _queryQueue?: readonly PgQuery[];
+  readonly queryQueue: readonly PgQuery[];
+  query(...args: unknown[]): unknown;
+  /** Called whenever a query has been queued or has ended. */
+  _pulseQueryQueue(): void;
+  _attachListeners(connection: PgConnection): void;
+}
+
+export interface Driver {
+  readonly Client: { new (config: object): PgClient; readonly prototype: PgClient };
+  readonly Pool: { readonly prototype: { connect(...args: unknown[]): unknown } };
+  readonly Query: unknown;
+  readonly prepareValue: (value: unknown) => Parameter;
+}
+
+const minorVersionMin = 11;
+
+/** The queries that haven't been submitted yet. */
+export function queueOf(client: PgClient): readonly PgQuery[] {
+  return client._queryQueue ?? client.queryQueue;
+}
+
+/** Accepts the result of `require`, of a default import or of `import *`. Throws OPTION_INVALID. */
+export function driverOf(given: unknown): Driver {
+  const { Client, Pool, Query } = Object(Object(given).default ?? given);
+  if ([Client, Pool, Query].some((value) => typeof value !== "function"))
+    invalid(
+      `attach needs the module pg, as in import pg from "pg", not ${typeof given === "string" ? "a string" : described(given)}`,
+    );
+  const version = versionOf(Client);
+  const [major, minor] = version?.split(".").map(Number) ?? [8, minorVersionMin];
+  const prepareValue = major === 8 && minor! >= minorVersionMin ? rehearse(Client) : undefined;
+  if (prepareValue !== undefined) return { Client, Pool, Query, prepareValue };
+  invalid(
+    `attach needs pg 8.${minorVersionMin} or a later 8.x without pg-native, and doesn't work with this one (${version ?? "unknown version"}): use getOrSet instead`,
+  );
+}
+
+/** `pg` doesn't export its version. Undefined if it is bundled, or a test runner has loaded it. */
+function versionOf(Client: unknown): string | undefined {
+  try {
+    const loaded = Object.values(createRequire(process.execPath).cache).find(
+      (each) => each?.exports === Client,
+    );
+    return loaded?.require("../package.json").version;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Answers a query on a client that has no socket, as a hit does. If that works, returns the function that converts
+ * parameters, which only recent versions export.
+ */
+function rehearse(Client: Driver["Client"]): Driver["prepareValue"] | undefined {
+  try {
+    const client = new Client({
+      stream: { writable: false },
+      ssl: false,
+      types: { getTypeParser: () => String },
+    });
+    const { connection } = client;
+    const seen: { valueMapper?: Driver["prepareValue"]; rows?: { n: string }[] } = {};
+    ownClients.add(client);
+    client._attachListeners(connection);
+    connection.bind = (portal) => Object.assign(seen, portal);
+    client.query("SELECT $1 AS n", [1], (_: unknown, result: object) => Object.assign(seen, result));
+    if (queueOf(client).length !== 1 || !client._pulseQueryQueue || !connection.parsedStatements)
+      return undefined;
+    connection.emit("readyForQuery", { status: "I" });
+    connection.emit("rowDescription", { fields: [{ name: "n" }] });
+    connection.emit("dataRow", { fields: ["1"] });
+    connection.emit("readyForQuery", { status: "I" });
+    return client.hasExecuted && seen.rows?.[0]?.n === "1" ? seen.valueMapper : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,103 @@
+/**
+ * Intercepts each query at the moment when `pg` would send it. The queue stays that of `pg`, and with it the order of
+ * statements, their callbacks and their timeouts.
+ */
+import type { Runtime } from "../../../base/runtime.ts";
+import { ownClients } from "../../../coordination/postgres/client.ts";
+import type { QueryResults } from "../../../library/query-backend.ts";
+import { type Driver, type PgClient, type PgQuery, queueOf } from "./driver.ts";
+
+/** One query of the application, with the circumstances in which it was queued. */
+export interface Call {
+  readonly driver: Driver;
+  readonly client: PgClient;
+  readonly query: PgQuery;
+  /** The client had executed nothing before. */
+  readonly isFirst: boolean;
+  readonly isInFactory: boolean;
+  readonly queuedAtMs: number;
+  /** Its `query_timeout`, or Infinity. */
+  readonly timeoutMs: number;
+  /** Sends it to the database. */
+  send(): Submitted;
+}
+
+/** An error if `pg` refuses to send the query. */
+export type Submitted = ReturnType<PgQuery["submit"]>;
+
+/** Returns a function that removes the hooks. */
+export function installHooks(
+  driver: Driver,
+  runtime: Runtime,
+  loads: Pick<QueryResults, "enclosingLoadAtMs" | "bindToLoads">,
+  onSubmit: (call: Call) => Submitted,
+): () => void {
+  const intercepted = new WeakSet<PgQuery>();
+  /** The option of the `query` call in progress, which `pg` doesn't keep. */
+  let callTimeout: unknown;
+
+  function intercept(client: PgClient, query: PgQuery): void {
+    const { submit } = query;
+    const call: Call = {
+      driver,
+      client,
+      query,
+      isFirst: !client.hasExecuted,
+      isInFactory: loads.enclosingLoadAtMs !== undefined,
+      queuedAtMs: runtime.monotonicMs(),
+      timeoutMs: Number(callTimeout || client.connectionParameters.query_timeout) || Infinity,
+      send: () => submit.call(query, client.connection),
+    };
+    intercepted.add(query);
+    query.submit = () => {
+      intercepted.delete(query);
+      query.submit = submit;
+      return onSubmit(call);
+    };
+  }
+
+  const removals = [
+    wrap(driver.Client.prototype, "query", (_, args, proceed) => {
+      callTimeout = (args[0] as { query_timeout?: unknown } | undefined)?.query_timeout;
+      try {
+        return proceed();
+      } finally {
+        callTimeout = undefined;
+      }
+    }),
+    wrap(driver.Client.prototype, "_pulseQueryQueue", (client, _, proceed) => {
+      const queue = ownClients.has(client) ? [] : queueOf(client);
+      for (let i = queue.length - 1; i >= 0 && !intercepted.has(queue[i]!); i--) intercept(client, queue[i]!);
+      return proceed();
+    }),
+    // A pool calls back in the async context of whoever has released the client.
+    wrap(driver.Pool.prototype, "connect", (_, args, proceed) => {
+      if (typeof args[0] === "function") args[0] = loads.bindToLoads(args[0] as () => void);
+      return proceed();
+    }),
+  ];
+  return () => {
+    for (const remove of removals) remove();
+  };
+}
+
+/** Returns a function that restores the method or, if another library has wrapped it since, makes the wrapper inert. */
+function wrap<T extends object>(
+  prototype: T,
+  name: keyof T,
+  around: (self: T, args: unknown[], proceed: () => unknown) => unknown,
+): () => void {
+  const own = Object.getOwnPropertyDescriptor(prototype, name);
+  let isActive = true;
+  function wrapper(this: T, ...args: unknown[]): unknown {
+    const proceed = (): unknown => (own?.value ?? Object.getPrototypeOf(prototype)[name]).apply(this, args);
+    return isActive ? around(this, args, proceed) : proceed();
+  }
+  Object.defineProperty(prototype, name, { value: wrapper, writable: true, configurable: true });
+  return () => {
+    isActive = false;
+    if (prototype[name] !== wrapper) return;
+    if (own === undefined) delete prototype[name];
+    else Object.defineProperty(prototype, name, own);
+  };
+}

@@ -1,0 +1,116 @@
+/** Sits between a connection and its client, like a proxy: it delays the server's messages, hides its own, and replays others. */
+import type { Parameter } from "../analysis/operands.ts";
+import type { PgConnection } from "./driver.ts";
+import { type FieldClass, type Message, Recording } from "./recorded-result.ts";
+
+/** Sees each event before the client does. If it returns a promise, this event and all later ones wait for that. */
+export type Observer = (name: string, message: Message) => Promise<unknown> | undefined;
+
+/** Belong to the connection, not to the statement that is running. */
+const connectionEvent = /^(notification|parameterStatus|error|end)$/;
+
+export class Relay {
+  /** The driver's class of field descriptions, which it doesn't export. */
+  FieldClass: FieldClass = Object;
+  readonly #connection: PgConnection;
+  readonly #observe: Observer;
+  /** Passes an event to the client. */
+  readonly deliver: (name: string, message: Message) => boolean;
+  #delayed: [string, Message][] | undefined;
+  /** Set while a statement sent by this class is running. Returns true to hide the event. */
+  #consume: ((name: string, message: Message) => boolean) | undefined;
+
+  constructor(connection: PgConnection, observe: Observer) {
+    this.#connection = connection;
+    this.#observe = observe;
+    this.deliver = connection.emit.bind(connection);
+    connection.emit = (name: string, message: Message): boolean => {
+      if (this.#consume?.(name, message) !== true) this.#receive(name, message);
+      return true;
+    };
+  }
+
+  /** Runs a statement that the client doesn't see, while the server is idle. Resolves with its row, or undefined if it fails. */
+  select(sql: string): Promise<readonly string[] | undefined> {
+    return new Promise((resolve) => {
+      let row: readonly string[] | undefined;
+      let error: Message | undefined;
+      this.#consume = (name, message) => {
+        if (name === "rowDescription")
+          this.FieldClass = (message.fields![0] as object).constructor as FieldClass;
+        else if (name === "dataRow") row = message.fields as string[];
+        else if (name === "errorMessage") error = message;
+        else if (name === "readyForQuery" || isDisconnect(name)) {
+          this.#consume = undefined;
+          resolve(error === undefined ? row : undefined);
+          // The client is told why the server has closed the connection.
+          if (error !== undefined && isDisconnect(name)) this.#receive("errorMessage", error);
+        }
+        return !connectionEvent.test(name);
+      };
+      this.#connection.query(sql);
+    });
+  }
+
+  /**
+   * Executes the client's statement and records its result. `checkSql` runs first in the same transaction, and so on the same
+   * backend even behind a pooler. Resolves with undefined after an error.
+   */
+  record(
+    checkSql: string,
+    text: string,
+    values: readonly Parameter[],
+  ): Promise<{ readonly checked: unknown; readonly recording: Recording } | undefined> {
+    const connection = this.#connection;
+    connection.stream.cork?.();
+    connection.parse({ text: checkSql });
+    connection.bind({});
+    connection.execute({});
+    // It gets no name, because a prepared statement keeps the time zone in which its literals were parsed.
+    connection.parse({ text });
+    connection.bind({ values });
+    connection.describe({ type: "P" });
+    connection.execute({});
+    connection.sync();
+    connection.stream.uncork?.();
+    return new Promise((resolve) => {
+      let checked: unknown;
+      let recording: Recording | undefined;
+      this.#consume = (name, message) => {
+        if (name === "readyForQuery" || name === "errorMessage" || isDisconnect(name)) {
+          this.#consume = undefined;
+          resolve(name === "readyForQuery" ? recording && { checked, recording } : undefined);
+        } else if (recording !== undefined) recording.add(name, message);
+        else {
+          if (name === "dataRow") checked = message.fields![0];
+          if (name === "commandComplete") recording = new Recording();
+          return !connectionEvent.test(name);
+        }
+        return false;
+      };
+    });
+  }
+
+  #receive(name: string, message: Message): void {
+    if (this.#delayed !== undefined) {
+      this.#delayed.push([name, message]);
+      return;
+    }
+    const wait = this.#observe(name, message);
+    if (wait === undefined) this.deliver(name, message);
+    else void this.#deliverAfter(wait, name, message);
+  }
+
+  async #deliverAfter(wait: Promise<unknown>, name: string, message: Message): Promise<void> {
+    const later: [string, Message][] = [];
+    this.#delayed = later;
+    await wait;
+    this.#delayed = undefined;
+    this.deliver(name, message);
+    for (const event of later) this.#receive(event[0], event[1]);
+  }
+}
+
+export function isDisconnect(name: string): boolean {
+  return name === "error" || name === "end";
+}

@@ -1,0 +1,199 @@
+/** Executes a pure statement: from the cache if that is safe and likely to pay, and otherwise in the database. */
+import { RingcacheError } from "../../../base/errors.ts";
+import { type Runtime, raceTimeout } from "../../../base/runtime.ts";
+import type { Grant, Lookup } from "../../../library/loads/unshared-loads.ts";
+import { readsWith } from "../analysis/dependencies.ts";
+import type { Parameter } from "../analysis/operands.ts";
+import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
+import type { Source } from "../follower.ts";
+import type { Freshness } from "../freshness.ts";
+import type { Warnings } from "../warnings.ts";
+import type { AttachedSource } from "./catalog.ts";
+import type { ClientSession } from "./client-session.ts";
+import type { Context } from "./context.ts";
+import { digestOf } from "./digest.ts";
+import type { Call } from "./hooks.ts";
+import { RecentMap } from "./recent-map.ts";
+import { messagesOf, resultLengthMax } from "./recorded-result.ts";
+import { lengthMax, type Statement, type Statements, type Verdict } from "./statements.ts";
+
+export interface StatementRead {
+  readonly call: Call;
+  readonly session: ClientSession;
+  readonly statement: Statement;
+  readonly parameters: readonly Parameter[];
+}
+
+/** The results of the checks that precede a lookup. `id` covers the statement and its parameters. */
+interface Admission {
+  readonly id: string;
+  readonly source: AttachedSource;
+  readonly context: Context;
+  readonly verdict: Verdict;
+}
+
+/** Only frees memory, because changes invalidate results. */
+const ttl = "1h";
+/** A read waits for the cache no longer than this, nor for more than a quarter of its `query_timeout`. */
+const waitMsMax = 250;
+/** How often a result that was too large is measured again. */
+const retryChance = 0.01;
+const tooLarge = `its result is longer than ${resultLengthMax} characters`;
+
+export class StatementReader {
+  hits = 0;
+  readonly #statements: Statements;
+  readonly #freshness: Freshness<Source | RingcacheError>;
+  readonly #warnings: Warnings;
+  readonly #runtime: Runtime;
+  /** The outcome of each recent statement with its parameters. */
+  readonly #outcomes = new RecentMap<"seen" | "missed" | "large">(25_000);
+
+  constructor(
+    statements: Statements,
+    freshness: Freshness<Source | RingcacheError>,
+    warnings: Warnings,
+    runtime: Runtime,
+  ) {
+    this.#statements = statements;
+    this.#freshness = freshness;
+    this.#warnings = warnings;
+    this.#runtime = runtime;
+  }
+
+  read(read: StatementRead): void {
+    const { statement, parameters } = read;
+    if (parameters.reduce((sum, value) => sum + 1 + (value?.length ?? 0), 0) > lengthMax) {
+      send(read, `its parameters are longer than ${lengthMax} characters`);
+      return;
+    }
+    const id = digestOf(statement.id + JSON.stringify(parameters));
+    const outcome = this.#outcomes.get(id);
+    if (outcome === undefined) {
+      // Many statements never repeat, and a miss costs more than a simple query.
+      this.#outcomes.set(id, "seen");
+      send(
+        read,
+        statement.stats.calls === 1 ? "it hasn't been repeated with the same values" : statement.stats.reason,
+      );
+    } else if (outcome === "large" && this.#runtime.random() >= retryChance) send(read, tooLarge);
+    else void this.#readThroughCache(read, id);
+  }
+
+  async #readThroughCache(read: StatementRead, id: string): Promise<void> {
+    const {
+      call,
+      session,
+      statement: { stats },
+    } = read;
+    const startMs = this.#runtime.monotonicMs();
+    const admission = await this.#admit(read, id).catch(() => "its analysis has failed");
+    if (typeof admission === "string") return send(read, admission);
+    const { source, verdict } = admission;
+    stats.tables = verdict.tables;
+    stats.reason = undefined;
+    const found = await this.#lookUp(call, admission);
+    const messages = typeof found === "string" ? messagesOf(found, session.relay.FieldClass) : undefined;
+    source.results.texts.count(messages === undefined ? "misses" : "hits");
+    if (messages === undefined)
+      return typeof found === "object" ? this.#load(read, admission, found) : send(read);
+    this.hits++;
+    this.#outcomes.set(id, "seen");
+    stats.hit(this.#runtime.monotonicMs() - startMs);
+    // Like a reply from the server, a hit lets the event loop run.
+    this.#runtime.soon(() => {
+      if (session.isPending(call))
+        for (const [name, message] of messages) session.relay.deliver(name, message);
+    });
+  }
+
+  /** Returns text if the read can't use the cache, with the reason. */
+  async #admit(
+    { call, session, statement, parameters }: StatementRead,
+    id: string,
+  ): Promise<Admission | string> {
+    if (parameters.some((value) => mayBeRelativeTime(String(value)))) return relativeTimeRefusal;
+    const freshness = this.#freshness;
+    const neededMs = freshness.beginRead();
+    if (freshness.asOf(neededMs) === undefined && statement.stats.fastMs > freshness.durationMs)
+      await freshness.wait(neededMs, Math.min(statement.stats.fastMs, this.#waitMsOf(call)));
+    const source: AttachedSource | Source | RingcacheError | undefined =
+      freshness.asOf(neededMs) ?? freshness.failure;
+    if (source instanceof RingcacheError) {
+      this.#warnings.bypassed(source.message);
+      return source.message;
+    }
+    if (source === undefined || !isAttached(source) || !session.isPending(call))
+      return "the process is catching up";
+    const context = await session.context(source.definitions.version);
+    if (context === undefined) return "the session's settings can't be read";
+    if (context.refusal !== undefined) return context.refusal;
+    if (!source.reading.head.origin.startsWith(context.origin))
+      return "the connection leads to another database or server";
+    const verdict = this.#statements.verdictOf(statement, source, context);
+    if (typeof verdict === "string") return verdict;
+    return verdict.parameterCount === parameters.length
+      ? { id, source, context, verdict }
+      : "it has the wrong number of parameters";
+  }
+
+  #lookUp(call: Call, { id, source, verdict }: Admission): Lookup | Promise<Lookup> {
+    const found = source.results.texts.lookUp(verdict.keyPrefix + id);
+    if (typeof found === "string") return found;
+    const waitMs = this.#waitMsOf(call);
+    return raceTimeout(this.#runtime, found, waitMs, () => {
+      void found.then((late) => typeof late === "object" && late.decline());
+      // Further reads don't wait for a cache that may be down, until a catch-up has reached it.
+      this.#freshness.expire();
+      return undefined;
+    });
+  }
+
+  #waitMsOf({ queuedAtMs, timeoutMs }: Call): number {
+    return Math.max(0, Math.min(waitMsMax, queuedAtMs + timeoutMs / 4 - this.#runtime.monotonicMs()));
+  }
+
+  /** The grant must precede both the statement and the check of the permit. The caller doesn't wait for the store. */
+  async #load(
+    { call, session, statement, parameters }: StatementRead,
+    { id, source, context, verdict }: Admission,
+    grant: Grant,
+  ): Promise<void> {
+    if (!session.isPending(call)) return grant.decline();
+    const { results, coverage, tags } = source;
+    statement.stats.missed(this.#outcomes.get(id) === "missed", this.#runtime.monotonicMs());
+    this.#outcomes.set(id, "missed");
+    session.time(statement.stats);
+    const [reply, isPermitted] = await Promise.all([
+      session.relay.record(context.check.sql, statement.text, parameters),
+      results.texts.has(source.permit).catch(() => false),
+    ]);
+    if (!isPermitted) this.#freshness.expire();
+    else if (reply?.checked !== context.check.expected) session.forgetContext();
+    else if (reply.recording.isTooLarge) this.#outcomes.set(id, "large");
+    else {
+      const rowTags = coverage.tagsOf(readsWith(verdict, parameters), tags, 1);
+      return await grant.store(reply.recording.text, {
+        ttl,
+        jitter: 0.1,
+        tags: [tags.statements, ...rowTags],
+      });
+    }
+    grant.decline();
+  }
+}
+
+function isAttached(source: Source): source is AttachedSource {
+  return "permit" in source;
+}
+
+/** Sends the parameters as they were converted, because the application may have changed its objects since. */
+function send({ call, session, statement: { stats }, parameters }: StatementRead, reason?: string): void {
+  if (!session.isPending(call)) return;
+  const { values } = call.query;
+  stats.reason = reason;
+  session.time(stats);
+  call.query.values = parameters;
+  call.send();
+  call.query.values = values;
+}

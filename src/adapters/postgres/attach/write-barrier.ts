@@ -1,0 +1,78 @@
+/** Delays a write's reply until its changes are invalidated in all processes. It never fails the write. */
+import type { RingcacheError } from "../../../base/errors.ts";
+import { keptAlive, type Runtime, raceTimeout } from "../../../base/runtime.ts";
+import { Effect } from "../analysis/effect.ts";
+import type { Follower, Source } from "../follower.ts";
+import type { Freshness } from "../freshness.ts";
+
+/** Just over the default `maxLag`, after which every process sees a write even if its catch-up has failed. */
+const waitMsMax = 1_010;
+/** After failing for longer than a failover takes, catch-ups no longer delay writes. */
+const outageAfterMs = 5_000;
+
+export class WriteBarrier {
+  isClosed = false;
+  readonly #follower: Follower;
+  readonly #freshness: Freshness<Source | RingcacheError>;
+  readonly #runtime: Runtime;
+  #latest: Promise<unknown> = Promise.resolve();
+  /** The catch-up that hasn't started yet, which all writes since the start of the previous one share. */
+  #next: Promise<void> | undefined;
+  /** The start of the first wait that has timed out since the last successful catch-up. */
+  #failingSinceMs = Infinity;
+
+  constructor(follower: Follower, freshness: Freshness<Source | RingcacheError>, runtime: Runtime) {
+    this.#follower = follower;
+    this.#freshness = freshness;
+    this.#runtime = runtime;
+  }
+
+  /** Whether writes to the database of this name certainly need no catch-up. */
+  ignores(database: string | undefined): boolean {
+    const { state } = this.#freshness;
+    return (
+      database !== undefined &&
+      state !== undefined &&
+      "reading" in state &&
+      state.reading.database !== database
+    );
+  }
+
+  /** If the catch-up doesn't succeed in time, this process bypasses the cache until a later one does. */
+  wait(effect: Effect, limitMs: number): Promise<void> | undefined {
+    if (this.isClosed) return undefined;
+    const nowMs = this.#runtime.monotonicMs();
+    const catchUp = effect === Effect.catalog ? this.#freshness.sync() : this.#catchUpOnRows();
+    const succeeded = new Promise<void>((resolve) => {
+      const onSuccess = (): void => {
+        this.#failingSinceMs = Infinity;
+        resolve();
+      };
+      catchUp.then(onSuccess, () => this.isClosed && resolve());
+    });
+    // A catch-up that a read has started also ends an outage.
+    if (nowMs - this.#freshness.lagMs > this.#failingSinceMs) this.#failingSinceMs = Infinity;
+    if (limitMs <= 0 || nowMs - this.#failingSinceMs > outageAfterMs) {
+      this.#freshness.expire();
+      return undefined;
+    }
+    const giveUp = (): void => {
+      this.#failingSinceMs = Math.min(this.#failingSinceMs, nowMs);
+      this.#freshness.expire();
+    };
+    return keptAlive(
+      this.#runtime,
+      raceTimeout(this.#runtime, succeeded, Math.min(limitMs, waitMsMax), giveUp),
+    );
+  }
+
+  #catchUpOnRows(): Promise<void> {
+    const run = async (): Promise<void> => {
+      this.#next = undefined;
+      if (!(await this.#follower.catchUpOnRows().catch(() => false))) await this.#freshness.sync();
+    };
+    this.#next ??= this.#latest.then(run, run);
+    this.#latest = this.#next;
+    return this.#next;
+  }
+}

@@ -1,0 +1,178 @@
+/** An attached `pg` behaves like a plain one. */
+import { once } from "node:events";
+import { createRequire } from "node:module";
+import { inspect } from "node:util";
+import * as sharedPg from "pg";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { TextResults } from "../../../src/library/query-backend.ts";
+import { useServer } from "../shop.ts";
+import { attach, bySeven, copyOfPg } from "./application.ts";
+
+const { empty } = useServer();
+
+test("a hit equals a miss, with each caller's own types and row mode, and shares no objects", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const plain = await shop.connect();
+  const query = {
+    text: `SELECT id, id, NULL AS "__proto__", price * interval '1 day' AS wait, $1::timestamptz, $2::bytea, $3::jsonb, 'ü😀' AS u FROM products`,
+    values: [new Date(0), Buffer.of(0, 255), { a: [1] }],
+  };
+  (await app.cached(query))[0].jsonb.a.pop();
+  for (const client of [plain, app.client]) client.setTypeParser(23, BigInt);
+  const before = app.hits();
+  for (const options of [{}, { rowMode: "array" }, { types: { getTypeParser: () => String } }]) {
+    const [hit, miss] = await Promise.all(
+      [app.client, plain].map((client) => client.query({ ...query, ...options })),
+    );
+    expect(inspect(hit, { depth: 6 })).toBe(inspect(miss, { depth: 6 }));
+  }
+  const types = { getTypeParser: () => () => JSON.parse("{") };
+  await expect(app.rows({ ...query, types })).rejects.toThrow(SyntaxError);
+  expect(app.hits()).toBe(before + 4);
+});
+
+test("parameters count as pg sends them, at the time of the call", async () => {
+  const app = await attach(await empty());
+  const text = "SELECT $1::text AS a FROM products WHERE id = 7";
+  for (const [value, a] of [
+    [null, null],
+    ["null", "null"],
+    [[1], '{"1"}'],
+    [1n, "1"],
+    [{ toPostgres: () => "x" }, "x"],
+    [{}, "{}"],
+  ])
+    expect(await app.cached({ text, values: [value] })).toEqual([{ a }]);
+  for (let i = 0; i < 4; i++) {
+    const values = [Buffer.from("a")];
+    const rows = app.rows({ text, values });
+    values.pop()!.write("b");
+    expect(await rows).toEqual([{ a: "a" }]);
+  }
+});
+
+test("callbacks, query objects and named statements are answered from the cache", async () => {
+  const app = await attach(await empty());
+  const rows = await app.cached(bySeven);
+  await app.rows({ name: "seven", text: bySeven });
+  const before = app.hits();
+  expect(
+    await new Promise((resolve) => app.client.query(bySeven, (_, result) => resolve(result.rows))),
+  ).toEqual(rows);
+  expect((await once(app.client.query(new app.pg.Query(bySeven)), "row"))[0]).toEqual(rows[0]);
+  expect(await app.rows({ name: "seven" } as never)).toEqual(rows);
+  expect(app.hits()).toBe(before + 3);
+  await expect(app.rows({ name: "seven", text: "TABLE products" })).rejects.toThrow("must be unique");
+});
+
+test("errors are those of a plain client, however often a statement is repeated", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const plain = await shop.connect();
+  const text = "SELECT 1 FROM products WHERE id = $1";
+  const unconvertible = { toPostgres: () => JSON.parse("{") };
+  for (const query of [
+    "SELEC",
+    "SELECT nothing FROM products",
+    "SELECT 1 / (id - 8) FROM products",
+    text,
+    {},
+    ...[["x"], [1, 2], "7", [unconvertible]].map((values) => ({ text, values })),
+  ]) {
+    const errorOf = (client: typeof plain) =>
+      client.query(query as string).then(
+        () => expect.unreachable(),
+        (error) => ({ ...error, message: error.message }),
+      );
+    for (let i = 0; i < 4; i++) expect(await errorOf(app.client)).toEqual(await errorOf(plain));
+    await app.cached(bySeven);
+  }
+  await app.client.end();
+  await expect(app.rows(bySeven)).rejects.toThrow("not queryable");
+});
+
+test("cursors, binary mode and pipelines pass through", async () => {
+  const app = await attach(await empty());
+  await app.cached(bySeven);
+  const { default: Cursor } = await import("pg-cursor" as string);
+  const cursor = new Cursor(bySeven);
+  app.client.query(cursor);
+  expect(await cursor.read(5)).toEqual([{ price: 10 }]);
+  expect(app.reasons()).toBe("it uses a cursor or stream");
+  await app.expectRefused({ text: bySeven, rows: 1 } as never, "cursor");
+  await app.expectRefused({ text: bySeven, binary: true } as never, "binary");
+  await app.expectRefused(bySeven, "pipeline", await app.connect({ pipeline: true } as object));
+});
+
+test("a read doesn't wait for another caller's load, and a load that a write overtakes isn't stored", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const slow = await app.connect();
+  await app.cached("TABLE categories", slow);
+  await app.rows(bySeven);
+  slow.connection.stream.pause();
+  const loading = app.rows(bySeven, slow);
+  await vi.waitFor(() => expect(slow.connection.stream.readableLength).toBeGreaterThan(0), 10_000);
+  expect(await app.rows(bySeven)).toEqual([{ price: 10 }]);
+  await app.rows("UPDATE products SET price = 11");
+  slow.connection.stream.resume();
+  expect(await loading).toEqual([{ price: 10 }]);
+  expect(await app.cached(bySeven)).toEqual([{ price: 11 }]);
+});
+
+test("a lookup that hangs falls back to the database, unless the connection ends meanwhile", async () => {
+  const app = await attach(await empty());
+  await app.cached(bySeven);
+  const spy = vi.spyOn(TextResults.prototype, "lookUp").mockReturnValue(new Promise(() => {}));
+  onTestFinished(() => spy.mockRestore());
+  expect(await app.rows(bySeven)).toEqual([{ price: 10 }]);
+  await app.queries.sync();
+  await Promise.all([expect(app.rows(bySeven)).rejects.toThrow("Connection terminated"), app.client.end()]);
+});
+
+test("results inherit no defaults, and pass through a custom serializer", async () => {
+  const shop = await empty();
+  const encode = vi.fn((value: unknown) => Buffer.from(JSON.stringify(value)).reverse());
+  const serializer = { encode, decode: (bytes: Buffer) => JSON.parse(String(Buffer.from(bytes).reverse())) };
+  const cache = shop.cache.namespace("own", {
+    serializer,
+    defaults: { ttl: "1ms", stale: "1h", eager: 0.01, tags: ["a"] },
+  });
+  const app = await attach({ ...shop, cache: cache as typeof shop.cache });
+  await app.cached(bySeven);
+  await cache.invalidateTag("a");
+  expect(await app.isHit(bySeven)).toBe(true);
+  expect(encode).toHaveBeenCalledWith(expect.stringContaining("price"));
+});
+
+test("close() restores pg, even during statements, and attaching twice changes nothing", async () => {
+  const shop = await empty();
+  const methods = () =>
+    [sharedPg.Client, sharedPg.Pool].map(({ prototype }) => Object.getOwnPropertyDescriptors(prototype));
+  const original = methods();
+  const app = await attach(shop, {}, sharedPg);
+  await app.queries.attach(sharedPg);
+  await app.cached(bySeven);
+  const running = [bySeven, "UPDATE products SET price = 11", bySeven].map((sql) => app.rows(sql));
+  await app.queries.close();
+  expect(await Promise.all(running)).toEqual([[{ price: 10 }], [], [{ price: 11 }]]);
+  expect(methods()).toEqual(original);
+  await expect(app.queries.attach(sharedPg)).rejects.toMatchObject({ code: "CLOSED" });
+});
+
+test("attach refuses anything but a version of pg that is known to work", async () => {
+  const { queries } = await empty();
+  const pg = copyOfPg();
+  for (const wrong of [undefined, "pg", new pg.Pool(), pg.Client])
+    await expect(queries.attach(wrong as never)).rejects.toThrow("attach needs the module pg");
+  await expect(queries.attach({ ...pg, Client: class {} })).rejects.toThrow("unknown version");
+  const spy = vi
+    .spyOn(createRequire(import.meta.url)("pg/package.json"), "version", "get")
+    .mockReturnValue("9.0.0");
+  onTestFinished(() => spy.mockRestore());
+  await expect(queries.attach(pg)).rejects.toMatchObject({
+    code: "OPTION_INVALID",
+    message: expect.stringContaining("9.0.0"),
+  });
+});
