@@ -86,6 +86,36 @@ test(`no cached query is stale through pruning, a kill, restarts and a promotion
   for (const [name, phase] of phases) expectCoverage(history, phase, name);
 }, 600_000);
 
+test(`every process sees a write through attach at once, through kills and restarts (seed ${testSeed})`, async () => {
+  const scenario = await Scenario.start(testSeed);
+  const { database, fleet } = scenario;
+  await fleet.attach();
+  database.writeAttached = (sql) => fleet.write(sql);
+  await fleet.each("resume");
+  const writeAfterKill = async () => {
+    await scenario.cacheCurrentResults();
+    const replace = await fleet.killOne();
+    await database.commit("after a kill", "DELETE FROM products; INSERT INTO products VALUES (1)");
+    await fleet.each("readAll");
+    await replace();
+  };
+  const crash = () => database.server.kill().then(() => database.restart());
+  const phases: Interval[] = [];
+  for (const inject of [writeAfterKill, crash, writeAfterKill]) {
+    await inject();
+    await fleet.each("sync");
+    const startMs = nowMs();
+    for (const kind of writeKinds) {
+      await scenario.outdate(kind);
+      await (database.states.at(-1)!.isAttached ? fleet.each("readAll") : scenario.readAfterLag());
+    }
+    phases.push({ startMs, endMs: nowMs() });
+  }
+  const history = await scenario.finish();
+  expect(violationsOf(history).slice(0, 5)).toEqual([]);
+  for (const [i, phase] of phases.entries()) expectCoverage(history, phase, `phase ${i}`);
+}, 600_000);
+
 test("the history check catches a cursor on a serial id, which misses late commits", async () => {
   const scenario = await Scenario.start(testSeed, buildSerialCursorMutant());
   await scenario.database.query(addSerialColumn);

@@ -18,6 +18,8 @@ const allResults = `SELECT ${cachedQueries.map(({ key, sql }) => `(${sql}) AS "$
 
 export class Database {
   readonly states: State[] = [];
+  /** If set, commits go through it to an application's attached driver. */
+  writeAttached: ((sql: string) => Promise<unknown>) | undefined;
   #server: PostgresServer;
   #session: Client | undefined;
 
@@ -51,15 +53,15 @@ export class Database {
   }
 
   commit(cause: string, sql: string): Promise<void> {
-    return this.record(cause, () => this.query(sql));
+    return this.record(cause, () => this.writeAttached?.(sql) ?? this.query(sql), !!this.writeAttached);
   }
 
-  async record(cause: string, change: () => Promise<unknown>): Promise<void> {
+  async record(cause: string, change: () => Promise<unknown>, isAttached = false): Promise<void> {
     const startMs = nowMs();
     await change();
     const endMs = nowMs();
     const [results] = await this.query<State["results"]>(allResults);
-    this.states.push({ cause, startMs, endMs, results: results! });
+    this.states.push({ cause, isAttached, startMs, endMs, results: results! });
   }
 
   /** Deletes the rows of the change log that were visible at the previous call. */

@@ -18,6 +18,7 @@ export class Fleet {
   readonly #urls: { readonly direct: string; readonly pooled: string };
   readonly #random: Random;
   readonly #adapter: string;
+  #isAttached = false;
 
   /** Installs the triggers. The processes are paused. `adapter` is the module that exports `queryCache`. */
   static async start(server: PostgresServer, random: Random, adapter: string): Promise<Fleet> {
@@ -37,8 +38,22 @@ export class Fleet {
   }
 
   /** Calls a method of the `Reader` in every running process. */
-  async each(method: "resume" | "pause" | "readAll" | "cacheAll" | "sync"): Promise<void> {
+  async each(method: "attach" | "resume" | "pause" | "readAll" | "cacheAll" | "sync"): Promise<void> {
     await Promise.all([...this.#processes.values()].map((one) => one.run(`await reader.${method}()`)));
+  }
+
+  /** Makes all processes use `attach` instead of `getOrSet`, including later ones. */
+  async attach(): Promise<void> {
+    this.#isAttached = true;
+    await this.each("attach");
+  }
+
+  /** Commits in one process, with or without an explicit transaction. */
+  async write(sql: string): Promise<void> {
+    const script = this.#random.chance(0.5) ? [sql] : ["BEGIN", sql, "COMMIT"];
+    await this.#random
+      .pick([...this.#processes.values()])
+      .run(`await reader.write(${JSON.stringify(script)})`);
   }
 
   /** Calls `sync()` in one process. */
@@ -78,6 +93,7 @@ export class Fleet {
       const { queryCache } = await import("${this.#adapter}");
       const { Reader } = await import("${new URL("reader.mjs", import.meta.url)}");
       globalThis.reader = new Reader((options) => queryCache(cache, options), ${JSON.stringify(settings)});`);
+    if (this.#isAttached) await launched.run("await reader.attach()");
     return launched.ready();
   }
 

@@ -14,6 +14,8 @@ export interface Interval {
 /** The result of every query, after a change that took effect within the interval. Changes don't overlap. */
 export interface State extends Interval {
   readonly cause: string;
+  /** The change was a write through an attached driver, which resolved within the interval. */
+  readonly isAttached: boolean;
   readonly results: Readonly<Record<string, string>>;
 }
 
@@ -32,7 +34,7 @@ export interface History {
 }
 
 export interface Violation {
-  readonly rule: "maxLag" | "sync" | "never committed";
+  readonly rule: "maxLag" | "sync" | "own write" | "never committed";
   readonly read: Read;
   /** The change that replaced the result. */
   readonly missed?: Omit<State, "results">;
@@ -49,6 +51,8 @@ function violationOf(read: Read, { states, syncs }: History): Violation | undefi
   if (newest === -1) return { rule: "never committed", read };
   if (newest === states.length - 1) return undefined;
   const { results: _, ...missed } = states[newest + 1]!;
+  if (states.some(({ isAttached, endMs }, i) => i > newest && isAttached && endMs < read.startMs))
+    return { rule: "own write", read, missed };
   if (syncs.some(({ startMs, endMs }) => missed.endMs < startMs && endMs < read.startMs))
     return { rule: "sync", read, missed };
   return missed.endMs + lagMsMax < read.startMs ? { rule: "maxLag", read, missed } : undefined;

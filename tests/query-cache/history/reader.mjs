@@ -15,6 +15,7 @@ export class Reader {
   #file;
   #drawn = 0;
   #isReading = false;
+  #isAttached = false;
   /** @type {Promise<void>[]} */
   #loops = [];
 
@@ -32,7 +33,21 @@ export class Reader {
       query_timeout: 2_000,
       connectionTimeoutMillis: 2_000,
     }).on("error", () => {});
+    this.#pool.on("connect", (client) => client.on("error", () => {}));
     this.queries = openQueries({ url: settings.url, tables });
+  }
+
+  async attach() {
+    await this.queries.attach(pg);
+    this.#isAttached = true;
+  }
+
+  /** @param {string[]} script */
+  async write(script) {
+    const client = new pg.Client(this.#settings.url);
+    await client.connect();
+    for (const sql of script) await client.query(sql);
+    void client.end();
   }
 
   /** Reads random queries in the background. */
@@ -90,18 +105,39 @@ export class Reader {
    *
    * @param {Query} query
    */
-  async #read({ key, sql, reads }) {
+  async #read(query) {
     const startMs = nowMs();
+    const read = await (this.#isAttached ? this.#query(query) : this.#getOrSet(query, startMs));
+    if (read)
+      writeSync(this.#file, `${JSON.stringify({ key: query.key, ...read, startMs, endMs: nowMs() })}\n`);
+    return read?.isHit;
+  }
+
+  /** @param {Query} query */
+  async #query({ sql }) {
+    const client = await this.#pool.connect().catch(() => undefined);
+    if (client === undefined) return undefined;
+    const { stream } = client.connection;
+    const { bytesWritten } = stream;
+    const result = await client.query(sql).catch(() => undefined);
+    const isHit = stream.bytesWritten === bytesWritten;
+    client.release(result === undefined);
+    return result && { rows: result.rows[0].rows, isHit };
+  }
+
+  /**
+   * @param {Query} query
+   * @param {number} startMs
+   */
+  async #getOrSet({ key, sql, reads }, startMs) {
     try {
       const { rows, loadedMs } = await this.queries.getOrSet(key, () => this.#load(sql), {
         ttl: "1h",
         reads,
       });
-      const isHit = loadedMs < startMs;
-      writeSync(this.#file, `${JSON.stringify({ key, rows, isHit, startMs, endMs: nowMs() })}\n`);
-      return isHit;
+      return { rows, isHit: loadedMs < startMs };
     } catch (error) {
-      if (error.code === "FACTORY_FAILED") return false;
+      if (error.code === "FACTORY_FAILED") return undefined;
       throw error;
     }
   }

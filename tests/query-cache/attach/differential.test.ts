@@ -1,0 +1,79 @@
+/** Compares an attached connection with a plain one, on random schemas, statements and writes. */
+import type { Client, QueryConfig } from "pg";
+import { expect, onTestFinished, test, vi } from "vitest";
+import * as parser from "../../../src/adapters/postgres/analysis/parser.ts";
+import { Random } from "../../simulation/random.ts";
+import { testSeed } from "../../support/seed.ts";
+import { useServer } from "../shop.ts";
+import { attach } from "./application.ts";
+import { RandomSql } from "./random-sql.ts";
+
+const { empty } = useServer();
+const seeds = Array.from({ length: Number(process.env.SQL_SCHEMAS ?? 4) }, (_, i) => testSeed + i);
+
+function resultOf(client: Client, query: QueryConfig): Promise<string> {
+  return client.query(query).then(
+    ({ rows }) =>
+      rows
+        .map((row) => JSON.stringify(row))
+        .sort()
+        .join(),
+    String,
+  );
+}
+
+/** Counts the results that a write has changed, and those that stayed cached although it wrote to one of their tables. */
+async function compare(seed: number) {
+  const random = new RandomSql(new Random(seed));
+  const shop = await empty();
+  const { sql, tables } = random.schema();
+  await shop.sql(sql);
+  const [writer, app, plain] = [
+    await attach(shop, { tables }),
+    await attach(shop, { tables }),
+    await shop.connect(),
+  ];
+  const previous = new Map(Array.from({ length: 150 }, () => [random.query(), ""]));
+  const counts = { changed: 0, kept: 0 };
+  const { stream } = app.client.connection as unknown as { stream: { bytesWritten: number } };
+  for (let round = 0; round < 25; round++) {
+    const write = random.write();
+    await writer.rows(write);
+    const table = `public.${/ (\w) /.exec(write)![1]}`;
+    for (const [query, before] of previous) {
+      const { bytesWritten } = stream;
+      const [actual, expected] = await Promise.all(
+        [app.client, plain].map((client) => resultOf(client, query)),
+      );
+      expect(actual, `wrong result of ${JSON.stringify(query)} after ${write}`).toBe(expected);
+      if (round > 1 && expected !== before) counts.changed++;
+      if (stream.bytesWritten === bytesWritten && query.text.includes(table)) counts.kept++;
+      previous.set(query, expected!);
+    }
+  }
+  return counts;
+}
+
+test.for(seeds)("every result equals that of a plain connection (seed %i)", async (seed) => {
+  const { changed, kept } = await compare(seed);
+  expect(changed).toBeGreaterThan(100);
+  expect(kept).toBeGreaterThan(5);
+});
+
+test.for([
+  ["an OR as an AND", "OR_EXPR", "AND_EXPR"],
+  ["a NOT as an AND", "NOT_EXPR", "AND_EXPR"],
+  ["the ON of a left join as a limit of its left side", "JOIN_LEFT", "JOIN_RIGHT"],
+  ["the ON of a right join as a limit of its right side", "JOIN_RIGHT", "JOIN_LEFT"],
+  ["the ON of a full join as a limit", "JOIN_FULL", "JOIN_INNER"],
+  ["renamed columns as the table's", "colnames", "ignored"],
+] as const)("the comparison catches an analysis that treats %s", async ([, right, wrong]) => {
+  const parse = await parser.loadParser();
+  const spy = vi
+    .spyOn(parser, "loadParser")
+    .mockResolvedValue((sql) => JSON.parse(JSON.stringify(parse(sql)).replaceAll(right, wrong)));
+  onTestFinished(() => spy.mockRestore());
+  await expect(async () => {
+    for (let i = 0; i < 20; i++) await compare(testSeed + i);
+  }).rejects.toThrow("wrong result");
+});
