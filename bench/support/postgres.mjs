@@ -2,24 +2,25 @@
  * Starts a private PostgreSQL server with fsync enabled. Reuses the tests' launcher, which also works as
  * root.
  */
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
-import { build } from "esbuild";
-import { root } from "../../scripts/setup.mjs";
+import { sum } from "./compare.mjs";
+import { cpuMicrosOf, threadMicrosOf } from "./cpu.mjs";
+import { importTestSupport } from "./test-support.mjs";
 
-/** @returns {Promise<{ url: string, sql(text: string): Promise<object[]>, stop(): Promise<void> }>} */
-export async function startPostgres() {
-  // As deep in the tree as the source, so that its imports of scripts stay valid. Node 20 can't import TypeScript.
-  const outfile = join(root, ".artefacts", "bench", "postgres-server.mjs");
-  await build({
-    entryPoints: [join(root, "tests", "support", "postgres-server.ts")],
-    outfile,
-    bundle: true,
-    format: "esm",
-    platform: "node",
-    packages: "external",
-    external: ["*.mjs"],
-  });
-  const { PostgresServer } = await import(pathToFileURL(outfile).href);
-  return PostgresServer.start({ settings: ["fsync = on"] });
+/** @typedef {import("../../tests/support/postgres-server.ts").PostgresServer} PostgresServer */
+
+/** @type {(settings?: string[]) => Promise<PostgresServer>} `settings` are lines of postgresql.conf. */
+export async function startPostgres(settings = []) {
+  const { PostgresServer } = await importTestSupport("postgres-server");
+  return PostgresServer.start({ settings: ["fsync = on", ...settings] });
+}
+
+/** @type {(postgres: PostgresServer) => number} CPU time of all its processes. NaN if there is no `/proc`. */
+export function postgresCpuMicros({ folder }) {
+  const pid = Number.parseInt(readFileSync(join(folder, "data", "postmaster.pid"), "latin1"), 10);
+  const micros = cpuMicrosOf(pid);
+  if (Number.isNaN(micros)) return micros;
+  const children = readFileSync(`/proc/${pid}/task/${pid}/children`, "latin1").match(/\d+/g);
+  return micros + sum(children.map((child) => threadMicrosOf(child, child)));
 }

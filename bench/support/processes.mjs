@@ -50,10 +50,11 @@ class Worker {
     this.#ended = resolve;
   });
 
-  constructor(name, module, args = [], execArgv = []) {
+  constructor(name, module, args = [], execArgv = [], env = {}) {
     this.#name = name;
     this.#child = fork(module, args, {
       execArgv: profileFolder === undefined ? execArgv : [...execArgv, ...profiling],
+      env: { ...process.env, ...env },
       // Pipe the worker's stdout, because the benchmark's own stdout is reserved for results.
       stdio: ["ignore", "pipe", "inherit", "ipc"],
       // Otherwise Ctrl-C would reach the worker directly, and its exit would look like a failure.
@@ -134,9 +135,9 @@ class Worker {
 }
 
 /** Starts `bench/workers/FILE`, or a worker of another revision by its whole path; it uses `serve.mjs`. */
-export function startWorker(name, file, execArgv = []) {
+export function startWorker(name, file, execArgv = [], env = {}) {
   const folder = fileURLToPath(new URL("../workers", import.meta.url));
-  return new Worker(name, resolve(folder, file), [], execArgv);
+  return new Worker(name, resolve(folder, file), [], execArgv, env);
 }
 
 /**
