@@ -1,6 +1,7 @@
 /**
  *     npm run bench -- NAME [--json] [--rounds N] [--seconds S]
  *     npm run bench -- web [--json] [--rounds N] [--seconds S] [--stores RE] [--warm-up N] [--release FOLDER]
+ *     npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]
  *     npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]
  *     npm run bench -- eviction [--json] [FILE...]
  *     npm run bench -- full-memory [--json] [--minutes M]
@@ -24,6 +25,7 @@ const benches = {
   libraries: "socket.io and a rate limiter on redisUrl() in 8 application processes, against Redis",
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   "query-cache": "queryCache's hits, hit rate, sync() and triggers, against invalidating by hand",
+  applications: "Vendure and Payload with queries.attach(pg), against the same without ringcache",
   start: "startup time, idle cost and package size",
   application: "library calls, against cache-manager, bentocache and lru-cache",
   near: "near-cache reads against those libraries, and the cost to writes and failover",
@@ -52,6 +54,7 @@ function usage() {
   return [
     "npm run bench -- NAME [--json] [--rounds N] [--seconds S]",
     "npm run bench -- web [--json] [--rounds N] [--seconds S] [--stores RE] [--warm-up N] [--release FOLDER]",
+    "npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]",
     "npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]",
     "npm run bench -- eviction [--json] [FILE...]",
     "npm run bench -- full-memory [--json] [--minutes M]",
@@ -59,13 +62,14 @@ function usage() {
     ...lines,
     "",
     "  --json       one line of JSON per comparison",
-    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3)",
-    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache: 1)",
-    "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, revisions: run only the cases whose names match",
+    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3; applications: 7)",
+    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache, applications: 1)",
+    "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
     "               web: 'near hits' and 'tags' run only if selected",
     "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
     "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",
     "  --release F  web: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",
+    "  --statements applications: print each worker's busiest statements after each case",
     "  --base R     revisions: the commit, branch or tag to compare with",
     "  --minutes M  full-memory: duration after all nodes are full, 0.5 to 600 (default 3)",
     "  --entries N  storage: entry count, 1,000 to 16,000,000; repeatable (default 1000000 and 10000000)",
@@ -81,6 +85,7 @@ function refuse(sentence) {
 /** @param {string | undefined} name */
 function defaultsOf(name) {
   if (name === "web") return { rounds: "3", seconds: "27" };
+  if (name === "applications") return { rounds: "7", seconds: "1" };
   return { rounds: "5", seconds: name === "query-cache" ? "1" : "2" };
 }
 
@@ -106,6 +111,7 @@ function commandLine() {
     stores: { type: "string", default: "" },
     "warm-up": { type: "string", default: "2500" },
     release: { type: "string" },
+    statements: { type: "boolean", default: false },
     base: { type: "string" },
     help: { type: "boolean", default: false },
   };
@@ -155,6 +161,7 @@ function commandLine() {
       minutes,
       only,
       stores,
+      printsStatements: values.statements,
       base: values.base,
       ...webPlanOf(name, values),
     },

@@ -1,0 +1,26 @@
+/**
+ * Vendure (TypeORM) and Payload (Drizzle) from npm, with and without `queries.attach(pg)`. Ratios are with over without.
+ *
+ * Each side has two workers and its own PostgreSQL server with the same data, so the baseline has no triggers. The only
+ * difference is `node --import applications/attach.mjs`. Both sides get the same requests, in alternating rounds. A
+ * round is therefore a number of requests, which only approximates `--seconds`. An error fails the run, and so does a
+ * response that differs between the sides in a scenario without writes.
+ *
+ * `--only` matches "write catch-up", or an application and a scenario, as in "Payload, repeated reads".
+ * The first run installs and seeds the applications in `.artefacts/bench-vendure` and `.artefacts/bench-payload`.
+ */
+import { measureCatchUp } from "./applications/catch-up.mjs";
+import { payload } from "./applications/payload-requests.mjs";
+import { measureApplication } from "./applications/scenarios.mjs";
+import { vendure } from "./applications/vendure-requests.mjs";
+
+/** @typedef {{ rounds: number, seconds: number, warmUpSeconds: number, only: RegExp, printsStatements: boolean }} Plan */
+
+/** @param {Plan} plan */
+export async function run(plan) {
+  return [
+    ...(await measureApplication(vendure, plan)),
+    ...(await measureApplication(payload, plan)),
+    ...(await measureCatchUp(plan)),
+  ];
+}
