@@ -56,7 +56,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
 const layers: Readonly<Record<string, string>> = {
   src: ".|cli|adapters http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next|postgres|rate-limit|session shared",
-  "src/adapters/postgres": ". analysis",
+  "src/adapters/postgres": "attach analysis .",
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts|bitmaps|hyperloglog types",
@@ -285,7 +285,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
     importing.filter(
       (line) =>
         !redisImports.test(line) &&
-        !/^src\/(cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
+        !/^src\/(adapters\/postgres|cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
           line,
         ),
     ),
@@ -302,7 +302,11 @@ test("only documented Node APIs are used", () => {
     "\\b(process\\.|internal)[bB]inding\\b",
   ];
   const pattern = new RegExp(undocumented.join("|"));
-  expect(linesThatMatch([...everySource, ...tests, ...scripts], pattern)).toEqual([]);
+  // These members belong to pg, and `attach` tries them before it relies on them.
+  const ofPg = /^src\/adapters\/postgres\/attach\/driver\.ts:.*client\._/;
+  expect(
+    linesThatMatch([...everySource, ...tests, ...scripts], pattern).filter((line) => !ofPg.test(line)),
+  ).toEqual([]);
 });
 
 test("only listening.ts opens a port: none is shared with another process", () => {

@@ -34,38 +34,33 @@ await cache.whenJoined();
 // Waits for this instance's share of the entries, so that an old instance can then be stopped.
 await cache.bindToProcess();
 
-const queries = queryCache(cache, { url: DATABASE_URL, tables: { users: ["id"] } });
+const queries = queryCache(cache, { url: DATABASE_URL, tables: ["users"] });
 // Adds the triggers if they are missing.
 await queries.install();
-
-async function selectUser(id) {
-  const { rows } = await database.query("SELECT name, now() AS selected FROM users WHERE id = $1", [id]);
-  return rows[0] ?? null;
-}
-
-async function saveUser(id, name) {
-  await database.query("INSERT INTO users VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET name = $2", [
-    id,
-    name,
-  ]);
-  // Without this, instances could return the old name for up to a second.
-  await queries.sync();
-}
+// From now on, repeated SELECTs of that table come from the cache, and all instances see a write once it has resolved.
+await queries.attach(pg);
 
 async function handle(request) {
+  if (request.url === "/statements") return queries.status().statements;
   const id = /^\/users\/(\w+)$/.exec(request.url)?.[1];
   if (id === undefined) return null;
-  if (request.method === "PUT") await saveUser(id, await text(request));
-  // Selected once, however many instances ask for it.
-  return queries.getOrSet(`user:${id}`, () => selectUser(id), { ttl: "10m", reads: { users: { id } } });
+  if (request.method === "PUT") {
+    const name = await text(request);
+    await database.query("INSERT INTO users VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET name = $2", [
+      id,
+      name,
+    ]);
+  }
+  const { rows } = await database.query("SELECT name FROM users WHERE id = $1", [id]);
+  return rows[0] ?? null;
 }
 
 const server = createServer(async (request, response) => {
   // Doesn't use the cache, because an outage would fail the probes of all instances at once.
   if (request.url === "/health") return response.end("ok");
   try {
-    const user = await handle(request);
-    response.writeHead(user ? 200 : 404, { "content-type": "application/json" }).end(JSON.stringify(user));
+    const body = await handle(request);
+    response.writeHead(body ? 200 : 404, { "content-type": "application/json" }).end(JSON.stringify(body));
   } catch (error) {
     console.error(error);
     response.writeHead(500).end();

@@ -2,9 +2,9 @@
 #
 #     docker compose -f examples/postgres/compose.yaml up --build
 #     curl -X PUT -d Alice localhost:3001/users/1
-#     curl localhost:3002/users/1
+#     curl 'localhost:3002/users/1#[1-100]' localhost:3002/statements
 #
-# The second reply has the same `selected` time, because it comes from the cache. Now change the row in psql.
+# The last reply shows that most of those 100 reads came from the cache. Now change the row in psql.
 # Within a second, every instance returns the new name:
 #
 #     docker compose -f examples/postgres/compose.yaml exec postgres psql -U app -c "UPDATE users SET name = 'Bob' WHERE id = '1'"

@@ -54,21 +54,37 @@ test("three instances share entries, follow a change in psql, and keep entries t
   );
   const user = async (index: number, init?: RequestInit): Promise<unknown> =>
     (await fetch(`http://127.0.0.1:${ports[index]}/users/1`, init)).json();
+  const untilCached = async (): Promise<void> => {
+    const hits = async (): Promise<number> =>
+      ((await (await fetch(`http://127.0.0.1:${ports[1]}/statements`)).json()) as { hits: number }[])[0]!
+        .hits;
+    const before = await hits();
+    await expect.poll(() => user(1).then(hits)).toBeGreaterThan(before);
+  };
   expect(await user(1)).toBeNull();
+  await untilCached();
   const saved = await user(0, { method: "PUT", body: "Alice" });
-  expect(saved).toEqual({ name: "Alice", selected: expect.any(String) });
+  expect(saved).toEqual({ name: "Alice" });
   expect([await user(1), await user(2)]).toEqual([saved, saved]);
+  await untilCached();
 
   const [, statement] = /psql -U app -c "(.+)"/.exec(read("compose.yaml"))!;
   await server.run("psql", "-c", statement!, server.url);
   // The promise holds for reads that start more than a second after the commit.
   await sleep(1_010);
   const changed = await user(0);
-  expect(changed).toEqual({ name: "Bob", selected: expect.any(String) });
+  expect(changed).toEqual({ name: "Bob" });
   expect([await user(1), await user(2)]).toEqual([changed, changed]);
+
+  // After a change that the log doesn't show, only the cached entry has the previous name.
+  await untilCached();
+  await server.sql(
+    "UPDATE users SET name = ''; DELETE FROM ringcache.ringcache_changes WHERE xid = pg_current_xact_id()",
+  );
+  for (const index of [0, 2]) await expect.poll(() => user(index)).toEqual(changed);
 
   instances[0]!.signal("SIGTERM");
   expect(await instances[0]!.exited).toEqual({ code: 0, signal: null });
   await instances[1]!.kill();
-  expect(await user(2)).toEqual(changed);
+  await expect.poll(() => user(2)).toEqual(changed);
 });

@@ -2,6 +2,7 @@
 import type { Runtime } from "../../../base/runtime.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
 import { type Context, contextOf, probeSql } from "./context.ts";
+import { hasPipelinedQueries } from "./driver.ts";
 import type { Call } from "./hooks.ts";
 import type { Message } from "./recorded-result.ts";
 import { isDisconnect, Relay } from "./relay.ts";
@@ -108,7 +109,7 @@ export class ClientSession {
     this.#timing = undefined;
     this.isIdle = isIdle;
     this.#hasFailed = this.#hasCommitted = this.#isRolledBack = false;
-    if (isIdle && !client._sentQueryQueue?.length) this.#effect = Effect.pure;
+    if (isIdle && !hasPipelinedQueries(client)) this.#effect = Effect.pure;
     if (!mayHaveCommitted || effect < Effect.rows) return undefined;
     const mayAsk = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
     if (!mayAsk || !this.#barrier.ignores(client.database)) return this.#catchUp(effect);

@@ -62,6 +62,11 @@ export function queueOf(client: PgClient): readonly PgQuery[] {
   return client._queryQueue ?? client.queryQueue;
 }
 
+/** Whether queries after the current one have already been sent. */
+export function hasPipelinedQueries(client: PgClient): boolean {
+  return client.pipeline === true && client._sentQueryQueue?.length !== 0;
+}
+
 /** Accepts the result of `require`, of a default import or of `import *`. Throws OPTION_INVALID. */
 export function driverOf(given: unknown): Driver {
   const { Client, Pool, Query } = Object(Object(given).default ?? given);
