@@ -15,7 +15,10 @@ export function installProject(source: string, name: string, flags: readonly str
   const { dependencies } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
   const isInstalled = Object.entries(dependencies).every(([dependency, version]) => {
     const manifest = join(folder, "node_modules", dependency, "package.json");
-    return existsSync(manifest) && JSON.parse(readFileSync(manifest, "utf8")).version === version;
+    return (
+      existsSync(manifest) &&
+      JSON.parse(readFileSync(manifest, "utf8")).version === String(version).split("@").at(-1)
+    );
   });
   const quietly = ["--no-package-lock", "--no-audit", "--no-fund", "--loglevel", "error"];
   if (!isInstalled)
