@@ -32,6 +32,7 @@ const queryCache = [
   "tests/query-cache/",
   "tests/upgrade/query-cache",
   "tests/deploy/postgres-example",
+  "tests/deploy/application",
 ];
 const runner = ["tests/test-"];
 

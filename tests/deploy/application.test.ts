@@ -64,7 +64,17 @@ async function startPod(databaseUrl: string, machine: string) {
   const user = async (id: number, init?: RequestInit): Promise<unknown> =>
     (await fetch(`http://127.0.0.1:${ports.http}/users/${id}`, init)).json();
   const users = (init?: RequestInit) => Promise.all(Array.from({ length: 50 }, (_, id) => user(id, init)));
-  return { program, machine, peer: `127.0.0.1:${ports.peers}`, users };
+  const hits = async (): Promise<number> =>
+    ((await (await fetch(`http://127.0.0.1:${ports.http}/statements`)).json()) as { hits: number }[]).reduce(
+      (sum, each) => sum + each.hits,
+      0,
+    );
+  const hitsOfOneRead = async (): Promise<number> => {
+    const before = await hits();
+    await users();
+    return (await hits()) - before;
+  };
+  return { program, machine, peer: `127.0.0.1:${ports.peers}`, users, hitsOfOneRead };
 }
 
 test("the application's Deployment surges by one pod, and allows time to join and to hand over", () => {
@@ -93,19 +103,23 @@ test("the application's pods keep their entries through the loss of a machine an
   const start = (machine: string) => startPod(server.url, machine);
   const survivor = await start("a");
   const lost = [await start("b"), await start("b")];
-  // A user that had to be selected again would have another `selected` time.
   const saved = await survivor.users({ method: "PUT", body: "Alice" });
-  expect(saved[0]).toEqual({ name: "Alice", selected: expect.any(String) });
+  expect(saved[0]).toEqual({ name: "Alice" });
+  await expect.poll(survivor.hitsOfOneRead).toBe(saved.length);
+  // After a change that the log doesn't show, a user that had to be selected again would have no name.
+  await server.sql(
+    "UPDATE users SET name = ''; DELETE FROM ringcache.ringcache_changes WHERE xid = pg_current_xact_id()",
+  );
   await Promise.all(lost.map(({ program }) => program.kill()));
   const pods = [survivor, ...(await Promise.all(["c", "d"].map(start)))];
-  expect(await survivor.users()).toEqual(saved);
+  await expect.poll(survivor.users).toEqual(saved);
 
   for (const [i, old] of pods.entries()) {
     pods[i] = await start(old.machine);
     old.program.signal("SIGTERM");
     expect(await old.program.exited).toEqual({ code: 0, signal: null });
   }
-  for (const pod of pods) expect(await pod.users()).toEqual(saved);
+  for (const pod of pods) await expect.poll(pod.users).toEqual(saved);
 
   const status = new Program([
     "status",

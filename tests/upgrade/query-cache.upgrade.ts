@@ -3,6 +3,7 @@ import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { queryCache, type Reads } from "../../src/adapters/postgres.ts";
 import { sharedCache } from "../../src/index.ts";
+import { attach, bySeven } from "../query-cache/attach/application.ts";
 import {
   expectBypassed,
   expectCached,
@@ -76,7 +77,7 @@ async function besideRelease6() {
   await cache.whenJoined();
   const queries = queryCache(cache, options);
   await queries.sync();
-  return { ...shop, old, oldLoads, queries };
+  return { ...shop, cache, old, oldLoads, queries };
 }
 
 test("the triggers of 0.6.0 serve ordinary tables unchanged, and each release's sync() reaches the other", async () => {
@@ -95,6 +96,19 @@ test("the triggers of 0.6.0 serve ordinary tables unchanged, and each release's 
   expect(await sql(triggers)).toEqual(before);
   await queries.uninstall();
   expect(await sql("SELECT FROM pg_proc WHERE proname ~ '^ringcache_(log|prune)'")).toEqual([]);
+});
+
+test("attach caches beside 0.6.0: its writes reach that release's results, and that release's sync() its own", async () => {
+  const shop = await besideRelease6();
+  const app = await attach(shop);
+  await shop.old.run("await queries.sync()");
+  await expect.poll(() => shop.oldLoads(seven)).toBe(false);
+  await app.rows(update);
+  expect(await shop.oldLoads(seven)).toBe(true);
+  await app.cached(bySeven);
+  await shop.sql(update);
+  await shop.old.run("await queries.sync()");
+  expect(await app.rows(bySeven)).toEqual([{ price: 12 }]);
 });
 
 test("a partitioned table is bypassed while it has triggers of 0.6.0, and both releases follow MERGE after install()", async () => {

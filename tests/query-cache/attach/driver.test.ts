@@ -64,6 +64,9 @@ test("callbacks, query objects and named statements are answered from the cache"
   expect(await app.rows({ name: "seven" } as never)).toEqual(rows);
   expect(app.hits()).toBe(before + 3);
   await expect(app.rows({ name: "seven", text: "TABLE products" })).rejects.toThrow("must be unique");
+  await app.rows({ name: "by id", text: "SELECT price FROM products WHERE id = $1", values: [1] });
+  expect(await app.cached({ name: "by id", values: [7] } as never)).toEqual(rows);
+  expect(await app.rows({ name: "by id", values: [2] } as never)).toEqual([]);
 });
 
 test("errors are those of a plain client, however often a statement is repeated", async () => {

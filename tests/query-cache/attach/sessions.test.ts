@@ -138,6 +138,19 @@ test.for([
   await expect(app.rows(sql, other)).rejects.toThrow("permission denied");
 });
 
+test("a role that is granted and revoked between two catch-ups leaves no rows in the cache", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const other = await app.connect({ connectionString: shop.urlFor("other") });
+  await shop.admin("ALTER ROLE other INHERIT");
+  await app.queries.sync();
+  await shop.admin("GRANT app TO other");
+  await app.cached(bySeven, other);
+  await shop.admin("REVOKE app FROM other");
+  await app.queries.sync();
+  await expect(app.rows(bySeven, other)).rejects.toThrow("permission denied");
+});
+
 test("SET ROLE leaves the previous role's results behind", async () => {
   const shop = await empty();
   await shop.admin("CREATE ROLE guest ROLE app");

@@ -156,10 +156,11 @@ test("a statement whose result may depend on anything else goes to the database,
 test("an extension's immutable functions and types are cached, and nothing is once a cast can call a user's function", async () => {
   const shop = await empty();
   await shop.sql(
-    "CREATE EXTENSION citext; CREATE EXTENSION pg_trgm; ALTER TABLE categories ADD at timestamptz, ADD mail citext",
+    "CREATE EXTENSION citext; CREATE EXTENSION pg_trgm; CREATE EXTENSION unaccent; ALTER TABLE categories ADD at timestamptz, ADD mail citext",
   );
   const app = await attach(shop);
   await app.cached("SELECT similarity(name, 'te'), at::date FROM categories WHERE mail = 'A'::citext");
+  await app.cached("SELECT to_tsvector('english'::regconfig, unaccent(name)) FROM categories");
   await app.expectRefused("SELECT name % 'te' FROM categories", "operator %");
   await app.rows(`CREATE FUNCTION noisy(products) RETURNS text LANGUAGE sql AS 'SELECT random()::text';
     CREATE CAST (products AS text) WITH FUNCTION noisy AS IMPLICIT`);

@@ -8,6 +8,8 @@ type Effects = Readonly<Record<string, Effect>> | null;
 
 export interface DefinitionsReply {
   readonly version: string;
+  /** The value of {@link rolesSql}. */
+  readonly roles: string;
   readonly functions: Effects;
   /** The functions whose first argument can be a row. */
   readonly row_functions: Effects;
@@ -35,7 +37,7 @@ const contextFunctions =
 
 /** Volatile functions of PostgreSQL and its extensions that change neither rows nor the session's context. */
 const harmlessFunction =
-  "^(random|gen_random_|gen_salt$|uuid_generate_|uuidv|clock_timestamp$|timeofday$|(next|curr|last|set)val$|pg_sleep|pg_notify$|pg_is_in_recovery$)";
+  "^(random|gen_random_|gen_salt$|uuid_generate_|uuidv|clock_timestamp$|timeofday$|(next|curr|last|set)val$|pg_sleep|pg_notify$|pg_is_in_recovery$|pg_.*_size$)";
 
 /** Objects with lower OIDs are built in. */
 const firstUserOid = 16384;
@@ -49,28 +51,30 @@ function namesakes({ triggerFunctions }: Objects): string {
     WHERE oid = ANY (ARRAY(SELECT tgrelid FROM pg_trigger WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))))))`;
 }
 
+/** An expression that changes with the roles' memberships and attributes. It doesn't depend on the session. */
+export const rolesSql: string =
+  digest(`pg_catalog.concat(ARRAY(SELECT xmin FROM pg_catalog.pg_auth_members ORDER BY xmin::text::bigint),
+  ARRAY(SELECT (oid, rolname, rolsuper, rolinherit) FROM pg_catalog.pg_roles ORDER BY oid))`);
+
 /** An expression that changes with these definitions and with the roles' privileges. It has the same value for every role. */
 export function versionSql(objects: Objects): string {
   const rows = [
     ...["operator", "cast", "amproc", "collation", "rewrite"].map(
       (name) => `pg_${name} WHERE oid >= ${firstUserOid}`,
     ),
-    ...["enum", "policy", "auth_members", "extension", "ts_config", "ts_config_map", "ts_dict"].map(
-      (name) => `pg_${name}`,
-    ),
+    ...["enum", "policy", "extension", "ts_config", "ts_config_map", "ts_dict"].map((name) => `pg_${name}`),
     `pg_proc WHERE oid >= ${firstUserOid} OR proacl IS NOT NULL`,
     `pg_type WHERE oid >= ${firstUserOid} AND typrelid = 0 AND typelem = 0`,
     "pg_namespace WHERE nspname !~ '^pg_(toast_)?temp_'",
     "pg_database WHERE datname = current_database()",
   ];
   return digest(`concat(${rows.map((from) => `ARRAY(SELECT xmin::text::bigint FROM ${from} ORDER BY 1)`).join(", ")},
-    ARRAY(SELECT (oid, rolname, rolsuper, rolinherit) FROM pg_roles ORDER BY oid),
-    ARRAY(SELECT (relnamespace, relname) FROM ${namesakes(objects)} ORDER BY relnamespace, relname))`);
+    ${rolesSql}, ARRAY(SELECT (relnamespace, relname) FROM ${namesakes(objects)} ORDER BY relnamespace, relname))`);
 }
 
 /** A user's function isn't trusted whatever it declares, because PostgreSQL doesn't check that. */
 const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_type, is_trusted, CASE
-    WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)}) THEN ${Effect.pure}
+    WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)}) OR is_trusted AND proname = 'unaccent' THEN ${Effect.pure}
     WHEN NOT is_trusted THEN CASE provolatile WHEN 'v' THEN ${Effect.catalog} ELSE ${Effect.rows} END
     WHEN provolatile = 'i' AND proname !~ '^pg_|acl' AND prorettype <> 'timetz'::regtype THEN ${Effect.pure}
     WHEN provolatile <> 'v' OR proname ~ '${harmlessFunction}' THEN ${Effect.readOnly}
@@ -80,15 +84,15 @@ const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_typ
 
 /** `pg_depend` omits built-in functions, so this searches the stored expression trees. */
 const relationsSql = `mentions AS MATERIALIZED (SELECT DISTINCT relation, found[1] = 'relid' AS is_relation, found[2]::oid AS oid
-    FROM (SELECT ev_class, ev_action::text FROM pg_rewrite WHERE oid >= ${firstUserOid}
-      UNION ALL SELECT polrelid, polqual::text FROM pg_policy) trees (relation, tree),
+    FROM (SELECT ev_class, ev_action::text FROM pg_rewrite WHERE ev_type = '1' AND oid >= ${firstUserOid}
+      UNION ALL SELECT polrelid, polqual::text FROM pg_policy WHERE polcmd IN ('r', '*')) trees (relation, tree),
     regexp_matches(tree, ':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') found),
   relations (oid, effect) AS (SELECT relation, effect FROM mentions JOIN functions USING (oid) WHERE NOT is_relation
     UNION SELECT relation, effect FROM mentions JOIN relations USING (oid) WHERE is_relation)`;
 
-/** The `reg` types and `aclitem` print names from the catalog, and the input of `timetz` depends on the date. */
+/** Most `reg` types and `aclitem` print names from the catalog, and the input of `timetz` depends on the date. */
 const typesSql = `types (oid) AS (SELECT oid FROM pg_type t WHERE typtype = 'e' OR typtype IN ('b', 'r', 'm') AND typcategory <> 'A'
-      AND typname !~ '^(reg|aclitem$|timetz$)' AND (oid < ${firstUserOid} OR ${isFromExtension("pg_type", "t.oid")})
+      AND typname !~ '^(reg(?!config$)|aclitem$|timetz$)' AND (oid < ${firstUserOid} OR ${isFromExtension("pg_type", "t.oid")})
     UNION SELECT t.oid FROM pg_type t JOIN types ON types.oid = coalesce(nullif(typbasetype, 0), typelem))`;
 
 /** One statement, whose column `json` is a {@link DefinitionsReply}. The built-in operators all depend only on settings. */
@@ -96,7 +100,7 @@ export function definitionsSql(objects: Objects): string {
   const byName = (rows: string): string =>
     `(SELECT json_object_agg(name, effect) FROM (SELECT name, max(effect) AS effect FROM (${rows}) objects (name, effect) GROUP BY name) names)`;
   return `WITH RECURSIVE functions AS MATERIALIZED (${functionsSql}), ${relationsSql}, ${typesSql}
-  SELECT to_json(reply) AS json FROM (SELECT ${versionSql(objects)} AS version,
+  SELECT to_json(reply) AS json FROM (SELECT ${versionSql(objects)} AS version, ${rolesSql} AS roles,
     ${byName("SELECT name, effect FROM functions")} AS functions,
     ${byName("SELECT name, effect FROM functions JOIN pg_type t ON t.oid = first_type WHERE typcategory = 'C' OR typname ~ '^(any|record$)'")} AS row_functions,
     ${byName(`SELECT oprname, CASE WHEN o.oid < ${firstUserOid} THEN ${Effect.pure} ELSE effect END FROM pg_operator o JOIN functions f ON f.oid = oprcode`)} AS operators,

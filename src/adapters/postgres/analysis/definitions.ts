@@ -5,11 +5,13 @@ import type { Syntax } from "./syntax.ts";
 
 export class Definitions {
   readonly version: string;
+  readonly roles: string;
   readonly #reply: DefinitionsReply;
   readonly #assessments = new WeakMap<Syntax, Assessment>();
 
   constructor(reply: DefinitionsReply) {
     this.version = reply.version;
+    this.roles = reply.roles;
     this.#reply = reply;
   }
 

@@ -38,5 +38,9 @@ export function shapeOf(sql: string): Shape {
     if (match[0] === "-" || match[0] === "/") return " ";
     return literal.test(match) ? "?" : match;
   });
-  return { text: text.replace(/\?(?:, ?\?)+/g, "?"), isComplete };
+  // Neither the length of a list nor the number of inserted rows matters.
+  return {
+    text: text.replace(/\?(?:, ?\?)+/g, "?").replace(/(\([^()]{1,200}\))(?:, ?\1)+/g, "$1"),
+    isComplete,
+  };
 }

@@ -22,6 +22,7 @@ const otherNodes: readonly [RegExp, Effect, string][] = [
   ],
   [/^ConstraintsSetStmt$/, Effect.rows, "it is not a SELECT"],
   [/Stmt$/, Effect.catalog, "it is not a SELECT"],
+  [/^ColumnDef$/, Effect.readOnly, "it has a column definition list"],
   [/^LockingClause$/, Effect.readOnly, "it locks rows"],
   [/^RangeTableSample$/, Effect.readOnly, "it uses TABLESAMPLE"],
   [/^SQLValueFunction$/, Effect.readOnly, "it reads the current time or a property of the session"],

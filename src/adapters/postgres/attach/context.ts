@@ -17,7 +17,7 @@ export interface Context extends Pick<ContextReply, "origin" | "database" | "sch
   readonly id: string;
   /** Why the session can't use the cache. */
   readonly refusal: string | undefined;
-  /** A statement that returns `expected` as long as this context applies. */
+  /** An expression whose value is `expected` as long as this context applies. */
   readonly check: { readonly sql: string; readonly expected: string };
 }
 
@@ -58,8 +58,6 @@ export function contextOf(row: readonly string[], announcedPid: number | null): 
     refusal:
       refusal ??
       (isPooled && is_altered ? "the session has changed its role or settings behind a pooler" : undefined),
-    check: isPooled
-      ? { sql: `SELECT ${contextSql}`, expected: json }
-      : { sql: `SELECT ${reloadSql}`, expected: reloadedAt },
+    check: isPooled ? { sql: contextSql, expected: json } : { sql: reloadSql, expected: reloadedAt },
   };
 }

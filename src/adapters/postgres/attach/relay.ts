@@ -60,7 +60,7 @@ export class Relay {
     checkSql: string,
     text: string,
     values: readonly Parameter[],
-  ): Promise<{ readonly checked: unknown; readonly recording: Recording } | undefined> {
+  ): Promise<{ readonly checked: readonly unknown[]; readonly recording: Recording } | undefined> {
     const connection = this.#connection;
     connection.stream.cork?.();
     connection.parse({ text: checkSql });
@@ -74,7 +74,7 @@ export class Relay {
     connection.sync();
     connection.stream.uncork?.();
     return new Promise((resolve) => {
-      let checked: unknown;
+      let checked: readonly unknown[] = [];
       let recording: Recording | undefined;
       this.#consume = (name, message) => {
         if (name === "readyForQuery" || name === "errorMessage" || isDisconnect(name)) {
@@ -82,11 +82,12 @@ export class Relay {
           resolve(name === "readyForQuery" ? recording && { checked, recording } : undefined);
         } else if (recording !== undefined) recording.add(name, message);
         else {
-          if (name === "dataRow") checked = message.fields![0];
+          if (name === "dataRow") checked = message.fields!;
           if (name === "commandComplete") recording = new Recording();
           return !connectionEvent.test(name);
         }
-        return false;
+        // The client would take this for the preparation of its named statement.
+        return name === "parseComplete";
       };
     });
   }

@@ -8,6 +8,7 @@ const creditMax = 64;
 const hitCreditMin = 0.5;
 /** A miss costs its full price only when the key's next lookup misses too, so that filling a cold cache causes no pause. */
 const firstMissCost = 0.05;
+const probeCost = 2;
 const trialCredit = 4;
 /** Each pause is twice as long as the previous one. */
 const pauseCallsMin = 128;
@@ -52,8 +53,17 @@ export class ShapeStats {
 
   /** `isRepeated`: the key's previous lookup has missed too. */
   missed(isRepeated: boolean, nowMs: number): void {
+    this.#charge(isRepeated ? 1 : firstMissCost, nowMs);
+  }
+
+  /** A call has had to read its session's context. */
+  probed(nowMs: number): void {
+    this.#charge(probeCost, nowMs);
+  }
+
+  #charge(cost: number, nowMs: number): void {
     if (this.isPaused(nowMs)) return;
-    this.#credit -= isRepeated ? 1 : firstMissCost;
+    this.#credit -= cost;
     if (this.#credit > 0) return;
     this.#pausedUntil = { calls: this.calls + this.#pauseCalls, ms: nowMs + pauseMsMax };
     this.#pauseCalls = Math.min(pauseCallsMax, this.#pauseCalls * 2);

@@ -2,6 +2,7 @@
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, raceTimeout } from "../../../base/runtime.ts";
 import type { Grant, Lookup } from "../../../library/loads/unshared-loads.ts";
+import { rolesSql } from "../analysis/definitions-sql.ts";
 import { readsWith } from "../analysis/dependencies.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
@@ -125,7 +126,7 @@ export class StatementReader {
     }
     if (source === undefined || !isAttached(source) || !session.isPending(call))
       return "the process is catching up";
-    const context = await session.context(source.definitions.version);
+    const context = await session.context(source.definitions.version, statement.stats);
     if (context === undefined) return "the session's settings can't be read";
     if (context.refusal !== undefined) return context.refusal;
     if (!source.reading.head.origin.startsWith(context.origin))
@@ -165,11 +166,12 @@ export class StatementReader {
     this.#outcomes.set(id, "missed");
     session.time(statement.stats);
     const [reply, isPermitted] = await Promise.all([
-      session.relay.record(context.check.sql, statement.text, parameters),
+      session.relay.record(`SELECT ${context.check.sql}, ${rolesSql}`, statement.text, parameters),
       results.texts.has(source.permit).catch(() => false),
     ]);
-    if (!isPermitted) this.#freshness.expire();
-    else if (reply?.checked !== context.check.expected) session.forgetContext();
+    // A privilege that is granted and revoked between two catch-ups would otherwise leave no trace.
+    if (!isPermitted || (reply && reply.checked[1] !== source.definitions.roles)) this.#freshness.expire();
+    else if (reply?.checked[0] !== context.check.expected) session.forgetContext();
     else if (reply.recording.isTooLarge) this.#outcomes.set(id, "large");
     else {
       const rowTags = coverage.tagsOf(readsWith(verdict, parameters), tags, 1);

@@ -7,8 +7,8 @@ import type { Freshness } from "../freshness.ts";
 
 /** Just over the default `maxLag`, after which every process sees a write even if its catch-up has failed. */
 const waitMsMax = 1_010;
-/** After failing for longer than a failover takes, catch-ups no longer delay writes. */
-const outageAfterMs = 5_000;
+/** Waiting writes would exhaust the application's pool in an outage. Then only one in each `waitMsMax` waits, for this long. */
+const trialMs = 100;
 
 export class WriteBarrier {
   isClosed = false;
@@ -20,6 +20,7 @@ export class WriteBarrier {
   #next: Promise<void> | undefined;
   /** The start of the first wait that has timed out since the last successful catch-up. */
   #failingSinceMs = Infinity;
+  #nextTrialAtMs = 0;
 
   constructor(follower: Follower, freshness: Freshness<Source | RingcacheError>, runtime: Runtime) {
     this.#follower = follower;
@@ -50,9 +51,8 @@ export class WriteBarrier {
       };
       catchUp.then(onSuccess, () => this.isClosed && resolve());
     });
-    // A catch-up that a read has started also ends an outage.
-    if (nowMs - this.#freshness.lagMs > this.#failingSinceMs) this.#failingSinceMs = Infinity;
-    if (limitMs <= 0 || nowMs - this.#failingSinceMs > outageAfterMs) {
+    const waitMs = Math.min(limitMs, this.#allowedWaitMs(nowMs));
+    if (waitMs <= 0) {
       this.#freshness.expire();
       return undefined;
     }
@@ -60,10 +60,16 @@ export class WriteBarrier {
       this.#failingSinceMs = Math.min(this.#failingSinceMs, nowMs);
       this.#freshness.expire();
     };
-    return keptAlive(
-      this.#runtime,
-      raceTimeout(this.#runtime, succeeded, Math.min(limitMs, waitMsMax), giveUp),
-    );
+    return keptAlive(this.#runtime, raceTimeout(this.#runtime, succeeded, waitMs, giveUp));
+  }
+
+  #allowedWaitMs(nowMs: number): number {
+    // A catch-up that a read has started also ends an outage.
+    if (nowMs - this.#freshness.lagMs > this.#failingSinceMs) this.#failingSinceMs = Infinity;
+    if (this.#failingSinceMs === Infinity) return waitMsMax;
+    if (nowMs < this.#nextTrialAtMs) return 0;
+    this.#nextTrialAtMs = nowMs + waitMsMax;
+    return trialMs;
   }
 
   #catchUpOnRows(): Promise<void> {
