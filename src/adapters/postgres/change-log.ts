@@ -3,7 +3,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { type CatalogTable, catalogSql, fingerprintSql, tablesSql } from "./catalog-sql.ts";
 import type { Database } from "./database.ts";
-import { type Objects, retention } from "./objects.ts";
+import { type Objects, retention, serverStart } from "./objects.ts";
 import { withGrants } from "./privileges.ts";
 import { literal } from "./sql.ts";
 import type { WatchedTables } from "./tables.ts";
@@ -51,12 +51,20 @@ export interface LogReading {
 /** `head` is null if it is missing or of another origin. */
 type Reply = Omit<LogReading, "head" | "tables"> & { head: Head | null; tables: CatalogTable[] | null };
 
+/** A row of the log as JSON: the head, or one statement with a list of hashes for each of its rows. */
+interface LogRow {
+  readonly head: Head | null;
+  readonly relation: string;
+  readonly hashes: (string | null)[][] | null;
+}
+
 /** A reading with this many statements is incomplete. */
 export const statementsMax = 500_000;
 /** The most values that one catch-up invalidates individually. */
 export const hashesMax = 2_000;
 /** The values of a table with more statements aren't examined. */
 const examinedMax = 10_000;
+const fewRowsMax = 200;
 const pruneRowsMax = 5_000;
 
 /** The IDs of the transactions that hold a write lock, by the relation's OID. */
@@ -108,18 +116,28 @@ export class ChangeLog {
     }
   }
 
-  /** Like {@link read}, but assumes that the catalog is unchanged. Undefined if the log contradicts that. */
+  /**
+   * Like {@link read} for a few changes, with a statement that is quick to plan. It assumes that the catalog is unchanged.
+   * Undefined if the log contradicts that, has many changes, or has been pruned since the last complete reading.
+   */
   async readRows(since: string): Promise<LogReading | undefined> {
     const last = this.#last;
     if (last === undefined) return undefined;
-    const { head, ...rest } = await this.#select<Pick<Reply, "head" | "snapshot" | "changes">>(
-      this.#logColumns(since),
-      "",
-    );
+    const { snapshot, started, json } =
+      (await this.#database.query(`SET LOCAL enable_seqscan = off; SET LOCAL bytea_output = hex;
+      SELECT pg_current_snapshot() AS snapshot, ${serverStart} AS started, to_json(ARRAY(
+        SELECT entry FROM ${this.#objects.log} entry WHERE xid = '0' OR ${isUnseenBy(since)} LIMIT ${fewRowsMax})) AS json`))!;
+    const rows = JSON.parse(json!) as LogRow[];
+    const head = rows.find((row) => row.head !== null)?.head;
+    const isSameLog =
+      head?.generation === last.head.generation &&
+      head.pruned === last.head.pruned &&
+      head.origin.startsWith(`${started}/`);
+    const changes = rows.filter((row) => row.head === null).map(changeOf);
     const isKnown = ({ relation }: Change): boolean =>
       last.tables.some(({ members }) => members.includes(relation));
-    if (head?.generation !== last.head.generation || !rest.changes.every(isKnown)) return undefined;
-    return { ...last, ...rest, head };
+    if (!isSameLog || rows.length === fewRowsMax || !changes.every(isKnown)) return undefined;
+    return { ...last, snapshot: snapshot!, changes };
   }
 
   /** The writers of these tables at present. `pg_locks` has IDs of 32 bits, which a recent `snapshot` extends to 64. */
@@ -160,33 +178,38 @@ export class ChangeLog {
   }
 
   #columns(since: string | undefined, withTables: boolean): string {
-    return `current_database() AS database, current_schemas(false) AS search_path, ${this.#logColumns(since)},
-      ${fingerprintSql} AS fingerprint, ${this.definitionsSql} AS definitions, ${withTables ? tablesSql : "NULL"} AS tables`;
-  }
-
-  #logColumns(since: string | undefined): string {
     const { log, origin } = this.#objects;
     const head = `SELECT head || jsonb_build_object('is_prunable', (head->>'pending_at')::timestamptz < now() - interval '${retention}')
       FROM (SELECT (array_agg(head))[1] AS head FROM ${log} WHERE xid = '0' HAVING count(*) = 1) only_head
       WHERE head->>'origin' = ${origin}`;
-    return `pg_current_snapshot() AS snapshot, (${head}) AS head,
-      ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes`;
+    return `current_database() AS database, current_schemas(false) AS search_path, pg_current_snapshot() AS snapshot,
+      (${head}) AS head, ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes,
+      ${fingerprintSql} AS fingerprint, ${this.definitionsSql} AS definitions, ${withTables ? tablesSql : "NULL"} AS tables`;
   }
 
   /** One statement, so that all columns share a snapshot. The log's statistics are always outdated, hence the setting. */
-  async #select<T>(columns: string, withClause = this.#catalogSql): Promise<T> {
+  async #select<T>(columns: string): Promise<T> {
     const row = await this.#database.query(
-      `SET LOCAL enable_seqscan = off; ${withClause} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
+      `SET LOCAL enable_seqscan = off; ${this.#catalogSql} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
     );
     return JSON.parse(row!.json!) as T;
   }
 }
 
+/** A table without watched columns logs null hashes. */
+function changeOf({ relation, hashes }: LogRow): Change {
+  const listed = hashes?.flat().flatMap((hash) => hash?.slice("\\x".length) ?? []) ?? [];
+  return { relation, statements: 1, hashes: hashes && [...new Set(listed)] };
+}
+
+function isUnseenBy(snapshot: string): string {
+  const { xmax, running } = parseSnapshot(snapshot);
+  return `xid >= '${xmax}' OR xid = ANY (${literal(`{${running.join()}}`)})`;
+}
+
 function changesSql(log: string, since: string): string {
-  const { xmax, running } = parseSnapshot(since);
   return `(WITH
-    unseen AS (SELECT relation, hashes FROM ${log}
-      WHERE xid >= '${xmax}' OR xid = ANY (${literal(`{${running.join()}}`)}) LIMIT ${statementsMax}),
+    unseen AS (SELECT relation, hashes FROM ${log} WHERE ${isUnseenBy(since)} LIMIT ${statementsMax}),
     counted AS (SELECT relation, count(*) AS statements, bool_or(hashes IS NULL) OR count(*) > ${examinedMax} AS is_all
       FROM unseen GROUP BY relation),
     listed AS (SELECT relation, array_remove(array_agg(DISTINCT encode(hash, 'hex') COLLATE "C"), NULL) AS hashes

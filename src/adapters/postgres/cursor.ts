@@ -1,6 +1,14 @@
 /** Decides what a catch-up invalidates, from the cursor and what the database reports. This does no I/O. */
 import type { CatalogTable } from "./catalog-sql.ts";
-import { hasEnded, hashesMax, type LogReading, seesAllOf, statementsMax, type Writer } from "./change-log.ts";
+import {
+  type Change,
+  hasEnded,
+  hashesMax,
+  type LogReading,
+  seesAllOf,
+  statementsMax,
+  type Writer,
+} from "./change-log.ts";
 import type { Tags } from "./tags.ts";
 
 /** States that every change up to a snapshot has been invalidated. That stays true, so an older cursor only repeats work. */
@@ -96,7 +104,9 @@ function isComplete({ snapshot, head, changes }: LogReading, cursor: Cursor): bo
 type Changes = Map<string, readonly string[] | undefined>;
 
 function changesByTable({ tables, changes }: LogReading): Changes {
-  const byMember = new Map(changes.map((change) => [change.relation, change]));
+  const byMember = new Map<string, Change[]>();
+  for (const change of changes)
+    byMember.set(change.relation, [...(byMember.get(change.relation) ?? []), change]);
   const byTable: Changes = new Map();
   for (const { name, members } of tables) {
     const own = members.flatMap((oid) => byMember.get(oid) ?? []);

@@ -59,6 +59,8 @@ export class Follower {
     await this.#invalidate(invalidated);
     if (invalidated[0] === tags.everything) this.resets++;
     await this.#store(next, reading);
+    // After a failure, a later catch-up or the triggers prune instead.
+    if (reading.head.is_prunable) this.#log.prune().catch(() => {});
     if (host.handle.facts.featureLevel >= volatileTagLevel) return this.#sourceOf(reading, tags);
     return new RingcacheError(
       "UPGRADE_INCOMPLETE",
@@ -93,8 +95,6 @@ export class Follower {
         ttl: cursorTtl,
         tags: [volatileTag],
       });
-    // After a failure, a later catch-up or the triggers prune instead.
-    if (head.is_prunable) this.#log.prune().catch(() => {});
   }
 
   #cursorKey(generation = this.#generation): string {

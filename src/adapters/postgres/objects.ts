@@ -33,6 +33,9 @@ export const mergeGuard: string = `
 export const missesMerges: string = `(strpos(prosrc, 'PG_CONTEXT') = 0 AND current_setting('server_version_num')::int >= 150000
   AND tgrelid IN (SELECT partrelid FROM pg_partitioned_table))`;
 
+/** An expression for the server's start time, in microseconds. */
+export const serverStart = "floor(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint";
+
 /** Quoted names and SQL fragments. The URL parser admits no schema name that needs escaping. */
 export class Objects {
   readonly schema: string;
@@ -62,7 +65,7 @@ export class Objects {
         AND NOT (relrowsecurity AND (relforcerowsecurity OR relowner <> proowner))
       FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = '${schema}' AND relname = '${logName}')`;
     this.triggerFunctions = `SELECT oid FROM pg_proc WHERE proname ~ '^${this.functionPrefix}'`;
-    this.origin = `(SELECT concat_ws('/', floor(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint, d.oid, c.oid, c.xmin, n.xmin)
+    this.origin = `(SELECT concat_ws('/', ${serverStart}, d.oid, c.oid, c.xmin, n.xmin)
       FROM pg_database d, pg_class c JOIN pg_namespace n ON n.oid = relnamespace
       WHERE datname = current_database() AND c.oid = '${this.log}'::regclass)`;
     this.pruneLock = `'pg_class'::regclass::int, '${this.log}'::regclass::int`;

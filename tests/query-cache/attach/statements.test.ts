@@ -1,4 +1,5 @@
 /** Which statements an attached `pg` caches, and on which rows they depend. */
+import { randomUUID } from "node:crypto";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { TextResults } from "../../../src/library/query-backend.ts";
 import { invalidatedBy, useServer } from "../shop.ts";
@@ -59,6 +60,39 @@ test("a reference depends on its whole table unless a condition limits a watched
     await app.cached(sql);
     const own = app.queries.status().statements!.find(({ statement }) => !known.includes(statement))!;
     expect(own.tables.join(", ").replaceAll("public.", ""), sql).toBe(tables);
+  }
+});
+
+test("the functions that applications commonly use are cached", async () => {
+  const app = await attach(await empty());
+  const at = "to_timestamp(id)";
+  for (const list of [
+    "min(id), max(id), avg(id), sum(id), count(*), bool_or(true), array_agg(id), string_agg(name, ','), jsonb_agg(name)",
+    "row_number() OVER w, rank() OVER w, lag(id) OVER w, round(id / 3.0, 1), greatest(id % 2, nullif(id, 1)), unnest(ARRAY[1])",
+    "lower(name) || id, trim(name), length(name), substring(name FROM 2), position('e' IN name), replace(name, 'a', 'b'), md5(name)",
+    "name ILIKE 't%' ESCAPE '!', name SIMILAR TO 't%', name ~* 't', ts_rank(to_tsvector(name), plainto_tsquery('tea'))",
+    `date_trunc('day', ${at})::date, extract(year FROM ${at}), ${at} AT TIME ZONE 'UTC', to_char(${at} + interval '1 day', 'YY')`,
+    "to_jsonb(c) ->> 'a', to_jsonb(c) @> '{}', jsonb_path_exists(to_jsonb(c), '$.a'), row_to_json(c), json_build_object('a', id)",
+  ])
+    await app.cached(`SELECT ${list} FROM categories c WINDOW w AS ()`);
+});
+
+test("statements that differ only in random table aliases share a result, but not if the result shows the name", async () => {
+  const app = await attach(await empty());
+  const name = () => `"${randomUUID().replaceAll("-", "_")}"`;
+  const joined = (a: string, b: string, shown = a) =>
+    `SELECT ${shown}.id FROM products ${a}, categories ${b} ORDER BY 1 LIMIT 1`;
+  await app.cached(joined(name(), name()));
+  const [a, b] = [name(), name()];
+  expect(await app.isHit(joined(a, b))).toBe(true);
+  expect(await app.rows(joined(a, b, b))).toEqual([{ id: 1 }]);
+  for (const sql of [
+    "SELECT '#' FROM products #",
+    "SELECT # FROM products #",
+    "SELECT * FROM products, abs(1) #",
+  ]) {
+    await app.cached(sql.replaceAll("#", a));
+    expect(JSON.stringify(await app.rows(sql.replaceAll("#", b)))).toContain(b.slice(1, -1));
   }
 });
 

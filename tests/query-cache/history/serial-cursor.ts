@@ -14,10 +14,10 @@ export const addSerialColumn: string = `ALTER TABLE ${log} ADD id bigint GENERAT
 
 const patches: readonly [RegExp, string][] = [
   [
-    /pg_current_snapshot\(\) AS snapshot/,
+    /pg_current_snapshot\(\) AS snapshot/g,
     `concat(pg_current_snapshot(), ',', (SELECT coalesce(max(id), ${idMin}) FROM ${log})) AS snapshot`,
   ],
-  [/WHERE xid >= '\$\{xmax\}' OR .* LIMIT/, `WHERE head IS NULL AND id > \${running.at(-1)} LIMIT`],
+  [/xid >= '\$\{xmax\}' OR .*(?=`;)/, `head IS NULL AND id > \${running.at(-1)}`],
   [/"\.\.\/chunks\//g, `"${dist}chunks/`],
 ];
 

@@ -76,7 +76,7 @@ export function versionSql(objects: Objects): string {
 const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_type, is_trusted, CASE
     WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)}) OR is_trusted AND proname = 'unaccent' THEN ${Effect.pure}
     WHEN NOT is_trusted THEN CASE provolatile WHEN 'v' THEN ${Effect.catalog} ELSE ${Effect.rows} END
-    WHEN provolatile = 'i' AND proname !~ '^pg_|acl' AND prorettype <> 'timetz'::regtype THEN ${Effect.pure}
+    WHEN provolatile = 'i' AND proname !~ '^pg_|acl' THEN ${Effect.pure}
     WHEN provolatile <> 'v' OR proname ~ '${harmlessFunction}' THEN ${Effect.readOnly}
     WHEN proname ~ '^(set_config$|pg_(try_)?advisory_)' THEN ${Effect.session}
     ELSE ${Effect.catalog} END AS effect

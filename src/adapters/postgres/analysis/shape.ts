@@ -24,9 +24,6 @@ const token = new RegExp(
 );
 const literal = /^(?:[\d$.]|e?'|(?:true|false)$)/i;
 
-/** Some ORMs generate an alias for each statement. */
-export const randomName: RegExp = /[\da-f]{8}(?:_[\da-f]{4}){3}_[\da-f]{12}/g;
-
 export function shapeOf(sql: string): Shape {
   let isComplete = true;
   const text = sql.replace(token, (match: string, _tag: string, uncertain: string | undefined) => {
@@ -34,7 +31,6 @@ export function shapeOf(sql: string): Shape {
       isComplete = false;
       return "…";
     }
-    if (match[0] === '"') return match.replace(randomName, "…");
     if (match[0] === "-" || match[0] === "/") return " ";
     return literal.test(match) ? "?" : match;
   });

@@ -1,4 +1,5 @@
 /** A session's *context*: everything about it that a pure statement's result depends on. */
+import { serverStart } from "../objects.ts";
 import { digestOf } from "./digest.ts";
 
 interface ContextReply {
@@ -27,7 +28,7 @@ const ignoredSettings = "^(application_name$|client_min_messages$|transaction_|l
 const trackedSettings = "'TimeZone', 'DateStyle', 'client_encoding', 'standard_conforming_strings'";
 
 const contextSql = `(SELECT pg_catalog.json_build_object(
-    'origin', (SELECT pg_catalog.concat(floor(date_part('epoch', pg_postmaster_start_time()) * 1e6)::bigint, '/', oid, '/')
+    'origin', (SELECT pg_catalog.concat(${serverStart}, '/', oid, '/')
       FROM pg_catalog.pg_database WHERE datname = current_database()),
     'database', current_database(), 'role', current_user,
     'schemas', ARRAY(SELECT s FROM pg_catalog.unnest(current_schemas(true)) s WHERE s !~ '^pg_temp_'),

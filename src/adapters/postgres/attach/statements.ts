@@ -3,7 +3,8 @@ import { ownString } from "../../../base/own-string.ts";
 import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import { type Dependencies, dependenciesOf } from "../analysis/dependencies.ts";
 import type { Parse } from "../analysis/parser.ts";
-import { randomName, shapeOf } from "../analysis/shape.ts";
+import { areOnlyAliases, withNumberedNames } from "../analysis/random-aliases.ts";
+import { shapeOf } from "../analysis/shape.ts";
 import { Syntax } from "../analysis/syntax.ts";
 import type { AttachedSource } from "./catalog.ts";
 import type { Context } from "./context.ts";
@@ -13,7 +14,7 @@ import { ShapeStats } from "./shape-stats.ts";
 
 export interface Statement {
   readonly text: string;
-  /** The digest of `text`. */
+  /** The digest of `text`, apart from random aliases. */
   readonly id: string;
   readonly syntax: Syntax;
   readonly stats: ShapeStats;
@@ -37,6 +38,7 @@ export class Statements {
   readonly #shapeKeys = new RecentMap<string>(10_000);
   readonly #shapes = new RecentMap<KnownShape>(1_000);
   readonly #verdicts = new RecentMap<Verdict | string>(5_000);
+  readonly #mayRename = new RecentMap<boolean>(1_000);
 
   constructor(parse: Parse) {
     this.#parse = parse;
@@ -45,8 +47,9 @@ export class Statements {
   of(text: unknown): Statement {
     if (typeof text !== "string") return this.#unparsed("", "its text is unknown");
     if (text.length > lengthMax) return this.#unparsed(text, `it is longer than ${lengthMax} characters`);
-    const id = digestOf(text);
-    const { syntax, stats } = this.#shapes.get(this.#shapeKeys.get(id) ?? id) ?? this.#add(text, id);
+    const canonical = this.#canonicalOf(text);
+    const id = digestOf(canonical);
+    const { syntax, stats } = this.#shapes.get(this.#shapeKeys.get(id) ?? id) ?? this.#add(canonical, id);
     return { text, id, syntax, stats };
   }
 
@@ -71,6 +74,16 @@ export class Statements {
     return { ...found, keyPrefix: digestOf(JSON.stringify([context.id, definitions.version, found.tables])) };
   }
 
+  #canonicalOf(text: string): string {
+    const numbered = withNumberedNames(text);
+    if (numbered === text) return text;
+    const id = digestOf(numbered);
+    const mayRename =
+      this.#mayRename.get(id) ??
+      this.#mayRename.set(id, areOnlyAliases(numbered, this.#parse(numbered) ?? {}));
+    return mayRename ? numbered : text;
+  }
+
   #add(text: string, id: string): KnownShape {
     const shape = shapeOf(text);
     let key = shape.isComplete ? digestOf(`shape ${shape.text}`) : id;
@@ -78,8 +91,7 @@ export class Statements {
     if (known === undefined) {
       const tree = this.#parse(text);
       const syntax = new Syntax(tree);
-      // A shape hides random names, which is harmless only for aliases.
-      if (tree === undefined || [...syntax.relations, ...syntax.functions].join().match(randomName)) key = id;
+      if (tree === undefined) key = id;
       const shown = syntax.isQuery ? abridged(shape.text) : firstWordOf(shape.text);
       known = this.#shapes.set(key, { syntax, stats: new ShapeStats(ownString(shown)) });
     }
