@@ -129,7 +129,7 @@ export class Attachment {
   }
 
   /** Why this call of a pure statement can't use the cache. */
-  #obstacleOf(call: Call, session: ClientSession, { text, stats }: Statement): string | undefined {
+  #obstacleOf(call: Call, session: ClientSession, { text }: Statement): string | undefined {
     const { client, driver, query } = call;
     if (client.pipeline) return "the client is in pipeline mode";
     if (!session.isIdle) return "it runs inside a transaction";
@@ -139,7 +139,7 @@ export class Attachment {
     if (query.name && preparedTextOf(call) !== (query.text || text)) return "it is being prepared";
     // A factory would keep an outdated result for its whole TTL. A batching ORM can run its statements in any async context.
     if (call.isInFactory || this.#parts.reader.isLoading) return "it runs during a getOrSet factory";
-    return stats.isPaused(this.#runtime.monotonicMs()) ? "its hits don't pay for its misses" : undefined;
+    return undefined;
   }
 }
 

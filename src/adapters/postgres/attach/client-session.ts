@@ -61,10 +61,10 @@ export class ClientSession {
   }
 
   /** Undefined if the probe fails. `version` is that of the definitions, on which the effective search path depends. */
-  async context(version: string, stats: ShapeStats): Promise<Context | undefined> {
+  async context(version: string, onProbe: (nowMs: number) => void): Promise<Context | undefined> {
     const nowMs = this.#runtime.monotonicMs();
     if (this.#probed?.version === version && nowMs < this.#probed.untilMs) return this.#probed.context;
-    stats.probed(nowMs);
+    onProbe(nowMs);
     const row = await this.relay.select(probeSql);
     const context = row && contextOf(row, this.#call.client.processID);
     this.#probed = { context, version, untilMs: nowMs + contextLifeMs };

@@ -14,6 +14,7 @@ import type { ClientSession } from "./client-session.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
 import type { Call } from "./hooks.ts";
+import type { KeyHistory } from "./payoff.ts";
 import { RecentMap } from "./recent-map.ts";
 import { messagesOf, resultLengthMax } from "./recorded-result.ts";
 import { lengthMax, type Statement, type Statements, type Verdict } from "./statements.ts";
@@ -25,9 +26,14 @@ export interface StatementRead {
   readonly parameters: readonly Parameter[];
 }
 
-/** The results of the checks that precede a lookup. `id` covers the statement and its parameters. */
-interface Admission {
+interface RepeatedRead extends StatementRead {
+  /** Covers the statement and its parameters. */
   readonly id: string;
+  readonly history: KeyHistory;
+}
+
+/** The results of the checks that precede a lookup. */
+interface Admission {
   readonly source: AttachedSource;
   readonly context: Context;
   readonly verdict: Verdict;
@@ -37,8 +43,8 @@ interface Admission {
 const ttl = "1h";
 /** A read waits for the cache no longer than this, nor for more than a quarter of its `query_timeout`. */
 const waitMsMax = 250;
-/** How often a result that was too large is measured again. */
-const retryChance = 0.01;
+/** After this long, a result that was too large is measured again. */
+const tooLargeForMs = 60_000;
 const tooLarge = `its result is longer than ${resultLengthMax} characters`;
 
 export class StatementReader {
@@ -47,8 +53,7 @@ export class StatementReader {
   readonly #freshness: Freshness<Source | RingcacheError>;
   readonly #warnings: Warnings;
   readonly #runtime: Runtime;
-  /** The outcome of each recent statement with its parameters. */
-  readonly #outcomes = new RecentMap<"seen" | "missed" | "large">(25_000);
+  readonly #keys = new RecentMap<KeyHistory>(25_000);
 
   constructor(
     statements: Statements,
@@ -69,37 +74,34 @@ export class StatementReader {
       return;
     }
     const id = digestOf(statement.id + JSON.stringify(parameters));
-    const outcome = this.#outcomes.get(id);
-    if (outcome === undefined) {
+    const history = this.#keys.get(id);
+    const { calls, reason, payoff } = statement.stats;
+    if (history === undefined) {
       // Many statements never repeat, and a miss costs more than a simple query.
-      this.#outcomes.set(id, "seen");
-      send(
-        read,
-        statement.stats.calls === 1 ? "it hasn't been repeated with the same values" : statement.stats.reason,
-      );
-    } else if (outcome === "large" && this.#runtime.random() >= retryChance) send(read, tooLarge);
-    else void this.#readThroughCache(read, id);
+      this.#keys.set(id, { credit: 0, hasMissed: false, tooLargeUntilMs: 0 });
+      send(read, calls === 1 ? "it hasn't been repeated with the same values" : reason);
+    } else if (read.call.queuedAtMs < history.tooLargeUntilMs) send(read, tooLarge);
+    else if (payoff.admits(history, this.#runtime.monotonicMs()))
+      void this.#readThroughCache({ ...read, id, history });
+    else send(read, "its hits don't pay for its misses");
   }
 
-  async #readThroughCache(read: StatementRead, id: string): Promise<void> {
-    const {
-      call,
-      session,
-      statement: { stats },
-    } = read;
+  async #readThroughCache(read: RepeatedRead): Promise<void> {
+    const { call, session, statement, history } = read;
+    const { stats } = statement;
     const startMs = this.#runtime.monotonicMs();
-    const admission = await this.#admit(read, id).catch(() => "its analysis has failed");
+    const admission = await this.#admit(read).catch(() => "its analysis has failed");
     if (typeof admission === "string") return send(read, admission);
     const { source, verdict } = admission;
     stats.tables = verdict.tables;
     stats.reason = undefined;
-    const found = await this.#lookUp(call, admission);
+    const found = await this.#lookUp(read, admission);
     const messages = typeof found === "string" ? messagesOf(found, session.relay.FieldClass) : undefined;
     source.results.texts.count(messages === undefined ? "misses" : "hits");
     if (messages === undefined)
       return typeof found === "object" ? this.#load(read, admission, found) : send(read);
     this.hits++;
-    this.#outcomes.set(id, "seen");
+    stats.payoff.hit(history, stats.fastMs);
     stats.hit(this.#runtime.monotonicMs() - startMs);
     // Like a reply from the server, a hit lets the event loop run.
     this.#runtime.soon(() => {
@@ -109,10 +111,7 @@ export class StatementReader {
   }
 
   /** Returns text if the read can't use the cache, with the reason. */
-  async #admit(
-    { call, session, statement, parameters }: StatementRead,
-    id: string,
-  ): Promise<Admission | string> {
+  async #admit({ call, session, statement, parameters, history }: RepeatedRead): Promise<Admission | string> {
     if (parameters.some((value) => mayBeRelativeTime(String(value)))) return relativeTimeRefusal;
     const freshness = this.#freshness;
     const neededMs = freshness.beginRead();
@@ -126,7 +125,9 @@ export class StatementReader {
     }
     if (source === undefined || !isAttached(source) || !session.isPending(call))
       return "the process is catching up";
-    const context = await session.context(source.definitions.version, statement.stats);
+    const context = await session.context(source.definitions.version, (nowMs) =>
+      statement.stats.payoff.charge(history, nowMs),
+    );
     if (context === undefined) return "the session's settings can't be read";
     if (context.refusal !== undefined) return context.refusal;
     if (!source.reading.head.origin.startsWith(context.origin))
@@ -134,11 +135,11 @@ export class StatementReader {
     const verdict = this.#statements.verdictOf(statement, source, context);
     if (typeof verdict === "string") return verdict;
     return verdict.parameterCount === parameters.length
-      ? { id, source, context, verdict }
+      ? { source, context, verdict }
       : "it has the wrong number of parameters";
   }
 
-  #lookUp(call: Call, { id, source, verdict }: Admission): Lookup | Promise<Lookup> {
+  #lookUp({ call, id }: RepeatedRead, { source, verdict }: Admission): Lookup | Promise<Lookup> {
     const found = source.results.texts.lookUp(verdict.keyPrefix + id);
     if (typeof found === "string") return found;
     const waitMs = this.#waitMsOf(call);
@@ -156,14 +157,13 @@ export class StatementReader {
 
   /** The grant must precede both the statement and the check of the permit. The caller doesn't wait for the store. */
   async #load(
-    { call, session, statement, parameters }: StatementRead,
-    { id, source, context, verdict }: Admission,
+    { call, session, statement, parameters, history }: RepeatedRead,
+    { source, context, verdict }: Admission,
     grant: Grant,
   ): Promise<void> {
     if (!session.isPending(call)) return grant.decline();
     const { results, coverage, tags } = source;
-    statement.stats.missed(this.#outcomes.get(id) === "missed", this.#runtime.monotonicMs());
-    this.#outcomes.set(id, "missed");
+    statement.stats.payoff.missed(history, this.#runtime.monotonicMs());
     session.time(statement.stats);
     const [reply, isPermitted] = await Promise.all([
       session.relay.record(`SELECT ${context.check.sql}, ${rolesSql}`, statement.text, parameters),
@@ -172,7 +172,7 @@ export class StatementReader {
     // A privilege that is granted and revoked between two catch-ups would otherwise leave no trace.
     if (!isPermitted || (reply && reply.checked[1] !== source.definitions.roles)) this.#freshness.expire();
     else if (reply?.checked[0] !== context.check.expected) session.forgetContext();
-    else if (reply.recording.isTooLarge) this.#outcomes.set(id, "large");
+    else if (reply.recording.isTooLarge) history.tooLargeUntilMs = call.queuedAtMs + tooLargeForMs;
     else {
       const rowTags = coverage.tagsOf(readsWith(verdict, parameters), tags, 1);
       return await grant.store(reply.recording.text, {
