@@ -186,6 +186,7 @@ export const suitesByPath = {
     "tests/applications/query-recipes",
     "tests/query-cache/schema-tools",
   ],
+  "docs/query-results.md": ["tests/recipe-coverage", "tests/applications/query-recipes"],
   "docs/tutorial.md": ["tests/applications/tutorial", "tests/browser/shop"],
   "site/": ["tests/site"],
   "examples/": [

@@ -16,6 +16,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
       "concepts",
       "library",
       "query-cache",
+      "query-results",
       "recipes",
       "redis",
       "migrating",

@@ -1,4 +1,4 @@
-/** The recipes of docs/query-cache.md, as printed, in two processes. */
+/** The recipes of docs/query-cache.md and docs/query-results.md, as printed, in two processes. */
 import { execFile } from "node:child_process";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -96,6 +96,23 @@ async function expectToFollowDatabase(project: string): Promise<void> {
   await postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'");
   await expect.poll(() => one.evaluate("rename(1, 'Mug').catch(String)")).toBeUndefined();
 }
+
+test("a preloaded file caches the queries of an unchanged application", async () => {
+  await postgres.sql(`${createTable}; INSERT INTO products VALUES (1, 7, 'Kettle')`);
+  const project = projectFor("", {
+    ...filesOf(recipe("Without changing the application")),
+    "app.mjs": `import pg from "pg"; import { cache, queries } from "./cache.mjs";
+      const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL }).on("error", () => {});${driver}`,
+  });
+  const [one, other] = await twoProcessesIn(project, [
+    `DATABASE_URL=${postgres.url}`,
+    "NODE_OPTIONS=--import ./cache.mjs",
+  ]);
+  const read = "(await pool.query('SELECT name FROM products')).rows";
+  await expect.poll(() => other.evaluate(`${read}, queries.status().attached.hits`)).toBeGreaterThan(0);
+  await one.evaluate(`void await pool.query("UPDATE products SET name = 'Teapot'")`);
+  expect(await other.evaluate(read)).toEqual([{ name: "Teapot" }]);
+});
 
 test("queries through pg follow the database", async () => {
   await postgres.sql(createTable);

@@ -1,4 +1,4 @@
-/** The code blocks of docs/recipes.md, and of the recipes that end docs/query-cache.md. */
+/** The code blocks of docs/recipes.md, and of the recipes that end the pages on cached queries. */
 import { readFileSync } from "node:fs";
 
 export interface Recipe {
@@ -27,7 +27,7 @@ const read = (name: string): string => readFileSync(new URL(`../../docs/${name}`
 
 export const recipes: readonly Recipe[] = [
   read("recipes.md"),
-  read("query-cache.md").replace(/.*?^(?=## Recipes$)/ms, ""),
+  ...["query-cache.md", "query-results.md"].map((name) => read(name).replace(/.*?^(?=## Recipes$)/ms, "")),
 ].flatMap(parse);
 
 /** Call it with literals: `tests/recipe-coverage.test.ts` searches for them. */

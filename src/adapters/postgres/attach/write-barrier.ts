@@ -32,6 +32,7 @@ export class WriteBarrier {
   ignores(database: string | undefined): boolean {
     const { state } = this.#freshness;
     return (
+      !this.isClosed &&
       database !== undefined &&
       state !== undefined &&
       "reading" in state &&
