@@ -62,8 +62,8 @@ function usage() {
     ...lines,
     "",
     "  --json       one line of JSON per comparison",
-    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3; applications: 7)",
-    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache, applications: 1)",
+    "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3)",
+    "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache: 1; applications: 4)",
     "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
     "               web: 'near hits' and 'tags' run only if selected",
     "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
@@ -85,7 +85,7 @@ function refuse(sentence) {
 /** @param {string | undefined} name */
 function defaultsOf(name) {
   if (name === "web") return { rounds: "3", seconds: "27" };
-  if (name === "applications") return { rounds: "7", seconds: "1" };
+  if (name === "applications") return { rounds: "5", seconds: "4" };
   return { rounds: "5", seconds: name === "query-cache" ? "1" : "2" };
 }
 
