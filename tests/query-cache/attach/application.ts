@@ -8,7 +8,7 @@ import {
   type TableNames,
   type Tables,
 } from "../../../src/adapters/postgres.ts";
-import type { Shop } from "../shop.ts";
+import type { Cache } from "../../../src/index.ts";
 
 const require = createRequire(import.meta.url);
 
@@ -27,7 +27,7 @@ type Query = string | Pg.QueryConfig;
 
 /** By default it catches up only after its own writes and in `sync()`. */
 export async function attach(
-  shop: Pick<Shop, "cache" | "urlFor">,
+  shop: { cache: Cache; urlFor(): string },
   options: Partial<QueryCacheOptions<Tables | TableNames>> = {},
   pg = copyOfPg(),
 ) {

@@ -1,7 +1,6 @@
 /** Compares an attached connection with a plain one, on random schemas, statements and writes. */
 import type { Client, QueryConfig } from "pg";
-import { expect, onTestFinished, test, vi } from "vitest";
-import * as parser from "../../../src/adapters/postgres/analysis/parser.ts";
+import { expect, onTestFinished, test } from "vitest";
 import { Random } from "../../simulation/random.ts";
 import { testSeed } from "../../support/seed.ts";
 import { useServer } from "../shop.ts";
@@ -68,11 +67,11 @@ test.for([
   ["the ON of a full join as a limit", "JOIN_FULL", "JOIN_INNER"],
   ["renamed columns as the table's", "colnames", "ignored"],
 ] as const)("the comparison catches an analysis that treats %s", async ([, right, wrong]) => {
-  const parse = await parser.loadParser();
-  const spy = vi
-    .spyOn(parser, "loadParser")
-    .mockResolvedValue((sql) => JSON.parse(JSON.stringify(parse(sql)).replaceAll(right, wrong)));
-  onTestFinished(() => spy.mockRestore());
+  // The parser returns its trees as JSON.
+  const { parse } = JSON;
+  JSON.parse = (text, reviver) =>
+    parse(/^\{"version":\d+,"stmts"/.test(text) ? text.replaceAll(right, wrong) : text, reviver);
+  onTestFinished(() => void Object.assign(JSON, { parse }));
   await expect(async () => {
     for (let i = 0; i < 20; i++) await compare(testSeed + i);
   }).rejects.toThrow("wrong result");

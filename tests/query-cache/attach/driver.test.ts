@@ -142,7 +142,7 @@ test("results inherit no defaults, and pass through a custom serializer", async 
     serializer,
     defaults: { ttl: "1ms", stale: "1h", eager: 0.01, tags: ["a"] },
   });
-  const app = await attach({ ...shop, cache: cache as typeof shop.cache });
+  const app = await attach({ ...shop, cache });
   await app.cached(bySeven);
   await cache.invalidateTag("a");
   expect(await app.isHit(bySeven)).toBe(true);
