@@ -45,14 +45,5 @@ const onlyAscii = {
   },
 };
 
-/** The known bugs are for the simulator's tests, which run the sources: here each is off, and what it would do is left out. */
-const withoutMutants = {
-  name: "without-mutants",
-  transform: {
-    filter: { id: /[\\/](build|src)[\\/]/, code: /\bmutants\./ },
-    handler: (code) => code.replace(/(?<!\/)\bmutants\.\w+/g, "false"),
-  },
-};
-
-export const commonPlugins = [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii, recordPackages];
+export const commonPlugins = [withoutExemplars, pgClientOnly, onlyAscii, recordPackages];
 export const startupPlugins = [onlyWhatIsUsed, constantClasses, requireAnywhere];

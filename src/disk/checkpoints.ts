@@ -3,7 +3,6 @@
  * checkpoints cover all its writes. The oldest checkpoint is therefore rewritten, one at a time, often enough
  * to keep the journal within a fraction of the data's size.
  */
-import { mutants } from "../base/mutants.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import { CheckpointWriter } from "./checkpoint-file.ts";
 import { type Disk, type DiskFile, isFullError } from "./disk.ts";
@@ -134,7 +133,7 @@ export class Checkpoints {
   drop(partition: number): void {
     this.#resolveRequests(partition, false);
     if (!this.#has(partition)) return;
-    if (!mutants.dropUnjournaled) this.#options.journal.add(FrameKind.dropped, partition, noBytes);
+    this.#options.journal.add(FrameKind.dropped, partition, noBytes);
     this.#replaceLater(partition, -1);
   }
 
@@ -276,7 +275,7 @@ export class Checkpoints {
     const { disk, from, incomplete, sizes, times } = this.#options;
     if (this.#current !== partition) return;
     await disk.rename(path, checkpointPath(partition));
-    if (!mutants.removeBeforeFolderSync) await disk.syncFolder(partsFolder);
+    await disk.syncFolder(partsFolder);
     if (this.#current !== partition) return;
     // Only now may the journal files that the previous checkpoint needed be removed.
     from[partition] = written.from;
@@ -315,7 +314,7 @@ export class Checkpoints {
     return from.reduce(
       (needed, position, partition) =>
         position !== -1 && lastFrames[partition]! >= position ? Math.min(needed, position) : needed,
-      mutants.removeNewFiles ? Number.POSITIVE_INFINITY : files.written,
+      files.written,
     );
   }
 }

@@ -5,7 +5,6 @@
  * later frames survived. The next process continues beyond all of them, so no position is ever reused, and
  * its first frame records where the journal ended.
  */
-import { mutants } from "../base/mutants.ts";
 import type { Disk, ListedFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { BodyReader, type Chain, type Frame, FrameKind, frameBytesMax } from "./frames.ts";
@@ -179,7 +178,6 @@ export class JournalReader {
           if (isNext) return { index, at: found.at, chain, isNext };
           at = found.at + frame.sizeBytes;
           if (frame.position < position) continue;
-          if (mutants.rotIsTornTail) continue;
           first ??= { index, at: found.at, chain, isNext };
           if (frame.durable > position) return first;
         }

@@ -3,7 +3,6 @@
  * member entry.
  */
 
-import { mutants } from "../base/mutants.ts";
 import { type About, thisRelease } from "../config/release.ts";
 import type { Bucket, BucketOptions } from "../coordination/coordination.ts";
 import { Peers } from "../peers/peers.ts";
@@ -33,11 +32,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const open = (name: string, bucketOptions?: BucketOptions): Promise<Bucket> =>
     startup.until(`the bucket ${name}`, () => coordination.openBucket(name, bucketOptions));
   const { leaseMs } = config;
-  const members = await open(`${clusterName}-members`, {
-    leaseMs,
-    isRenewal: isRenewalOf,
-    ...(mutants.expiryIsDeath && { ttlMs: leaseMs }),
-  });
+  const members = await open(`${clusterName}-members`, { leaseMs, isRenewal: isRenewalOf });
   const bucket = await open(`${clusterName}-ring`, {
     volatileKeys: [coordinatorKey],
     isRenewal: isRenewalOf,

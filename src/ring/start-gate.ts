@@ -1,7 +1,6 @@
 /** Applies {@link decideStart} to a starting node: waits, refuses with the remedy, or lets it pass. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { mutants } from "../base/mutants.ts";
 import { type Runtime, sleep } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
 import { clusterFlags } from "../coordination/cluster-flags.ts";
@@ -61,7 +60,7 @@ export async function passStartGate(mapStore: MapStore, options: StartGateOption
       hasWaited: runtime.monotonicMs() >= untilMs,
     });
     if (decision.action === "restore") mapStore.adoptFromDisk(saved!.map!);
-    if (!("reason" in decision) || mutants.joinDespiteConflict) return;
+    if (!("reason" in decision)) return;
     if (unclaimed !== undefined && (await startup.within("the partition map", mapStore.claim(unclaimed))))
       unclaimed = undefined;
     if (decision.reason === "nats-older") await mapStore.announce(config.node, saved!.map!);

@@ -3,7 +3,6 @@
  * nodes. Keys and values are bytes, with no object per entry. Growth, expiry, compaction and eviction are
  * incremental, so every step is short.
  */
-import { mutants } from "../base/mutants.ts";
 import type { EvictionPolicy } from "../config/config.ts";
 import { Access, compactPerWrite, type PlacedEntry } from "./access.ts";
 import { Compactor } from "./compactor.ts";
@@ -515,7 +514,6 @@ export class PartitionStore {
     applyImage(this.#entries, image, (key, value, expiresAtMs, version, flags) => {
       this.set(key, value, expiresAtMs, version, flags);
     });
-    if (mutants.syncWithoutTagIndex) this.#entries.tags.clear();
   }
 
   /**

@@ -12,10 +12,11 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { mutants } from "../../src/base/mutants.ts";
 import { AppWorld } from "./app-world.ts";
 import { DeploymentWorld } from "./deployment-world.ts";
 import { describeOperation } from "./linearizability.ts";
+import { activeMutant } from "./mutants/active.ts";
+import { mutants } from "./mutants/catalogue.mjs";
 import { NestedWorld } from "./nested-world.ts";
 import { OperatorWorld } from "./operator-world.ts";
 import { disableDiagnostics, runPool, serveAsWorker } from "./pool.ts";
@@ -78,7 +79,7 @@ function options(): ScenarioOptions {
 function enableMutant(name: string): void {
   if (!Object.hasOwn(mutants, name))
     refuse(`--plant must be one of ${Object.keys(mutants).join(", ")}, not "${name}"`);
-  mutants[name as keyof typeof mutants] = true;
+  activeMutant.name = name;
 }
 
 function summary(report: Report): string {

@@ -2,15 +2,24 @@
  * Tests the simulator with known bugs. Each mutant is enabled alone and must be found within a given number
  * of seeds, under a profile that triggers it. The seed that finds it must pass without the mutant.
  */
-import { afterEach, expect, test } from "vitest";
+import { afterEach, expect, onTestFinished, test } from "vitest";
+import type { CallHandler } from "../../src/peers/messages.ts";
+import { SilenceWatch } from "../../src/peers/silence.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
+import { ManualRuntime } from "../support/manual-runtime.ts";
+import { a, b } from "../support/owner.ts";
+import { until } from "../support/recorder.ts";
+import { mutants } from "./mutants/catalogue.mjs";
 import {
   AppWorld,
+  activeMutant,
   DeploymentWorld,
   DiskWorld,
   disableDiagnostics,
-  mutants,
   NestedWorld,
   OperatorWorld,
+  Owner,
+  PeerHeartbeats,
   type ProfileName,
   profiles,
   runScenario,
@@ -136,7 +145,7 @@ disableDiagnostics();
 const sound = new Set<string>();
 
 afterEach(() => {
-  for (const bug of Object.keys(mutants) as Bug[]) mutants[bug] = false;
+  activeMutant.name = undefined;
 });
 
 async function fails(profile: World, seed: number): Promise<boolean> {
@@ -166,7 +175,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
 
 test.each(Object.keys(mutants) as Bug[])("the simulator finds the mutant %s", async (bug) => {
   const { profile, seeds, first = 1 } = bugs[bug];
-  mutants[bug] = true;
+  activeMutant.name = bug;
   let found: number | undefined;
   for (const seed of new Set([first, ...Array.from({ length: seeds }, (_, i) => i + 1)])) {
     if (await fails(profile, seed)) {
@@ -175,9 +184,49 @@ test.each(Object.keys(mutants) as Bug[])("the simulator finds the mutant %s", as
     }
   }
   expect(found, `not found within ${seeds} seeds`).toBeDefined();
-  mutants[bug] = false;
+  activeMutant.name = undefined;
   const run = `${profile} ${found}`;
   if (sound.has(run)) return;
   expect(await fails(profile, found!), `seed ${found} also fails without the mutant`).toBe(false);
   sound.add(run);
+});
+
+test("the unsealByTimer mutant unseals a partition while its map write is unanswered", async () => {
+  activeMutant.name = "unsealByTimer";
+  const node = await Owner.start({ partitions: 12 });
+  onTestFinished(() => node.stop());
+  node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
+  await node.publish({ 0: { owner: "a", replicas: ["b"], incoming: "b" } });
+  await until(() => node.bucket.writes === 1, "the map write was sent");
+  await node.runtime.advance(301);
+  expect(node.ownership.isActive(0)).toBe(true);
+  await node.bucket.deliverLate();
+  await until(() => !node.ownership.holds(0), "the node sees the handover");
+});
+
+test("the leaseFromAnswer mutant counts a peer lease from the reply", () => {
+  activeMutant.name = "leaseFromAnswer";
+  const runtime = new ManualRuntime();
+  const leaseMs = 3_000;
+  const pings: CallHandler[] = [];
+  const heartbeats = new PeerHeartbeats({
+    runtime,
+    log: silentLog,
+    peers: {
+      silence: new SilenceWatch(runtime, Number.POSITIVE_INFINITY),
+      handle: () => {},
+      call: (_to, _kind, _payload, _timeoutMs, handler) => void pings.push(handler),
+      waitingFor: () => 0,
+    },
+    leaseMs,
+    heartbeatMs: 1_000,
+    mayGrant: () => true,
+    changed: () => {},
+  });
+  onTestFinished(() => heartbeats.stop());
+  heartbeats.setMembers(a, [b]);
+  runtime.stall(1_000);
+  pings[0]!.reply(Buffer.of(1));
+  runtime.stall(leaseMs - 1);
+  expect(heartbeats.holdsPeerLease(b)).toBe(true);
 });

@@ -4,7 +4,6 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
@@ -162,7 +161,7 @@ export class CacheHost implements PartitionHost {
     this.#host = {
       nodeId: ring.nodeId,
       windows: this.#windowHandover.windows,
-      isMemoryFull: (owned) => !mutants.writeWhenFull && this.#pressure.isFull(owned),
+      isMemoryFull: (owned) => this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),
       exemptRoomBytes: (owned) => this.#pressure.exemptRoomBytes(owned),
       written: (sizeBytes) => this.#pressure.written(sizeBytes),
@@ -347,7 +346,6 @@ export class CacheHost implements PartitionHost {
 
   async syncReplica(partition: number, to: Member): Promise<void> {
     const { partitions, readers, stores } = this.#options;
-    if (mutants.missCallOff) await readers.introductions.introduceAllTo(to);
     const owned = partitions.present(partition);
     const known = owned.streams.find((stream) => stream.leadsTo(to));
     if (known !== undefined) owned.unfollow(known);
@@ -374,7 +372,7 @@ export class CacheHost implements PartitionHost {
 
   drain(partition: number): Promise<void> | undefined {
     const owned = this.#options.partitions.find(partition);
-    if (owned === undefined || mutants.sealWhileLocked) return undefined;
+    if (owned === undefined) return undefined;
     const drained = owned.drainLocks();
     return owned.locks.isEmpty ? undefined : drained;
   }
@@ -387,7 +385,7 @@ export class CacheHost implements PartitionHost {
     const { watches } = this.#options;
     if (watches?.handover.isNeeded === true) await watches.handover.prepare(owned);
     if (!(await owned.until(() => owned.isCommitted))) throw ownershipLostError(partition);
-    if (!mutants.handBeforeReaders) await owned.readers?.dropped();
+    await owned.readers?.dropped();
     // The handover may have been cancelled meanwhile.
     if (!owned.serving && owned.isCommitted) watches?.feeds.sealed(owned);
   }
@@ -412,15 +410,15 @@ export class CacheHost implements PartitionHost {
     const assignment = ring.map.assignments[partition]!;
     // The partition may already have returned to this node, through maps that this node skipped.
     const named = assignment.owner === ring.nodeId || assignment.replicas.includes(ring.nodeId);
-    if (owned !== undefined && how !== "handed" && !mutants.serveStaleReplica) {
+    if (owned !== undefined && how !== "handed") {
       this.#replicas.keep(partition, retainedReplicaOf(owned.data, owned.committedLsn));
       if (how === "taken" && this.#replicas.preserve(partition) === undefined)
         this.#replicas.delete(partition);
-    } else if (owned !== undefined && how === "handed" && named && !mutants.deleteBeforeActive) {
+    } else if (owned !== undefined && how === "handed" && named) {
       this.#replicas.keep(partition, formerOwnerReplicaOf(owned.data, owned.since));
     } else {
       this.#replicas.delete(partition);
-      if (!mutants.serveStaleReplica) discard(owned?.data);
+      discard(owned?.data);
     }
     this.#options.wake(partition);
   }
@@ -429,7 +427,7 @@ export class CacheHost implements PartitionHost {
     const { partitions, ring, runtime } = this.#options;
     const stream = partitions.find(partition)?.streams.find((one) => one.leadsTo(replica));
     const leftMs = stream?.readLease.revoke(runtime.monotonicMs(), ring.map.epoch) ?? 0;
-    if (leftMs === 0 || mutants.dropWhileLeased) return true;
+    if (leftMs === 0) return true;
     this.#dropReview ??= runtime.after(Math.min(leftMs + 1, dropReviewMs), () => {
       this.#dropReview = undefined;
       ring.backupsChanged();

@@ -1,5 +1,4 @@
 /** Decides when this node may delete a replica that the partition map no longer assigns to it. */
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { aboutOf, type Member, memberOf, namedIn } from "../../ring/partition-map/partition-map.ts";
 import { type Position, recoveryLevel } from "../../ring/partition-map/position.ts";
@@ -44,7 +43,7 @@ export class ReplicaRetention {
   fenced(): void {
     const { replicas } = this.#options;
     for (const [partition, replica] of replicas.entries()) {
-      if (!replica.isComplete || mutants.forgetWhenFenced) replicas.delete(partition);
+      if (!replica.isComplete) replicas.delete(partition);
       else replicas.replace(partition, retainedReplicaOf(replica, replica.committedLsn));
     }
   }
@@ -60,7 +59,7 @@ export class ReplicaRetention {
     const { replicas, hasDisk, ring } = this.#options;
     const assignment = ring.map.assignments[partition]!;
     if (assignment.owner === ring.nodeId || assignment.since < replica.since) return;
-    if (assignment.replicas.includes(ring.nodeId) || mutants.keepDroppedReplica) return;
+    if (assignment.replicas.includes(ring.nodeId)) return;
     // The owner may have dropped this replica, or synced it after this map was published: maps can arrive
     // late.
     if (assignment.since === replica.since) void this.#askOwner(partition, replica);

@@ -5,7 +5,6 @@
  * has, and the sketch, separated by colons.
  */
 import { crc32 } from "node:zlib";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
 import { holds, isHeldBy } from "../../ring/partition-map/partition-map.ts";
@@ -83,7 +82,6 @@ export class Summaries {
     const [origin, time, unsaved, encoded = ""] = summary.split(":");
     const [nowMs, sketch] = [Number(time), Buffer.from(encoded, "base64")];
     if (owned === undefined || origin !== originOf(owned.data.store) || !isSketch(sketch)) return false;
-    if (mutants.resumeUnreconciled) return true;
     // Removals are journaled only after archiving has finished.
     await saver?.archiving(partition);
     const outdated: Key[] = [];

@@ -1,5 +1,4 @@
 /** Keeps removal windows open when a partition changes its owner: see `cache/keyspace/removal-windows.ts`. */
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -38,7 +37,7 @@ export class WindowHandover {
       .filter(({ id }) => id >= 0 || id === takeoverIdOf(partition))
       .map(({ id, untilMs, selectors }): SentWindow => [id, untilMs - nowMs, [...selectors]]);
     const next = memberOf(map, map.assignments[partition]!.incoming);
-    if (sent.length === 0 || next === undefined || mutants.handWithoutWindows) return undefined;
+    if (sent.length === 0 || next === undefined) return undefined;
     const payload = Buffer.from(JSON.stringify(sent));
     return new Promise((reply, failed) =>
       relay.call(next, PeerKind.removalWindows, payload, sendMsMax, { reply, failed }),
@@ -52,7 +51,7 @@ export class WindowHandover {
   activated({ partition, since, data }: OwnedPartition): void {
     const { config, featureLevel, map } = this.#ring;
     const { came } = map.assignments[partition]!;
-    if (came === "handover" || featureLevel < windowsLevel || mutants.promoteWithoutWindow) return;
+    if (came === "handover" || featureLevel < windowsLevel) return;
     // If the whole cluster is starting, no outdated entry is left, or no caller of an earlier removal.
     const isStart = came === "empty" || (data.isRetained === true && this.#ring.clients.length === 0);
     if (isStart && map.assignments.every((other) => other.since >= since)) return;

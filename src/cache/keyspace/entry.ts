@@ -1,6 +1,5 @@
 /** A view of a stored entry. Its metadata (the extension) is decoded lazily. */
 import { inflateRawSync } from "node:zlib";
-import { mutants } from "../../base/mutants.ts";
 import type { PlacedEntry } from "../../storage/access.ts";
 import {
   compressionOf,
@@ -71,7 +70,7 @@ export class Entry {
    * expiry.
    */
   get writtenAt(): number {
-    return (!mutants.useIsChange && this.extension.writtenAt) || this.version;
+    return this.extension.writtenAt || this.version;
   }
 
   get staleMs(): number {

@@ -4,7 +4,6 @@
  * owner, so callers retry after an ownership change. A loaded value is stored only if no write or
  * invalidation has superseded it since the load began.
  */
-import { mutants } from "../../base/mutants.ts";
 import type { RemovalWindow } from "./removal-windows.ts";
 import type { Result } from "./result.ts";
 
@@ -151,13 +150,13 @@ export class SingleFlight {
 
   /** Whether the loaded value may be stored. */
   mayStore(load: Load, tags: readonly Buffer[]): boolean {
-    return (!load.isVoid || mutants.ignoreOvertaken) && !this.isOutdated(load, tags);
+    return !load.isVoid && !this.isOutdated(load, tags);
   }
 
   /** Whether one of these tags was invalidated after the load began. */
   isOutdated({ id }: Load, tags: readonly Buffer[]): boolean {
-    if (tags.length === 0 || mutants.ignoreInvalidated) return false;
-    if (id <= this.#floor && !mutants.ignoreFloor) return true;
+    if (tags.length === 0) return false;
+    if (id <= this.#floor) return true;
     return tags.some((tag) => id <= (this.#invalidated.get(tag.toString("latin1")) ?? 0));
   }
 

@@ -2,7 +2,6 @@
  * The buckets of a partition that near caches have read, each with the selectors of the entries that were read in it. It finds
  * the buckets that an invalidation's marker affects, so that readers keep the others.
  */
-import { mutants } from "../../base/mutants.ts";
 import { clearKinds, decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key } from "../../storage/span.ts";
@@ -58,7 +57,7 @@ export class CachedBuckets {
   affectedBy(marker: Buffer): readonly number[] | undefined {
     const store = this.#store;
     const { kind, name } = decodeInvalidation(marker);
-    if (kind === Invalidation.forget || mutants.markerSparesReaders) return [];
+    if (kind === Invalidation.forget) return [];
     // Only the library has near caches, and it uses database 0.
     if (kind === Invalidation.clearDatabase) return name[0] === 0 ? undefined : [];
     const selector = selectorOf(kind, name);

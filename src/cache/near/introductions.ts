@@ -4,7 +4,6 @@
  * entries only once all members know of that client.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import {
@@ -93,7 +92,6 @@ export class Introductions {
 
   /** All clients that may hold near-cache entries. */
   known(): PeerAddress[] {
-    if (mutants.ignoreClients) return [];
     this.#prune();
     const own = [...this.#own.values()].map(({ client }) => client);
     return [...new Map([...own, ...this.#others.values()].map((one) => [one.incarnation, one])).values()];

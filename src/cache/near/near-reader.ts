@@ -6,7 +6,6 @@
  * since it was requested. It therefore doesn't matter whether the reply or the invalidation arrives first.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import { microtask, type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
 import { threadLevel } from "../../config/release.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
@@ -218,7 +217,7 @@ export class NearReader implements LocalReader {
    * for which {@link isInvalidated} is true never becomes valid again.
    */
   isValid(entry: EntryValidity, nowMs: number): boolean {
-    return (nowMs < entry.source.leaseEndsAtMs || mutants.nearWithoutLease) && !this.isInvalidated(entry);
+    return nowMs < entry.source.leaseEndsAtMs && !this.isInvalidated(entry);
   }
 
   /**

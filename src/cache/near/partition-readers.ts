@@ -3,7 +3,6 @@
  * memory use is independent of the number of keys read. This may invalidate too much, but never too little.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key } from "../../storage/span.ts";
 import { type Effect, EffectKind } from "../keyspace/effects.ts";
@@ -129,7 +128,7 @@ export class PartitionReaders {
    * request, it waits for all pending invalidations.
    */
   gated(listener: Listener, request: Request | undefined): Listener {
-    if (!this.#wasRead || this.#gates.size === 0 || mutants.ackBeforeReaders) return listener;
+    if (!this.#wasRead || this.#gates.size === 0) return listener;
     if (request?.code !== atomicBatchCode && request?.keys.length === 1 && this.isClean(request.keys[0]!))
       return listener;
     const keys = request === undefined ? [] : partsOf(request).flatMap((part) => part.keys);

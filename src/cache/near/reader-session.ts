@@ -1,5 +1,4 @@
 /** An owner's state for one near cache: the end of its lease and its unacknowledged invalidations. */
-import { mutants } from "../../base/mutants.ts";
 import { microtask, type Runtime, type Timer, untilCheck } from "../../base/runtime.ts";
 import { driftFactor } from "../protocol/leases.ts";
 import type { Gate } from "./gate.ts";
@@ -110,8 +109,7 @@ export class RemoteSession implements ReaderSession {
     this.#unconfirmed.add(notice);
     // The invalidation may not have arrived, so the gates stay closed until the lease expires.
     const failed = (): void => {
-      if (mutants.lostIsDropped) this.#confirmed(notice);
-      else this.#hasFailed = true;
+      this.#hasFailed = true;
       this.#timer ??= this.#watch();
     };
     sendInvalidations(buckets).then(() => this.#confirmed(notice), failed);

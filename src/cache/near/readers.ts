@@ -7,7 +7,6 @@
  * partition in every near cache.
  */
 import { RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerAddress } from "../../peers/messages.ts";
 import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";
@@ -111,7 +110,6 @@ export class Readers {
    * message.
    */
   begin(partition: number): Promise<void> {
-    if (mutants.ignoreReaders) return Promise.resolve();
     if (this.#begun === undefined) {
       const partitions: number[] = [];
       const invalidated = new Promise<void>((resolve) => {

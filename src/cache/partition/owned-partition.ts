@@ -7,7 +7,6 @@
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
-import { mutants } from "../../base/mutants.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { Invalidation, Verdict } from "../../storage/invalidations.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
@@ -177,8 +176,8 @@ export class OwnedPartition implements StreamOwner {
 
   /** Replicas may show every write up to this one: it is committed, gone from near caches, and not under a slot lock. */
   get visible(): number {
-    const unlocked = mutants.visibleUnderLock ? this.#committedLsn : this.locks.unlockedLsn;
-    return Math.min(this.#committedLsn, unlocked, this.readers?.droppedLsn ?? this.#committedLsn);
+    const droppedLsn = this.readers?.droppedLsn ?? this.#committedLsn;
+    return Math.min(this.#committedLsn, this.locks.unlockedLsn, droppedLsn);
   }
 
   /** Sends all future writes to the follower. */
@@ -222,9 +221,7 @@ export class OwnedPartition implements StreamOwner {
   }
 
   #isKeyCommitted(key: Key): boolean {
-    return (
-      this.#uncommitted.isEmpty || mutants.readUnreplicated || !this.#uncommitted.has(this.#space.hash(key))
-    );
+    return this.#uncommitted.isEmpty || !this.#uncommitted.has(this.#space.hash(key));
   }
 
   /** Whether all writes are committed and acknowledged by every required follower. */
@@ -329,7 +326,7 @@ export class OwnedPartition implements StreamOwner {
     const options = optionsIn(operation);
     const lock = locks.use(operation, request, options);
     if (typeof lock === "number") return answerNow(to, number, [lock]);
-    if ((options.flags & TokenFlag.commit) !== 0 && !mutants.commitWithoutWaiting)
+    if ((options.flags & TokenFlag.commit) !== 0)
       return this.#answer(to, number, [1], this.#committedLsn < data.lsn, undefined);
     const readsClock = (options.flags & TokenFlag.readClock) !== 0;
     return answerNow(to, number, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
@@ -405,7 +402,7 @@ export class OwnedPartition implements StreamOwner {
     const { used, completedLoads } = space;
     const isAnswered = commitsLater
       ? answerNow(to, number, result)
-      : this.#answer(to, number, result, waits && !(hasChanged && mutants.ackBeforeReplicas), request);
+      : this.#answer(to, number, result, waits, request);
     // Evict only after replying: eviction moves entries, and the result may point into one.
     if (addedBytes > 0) this.#host.written(addedBytes);
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
@@ -458,8 +455,7 @@ export class OwnedPartition implements StreamOwner {
    * after a failover would execute it again, behind the write that followed it.
    */
   #replicateResult(dedupRecord: DedupRecord, written: WriteAnswer): void {
-    if (this.#followers.length > 0 && !mutants.forgetUnchanged)
-      this.#replicate(++this.data.lsn, resultOnly(dedupRecord, written));
+    if (this.#followers.length > 0) this.#replicate(++this.data.lsn, resultOnly(dedupRecord, written));
   }
 
   /** Extends the idle deadlines of entries that were used. No reply waits for this write. */
@@ -600,7 +596,7 @@ export class OwnedPartition implements StreamOwner {
     if (this.#closed) return;
     this.#closed = true;
     this.serving = false;
-    if (!mutants.handBeforeReaders) this.readers?.dropAll();
+    this.readers?.dropAll();
     this.#loadWaiters.close();
     this.locks.close();
     // Take the waiting replies first: a closed stream is no longer required, which must not cause them to be
@@ -623,8 +619,7 @@ export class OwnedPartition implements StreamOwner {
     waits: boolean,
     request: Request | undefined,
   ): boolean {
-    const isEarly = mutants.noMatchBeforeReaders && request?.keys.length === 0 && this.#space.changes === 0;
-    const gated = isEarly ? to : (this.readers?.gated(to, request) ?? to);
+    const gated = this.readers?.gated(to, request) ?? to;
     if (!waits || this.#closed) {
       gated.done(number, result);
       return gated === to;
@@ -658,7 +653,7 @@ export class OwnedPartition implements StreamOwner {
   #isDirty(request: Request): boolean {
     const parts = partsOf(request);
     // A request without keys covers the whole partition.
-    if (parts.every(({ keys }) => keys.length === 0)) return !mutants.noMatchBeforeCommit;
+    if (parts.every(({ keys }) => keys.length === 0)) return true;
     // The version of a missing key is an LSN, which a failover must not reuse.
     return parts.some(
       ({ code, keys }) => code === Code.watch || keys.some((key) => !this.#isKeyCommitted(key)),
@@ -706,7 +701,7 @@ export class OwnedPartition implements StreamOwner {
     }
     const only = isRead ? undefined : onlyReplica(this.#followers);
     const completes = dedupRecord !== undefined && only?.to.incarnation === dedupRecord.origin;
-    const visibleAt = this.locks.isEmpty || mutants.visibleUnderLock ? only : undefined;
+    const visibleAt = this.locks.isEmpty ? only : undefined;
     this.#replicate(lsn, oneWrite(effects, dedupRecord, written, completes, cause, visibleAt, commitsLater));
   }
 

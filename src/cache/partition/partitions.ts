@@ -1,7 +1,6 @@
 /** The partitions that this node owns, including those that it may not serve at the moment. */
 import { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Key } from "../../storage/span.ts";
 import { HotKeys } from "./hot-keys.ts";
@@ -40,7 +39,6 @@ export class Partitions {
   replicaReads = 0;
   readonly #runtime: Runtime;
   readonly #partitions: (OwnedPartition | undefined)[];
-  readonly #stale = new Map<number, OwnedPartition>();
   readonly #sweeps: Sweeps;
   /** Counters of formerly owned partitions. Hits and misses also include reads at replicas. */
   #expired = 0;
@@ -109,14 +107,8 @@ export class Partitions {
     this.#hits += removed.hits;
     this.#misses += removed.misses;
     this.#partitions[partition] = undefined;
-    if (mutants.serveStaleReplica) this.#stale.set(partition, removed);
     removed.close(error);
     return removed;
-  }
-
-  /** Only for the `serveStaleReplica` mutant. */
-  stale(partition: number): OwnedPartition | undefined {
-    return mutants.serveStaleReplica ? this.#stale.get(partition) : undefined;
   }
 
   removeAll(error: RingcacheError): void {

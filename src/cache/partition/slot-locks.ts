@@ -3,7 +3,6 @@
  * waiting room, which retries them in arrival order whenever a lock is released.
  */
 import { invariant } from "../../base/invariant.ts";
-import { mutants } from "../../base/mutants.ts";
 import { Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { mayOverflow } from "../keyspace/rollback.ts";
 import type { ScriptClock } from "../keyspace/script-clock.ts";
@@ -98,7 +97,7 @@ export class SlotLocks {
     const first = lockOperationOf(request);
     if (first === undefined) {
       const slots = slotsOf(request);
-      return !mutants.bypassSlotLock && slots.some((slot) => this.isLocked(slot)) && this.#want(slots);
+      return slots.some((slot) => this.isLocked(slot)) && this.#want(slots);
     }
     if (first.code !== Code.lock || first.flags === LockMode.try) return false;
     const held = this.#byName.get(nameIn(first));

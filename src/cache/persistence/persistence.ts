@@ -5,7 +5,6 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { AtticPolicy } from "../../config/config.ts";
 import { stateFilesLevel } from "../../config/release.ts";
@@ -343,7 +342,7 @@ export class Persistence implements Saver {
   }
 
   isPersisted(): boolean {
-    return (this.flush() && this.#unsafe === undefined) || mutants.answerUnsaved;
+    return this.flush() && this.#unsafe === undefined;
   }
 
   request(partition: number): Promise<boolean> {

@@ -8,7 +8,6 @@
  * - the entry is certainly unexpired on the owner's clock, and reading it changes nothing.
  */
 import { invariant } from "../../base/invariant.ts";
-import { mutants } from "../../base/mutants.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
@@ -92,7 +91,7 @@ export class ReadLease implements ReplicaReads {
   }
 
   isValid(nowMs: number): boolean {
-    return nowMs < this.source.leaseEndsAtMs || (mutants.readWithoutLease && !this.source.isOver);
+    return nowMs < this.source.leaseEndsAtMs;
   }
 
   written(key: Key, lsn: number, isVisible: boolean): void {
@@ -130,7 +129,7 @@ export class ReadLease implements ReplicaReads {
     const { store } = this.replica;
     const hash = store.hash(key);
     const dirtyLsn = Math.max(this.#allDirtyLsn, this.#dirtyLsns[hash & (dirtyBuckets - 1)]!);
-    if (dirtyLsn > this.#visible && !mutants.readDirtyKey) return false;
+    if (dirtyLsn > this.#visible) return false;
     // No earlier than the owner's clock, so an entry that is alive here is alive there.
     const wallMs = Math.ceil(this.#grantedWallMs + (nowMs - this.#askedAtMs) * driftFactor) + clockMarginMs;
     this.#space.begin(wallMs, 0, false);

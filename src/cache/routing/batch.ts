@@ -4,7 +4,6 @@
  * Nothing else is precomputed, because an earlier operation may move the entries of a later one.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { Key, Span } from "../../storage/span.ts";
 import { WarmUp } from "../../storage/warm-up.ts";
@@ -138,7 +137,7 @@ export class Batch {
     this.#nowMs = runtime.wallMs();
     // Check the lease once for all operations. The batch takes a fraction of a millisecond, and `end` checks
     // it again.
-    this.#leased = ring.leaseLeftMs > 0 || mutants.batchWithoutLease;
+    this.#leased = ring.leaseLeftMs > 0;
     const { count } = this;
     for (let i = 0; i < count; i++) {
       const bytes = this.#bytes[i]!;
@@ -179,7 +178,7 @@ export class Batch {
     this.#spare = undefined;
     this.#current.forget();
     this.#currentIndex = -1;
-    const isLeased = !this.#leased || this.#router.ring.leaseLeftMs > 0 || mutants.batchWithoutLease;
+    const isLeased = !this.#leased || this.#router.ring.leaseLeftMs > 0;
     return isSaved && isLeased;
   }
 

@@ -1,7 +1,6 @@
 /** One message to an owner. It has the state of its operations' current attempt, and watches their deadlines. */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
@@ -119,7 +118,7 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
     for (const { previous, chainIndex, isWrite } of operations) {
       if (chainIndex === undefined) {
         const areReads = !isWrite && previous?.isWrite !== true;
-        invariant(areReads || mutants.overtakeOnRetry, "only reads of a key may overtake each other");
+        invariant(areReads, "only reads of a key may overtake each other");
       } else if (previous !== undefined) {
         const follows = previous.frame === this && previous.chainIndex! < chainIndex;
         invariant(follows, "an operation must follow its predecessor in the same frame");

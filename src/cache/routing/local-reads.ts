@@ -3,7 +3,6 @@
  * operations, one at a time, so the same few objects are reused for all of them.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { Key, Span, writeText } from "../../storage/span.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
@@ -47,7 +46,7 @@ export class LocalReads implements Listener {
     const { ring, partitions, runtime } = router;
     const partition = partitionOf(slotOf(key.bytes, 0, key.to), ring.config.partitions);
     const owned = ring.serves(partition) ? partitions.find(partition) : undefined;
-    if (router.hasEarlier(partition, key) && !mutants.replicaReadOvertakes) return notLocal;
+    if (router.hasEarlier(partition, key)) return notLocal;
     const lease = owned === undefined ? router.replicas?.find(this.#get, partition) : undefined;
     if (lease === undefined && owned?.isClean(key) !== true) return notLocal;
     this.#decode = decode;

@@ -4,7 +4,6 @@
  */
 
 import { RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
@@ -135,7 +134,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
       isFirst || (previous?.chainIndex !== undefined && previous.frame === lane?.frameFor(recordBytes));
     // An older owner would look for the deduplication record under the new incarnation, and execute the write twice.
     const mayDuplicate = this.origin !== undefined && ring.featureLevel < originLevel;
-    if (!isChained && this.#order!.hasWrites(this) && !mutants.overtakeOnRetry) this.#fallBehind();
+    if (!isChained && this.#order!.hasWrites(this)) this.#fallBehind();
     else if (ring.map.epoch < this.#epoch || mayDuplicate) this.#wait();
     else if (lane === undefined) this.#submit();
     else if (this.#client.deadlineMs <= 0) this.expire();

@@ -7,7 +7,6 @@
  */
 
 import { RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
@@ -116,9 +115,7 @@ export class Router implements RoutingContext {
     const key = request.keys[0];
     // A blocking request is left unordered, because it may be waiting for a later request.
     const isOrdered = caller !== unordered && (key === undefined ? mayChange(request) : !mayBlock(request));
-    const owned = this.ring.serves(partition)
-      ? this.partitions.get(partition)
-      : this.partitions.stale(partition);
+    const owned = this.ring.serves(partition) ? this.partitions.get(partition) : undefined;
     const mayReadReplica = caller === libraryCaller && isReplicaRead(request);
     const mayBeLocal = owned !== undefined || mayReadReplica;
     const isFirst = mayBeLocal && !(isOrdered && this.hasEarlier(partition, key, caller));
@@ -126,10 +123,7 @@ export class Router implements RoutingContext {
       owned.submit(request, client, number, this.runtime.wallMs());
       return;
     }
-    const lease =
-      mayReadReplica && (isFirst || mutants.replicaReadOvertakes)
-        ? this.replicas?.find(request, partition)
-        : undefined;
+    const lease = mayReadReplica && isFirst ? this.replicas?.find(request, partition) : undefined;
     if (lease !== undefined) {
       lease.submit(request, client, number);
       return;

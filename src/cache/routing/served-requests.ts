@@ -3,7 +3,6 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
@@ -90,7 +89,7 @@ class ServedRequests implements Listener {
           this.#spans ??= [];
           this.#spans[i] = traces?.serve(sent, responder.message.from.id);
         }
-        this.#attempt(i, nowMs < leaseEndsAtMs || mutants.batchWithoutLease, wallMs, 0);
+        this.#attempt(i, nowMs < leaseEndsAtMs, wallMs, 0);
       }
     }
   }

@@ -1,6 +1,5 @@
 /** Applies writes to a replica, whether they come from its owner or from the journal. */
 import { invariant } from "../../base/invariant.ts";
-import { mutants } from "../../base/mutants.ts";
 import { Span } from "../../storage/span.ts";
 import { decodeEffects, type Effect, EffectKind, patchOf } from "../keyspace/effects.ts";
 import { flagsBytes } from "../keyspace/entry.ts";
@@ -79,7 +78,7 @@ function applyEffect(
   const { access } = store;
   // This effect replaces the entry, so the write's later effects must be applied to it.
   if (ahead !== undefined && ahead.size > 0 && replaces.has(kind)) ahead.delete(nameOf(key));
-  switch (mutants.unknownIsDelete && kind === EffectKind.patch ? EffectKind.delete : kind) {
+  switch (kind) {
     case EffectKind.set:
       access.set(store.hash(key), key, value, expiresAtMs, lsn);
       break;

@@ -4,7 +4,6 @@
  */
 import { crc32 } from "node:zlib";
 import { messageOf } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { JournalWaiter } from "../../disk/journal.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import { recoveryLevel } from "../../ring/partition-map/position.ts";
@@ -184,7 +183,7 @@ export class Replicas {
    */
   preserve(partition: number, successor?: Ancestry): Promise<void> | undefined {
     const { saver } = this.#options;
-    if (saver === undefined || mutants.deleteUnsuperseded) return undefined;
+    if (saver === undefined) return undefined;
     const replica = this.#replicas.get(partition);
     // An empty replica counts if it has had writes: they deleted keys that an older replica may still have.
     if (
@@ -292,12 +291,9 @@ export class Replicas {
     const { partition, session, lsn } = write;
     const replica = this.#replicas.get(partition);
     const isVoid = replica === undefined || replica.session !== session || replica.from !== from;
-    if (isVoid || replica.since < this.#options.since(partition)) {
-      if (!mutants.acceptOlderTerm) return Refusal.void;
-      if (replica === undefined) return 0;
-    }
+    if (isVoid || replica.since < this.#options.since(partition)) return Refusal.void;
     if (lsn <= replica.lsn) return 0;
-    if (lsn !== replica.lsn + 1 && !mutants.acceptOlderTerm) return Refusal.gap;
+    if (lsn !== replica.lsn + 1) return Refusal.gap;
     // A new owner writes only after it has repaired this replica.
     this.#matched(partition, replica);
     const answer = applyWrite(replica, write, replica.isComplete);
@@ -329,8 +325,7 @@ export class Replicas {
     }
     const replica = this.#replicas.get(partition);
     const isOlder = since < Math.max(replica?.since ?? 0, this.#options.since(partition));
-    if (step === TransferStage.resume)
-      return this.#resume(message, from, isOlder && !mutants.acceptOlderTerm);
+    if (step === TransferStage.resume) return this.#resume(message, from, isOlder);
     if (isOlder || this.#options.refuses(partition)) return no;
     if (step === TransferStage.reserve)
       return this.#options.room?.admits(partition, decodeSize(body)) === false ? noRoom : yes;
@@ -410,7 +405,7 @@ export class Replicas {
     if (ancestry === undefined || ancestry.replicationId !== begin.replicationId) return no;
     // The replica adopts its owner's replication ID. The sync undoes any local writes that the owner lacks.
     const { removals } = replica.history;
-    const history = mutants.keepReplicationId ? replica.history : new History(ancestry, removals);
+    const history = new History(ancestry, removals);
     this.#options.saver?.drop(message.partition);
     replica.dedupRecords.clear();
     // From here on, this node no longer offers the retained replica.

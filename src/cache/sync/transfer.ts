@@ -5,7 +5,6 @@
  */
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
@@ -122,7 +121,7 @@ async function runSync(options: TransferOptions): Promise<void> {
   // From this tick on, every write is also sent to the member, after the messages sent before it.
   stream.startAt(owned.data.lsn);
   for (const encoded of dedupRecords.encode()) snapshot.dedupRecords(encoded);
-  if (store.invalidations.last !== 0 && !mutants.syncWithoutTags) {
+  if (store.invalidations.last !== 0) {
     snapshot.invalidations(store.invalidations.encode());
   }
   snapshot.flush();
@@ -425,7 +424,7 @@ function* fixes({ data, tail }: OwnedPartition, keys: readonly Buffer[]): Genera
   const batch = new RecordBatch();
   for (const encoded of data.dedupRecords.encode()) batch.dedupRecords(encoded);
   const { invalidations } = data.store;
-  if (invalidations.last !== 0 && !mutants.fixWithoutTags) batch.invalidations(invalidations.encode());
+  if (invalidations.last !== 0) batch.invalidations(invalidations.encode());
   for (const key of [...tail, ...keys]) {
     const entry = data.store.peek(key, Number.NEGATIVE_INFINITY);
     if (entry === undefined) batch.delete(key);

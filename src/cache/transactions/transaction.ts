@@ -1,6 +1,5 @@
 /** One attempt of a transaction: executes requests under its locks, and decides what a lost lock means. */
 import { RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, mayChange, partsOf } from "../operations/execute.ts";
@@ -266,7 +265,7 @@ export class Transaction {
   #lose(partition: number): void {
     this.#lost.add(partition);
     const hasWritten = this.#written.size > 0 || this.#pendingWrites > 0;
-    if (!(this.#isResumable && hasWritten) && !mutants.ignoreLostLock) this.#restart(lockLost());
+    if (!(this.#isResumable && hasWritten)) this.#restart(lockLost());
   }
 
   #restart(error: RingcacheError): void {
@@ -277,7 +276,6 @@ export class Transaction {
 
   /** Newest first, and only up to the first failure: a move must get its source back before it loses its target. */
   async #rollBack(): Promise<boolean> {
-    if (mutants.restartWithoutRollback) return true;
     const written = [...this.#written].reverse();
     if (written.length > 1) for (const partition of await this.#locks.renew()) this.#lost.add(partition);
     if (written.some((partition) => this.#lost.has(partition))) return false;

@@ -1,6 +1,5 @@
 /** An owner's buffer of the changes that one watcher hasn't acknowledged yet. */
 
-import { mutants } from "../../base/mutants.ts";
 import { Queue } from "../../base/queue.ts";
 import {
   type Change,
@@ -81,7 +80,7 @@ export class Feed {
   add(shared: SharedChange): void {
     const isFull = this.#sizeBytes + changeSizeBytes(shared.change) > feedSizeBytesMax;
     if (!isFull || this.filter.isLossless === true) this.#push(shared);
-    else if (!mutants.dropWithoutGap) this.overflow(shared.change);
+    else this.overflow(shared.change);
   }
 
   /** Replaces all buffered changes, up to `last`, with one gap. */
@@ -95,7 +94,6 @@ export class Feed {
     const asked = this.#pendingReply;
     this.#pendingReply = undefined;
     asked?.({ state, from: this.#from, changes: this.#page() });
-    if (mutants.sentIsHeard && asked !== undefined) this.#take(this.#changes.length);
   }
 
   end(): void {

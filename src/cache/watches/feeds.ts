@@ -4,7 +4,6 @@
  * Watchers poll, which gives them backpressure.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import type { Relay } from "../../ring/health/relay.ts";
@@ -86,7 +85,6 @@ export class Feeds {
   activated(owned: OwnedPartition): void {
     if (this.#byId.size === 0) return;
     this.#follow(owned);
-    if (mutants.takeOverSilently) return;
     this.#publish([gapOf(owned)], ({ filter }) => filter.isLossless !== true);
     this.#publish([markerOf(ChangeKind.activated, owned)]);
   }

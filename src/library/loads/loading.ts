@@ -5,7 +5,6 @@
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, raceTimeout, sleep } from "../../base/runtime.ts";
 import { type Found, putOf } from "../../cache/operations/types/entries.ts";
 import { Basis, Status, type Token } from "../../cache/operations/types/load-completion.ts";
@@ -466,7 +465,7 @@ type LoadResult<V> =
 
 /** Whether the outcome is valid for a call that arrived during the load `first`. */
 function isValidAfter({ onlyBefore: load }: Limited, first: Token): boolean {
-  if (load === undefined || mutants.shareFromWindow) return true;
+  if (load === undefined) return true;
   return load.ownershipEpoch === first.ownershipEpoch
     ? load.id > first.id
     : load.ownershipEpoch > first.ownershipEpoch;

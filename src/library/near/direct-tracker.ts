@@ -1,5 +1,4 @@
 /** Tracks near-cache entries for a node on the application's thread, by asking its `NearReader`. */
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { selectorsOf } from "../../cache/keyspace/selectors.ts";
 import type { EntryValidity, NearReader, Source } from "../../cache/near/near-reader.ts";
@@ -41,8 +40,7 @@ export class DirectTracker implements NearTracker {
       session: tracked === undefined ? source.session : undefined,
       validityOf: ({ place = tracked?.place, tags }) => {
         if (place === undefined) return undefined;
-        const requestedAt = mutants.keepOvertakenEntry ? reader.now : askedAt;
-        const entry = { source, partition, bucket: place, requestedAt };
+        const entry = { source, partition, bucket: place, requestedAt: askedAt };
         return new DirectValidity(reader, this.#pending, entry, order, selectorsOf(key, tags));
       },
     };

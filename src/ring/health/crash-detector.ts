@@ -25,7 +25,6 @@
  * absence from the store.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import type { Coordination, Presence } from "../../coordination/coordination.ts";
 import { type Address, formatAddress } from "../../net/addresses.ts";
@@ -175,7 +174,7 @@ export class CrashDetector {
     if (event === "closed") known.closedAtMs = nowMs;
     else known.refusal = event;
     if (known.refusal === undefined) return;
-    if (known.isDead || mutants.refusalIsDeath) this.#prove(peer);
+    if (known.isDead) this.#prove(peer);
     else if (!known.isProbing) void this.#inquire(known);
   }
 
@@ -250,7 +249,7 @@ export class CrashDetector {
   /** Waits until the peer's application can no longer read its near cache. Call it once the evidence is complete. */
   async #outlast(peer: Pick<Member, "about">): Promise<void> {
     const { lingersMs = 0 } = aboutOf(peer);
-    if (lingersMs > 0 && !mutants.deadThreadIsDeadProcess) await sleep(this.#options.runtime, lingersMs);
+    if (lingersMs > 0) await sleep(this.#options.runtime, lingersMs);
   }
 
   #announce(peer: PeerIdentity, proof: "refused" | "replaced"): void {

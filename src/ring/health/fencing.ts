@@ -4,7 +4,6 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
@@ -54,7 +53,7 @@ export class Fencing {
    * owns.
    */
   mayServe(partition: number): boolean {
-    if (this.#options.membership.leaseHolds || mutants.resumeWithoutLease) return true;
+    if (this.#options.membership.leaseHolds) return true;
     const grantors = this.#options.grantors(partition);
     return (
       grantors.length > 0 && grantors.every((grantor) => this.#options.heartbeats.holdsPeerLease(grantor))

@@ -1,7 +1,6 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import type { CallHandler, PeerAddress, PeerIdentity, RequestHandler } from "../../peers/messages.ts";
 import { Peers } from "../../peers/peers.ts";
@@ -122,7 +121,6 @@ beforeEach(() => {
 
 afterEach(() => {
   heartbeats.stop();
-  mutants.leaseFromAnswer = false;
 });
 
 describe("pings", () => {
@@ -232,16 +230,6 @@ describe("a peer lease held by this node", () => {
     expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
     runtime.stall(1);
     expect(heartbeats.holdsPeerLease(member("b"))).toBe(false);
-  });
-
-  test("counts from the reply with the leaseFromAnswer mutant", async () => {
-    mutants.leaseFromAnswer = true;
-    wire.answers.set("b", "held");
-    heartbeats.setMembers(self, [member("b")]);
-    runtime.stall(1_000);
-    wire.release();
-    runtime.stall(leaseMs - 1);
-    expect(heartbeats.holdsPeerLease(member("b"))).toBe(true);
   });
 
   test("is renewed before it runs out, and runs out when answers end", async () => {

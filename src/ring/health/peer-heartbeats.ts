@@ -9,7 +9,6 @@
  * before it sent the ping, and the grantor from when the ping arrived.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -358,10 +357,7 @@ export class PeerHeartbeats {
   #answered(state: PeerState, ping: Ping, isGranted: boolean): void {
     // Ignore the reply to a ping that a previous incarnation sent.
     if (!state.pings.delete(ping)) return;
-    if (isGranted) {
-      const fromMs = mutants.leaseFromAnswer ? this.#options.runtime.monotonicMs() : ping.sentAtMs;
-      state.grantedUntilMs = Math.max(state.grantedUntilMs, fromMs + this.#requestedMs);
-    }
+    if (isGranted) state.grantedUntilMs = Math.max(state.grantedUntilMs, ping.sentAtMs + this.#requestedMs);
     state.strikes = 0;
     state.reached = true;
     if (state.unreachableSinceRunMs === never) {

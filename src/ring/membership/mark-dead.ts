@@ -1,6 +1,5 @@
 /** Marks a member or client dead by a compare-and-set on the last seen revision of its record. */
 
-import { mutants } from "../../base/mutants.ts";
 import type { Bucket, Change, WriteResult } from "../../coordination/coordination.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { deathRecordOf, encodeRecord, isClient } from "./member-record.ts";
@@ -33,6 +32,6 @@ export async function markDead(
   // Another incarnation's record is rewritten unchanged. That is harmless, and success proves that it is the
   // latest.
   const value = encodeRecord(isOwn || record === undefined ? mark : record);
-  const seen = mutants.verdictOnRenewed ? ((await bucket.get(key))?.revision ?? revision) : revision;
-  return written(await (seen === 0 ? bucket.create(key, value) : bucket.update(key, value, seen)), value);
+  const write = revision === 0 ? bucket.create(key, value) : bucket.update(key, value, revision);
+  return written(await write, value);
 }

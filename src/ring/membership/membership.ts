@@ -10,7 +10,6 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { sleep, type Timer, untilNext } from "../../base/runtime.ts";
 import type { Bucket } from "../../coordination/coordination.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
@@ -371,8 +370,7 @@ export class Membership {
     // that requires overwriting the new record.
     this.#doubt = "none";
     const late = this.#isLate;
-    const fromMs = mutants.leaseFromAnswer ? runtime.monotonicMs() : sentAtMs;
-    this.#leaseUntilMs = Math.max(this.#leaseUntilMs, fromMs + leaseMs);
+    this.#leaseUntilMs = Math.max(this.#leaseUntilMs, sentAtMs + leaseMs);
     if (!this.leaseHolds) return true;
     this.#missedBeats = 0;
     if (late) this.#steadySinceMs = runtime.monotonicMs();
@@ -466,7 +464,6 @@ export class Membership {
    * before this start.
    */
   async #whoseRecord(): Promise<"ours" | "others" | "unknown"> {
-    if (mutants.timeoutIsFailure) return "others";
     const { bucket, leaseMs } = this.#options;
     const entry = await bucket.get(this.#self.id);
     const seen = this.view.get(this.#self.id);

@@ -7,7 +7,6 @@
  * equivalent to its own compare-and-set: the next map that it sees shows the outcome.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -67,7 +66,7 @@ export class GatheredChanges {
 function mergeChanges(base: PartitionMap, all: readonly OwnersChanges[]): PartitionMap | undefined {
   let next: PartitionMap | undefined;
   for (const asked of all) {
-    if (!sameName(asked.base, base) && !mutants.gatherForAnyMap) continue;
+    if (!sameName(asked.base, base)) continue;
     next = reconfigure(next ?? base, asked.owner, asked.changes, base.epoch + 1) ?? next;
   }
   return next;

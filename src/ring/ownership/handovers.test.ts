@@ -2,7 +2,6 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { a, b, c, d, member, Owner } from "../../../tests/support/owner.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { mutants } from "../../base/mutants.ts";
 
 let node: Owner;
 
@@ -11,7 +10,6 @@ beforeEach(async () => {
 });
 
 afterEach(() => {
-  mutants.unsealByTimer = false;
   node.stop();
 });
 
@@ -291,17 +289,6 @@ describe("a handover whose map write is unanswered", () => {
     await node.runtime.advance(2_000);
     await other;
     await until(() => node.assignment(0).owner === "b", "handed over");
-  });
-
-  test("unseals after a timeout with the unsealByTimer mutant", async () => {
-    mutants.unsealByTimer = true;
-    node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
-    await node.publish({ 0: moving });
-    await until(() => node.bucket.writes === 1, "the map write was sent");
-    await node.runtime.advance(301);
-    expect(node.ownership.isActive(0)).toBe(true);
-    await node.bucket.deliverLate();
-    await until(() => !node.ownership.holds(0), "the node sees the handover");
   });
 });
 

@@ -11,7 +11,6 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MoveCounters } from "../../telemetry/metrics/moves.ts";
@@ -25,7 +24,6 @@ import type { PartitionHost } from "./partition-host.ts";
 const batchMax = 8;
 /** Timeout of each wait before the change is sent, which bounds how long operations queue. */
 const sealMsMax = 1_000;
-const mutantUnsealMs = 300;
 
 export interface HandoversOptions {
   readonly runtime: Runtime;
@@ -99,14 +97,6 @@ export class Handovers {
     ownershipEpoch.handover = undefined;
   }
 
-  /** Used only by the `timeoutIsFailure` mutant: treats an unanswered change as failed. */
-  unanswered(ownershipEpoch: OwnershipEpoch): void {
-    const { handover } = ownershipEpoch;
-    if (handover?.sentOn === undefined) return;
-    handover.sentOn = undefined;
-    this.#fail({ ownershipEpoch, handover, end: Promise.resolve() }, new Error("no answer"));
-  }
-
   /** Starts at the end of the tick, so that handovers which become ready together are batched. */
   start(): void {
     if (this.#awake || this.#stopped || this.#ready.size === 0 || this.#options.isStuck()) return;
@@ -174,8 +164,7 @@ export class Handovers {
     }
     if (released.length > 0 && release.length > 0) {
       const partitions = released.map(({ ownershipEpoch }) => ownershipEpoch.partition);
-      const ended = hooks.run("onRelease", release, partitions);
-      if (!mutants.ownBeforeRelease) await ended;
+      await hooks.run("onRelease", release, partitions);
     }
     // Skip the handovers that were cancelled meanwhile, by a new map or by the loss of ownership.
     const handing = released.filter(isCurrent);
@@ -249,14 +238,6 @@ export class Handovers {
       counters.handedOver++;
       counters.handoff.add(nowMs - (ownershipEpoch.movesSinceMs ?? sealedAtMs));
     }
-  }
-
-  /** Called in the tick in which the handover's map change is sent. */
-  sent(ownershipEpoch: OwnershipEpoch): void {
-    if (!mutants.unsealByTimer) return;
-    this.#options.runtime.after(mutantUnsealMs, () => {
-      if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#options.resumeServing(ownershipEpoch);
-    });
   }
 }
 

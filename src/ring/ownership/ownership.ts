@@ -11,7 +11,6 @@
  * partitions. The outcome of a change is learned only from the next map, never from the store's reply.
  */
 
-import { mutants } from "../../base/mutants.ts";
 import { microtask, type Runtime } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -93,11 +92,7 @@ export class Ownership {
       changesOf: (base) => this.#changesOf(base),
       gather: (asked) => options.gather(asked),
       sent: (map, base) => this.#noteSent(map, base),
-      decided: () => {
-        if (mutants.timeoutIsFailure)
-          for (const { ownershipEpoch } of this.#current()) this.#handovers.unanswered(ownershipEpoch);
-        this.check();
-      },
+      decided: () => this.check(),
     });
     this.#activations = new Activations({
       runtime,
@@ -365,10 +360,8 @@ export class Ownership {
       ownershipEpoch.dropsSentOn = base.epoch;
       for (const sync of ownershipEpoch.syncs.values())
         if (sync.state === "synced" && assignment.replicas.includes(sync.to.id)) sync.sentOn = base.epoch;
-      if (assignment.owner !== was.owner && ownershipEpoch.handover !== undefined) {
+      if (assignment.owner !== was.owner && ownershipEpoch.handover !== undefined)
         ownershipEpoch.handover.sentOn = base.epoch;
-        this.#handovers.sent(ownershipEpoch);
-      }
     }
   }
 }

@@ -9,7 +9,6 @@
  */
 
 import { messageOf } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { type Bucket, quietPrefix } from "../../coordination/coordination.ts";
 import { decodeMap, encodeMap, type MapName, parseMap, sameName } from "./map-wire.ts";
@@ -132,7 +131,7 @@ export class MapBases {
     };
     if (name === undefined) return complete();
     if (name.revision !== undefined) this.#revisions.set(keyFor(name), name.revision);
-    const base = mutants.anyBase ? known : this.#find(name);
+    const base = this.#find(name);
     if (base !== undefined) return complete(base);
     return this.#fetch(name, revision).then((found) => found && complete(found));
   }
@@ -186,7 +185,7 @@ export class MapBases {
       }
       return false;
     } catch {
-      return mutants.baseIsThere;
+      return false;
     }
   }
 }

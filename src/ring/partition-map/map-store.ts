@@ -9,7 +9,6 @@
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { sleep } from "../../base/runtime.ts";
 import type { Bucket, Watch } from "../../coordination/coordination.ts";
@@ -357,7 +356,6 @@ export class MapStore {
           "the coordination store did not confirm a partition map write",
         );
         this.#options.stored?.(error);
-        if (mutants.timeoutIsFailure) return;
         unconfirmed++;
       }
       if (!(await this.#catchUp(base)) || unconfirmed > unconfirmedMax) {

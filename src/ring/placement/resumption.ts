@@ -1,5 +1,4 @@
 /** Chooses the replica from which a partition resumes when none of its holders is a live member. Pure. */
-import { mutants } from "../../base/mutants.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { type Assignment, holdersOf, holds, type PartitionMap } from "../partition-map/partition-map.ts";
 import { comparePositions, type Position } from "../partition-map/position.ts";
@@ -14,8 +13,6 @@ interface Candidate {
 export function resumersOf(assignment: Assignment, partition: number, states: MemberStates): number[] {
   const named = assignedReplicas(assignment, partition, states);
   const others = replicasIn(states.folders.values(), partition);
-  if (mutants.ignorePositions) return named.map(({ node }) => node.index);
-  if (mutants.promoteStaleDisk && named.length === 0) return others.map(({ node }) => node.index);
   return newest([...named, ...others.filter(competes(assignment, named, states))]).map(
     ({ node }) => node.index,
   );

@@ -1,5 +1,4 @@
 /** Operations on entries with their full metadata, used by the library and by imports. */
-import { mutants } from "../../../base/mutants.ts";
 import {
   type Extension,
   Flag,
@@ -229,7 +228,7 @@ function holds(before: Entry | undefined, flags: number, expected: Span | undefi
   if (expected !== undefined) return before?.holds(expected.buffer) === true;
   if ((flags & PutFlag.ifVersion) === 0) return (before === undefined) === ((flags & PutFlag.ifAbsent) !== 0);
   if (before?.writtenAt !== lsn) return false;
-  return mutants.staleIsSame || before.isStale === ((flags & PutFlag.ifStale) !== 0);
+  return before.isStale === ((flags & PutFlag.ifStale) !== 0);
 }
 
 type Seven = readonly [number, number, number, number, number, number, number];

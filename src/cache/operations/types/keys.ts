@@ -1,6 +1,5 @@
 /** Operations on keys, whatever their values, and on a partition as a whole. */
 
-import { mutants } from "../../../base/mutants.ts";
 import { globOf, globWork } from "../../../input/glob.ts";
 import type { PlacedEntry } from "../../../storage/access.ts";
 import { clientKey } from "../../../storage/databases.ts";
@@ -65,7 +64,6 @@ export const exists: Execute = (space, { keys }) => {
  * 1 if it was applied, else 0.
  */
 export const expire: Execute = (space, { keys, numbers, flags }) => {
-  if (mutants.touchRevives) revive(space, keys[0]!);
   const entry = space.peek(keys[0]!);
   if (entry === undefined) return 0;
   const expiresAtMs = expiryAt(numbers[0]!, space.nowMs);
@@ -78,13 +76,6 @@ export const expire: Execute = (space, { keys, numbers, flags }) => {
   space.touch(keys[0]!, expiresAtMs);
   return 1;
 };
-
-/** Used only by the `touchRevives` mutant. */
-function revive(space: Keyspace, key: Key): void {
-  const { access } = space.store;
-  const ref = access.refOf(space.hash(key), key);
-  if (ref !== 0) space.retime(key, access.expiresAtMs(ref));
-}
 
 /**
  * Returns -2 if the key is missing, -1 if it has no expiry, else its TTL in milliseconds or, with

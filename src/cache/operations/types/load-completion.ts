@@ -2,7 +2,6 @@
  * Completion of single-flight loads: the loaded value is sent to all waiters, and stored unless the key was
  * written or invalidated meanwhile.
  */
-import { mutants } from "../../../base/mutants.ts";
 import type { Key, Span } from "../../../storage/span.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -78,7 +77,7 @@ export function completeLoad(
   key: Key,
   { token, basis, tags, found, isNothing, store }: Completion,
 ): Result {
-  if (token.ownershipEpoch !== space.ownershipEpoch) return mutants.acceptOldToken ? store() : notStored;
+  if (token.ownershipEpoch !== space.ownershipEpoch) return notStored;
   const { loads } = space;
   const load = loads.end(token.id);
   if (load === undefined || load.name !== nameOf(key)) return notStored;
@@ -108,7 +107,7 @@ export function overlapsRemoval(
   basis: Basis,
   tags?: readonly Buffer[],
 ): boolean {
-  if (basis === Basis.source || windows.length === 0 || mutants.ignoreWindows) return false;
+  if (basis === Basis.source || windows.length === 0) return false;
   if (tags === undefined) return true;
   const selectors = [...selectorsOf(key, tags), keySelectorOf(key), space.partition];
   return windows.some((window) => covers(window, selectors));
@@ -125,7 +124,7 @@ export function limitOf({ ownershipEpoch, id }: Token, isLimited: boolean): [num
  */
 export function notifyWaiters(space: Keyspace, { waiters }: Load, result: Result, isOutdated: boolean): void {
   if (waiters.length === 0) return;
-  const getsResult = ({ isLate }: Waiter): boolean => !isOutdated || !isLate || mutants.shareOutdated;
+  const getsResult = ({ isLate }: Waiter): boolean => !isOutdated || !isLate;
   const recipients = waiters.filter(getsResult);
   const others = waiters.filter((waiter) => !getsResult(waiter));
   space.completedLoads = [

@@ -1,5 +1,4 @@
 /** Tracks near-cache entries for a node on its own thread, through the `ValidityTable`. */
-import { mutants } from "../../../base/mutants.ts";
 import type { Runtime } from "../../../base/runtime.ts";
 import type { Request } from "../../../cache/keyspace/operation.ts";
 import { selectorsOf } from "../../../cache/keyspace/selectors.ts";
@@ -140,7 +139,7 @@ class StampedValidity implements Validity {
     if (nowMs >= this.#endsAtMs) return EntryState.dropped;
     const { pending, writes } = this.#tracker;
     const isBehind = writes[this.#slot]! > 0 || pending.mayAffect(this.selectors);
-    if (isBehind && !mutants.nearReadOvertakes) return EntryState.suspended;
+    if (isBehind) return EntryState.suspended;
     return this.#table.stateOf(
       this.#bucket,
       this.#bucketGeneration,

@@ -1,5 +1,4 @@
 /** Checks the stamps of near-cache entries against the shared memory. See `validity-layout.ts`. */
-import { mutants } from "../../../base/mutants.ts";
 import { EntryState } from "../../near/near-tracker.ts";
 import { bucketsAt, generationAt, hitAt, invalidationsAt, leaseEndAt } from "../shared/validity-layout.ts";
 
@@ -28,7 +27,7 @@ export class ValidityTable {
     const leftMs = (Atomics.load(cells, leaseEndAt(partition)) - Math.ceil(nowMs)) | 0;
     if (Atomics.load(cells, bucketsAt + bucket) !== bucketGeneration) return EntryState.overwritten;
     if (Atomics.load(cells, generationAt(partition)) !== partitionGeneration) return EntryState.dropped;
-    return leftMs > 0 || mutants.nearWithoutLease ? EntryState.valid : EntryState.suspended;
+    return leftMs > 0 ? EntryState.valid : EntryState.suspended;
   }
 
   /** Shows a hit to the node's evictor until it has been reported. */

@@ -1,5 +1,4 @@
 /** Writes the node's invalidations and leases to the shared memory. See `validity-layout.ts`. */
-import { mutants } from "../../../base/mutants.ts";
 import type { Runtime } from "../../../base/runtime.ts";
 import type { EntryValidity, NearReader, Source, ValidityObserver } from "../../../cache/near/near-reader.ts";
 import { trackedBucketsMax } from "../../../cache/near/near-wire.ts";
@@ -44,7 +43,7 @@ export class ValidityPublisher implements ValidityObserver {
 
   /** Undefined if the entry has been invalidated since it was requested. */
   stampOf(entry: EntryValidity): Stamp | undefined {
-    if (this.#reader.isInvalidated(entry) && !mutants.keepOvertakenEntry) return undefined;
+    if (this.#reader.isInvalidated(entry)) return undefined;
     const { source, partition } = entry;
     if (this.#sources[partition] !== source) this.#bind(partition, source);
     const bucket = entry.bucket % trackedBucketsMax;
@@ -62,9 +61,7 @@ export class ValidityPublisher implements ValidityObserver {
   }
 
   bucketDropped(index: number): void {
-    if (mutants.ackBeforeInvalidating)
-      this.#runtime.after(20, () => Atomics.add(this.#cells, bucketsAt + index, 1));
-    else Atomics.add(this.#cells, bucketsAt + index, 1);
+    Atomics.add(this.#cells, bucketsAt + index, 1);
     Atomics.add(this.#cells, invalidationsAt, 1);
   }
 

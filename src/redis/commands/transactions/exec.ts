@@ -4,7 +4,6 @@
  * order its messages.
  */
 import { RingcacheError } from "../../../base/errors.ts";
-import { mutants } from "../../../base/mutants.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { detached, isLimitError, isOverLimit, type Result } from "../../../cache/keyspace/result.ts";
 import { refusalOf } from "../../../cache/protocol/refusals.ts";
@@ -132,8 +131,7 @@ export class Exec {
   }
 
   #underLocks(): void {
-    if (mutants.execWithoutLocks) this.#stepByStep(this.#call);
-    else this.#isolate((call) => this.#stepByStep(call), this.#watched.size > 0 ? "strict" : "bulk");
+    this.#isolate((call) => this.#stepByStep(call), this.#watched.size > 0 ? "strict" : "bulk");
   }
 
   #isolate(handler: Handler, isolation: Isolation): void {

@@ -1,0 +1,117 @@
+// @ts-check
+/**
+ * Deliberate bugs in membership, leases, the partition map and handovers.
+ *
+ * @satisfies {Record<string, import("./edits.mjs").Edit[]>}
+ */
+export const ring = {
+  /** A sealed partition is unsealed after a timeout, although the outcome of the ownership switch is still unknown. */
+  unsealByTimer: [
+    {
+      file: "ring/ownership/ownership.ts",
+      code: "ownershipEpoch.handover.sentOn = base.epoch;",
+      becomes: `$& this.#options.runtime.after(300, () => {
+          if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#resumeServing(ownershipEpoch);
+        });`,
+    },
+  ],
+  /** A lease or peer lease is measured from the arrival of the reply instead of from before the request was sent. */
+  leaseFromAnswer: [
+    {
+      file: "ring/health/peer-heartbeats.ts",
+      code: "ping.sentAtMs + this.#requestedMs",
+      becomes: "this.#options.runtime.monotonicMs() + this.#requestedMs",
+    },
+    {
+      file: "ring/membership/membership.ts",
+      code: "sentAtMs + leaseMs",
+      becomes: "runtime.monotonicMs() + leaseMs",
+    },
+  ],
+  /** The next owner is assigned while `onRelease` is still running. */
+  ownBeforeRelease: [
+    {
+      file: "ring/ownership/handovers.ts",
+      code: 'await hooks.run("onRelease", release, partitions)',
+      becomes: 'hooks.run("onRelease", release, partitions)',
+    },
+  ],
+  /** A member record that has expired is taken as proof of death. */
+  expiryIsDeath: [
+    {
+      file: "ring/ring-parts.ts",
+      code: "{ leaseMs, isRenewal: isRenewalOf }",
+      becomes: "{ ...$&, ttlMs: leaseMs }",
+    },
+  ],
+  /** A member is declared dead though its record was renewed since it was seen. */
+  verdictOnRenewed: [
+    {
+      file: "ring/membership/mark-dead.ts",
+      code: "revision === 0 ? bucket.create(key, value) : bucket.update(key, value, revision)",
+      becomes: "((revision: number) => $&)((await bucket.get(key))?.revision ?? revision)",
+    },
+  ],
+  /** A refused connection is taken as proof of death. */
+  refusalIsDeath: [
+    { file: "ring/health/crash-detector.ts", within: "linkEvent", code: "known.isDead", becomes: "true" },
+  ],
+  /** A map is stored as a delta against a base that isn't known to be in the coordination store. */
+  baseIsThere: [
+    {
+      file: "ring/partition-map/map-bases.ts",
+      within: "#storeBase",
+      code: "{ return false; }",
+      becomes: "return true;",
+    },
+  ],
+  /** A map delta is applied to the wrong base. */
+  anyBase: [
+    { file: "ring/partition-map/map-bases.ts", within: "#read", code: "this.#find(name)", becomes: "known" },
+  ],
+  /** A change that an owner requested for one map is applied to a later map. */
+  gatherForAnyMap: [
+    { file: "ring/ownership/gathered-changes.ts", code: "sameName(asked.base, base)", becomes: "true" },
+  ],
+  /** A compare-and-set without an answer is taken as failed. */
+  timeoutIsFailure: [
+    { file: "ring/membership/membership.ts", within: "#whoseRecord", becomes: 'return "others";' },
+    { file: "ring/partition-map/map-store.ts", code: "unconfirmed++;", becomes: "return;" },
+    {
+      file: "ring/ownership/ownership.ts",
+      code: "() => this.check()",
+      becomes: `() => {
+          for (const { ownershipEpoch: { handover } } of this.#current()) if (handover) handover.sentOn = undefined;
+          this.check();
+        }`,
+    },
+  ],
+  /** A node keeps serving after a pause without checking its lease. */
+  resumeWithoutLease: [{ file: "ring/health/fencing.ts", within: "mayServe", becomes: "return true;" }],
+  /** A node that was declared dead serves its old data after it rejoins. */
+  serveStaleReplica: [
+    { file: "cache/host/cache-host.ts", code: 'how !== "handed"', becomes: "false" },
+    { file: "cache/host/cache-host.ts", code: "discard(owned?.data);", becomes: "" },
+    {
+      file: "cache/partition/partitions.ts",
+      code: "removed.close(error);",
+      becomes: "Reflect.set(this, partition, removed); $&",
+    },
+    {
+      file: "cache/routing/router.ts",
+      code: "this.ring.serves(partition) ? this.partitions.get(partition) : undefined",
+      becomes:
+        "this.ring.serves(partition) ? this.partitions.get(partition) : Reflect.get(this.partitions, partition)",
+    },
+  ],
+  /** A batch is executed although the node has lost its lease. */
+  batchWithoutLease: [
+    { file: "cache/routing/batch.ts", code: "ring.leaseLeftMs > 0", becomes: "true" },
+    { file: "cache/routing/batch.ts", code: "this.#router.ring.leaseLeftMs > 0", becomes: "true" },
+    {
+      file: "cache/routing/served-requests.ts",
+      code: "this.#attempt(i, nowMs < leaseEndsAtMs, wallMs, 0)",
+      becomes: "this.#attempt(i, true, wallMs, 0)",
+    },
+  ],
+};
