@@ -18,7 +18,7 @@ import {
   type Request,
   setOf,
 } from "./keyspace/operation.ts";
-import { Members, scoreBytes } from "./keyspace/packed.ts";
+import { PackedCursor, scoreBytes } from "./keyspace/packed.ts";
 import { isFailure, type Result } from "./keyspace/result.ts";
 import { optionsOfFlags, putOf } from "./operations/types/entries.ts";
 import { onlyIfNewField } from "./operations/types/hashes.ts";
@@ -212,7 +212,7 @@ function legacyMergeOf(part: BackupEntry, options: ImportOptions): Operation[] {
 function addOf(key: Buffer, part: BackupEntry, overwrite: boolean): Operation {
   const type = typeOf(part.flags);
   const values: Uint8Array[] = [];
-  const all = new Members(type, spanOf(part.value));
+  const all = new PackedCursor(type, spanOf(part.value));
   while (all.next()) {
     values.push(all.bytes.subarray(all.nameFrom, all.nameTo));
     if (type === Type.hash) values.push(all.bytes.subarray(all.valueFrom, all.end));

@@ -7,7 +7,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { type CheckpointHeader, CheckpointWriter, readHeader } from "./checkpoint-file.ts";
 import type { DiskFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
-import { BodyReader, FrameKind } from "./frames.ts";
+import { BodyAssembler, FrameKind } from "./frames.ts";
 
 /** "ring" in ASCII. */
 const mark = 0x72696e67;
@@ -85,7 +85,7 @@ export class BackupReader {
    */
   async read(file: Pick<DiskFile, "read">): Promise<void> {
     const reader = new FrameReader(file, Number.POSITIVE_INFINITY, mark);
-    const bodies = new BodyReader((kind, _, body) => this.#visit(kind, body));
+    const bodies = new BodyAssembler((kind, _, body) => this.#visit(kind, body));
     const end = await reader.follow(0, { position: 0, checksum: 0 }, (frame) => bodies.add(frame));
     const rest = reader.restAt(end);
     if (this.#isWhole && rest === "nothing") return;
@@ -99,7 +99,7 @@ export class BackupReader {
 
   /** Reads only the backup's description. Use it instead of {@link read}; it throws the same errors. */
   async readAbout(file: Pick<DiskFile, "read">): Promise<BackupAbout> {
-    const bodies = new BodyReader((kind, _, body) => this.#visit(kind, body));
+    const bodies = new BodyAssembler((kind, _, body) => this.#visit(kind, body));
     const reader = new FrameReader(file, aboutBytesMax, mark);
     await reader.follow(0, { position: 0, checksum: 0 }, (frame) => bodies.add(frame));
     if (this.#about === undefined) throw corrupt(`${this.#name} is not a ringcache backup.`);

@@ -11,7 +11,7 @@
 import { isRangeError } from "../base/errors.ts";
 import type { Disk, DiskFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
-import { BodyReader, type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
+import { BodyAssembler, type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
 
 /**
  * Checkpoints are synced at this interval, or the journal's next sync would have to wait for the whole file.
@@ -132,7 +132,7 @@ export class CheckpointReader {
     const file = await disk.open(path, "read");
     try {
       const reader = new FrameReader(file, sizeBytes, mark);
-      const bodies = new BodyReader((kind, position, body) => this.#visit(kind, position, body));
+      const bodies = new BodyAssembler((kind, position, body) => this.#visit(kind, position, body));
       const end = await reader.follow(0, { position: 0, checksum: 0 }, (frame) => bodies.add(frame));
       return end === sizeBytes ? this.#span : undefined;
     } catch (error) {

@@ -191,7 +191,7 @@ export async function putBody(
 }
 
 /** Reassembles bodies that span several frames. */
-export class BodyReader {
+export class BodyAssembler {
   readonly #visit: (kind: number, position: number, body: Buffer) => void;
   #parts: Buffer[] = [];
   #position = 0;

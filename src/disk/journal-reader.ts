@@ -7,7 +7,7 @@
  */
 import type { Disk, ListedFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
-import { BodyReader, type Chain, type Frame, FrameKind, frameBytesMax } from "./frames.ts";
+import { BodyAssembler, type Chain, type Frame, FrameKind, frameBytesMax } from "./frames.ts";
 
 export const journalFolder = "journal";
 
@@ -81,13 +81,13 @@ function endBefore({ kind, body }: Frame): number | undefined {
 export class JournalReader {
   readonly #options: JournalReaderOptions;
   readonly #chain: Chain = { position: 0, checksum: 0 };
-  readonly #bodies: BodyReader;
+  readonly #bodies: BodyAssembler;
   /** The durable position recorded in the last frame read. */
   #durable = 0;
 
   constructor(options: JournalReaderOptions) {
     this.#options = options;
-    this.#bodies = new BodyReader((kind, position, body) => options.visitor.frame(kind, position, body));
+    this.#bodies = new BodyAssembler((kind, position, body) => options.visitor.frame(kind, position, body));
   }
 
   /** `durable` is a position up to which the journal is known to have been synced. */
@@ -120,7 +120,7 @@ export class JournalReader {
 
   async #visitStrays(from: Place): Promise<void> {
     const { files, visitor } = this.#options;
-    const bodies = new BodyReader((kind, _, body) => visitor.stray(kind, body));
+    const bodies = new BodyAssembler((kind, _, body) => visitor.stray(kind, body));
     let position = this.#chain.position;
     for (let { index, at } = from; index < files.length; index++, at = 0) {
       await this.#open(index, async (reader) => {

@@ -18,8 +18,8 @@ import { BodyReader } from "./connection/body.ts";
 import { SignedIn } from "./connection/caller.ts";
 import { connectionOf, HttpConnection, HttpResponse } from "./connection/http-connection.ts";
 import { defaultHttpLimits, type HttpLimits } from "./connection/limits.ts";
-import { Outbox } from "./connection/outbox.ts";
 import { errorOfConnection, refuseBody, refuseConnection } from "./connection/refusal.ts";
+import { ResponseBatcher } from "./connection/response-batcher.ts";
 import { StallWatch } from "./connection/stalls.ts";
 import type { NodeControl } from "./handlers/control.ts";
 import { EventStreams } from "./handlers/event-streams.ts";
@@ -146,7 +146,7 @@ class HttpServer {
       }),
       bodies: new BodyReader({ ...limits, runtime, budget, isTraced: options.spans !== undefined }),
       budget,
-      outbox: new Outbox(runtime, log),
+      batcher: new ResponseBatcher(runtime, log),
       streams,
       isDev: options.isDev ?? false,
       pages: options.pages ?? noPages,

@@ -1,11 +1,11 @@
 import { beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import { Admission, Claim, type Claimant, Share } from "./admission.ts";
+import { Claim, type Claimant, Share, TransferAdmission } from "./admission.ts";
 
 const mib = 1024 * 1024;
 
 let runtime: ManualRuntime;
-let admission: Admission;
+let admission: TransferAdmission;
 
 class Client implements Claimant {
   readonly share = new Share(this);
@@ -34,7 +34,7 @@ async function admittedAfter(delayMs: number, clients: readonly Client[]): Promi
 
 beforeEach(() => {
   runtime = new ManualRuntime();
-  admission = new Admission(runtime, 4 * mib, 12 * mib);
+  admission = new TransferAdmission(runtime, 4 * mib, 12 * mib);
 });
 
 test("large claims are granted in order, and medium ones overtake them", async () => {

@@ -42,7 +42,7 @@ export interface Claimant {
 export const Claim = { reply: 0, rest: 1, request: 2 } as const;
 export type Claim = (typeof Claim)[keyof typeof Claim];
 
-/** Only {@link Admission} changes its fields. */
+/** Only {@link TransferAdmission} changes its fields. */
 export class Share {
   readonly claimant: Claimant;
   bytes = 0;
@@ -60,7 +60,7 @@ export class Share {
   }
 }
 
-class Pool {
+class SharePool {
   readonly limitBytes: number;
   /** By {@link Claim}. */
   readonly queues = [new Set<Share>(), new Set<Share>(), new Set<Share>()] as const;
@@ -85,12 +85,12 @@ class Pool {
   }
 }
 
-export class Admission {
+export class TransferAdmission {
   /** Called with the size of a large share that has ended, before its memory is granted again. */
   onFreed: (sizeBytes: number) => void = () => {};
   readonly #runtime: Runtime;
-  readonly #medium: Pool;
-  readonly #large: Pool;
+  readonly #medium: SharePool;
+  readonly #large: SharePool;
   /** The shares that hold memory or wait for it. */
   readonly #shares = new Set<Share>();
   /** Shrinks with each stalled client, or many of them would delay the others by that many timeouts. */
@@ -100,8 +100,8 @@ export class Admission {
 
   constructor(runtime: Runtime, mediumLimitBytes: number, largeLimitBytes: number) {
     this.#runtime = runtime;
-    this.#medium = new Pool(mediumLimitBytes);
-    this.#large = new Pool(largeLimitBytes);
+    this.#medium = new SharePool(mediumLimitBytes);
+    this.#large = new SharePool(largeLimitBytes);
   }
 
   /** Whether a new claim might have to wait. */
@@ -143,11 +143,11 @@ export class Admission {
     this.#update(share, 0, undefined, false);
   }
 
-  #poolOf(bytes: number): Pool {
+  #poolOf(bytes: number): SharePool {
     return bytes > mediumBytesMax ? this.#large : this.#medium;
   }
 
-  #fits(share: Share, pool: Pool, kind: Claim): boolean {
+  #fits(share: Share, pool: SharePool, kind: Claim): boolean {
     if (kind === Claim.reply) return this.#fitsReply(pool);
     this.#count(share, -1);
     const fits = pool.running === 0 || pool.hasRoom(share.wantedBytes);
@@ -156,7 +156,7 @@ export class Admission {
   }
 
   /** Both pools count, because medium replies add up to large shares. Only a draining share is sure to end first. */
-  #fitsReply(pool: Pool): boolean {
+  #fitsReply(pool: SharePool): boolean {
     let heldBytes = 0;
     let isDraining = false;
     for (const { bytes, isStalled, claimant } of this.#shares) {
@@ -208,7 +208,7 @@ export class Admission {
     this.#grantFrom(this.#medium);
   };
 
-  #grantFrom(pool: Pool): void {
+  #grantFrom(pool: SharePool): void {
     for (const kind of Object.values(Claim)) {
       for (const share of pool.queues[kind]) {
         if (!this.#fits(share, pool, kind)) return;

@@ -1,6 +1,6 @@
 /**
  * One limit for a node's memory other than entries: partly received requests, unsent replies and queues.
- * Large transfers wait for an {@link Admission}, which keeps clients that make progress within the limit.
+ * Large transfers wait for an {@link TransferAdmission}, which keeps clients that make progress within the limit.
  *
  * Large holders also report their usage. Above the limit, the clients that hold the most are disconnected, as with
  * Redis's `maxmemory-clients`. Among clients of similar size, the longest-stalled one goes first.
@@ -8,7 +8,7 @@
 
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
-import { Admission } from "./admission.ts";
+import { TransferAdmission } from "./admission.ts";
 
 /** A client connection or internal queue that holds memory. */
 export interface BufferHolder {
@@ -57,9 +57,9 @@ export interface BufferBudgetOptions {
 export class BufferBudget {
   readonly sizeBytesMax: number;
   /** Admits the requests and replies of this node's clients. */
-  readonly clients: Admission;
+  readonly clients: TransferAdmission;
   /** Admits the requests that other nodes route here. */
-  readonly peers: Admission;
+  readonly peers: TransferAdmission;
   /** Counts of clients closed, and of requests refused, because the budget was exhausted. */
   closed = 0;
   refused = 0;
@@ -82,8 +82,8 @@ export class BufferBudget {
     // The default budget admits one of the largest values from clients, and one from peers. The rest is for their copies
     // on the peer links, and for input that is read ahead.
     const bytes = Math.min(sizeBytesMax, admittedBudgetBytesMax);
-    this.clients = new Admission(runtime, bytes / 8, bytes / 5);
-    this.peers = new Admission(runtime, bytes / 16, bytes / 8);
+    this.clients = new TransferAdmission(runtime, bytes / 8, bytes / 5);
+    this.peers = new TransferAdmission(runtime, bytes / 16, bytes / 8);
     this.#runtime = runtime;
     this.#log = log;
   }

@@ -25,7 +25,7 @@ import {
   randomBytes,
   sameIdentity,
 } from "./handshake.ts";
-import { Intake } from "./intake.ts";
+import { LinkIntake } from "./intake.ts";
 import type { PeerAddress } from "./messages.ts";
 import { Requests, type RequestsOwner } from "./requests.ts";
 import type { ByteStream, CloseReason, StreamHandlers } from "./transport.ts";
@@ -55,7 +55,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   readonly #owner: DialOwner;
   readonly #stream: ByteStream;
   readonly #decoder: FrameDecoder;
-  readonly #intake: Intake;
+  readonly #intake: LinkIntake;
   readonly #timeout: Timer;
   readonly #secret: KeyObject;
   /** The hello message as sent, kept because the welcome's MAC covers it. */
@@ -97,7 +97,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
       secrets,
     };
     this.#stream = context.transport.connect(peer.host, peer.port, this, wanted);
-    this.#intake = new Intake(runtime, this.#stream, this.#decoder, (thrown) =>
+    this.#intake = new LinkIntake(runtime, this.#stream, this.#decoder, (thrown) =>
       this.invalid("FRAME_INVALID", messageOf(thrown)),
     );
     this.writer = new FrameWriter(runtime, this.#stream, context.orderedKinds);

@@ -95,7 +95,7 @@ function identity({ id, incarnation }: PeerIdentity): Buffer {
 }
 
 /** Reads the fields of a message; `ok` turns false when one runs past the end. */
-class Reader {
+class HandshakeReader {
   readonly #bytes: Buffer;
   #at = 0;
   ok = true;
@@ -157,7 +157,7 @@ export function encodeHello(secret: KeyObject, hello: Hello, random: Uint8Array)
 export function decodeHello(secret: KeyObject, clusterName: string, message: Buffer): Hello | undefined {
   const signed = signedPart(secret, "hello", message);
   if (signed === undefined) return undefined;
-  const reader = new Reader(signed);
+  const reader = new HandshakeReader(signed);
   if (reader.byte() !== handshakeVersion) return undefined;
   const [name, from, to] = [reader.name(), reader.identity(), reader.identity()];
   const hello: Hello = { clusterName: name, from, to, protocols: protocolsIn(reader.take(nonceBytes)) };
@@ -181,7 +181,7 @@ export function encodeWelcome(
 export function decodeWelcome(secret: KeyObject, message: Buffer, hello: Buffer): Welcome | undefined {
   const signed = signedPart(secret, "welcome", message, hello);
   if (signed === undefined) return undefined;
-  const reader = new Reader(signed);
+  const reader = new HandshakeReader(signed);
   const welcome = { from: reader.identity(), protocols: protocolsIn(reader.take(nonceBytes)) };
   return reader.finished ? welcome : undefined;
 }

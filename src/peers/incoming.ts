@@ -26,7 +26,7 @@ import {
   randomBytes,
   sameIdentity,
 } from "./handshake.ts";
-import { Intake } from "./intake.ts";
+import { LinkIntake } from "./intake.ts";
 import type { PeerIdentity } from "./messages.ts";
 import { PendingCalls } from "./pending.ts";
 import { RequestGate } from "./request-gate.ts";
@@ -57,7 +57,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
   readonly #stream: ByteStream;
   readonly #owner: IncomingOwner;
   readonly #decoder: FrameDecoder;
-  readonly #intake: Intake;
+  readonly #intake: LinkIntake;
   readonly #timeout: Timer;
   /**
    * This node's identity when the connection was accepted. A connection addressed to a different identity is
@@ -79,7 +79,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     this.#owner = owner;
     this.#self = context.self;
     this.#decoder = new FrameDecoder(this, handshakeFrameSizeBytesMax, context.transientKinds);
-    this.#intake = new Intake(context.runtime, stream, this.#decoder, (thrown) =>
+    this.#intake = new LinkIntake(context.runtime, stream, this.#decoder, (thrown) =>
       this.invalid("FRAME_INVALID", messageOf(thrown)),
     );
     this.writer = new FrameWriter(context.runtime, stream, context.orderedKinds);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { encodeFrame, FrameDecoder, FrameType } from "./framing/frames.ts";
-import { Intake } from "./intake.ts";
+import { LinkIntake } from "./intake.ts";
 
 test.each([
   ["in chunks of any size", 333],
@@ -34,7 +34,7 @@ test.each([
     pause: () => void reads.push("pause"),
     resume: () => void reads.push("resume"),
   };
-  const intake = new Intake(runtime, stream, decoder, (thrown) => {
+  const intake = new LinkIntake(runtime, stream, decoder, (thrown) => {
     throw thrown;
   });
   const count = 20;

@@ -17,7 +17,7 @@ const tickMs = 5;
  */
 const countedMs = 0.1;
 
-export class Intake {
+export class LinkIntake {
   readonly #runtime: Runtime;
   readonly #stream: ByteStream;
   readonly #decoder: FrameDecoder;

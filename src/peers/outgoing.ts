@@ -6,7 +6,6 @@
 import { messageOf, type Outcome, RingcacheError } from "../base/errors.ts";
 import { type Timer, untilCheck } from "../base/runtime.ts";
 import { formatAddress } from "../net/addresses.ts";
-import { CallQueue } from "./call-queue.ts";
 import { type Carrier, type CarrierUser, deliverAnswer, failSoon, unexpectedFrame } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { Dial, type DialEnd, type DialOwner } from "./dial.ts";
@@ -14,6 +13,7 @@ import type { FrameWriter } from "./frame-writer.ts";
 import { FrameType, unsendableError } from "./framing/frames.ts";
 import type { CallHandler, PeerAddress } from "./messages.ts";
 import { type EndedCall, notWritten, PendingCalls } from "./pending.ts";
+import { WaitingCalls } from "./waiting-calls.ts";
 
 /** Calls end within this time after their deadline. */
 const sweepMs = 10;
@@ -60,7 +60,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   #upAtMs = 0;
   #pending: PendingCalls;
   /** Calls waiting for the connection to open, or for the switch to the carrier. */
-  readonly #queue = new CallQueue();
+  readonly #queue = new WaitingCalls();
   #sweepTimer: Timer | undefined;
   #sweepAtMs = Number.POSITIVE_INFINITY;
   readonly #sweepSoon: () => void;

@@ -6,7 +6,7 @@ import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import type { PeerIdentity } from "../peers/messages.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Log } from "../telemetry/log.ts";
-import { Admission } from "./coordinator/admission.ts";
+import { MemberAdmission } from "./coordinator/admission.ts";
 import { Connectivity } from "./coordinator/connectivity.ts";
 import { isCertified } from "./decisions/compatibility.ts";
 import { CrashDetector, nameInStore } from "./health/crash-detector.ts";
@@ -101,7 +101,7 @@ export interface RingServicesOptions
 export class RingServices {
   readonly fencing: Fencing;
   readonly membership: Membership;
-  readonly admission: Admission;
+  readonly admission: MemberAdmission;
   readonly succession: Succession;
   readonly store: StoreHealth;
   readonly replicaCapacity: ReplicaCapacityCheck;
@@ -264,7 +264,7 @@ export class RingServices {
     });
     const flags = clusterFlags(config.platform, options.coordination);
     const connectivity = new Connectivity({ peers, clusterFlags: flags, self: () => this.membership.self });
-    this.admission = new Admission({
+    this.admission = new MemberAdmission({
       runtime,
       log,
       connectivity,

@@ -6,7 +6,7 @@ import { keyOf, spanOf } from "../../storage/span.ts";
 import { Entry } from "../keyspace/entry.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { noBytes } from "../keyspace/limits.ts";
-import { Members } from "../keyspace/packed.ts";
+import { PackedCursor } from "../keyspace/packed.ts";
 import { Large } from "../operations/types/large.ts";
 import type { Precedence } from "./precedence.ts";
 import { type BackupEntry, isExpired, SplitCollection } from "./split-collection.ts";
@@ -111,7 +111,7 @@ function hasSameValue(own: Entry, found: Entry, live: Keyspace, key: Buffer): bo
 /** Independent of the members' order, which depends on a partition's hash seed. */
 function digestOf(type: number, packed: Buffer): bigint {
   let sum = 0n;
-  for (const members = new Members(type, spanOf(packed)); members.next(); ) {
+  for (const members = new PackedCursor(type, spanOf(packed)); members.next(); ) {
     const hash = createHash("sha256").update(members.bytes.subarray(members.from, members.end));
     sum += BigInt(`0x${hash.digest("hex")}`);
   }

@@ -2,7 +2,7 @@
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { imageWith } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
-import { countOf, Members, storedBytesMax } from "../keyspace/packed.ts";
+import { countOf, PackedCursor, storedBytesMax } from "../keyspace/packed.ts";
 import { isVolatile } from "../keyspace/volatile-tag.ts";
 
 /** A batch is one operation, which must not stall its node. */
@@ -80,9 +80,9 @@ export class SplitCollection {
     yield { part: this.#entry(batch, Flag.fragment), isLast: true };
   }
 
-  *#members(): Generator<Members> {
+  *#members(): Generator<PackedCursor> {
     for (const part of this.#parts) {
-      const cursor = new Members(this.#type, spanOf(part));
+      const cursor = new PackedCursor(this.#type, spanOf(part));
       while (cursor.next()) yield cursor;
     }
   }

@@ -25,10 +25,10 @@ import type { WriteAnswer } from "../protocol/wire.ts";
 import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import { ReplicaLink } from "../replication/replica-link.ts";
 import { ReplicaStream } from "../replication/replica-stream.ts";
-import { Pace } from "../sync/pace.ts";
 import { dataToOwn, formerOwnerReplicaOf, type Replica, retainedReplicaOf } from "../sync/replica.ts";
 import { Replicas } from "../sync/replicas.ts";
 import type { Saver } from "../sync/saver.ts";
+import { SyncScheduler } from "../sync/sync-scheduler.ts";
 import { reserve, resume, SyncTraffic, syncReplica, type TransferOptions } from "../sync/transfer.ts";
 import type { Watches } from "../watches/watches.ts";
 import { memoryWarnings } from "./memory-warnings.ts";
@@ -84,7 +84,7 @@ export class CacheHost implements PartitionHost {
   readonly #summaries: Summaries;
   readonly #windowHandover: WindowHandover;
   readonly #room: ReplicaRoom;
-  readonly #pace: Pace;
+  readonly #scheduler: SyncScheduler;
   /** Bytes sent and received by replica syncs. */
   readonly traffic = new SyncTraffic();
   readonly #pressure: MemoryPressure;
@@ -106,7 +106,7 @@ export class CacheHost implements PartitionHost {
       spareBytes = spareMemoryBytes,
     } = options;
     const isLeaving = ({ leaving, dead }: Member): boolean => leaving && dead === "";
-    this.#pace = new Pace(
+    this.#scheduler = new SyncScheduler(
       runtime,
       () => ring.map.members.some(isLeaving),
       () => partitions.activity,
@@ -137,7 +137,7 @@ export class CacheHost implements PartitionHost {
       replicas: this.#replicas,
       hasDisk: saver !== undefined,
     });
-    this.#summaries = new Summaries({ ...options, replicas: this.#replicas, pace: this.#pace });
+    this.#summaries = new Summaries({ ...options, replicas: this.#replicas, scheduler: this.#scheduler });
     for (const [partition, replica] of options.saved ?? []) this.#replicas.keep(partition, replica);
     saver?.serve((partition) => {
       const owned = partitions.find(partition);
@@ -496,7 +496,7 @@ export class CacheHost implements PartitionHost {
 
   #transfer(owned: OwnedPartition, stream: ReplicaStream): TransferOptions {
     const { ring, runtime } = this.#options;
-    return { peers: ring.peers, runtime, owned, stream, pace: this.#pace, traffic: this.traffic };
+    return { peers: ring.peers, runtime, owned, stream, scheduler: this.#scheduler, traffic: this.traffic };
   }
 
   #stream(owned: OwnedPartition, to: Member): ReplicaStream {

@@ -20,10 +20,10 @@ import { headUnder, storedIn, visitFragments } from "../keyspace/fragments.ts";
 import { noBytes } from "../keyspace/limits.ts";
 import type { Partition } from "../partition/partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
-import type { Pace } from "../sync/pace.ts";
 import type { Replicas } from "../sync/replicas.ts";
 import type { Saver } from "../sync/saver.ts";
 import { drain, emptySketch, isSketch, itemBytes, toggle } from "../sync/set-sketch.ts";
+import type { SyncScheduler } from "../sync/sync-scheduler.ts";
 
 const entriesAtOnce = 256;
 
@@ -33,7 +33,7 @@ export interface SummariesOptions {
   readonly log: Log;
   readonly partitions: Partitions;
   readonly replicas: Replicas;
-  readonly pace: Pace;
+  readonly scheduler: SyncScheduler;
   readonly saver?: Saver | undefined;
 }
 
@@ -128,9 +128,9 @@ export class Summaries {
     visit: (key: Buffer, fingerprint: Buffer | undefined, entry: PlacedEntry) => void,
     afterChunk?: () => void,
   ): Promise<void> {
-    const { pace, runtime } = this.#options;
+    const { scheduler, runtime } = this.#options;
     for (let cursor = 0; cursor < cursorEnd; ) {
-      await pace.acquire();
+      await scheduler.acquire();
       const fromMs = runtime.monotonicMs();
       cursor = store.scan(cursor, entriesAtOnce, Number.NEGATIVE_INFINITY, (key, entry) => {
         const name = keyOf(key);
@@ -139,7 +139,7 @@ export class Summaries {
         visit(key, isLive ? fingerprintOf(store, name, entry) : undefined, entry);
       });
       afterChunk?.();
-      pace.worked(fromMs);
+      scheduler.worked(fromMs);
     }
   }
 }

@@ -1,7 +1,7 @@
 /** Positions between the members of a sorted set, used as search targets by `ranks.ts`. */
 import { Span } from "../../storage/span.ts";
 import { compareNames } from "./names.ts";
-import type { Members } from "./packed.ts";
+import type { PackedCursor } from "./packed.ts";
 
 const other = new Span();
 
@@ -11,7 +11,7 @@ const other = new Span();
 export interface Boundary {
   /** All members with a lower score are before the boundary. */
   readonly score?: number;
-  isAfter(member: Members): boolean;
+  isAfter(member: PackedCursor): boolean;
   /**
    * True if all members with this score or a higher one are after the boundary, false if all with this score
    * or a lower one are before it, and undefined if the member's name decides.
@@ -41,7 +41,7 @@ class ScoreBoundary implements Boundary {
     this.#name = name;
   }
 
-  isAfter({ score, bytes, nameFrom, nameTo }: Members): boolean {
+  isAfter({ score, bytes, nameFrom, nameTo }: PackedCursor): boolean {
     return this.isScoreAfter(score) ?? compareNames(other.of(bytes, nameFrom, nameTo), this.#name!) >= 0;
   }
 

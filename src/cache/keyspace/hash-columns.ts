@@ -1,7 +1,7 @@
 /** The names or the values of a hash. The other column becomes empty, so the result is still a packed hash. */
 import { Type } from "../../storage/extension.ts";
 import { Span, spanOf } from "../../storage/span.ts";
-import { Edit, Members } from "./packed.ts";
+import { Edit, PackedCursor } from "./packed.ts";
 
 export type Column = "name" | "value";
 
@@ -10,7 +10,7 @@ const empty = new Span();
 
 export function columnOf(fields: Span, column: Column): Span {
   edit.of(empty);
-  for (const all = new Members(Type.hash, fields); all.next(); ) {
+  for (const all = new PackedCursor(Type.hash, fields); all.next(); ) {
     if (column === "name") edit.put(all.bytes, all.from, all.valueAt);
     edit.putText(empty);
     if (column === "value") edit.put(all.bytes, all.valueAt, all.end);

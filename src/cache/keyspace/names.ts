@@ -1,7 +1,7 @@
 /** A set of member names to search for, so that one pass over a collection finds them all. */
 import { type HashSeed, hashOf } from "../../storage/hash.ts";
 import { type Span, spanEquals } from "../../storage/span.ts";
-import type { Members } from "./packed.ts";
+import type { PackedCursor } from "./packed.ts";
 
 /** Up to this many names, a linear search is faster than hashing. */
 const comparedMax = 8;
@@ -50,7 +50,7 @@ export class Names {
   /**
    * Advances to the next member with one of these names. Returns the name's first index, or -1 at the end.
    */
-  next(all: Members): number {
+  next(all: PackedCursor): number {
     if (this.length === 1) return all.find(this.at(0)) ? 0 : -1;
     while (all.next()) {
       const i = this.indexOf(all.bytes, all.nameFrom, all.nameTo);

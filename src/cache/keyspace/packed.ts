@@ -54,7 +54,7 @@ const wanted = Buffer.allocUnsafeSlow(scoreBytes);
 const timeMsMax = 2 ** (8 * timeBytes) - 1;
 
 /** A cursor over a packed collection. Throws a RangeError if a member is truncated. */
-export class Members {
+export class PackedCursor {
   readonly bytes: Uint8Array;
   /** Offsets of the current member and its parts. */
   from: number;
@@ -187,7 +187,7 @@ export class Members {
 }
 
 /** A cursor over a hash with field expiry: see `timed-hash.ts`. */
-export class TimedMembers extends Members {
+export class TimedMembers extends PackedCursor {
   constructor(fields: Span) {
     super(Type.hash, fields, timeBytes);
   }
@@ -206,7 +206,7 @@ export class TimedMembers extends Members {
 }
 
 export function countOf(type: number, value: Span): number {
-  return new Members(type, value).skip(value.length);
+  return new PackedCursor(type, value).skip(value.length);
 }
 
 /**
@@ -216,7 +216,7 @@ export function countOf(type: number, value: Span): number {
 export function storeRefusal(type: number, members: Span): Failure | undefined {
   if (members.length <= storedBytesMax) return undefined;
   let largestBytes = 0;
-  for (const all = new Members(type, members); all.next(); ) {
+  for (const all = new PackedCursor(type, members); all.next(); ) {
     if (type === Type.sortedSet && all.nameTo - all.nameFrom > sortedNameBytesMax) return memberTooLarge;
     largestBytes = Math.max(largestBytes, all.end - all.from);
     if (all.end - members.from - largestBytes > storedBytesMax) return tooLarge;
@@ -226,7 +226,7 @@ export function storeRefusal(type: number, members: Span): Failure | undefined {
 
 /** The start offset of each member, followed by the end of the last one. */
 export function offsetsOf(type: number, found: Span): number[] {
-  const all = new Members(type, found);
+  const all = new PackedCursor(type, found);
   const offsets: number[] = [];
   while (all.next()) offsets.push(all.from);
   offsets.push(found.to);
@@ -307,7 +307,7 @@ export class Edit {
     ]);
   }
 
-  /** Starts a replacement: the bytes written next replace `[from, to)`, given as `Members` offsets. */
+  /** Starts a replacement: the bytes written next replace `[from, to)`, given as `PackedCursor` offsets. */
   replace(from: number, to: number): void {
     const { bytes, from: first } = this.#old;
     if (this.#isEmpty) this.offset = from - first;

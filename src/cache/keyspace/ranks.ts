@@ -25,7 +25,7 @@ import {
   storedIn,
 } from "./fragments.ts";
 import type { Keyspace } from "./keyspace.ts";
-import { Edit, flagged, Members, scoreAt, scoreBytes } from "./packed.ts";
+import { Edit, flagged, PackedCursor, scoreAt, scoreBytes } from "./packed.ts";
 
 /** Branches aren't collections, so they have no collection type. */
 const branchType = 0;
@@ -68,7 +68,7 @@ export class Ranks {
   /** Builds the initial tree from members that are already in order. */
   build(members: Span): void {
     const { fragmentBytes } = fragmentation;
-    const all = new Members(this.#type, members);
+    const all = new PackedCursor(this.#type, members);
     let children: Buffer[] = [];
     for (let [from, count] = [members.from, 1]; all.next(); count++) {
       if (all.end - from < fragmentBytes && all.end < members.to) continue;
@@ -148,7 +148,7 @@ export class Ranks {
   }
 
   #partOf(leaf: Span, from: number, to: number): Span {
-    const all = new Members(this.#type, leaf);
+    const all = new PackedCursor(this.#type, leaf);
     all.skip(from);
     const start = all.end;
     all.skip(to - from);
@@ -181,7 +181,7 @@ export class Ranks {
 
   /** Inserts list elements at `rank`. */
   insert(rank: number, members: Span): void {
-    const all = new Members(this.#type, members);
+    const all = new PackedCursor(this.#type, members);
     for (let [from, count, at] = [members.from, 1, rank]; all.next(); count++) {
       if (all.end - from < fragmentation.fragmentBytes && all.end < members.to) continue;
       const { path, leaf, before } = this.#leafAt(Math.max(at - 1, 0));
@@ -235,7 +235,7 @@ export class Ranks {
 
   /** Removes up to `countMax` members from a leaf, starting at offset `place`. */
   #take(path: readonly Step[], leaf: Fragment, stored: Span, place: number, countMax: number): Taken {
-    const all = new Members(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
+    const all = new PackedCursor(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
     const count = all.skip(countMax);
     const sizeBytes = all.end - stored.from - place;
     const isAll = sizeBytes === stored.length;
@@ -267,7 +267,7 @@ export class Ranks {
     }
     const leaf = fragmentOf(this.#head, number);
     const stored = this.#span(leaf);
-    const all = new Members(Type.sortedSet, stored);
+    const all = new PackedCursor(Type.sortedSet, stored);
     let before = boundary.score === undefined ? 0 : all.skipBelow(boundary.score);
     while (all.next() && !boundary.isAfter(all)) before++;
     return { path, leaf, place: all.from - stored.from, before };
@@ -280,7 +280,7 @@ export class Ranks {
 
   /** The byte offset after the leaf's first `count` members. */
   #placeIn(leaf: Fragment, count: number): number {
-    const all = new Members(this.#type, spanOf(this.#read(leaf)));
+    const all = new PackedCursor(this.#type, spanOf(this.#read(leaf)));
     all.skip(count);
     return all.end;
   }
@@ -308,12 +308,12 @@ export class Ranks {
     return { path, leaf: fragmentOf(this.#head, number), before: left, size };
   }
 
-  #firstOf(node: number, height: number): Members {
+  #firstOf(node: number, height: number): PackedCursor {
     let number = node;
     for (let level = height; level > 0; level--) {
       number = this.#read(fragmentOf(this.#head, number)).readUInt32BE(0);
     }
-    const all = new Members(Type.sortedSet, spanOf(this.#read(fragmentOf(this.#head, number))));
+    const all = new PackedCursor(Type.sortedSet, spanOf(this.#read(fragmentOf(this.#head, number))));
     all.next();
     return all;
   }
@@ -330,7 +330,7 @@ export class Ranks {
 
   #splitLeaf(path: readonly Step[], leaf: Fragment): void {
     const stored = this.#read(leaf);
-    const all = new Members(this.#type, spanOf(stored));
+    const all = new PackedCursor(this.#type, spanOf(stored));
     let [before, place, count] = [0, 0, 0];
     for (; all.next(); count++) {
       // The first member always stays, even if it alone exceeds half of the leaf.

@@ -8,7 +8,7 @@
  */
 import { Type, timeBytes, timedHash } from "../../storage/extension.ts";
 import { Span, spanOf } from "../../storage/span.ts";
-import { Edit, flagged, type Members, TimedMembers } from "./packed.ts";
+import { Edit, flagged, type PackedCursor, TimedMembers } from "./packed.ts";
 
 const nothing = new Span();
 /** Shared, because each use ends within one tick. */
@@ -56,7 +56,7 @@ export class TimedHash {
   }
 
   /** Copies the current field of another hash. */
-  keep({ bytes, nameAt, end }: Members, expiresAtMs: number): void {
+  keep({ bytes, nameAt, end }: PackedCursor, expiresAtMs: number): void {
     this.#begin(expiresAtMs);
     this.#edit.put(bytes, nameAt, end);
   }

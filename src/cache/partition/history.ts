@@ -20,7 +20,7 @@ interface Chunk {
 }
 
 /** A log of recently removed keys, with a size limit in bytes. */
-export class Removals {
+export class RemovedKeys {
   readonly #sizeBytesMax: number;
   readonly #chunkBytes: number;
   #chunks: Chunk[] = [];
@@ -82,9 +82,9 @@ export class Removals {
 export class History implements Ancestry {
   readonly replicationId: string;
   readonly ancestors: readonly Ancestor[];
-  readonly removals: Removals;
+  readonly removals: RemovedKeys;
 
-  constructor({ replicationId, ancestors }: Ancestry, removals: Removals) {
+  constructor({ replicationId, ancestors }: Ancestry, removals: RemovedKeys) {
     this.replicationId = replicationId;
     this.ancestors = ancestors;
     this.removals = removals;

@@ -28,12 +28,12 @@ import { atomicBatchKind, type Cause, type DedupRecord, type OneWrite } from "..
 import type { Follower } from "../replication/follower.ts";
 import { oneWrite, onlyReplica, resultOnly } from "../replication/one-write.ts";
 import { ReplicaStream, type StreamOwner } from "../replication/replica-stream.ts";
+import { ConditionVariable } from "./condition-variable.ts";
 import { mayExceedShare } from "./exempt-share.ts";
 import type { HotKeys } from "./hot-keys.ts";
 import { LazyFree } from "./lazy-free.ts";
 import { LoadWaiters } from "./load-waiters.ts";
 import type { Partition } from "./partition.ts";
-import { Progress } from "./progress.ts";
 import type { RemoteReads } from "./remote-reads.ts";
 import { SlotLocks } from "./slot-locks.ts";
 import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
@@ -99,7 +99,7 @@ export class OwnedPartition implements StreamOwner {
   readonly #space: Keyspace;
   readonly #lazyFree: LazyFree;
   readonly #loadWaiters: LoadWaiters;
-  readonly #progress = new Progress();
+  readonly #progress = new ConditionVariable();
   readonly #uncommitted = new Uncommitted();
   #followers: readonly Follower[] = [];
   /** The follower that reports to watchers. */

@@ -14,7 +14,7 @@ import { UndoMemory } from "../keyspace/undo-log.ts";
 import type { Ancestry } from "./ancestry.ts";
 import { LargeAnswers } from "./deduplication.ts";
 import { exemptKeysOf } from "./exempt-share.ts";
-import { History, Removals } from "./history.ts";
+import { History, RemovedKeys } from "./history.ts";
 
 export interface StoresOptions {
   readonly runtime: Runtime;
@@ -70,7 +70,7 @@ export class Stores {
       this.memory.limitBytes / removalsShare / this.#partitions,
       removalsBytesMin,
     );
-    return new History({ replicationId, ancestors }, new Removals(sizeBytesMax, lsn));
+    return new History({ replicationId, ancestors }, new RemovedKeys(sizeBytesMax, lsn));
   }
 
   #newReplicationId(): string {

@@ -31,7 +31,7 @@ import type { LocalPartition, Saver } from "../sync/saver.ts";
 import { Attic } from "./attic.ts";
 import { AtticQueue } from "./attic-queue.ts";
 import { DiskFollower } from "./disk-follower.ts";
-import { Loading, type LoadProgress } from "./loading.ts";
+import { DiskLoadTracker, type LoadProgress } from "./disk-load-tracker.ts";
 import { describeSalvage } from "./salvage.ts";
 import { encodeMetadata, SavedPartitions } from "./saved-partitions.ts";
 import { readSavedState } from "./saved-state.ts";
@@ -144,7 +144,7 @@ export class Persistence implements Saver {
     await attic.open();
     const saved = new SavedPartitions(stores);
     let made: Persistence | undefined;
-    let loading: Loading | undefined;
+    let loading: DiskLoadTracker | undefined;
     let folder: DataFolder;
     try {
       folder = await DataFolder.open(
@@ -157,7 +157,7 @@ export class Persistence implements Saver {
           owner: { node, platform, partitions },
           ...(journalBytesMin !== undefined && { journalBytesMin }),
           reading: (read) => {
-            loading = new Loading({ runtime, log, read, entries: () => saved.entries });
+            loading = new DiskLoadTracker({ runtime, log, read, entries: () => saved.entries });
             options.loading?.(() => loading?.progress);
           },
           preserve: (files, folderBytes) => attic.addJournal(files, folderBytes),

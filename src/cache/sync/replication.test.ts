@@ -34,9 +34,9 @@ import type { Partition } from "../partition/partition.ts";
 import type { DedupRecord } from "../protocol/write-wire.ts";
 import { ReplicaLink } from "../replication/replica-link.ts";
 import { ReplicaStream } from "../replication/replica-stream.ts";
-import { Pace } from "./pace.ts";
 import { formerOwnerReplicaOf, type Replica } from "./replica.ts";
 import { Replicas } from "./replicas.ts";
+import { SyncScheduler } from "./sync-scheduler.ts";
 import { resume, SyncTraffic, syncReplica, type TransferOptions } from "./transfer.ts";
 import { encodeBegin, encodeMessage, no, TransferStage } from "./transfer-wire.ts";
 
@@ -177,8 +177,8 @@ const runtime: Runtime = {
 };
 
 /** The state that all syncs of a node share. */
-function shared(): Pick<TransferOptions, "pace" | "traffic"> {
-  return { pace: new Pace(runtime, () => false), traffic: new SyncTraffic() };
+function shared(): Pick<TransferOptions, "scheduler" | "traffic"> {
+  return { scheduler: new SyncScheduler(runtime, () => false), traffic: new SyncTraffic() };
 }
 
 class Owner {

@@ -17,7 +17,7 @@ import { noBytes } from "../keyspace/limits.ts";
 import type { History } from "../partition/history.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { ReplicaStream } from "../replication/replica-stream.ts";
-import type { Pace } from "./pace.ts";
+import type { SyncScheduler } from "./sync-scheduler.ts";
 import {
   decodePosition,
   encodeAncestry,
@@ -63,7 +63,7 @@ export interface TransferOptions {
   readonly owned: OwnedPartition;
   readonly stream: ReplicaStream;
   /** Shared by all of this node's syncs. */
-  readonly pace: Pace;
+  readonly scheduler: SyncScheduler;
   readonly traffic: SyncTraffic;
 }
 
@@ -270,10 +270,10 @@ class Snapshot {
 
   /** Yields to requests, and lets the receiver catch up. */
   async #throttle(): Promise<void> {
-    const { pace, stream } = this.#options;
-    pace.worked(this.#fromMs);
+    const { scheduler, stream } = this.#options;
+    scheduler.worked(this.#fromMs);
     await stream.link.syncWindow.enter();
-    await pace.acquire();
+    await scheduler.acquire();
     stream.link.syncWindow.leave(this.#isOver);
     this.#check();
     this.#fromMs = this.#options.runtime.monotonicMs();

@@ -5,7 +5,7 @@ import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import { encodeFeed } from "./change.ts";
-import type { Feed } from "./feed.ts";
+import type { WatchFeed } from "./feed.ts";
 import type { Feeds } from "./feeds.ts";
 
 /** Well within the time for which a partition may stay sealed. */
@@ -21,7 +21,7 @@ export class FeedHandover {
   readonly #runtime: Runtime;
   readonly #feeds: Feeds;
   /** The incarnation at which each feed was last prepared. Partitions move in batches with one destination. */
-  readonly #prepared = new WeakMap<Feed, { readonly at: string; readonly done: Promise<unknown> }>();
+  readonly #prepared = new WeakMap<WatchFeed, { readonly at: string; readonly done: Promise<unknown> }>();
 
   constructor(ring: Ring, runtime: Runtime, feeds: Feeds) {
     this.#ring = ring;
@@ -74,13 +74,13 @@ export class FeedHandover {
     const runtime = this.#runtime;
     const deadlineMs = runtime.monotonicMs() + timeoutMs;
     const ends = new Map(this.#wanted().map(([, feed]) => [feed, feed.last]));
-    const isBehind = ([, feed]: [string, Feed]): boolean => feed.acknowledged < (ends.get(feed) ?? 0);
+    const isBehind = ([, feed]: [string, WatchFeed]): boolean => feed.acknowledged < (ends.get(feed) ?? 0);
     while (this.#wanted().some(isBehind) && runtime.monotonicMs() < deadlineMs)
       await keptAlive(runtime, sleep(runtime, flushPollMs));
   }
 
   /** A feed outlasts its watcher's node until it is found idle. */
-  #wanted(): [id: string, feed: Feed][] {
+  #wanted(): [id: string, feed: WatchFeed][] {
     return [...this.#feeds.lossless].filter(([, feed]) => !this.#feeds.isOrphaned(feed));
   }
 }

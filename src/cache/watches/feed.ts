@@ -24,7 +24,7 @@ export interface SharedChange {
 const referenceBytes = 8;
 const sharedOverheadBytes = 64;
 
-export class Feed {
+export class WatchFeed {
   filter: Filter;
   /** See `FeedRequest.watcher`. */
   watcher: string | undefined;

@@ -24,7 +24,7 @@ import {
   isMarker,
 } from "./change.ts";
 import { ChangeFollower } from "./change-follower.ts";
-import { Feed, type FeedMemory } from "./feed.ts";
+import { type FeedMemory, WatchFeed } from "./feed.ts";
 
 const feedsMax = 4_096;
 const reviewEveryMs = 1_000;
@@ -50,16 +50,16 @@ export interface FeedsOptions {
 interface Watched {
   readonly key: Key;
   readonly partition: number;
-  readonly feeds: Set<Feed>;
+  readonly feeds: Set<WatchFeed>;
 }
 
 export class Feeds {
   /** By ID. */
-  readonly lossless: Map<string, Feed> = new Map();
+  readonly lossless: Map<string, WatchFeed> = new Map();
   readonly #options: FeedsOptions;
-  readonly #byId = new Map<string, Feed>();
+  readonly #byId = new Map<string, WatchFeed>();
   readonly #byKey = new Map<string, Watched>();
-  readonly #byPrefix = new Map<string, Set<Feed>>();
+  readonly #byPrefix = new Map<string, Set<WatchFeed>>();
   readonly #followers = new Map<OwnedPartition, ChangeFollower>();
   readonly #held: FeedMemory = { sizeBytes: 0 };
   /** The changes that are waiting to be committed. */
@@ -112,7 +112,7 @@ export class Feeds {
   }
 
   /** Whether the feed is lossless, and its watcher's node has left the cluster or is not known here yet. */
-  isOrphaned({ watcher }: Feed): boolean {
+  isOrphaned({ watcher }: WatchFeed): boolean {
     return watcher !== undefined && this.#options.isPresent?.(watcher) !== true;
   }
 
@@ -134,7 +134,7 @@ export class Feeds {
     const { id, step, filter } = request;
     const nowMs = this.#options.runtime.monotonicMs();
     if (!this.#byId.has(id) && this.#byId.size < feedsMax)
-      this.#begin(id, new Feed(filter, nowMs, this.#held));
+      this.#begin(id, new WatchFeed(filter, nowMs, this.#held));
     const feed = this.#byId.get(id);
     if (feed !== undefined) this.#update(feed, request);
     if (feed === undefined || step === "prepare") {
@@ -153,7 +153,7 @@ export class Feeds {
   }
 
   /** Makes the feed lossless if that is requested: at its beginning, or when the feature level has risen. */
-  #update(feed: Feed, { id, filter, watcher }: FeedRequest): void {
+  #update(feed: WatchFeed, { id, filter, watcher }: FeedRequest): void {
     if (filter.isLossless !== true) return;
     feed.watcher = watcher;
     if (this.lossless.has(id)) return;
@@ -170,7 +170,7 @@ export class Feeds {
     return Promise.all([...this.#followers.values()].map((follower) => follower.published()));
   }
 
-  #begin(id: string, feed: Feed): void {
+  #begin(id: string, feed: WatchFeed): void {
     this.#byId.set(id, feed);
     if (feed.filter.events === true) this.#withEvents++;
     const { key: name, prefix = "" } = feed.filter;
@@ -223,12 +223,12 @@ export class Feeds {
     owned.follow(follower);
   }
 
-  *#prefixesOf(name: string): Generator<Set<Feed>> {
+  *#prefixesOf(name: string): Generator<Set<WatchFeed>> {
     for (const [prefix, feeds] of this.#byPrefix) if (name.startsWith(prefix)) yield feeds;
   }
 
-  #publish(changes: readonly Change[], isFor: (feed: Feed, change: Change) => boolean = wants): void {
-    const notified = new Set<Feed>();
+  #publish(changes: readonly Change[], isFor: (feed: WatchFeed, change: Change) => boolean = wants): void {
+    const notified = new Set<WatchFeed>();
     for (const change of changes) {
       const shared = { change, holders: 0 };
       for (const feed of this.#feedsOf(change)) {
@@ -250,7 +250,7 @@ export class Feeds {
     }
   }
 
-  *#feedsOf(change: Change): Generator<Feed> {
+  *#feedsOf(change: Change): Generator<WatchFeed> {
     const { kind, name, partition } = change;
     if (isMarker(change) || kind === ChangeKind.touch) yield* this.lossless.values();
     else if (kind === ChangeKind.gap) {
@@ -296,6 +296,6 @@ function markerOf(kind: ChangeKind, owned: OwnedPartition): Change {
   return { ...gapOf(owned), kind, lsn: isNewData ? undefined : owned.data.lsn };
 }
 
-function wants({ filter }: Feed, change: Change): boolean {
+function wants({ filter }: WatchFeed, change: Change): boolean {
   return isMarker(change) || (change.event !== undefined) === (filter.events === true);
 }

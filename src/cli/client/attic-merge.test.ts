@@ -13,7 +13,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";
 import { Keyspace } from "../../cache/keyspace/keyspace.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../../cache/keyspace/operation.ts";
-import { Members } from "../../cache/keyspace/packed.ts";
+import { PackedCursor } from "../../cache/keyspace/packed.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
 import { volatileTagBytes } from "../../cache/keyspace/volatile-tag.ts";
 import { execute, partsOf } from "../../cache/operations/execute.ts";
@@ -57,7 +57,7 @@ async function read(run: (one: Operation) => Result | Promise<Result>, key: stri
   if (value === null || value instanceof Span) return value?.buffer.toString();
   const members = await run(operation(Code.members, [Buffer.from(key)], { flags: Type.set }));
   const names = [];
-  for (const one = new Members(Type.set, members as Span); one.next(); )
+  for (const one = new PackedCursor(Type.set, members as Span); one.next(); )
     names.push(Buffer.from(one.bytes.subarray(one.nameFrom, one.nameTo)).toString());
   return names.sort();
 }

@@ -4,7 +4,7 @@
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { NodeSlot } from "../../cache/node-slot.ts";
-import { describeLoading, type LoadProgress } from "../../cache/persistence/loading.ts";
+import { describeLoading, type LoadProgress } from "../../cache/persistence/disk-load-tracker.ts";
 import type { LogSink } from "../terminal/log-sink.ts";
 import { isTerminal, Progress } from "../terminal/progress.ts";
 

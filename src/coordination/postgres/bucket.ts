@@ -3,8 +3,8 @@ import { RingcacheError } from "../../base/errors.ts";
 import { BucketMirror } from "../bucket-mirror.ts";
 import type { Bucket, BucketOptions, Entry, Watch, WatchHandlers, WriteResult } from "../coordination.ts";
 import { requireKey, requireRevision } from "../names.ts";
-import type { Connection } from "./connection.ts";
-import type { Feed, Follower } from "./feed.ts";
+import type { BucketPoller, Follower } from "./bucket-poller.ts";
+import type { PostgresConnection } from "./connection.ts";
 import { noChanges, type ReadRequest, readBuckets, type Snapshot } from "./read.ts";
 import type { Session } from "./session.ts";
 
@@ -15,8 +15,8 @@ export class PostgresBucket implements Bucket, Follower {
   readonly name: string;
   readonly leaseMs: number | undefined;
   readonly #isRenewal: BucketOptions["isRenewal"];
-  readonly #connection: Connection;
-  readonly #feed: Feed;
+  readonly #connection: PostgresConnection;
+  readonly #poller: BucketPoller;
   readonly #mirror: BucketMirror;
   /** Ahead of the mirror's generation until the watches have been notified of a data loss. */
   #generation: string;
@@ -35,31 +35,31 @@ export class PostgresBucket implements Bucket, Follower {
   static async open(
     name: string,
     options: BucketOptions,
-    connection: Connection,
-    feed: Feed,
+    connection: PostgresConnection,
+    poller: BucketPoller,
   ): Promise<PostgresBucket> {
     const generation = await connection.run((session) => openGeneration(connection, session, name, ""));
-    return new PostgresBucket(name, generation, options, connection, feed);
+    return new PostgresBucket(name, generation, options, connection, poller);
   }
 
   private constructor(
     name: string,
     generation: string,
     options: BucketOptions,
-    connection: Connection,
-    feed: Feed,
+    connection: PostgresConnection,
+    poller: BucketPoller,
   ) {
     this.name = name;
     this.leaseMs = options.leaseMs;
     this.#isRenewal = options.isRenewal;
     this.#generation = generation;
     this.#connection = connection;
-    this.#feed = feed;
+    this.#poller = poller;
     this.#mirror = new BucketMirror({
       name,
       generation,
       runtime: connection.runtime,
-      catchUp: () => feed.refresh(),
+      catchUp: () => poller.refresh(),
       demandChanged: () => this.#demandChanged(),
     });
   }
@@ -132,7 +132,7 @@ export class PostgresBucket implements Bucket, Follower {
     }
     for (const change of snapshot.changes) this.#mirror.apply(change);
     this.#mirrored = snapshot.revision;
-    if (snapshot.announced !== this.#announced) this.#feed.expectChanges();
+    if (snapshot.announced !== this.#announced) this.#poller.expectChanges();
     this.#announced = snapshot.announced;
   }
 
@@ -154,9 +154,9 @@ export class PostgresBucket implements Bucket, Follower {
         return row.written === "t" ? { written: true, revision: this.#seen } : { written: false };
       },
     );
-    if (!result.written) this.#feed.hint(this.name);
+    if (!result.written) this.#poller.hint(this.name);
     else if (value !== null) this.#lastWrite = { key, value, revision: result.revision };
-    if (!isRenewal) this.#feed.expectChanges();
+    if (!isRenewal) this.#poller.expectChanges();
     return result;
   }
 
@@ -173,7 +173,7 @@ export class PostgresBucket implements Bucket, Follower {
         if (result !== undefined) return result;
         this.#isLost = true;
         await this.#reopen(session);
-        this.#feed.hint();
+        this.#poller.hint();
       }
       throw new RingcacheError("COORDINATION_TIMEOUT", `The bucket ${this.name} has lost its data.`);
     });
@@ -186,7 +186,7 @@ export class PostgresBucket implements Bucket, Follower {
     this.#mirrored = 0;
     this.#lastWrite = undefined;
     this.#mirror.reset(this.#generation);
-    this.#feed.onLoss();
+    this.#poller.onLoss();
   }
 
   #request(since: number): ReadRequest {
@@ -195,7 +195,7 @@ export class PostgresBucket implements Bucket, Follower {
 
   #demandChanged(): void {
     const isWatched = this.#mirror.demand !== "none";
-    this.#feed.follow(this, isWatched);
+    this.#poller.follow(this, isWatched);
     if (isWatched) return;
     // A later watch must not be given values that went stale meanwhile.
     this.#mirror.retain(() => false);
@@ -207,7 +207,7 @@ export class PostgresBucket implements Bucket, Follower {
  * Returns the bucket's generation. Starts a new one if there is none, or if the stored one is still `lost`.
  */
 async function openGeneration(
-  { runtime }: Connection,
+  { runtime }: PostgresConnection,
   { client, statements }: Session,
   name: string,
   lost: string,

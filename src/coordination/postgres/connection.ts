@@ -32,7 +32,7 @@ const reconnectMsMax = 1_000;
 /** A session that ends sooner doesn't reset the backoff. */
 const stableMs = 1_000;
 
-export class Connection {
+export class PostgresConnection {
   readonly target: PostgresTarget;
   readonly runtime: Runtime;
   /** A notification has arrived on the current session. */

@@ -15,9 +15,9 @@ import type {
 } from "../coordination.ts";
 import { requireBucketName } from "../names.ts";
 import { PostgresBucket } from "./bucket.ts";
-import { Connection } from "./connection.ts";
+import { BucketPoller } from "./bucket-poller.ts";
+import { PostgresConnection } from "./connection.ts";
 import { closedError } from "./errors.ts";
-import { Feed } from "./feed.ts";
 import { PostgresPresence } from "./presence.ts";
 import { PublicationGuard } from "./publications.ts";
 import { routeOf } from "./route.ts";
@@ -61,7 +61,7 @@ export async function connectPostgres(options: PostgresOptions): Promise<Coordin
     if (url !== latest.url) latest = { url, target: parsePostgresUrl(url, process.env) };
     return latest.target;
   };
-  const connection = new Connection(session, {
+  const connection = new PostgresConnection(session, {
     target,
     currentTarget,
     runtime,
@@ -87,14 +87,14 @@ class PostgresCoordination implements Coordination {
   readonly applicationSchema: string;
   readonly endpoint: StoreEndpoint;
   readonly certificates: () => readonly CertificateExpiry[];
-  readonly #connection: Connection;
+  readonly #connection: PostgresConnection;
   readonly #publications: PublicationGuard;
-  readonly #feed: Feed;
+  readonly #poller: BucketPoller;
   readonly #presence: PostgresPresence;
   readonly #buckets: PostgresBucket[] = [];
 
   constructor(
-    connection: Connection,
+    connection: PostgresConnection,
     publications: PublicationGuard,
     graceMs: number,
     certificates: () => readonly CertificateExpiry[],
@@ -106,15 +106,15 @@ class PostgresCoordination implements Coordination {
     this.endpoint = { server: this.location, isOnly: true };
     this.#connection = connection;
     this.#publications = publications;
-    this.#feed = new Feed(connection);
-    // A node is marked dead on the revision of its last renewal, which the feed may not have polled yet.
+    this.#poller = new BucketPoller(connection);
+    // A node is marked dead on the revision of its last renewal, which the poller may not have polled yet.
     // Behind a pooler, this also fetches the resulting partition map sooner.
-    this.#presence = new PostgresPresence({ connection, graceMs, suspected: () => this.#feed.hint() });
+    this.#presence = new PostgresPresence({ connection, graceMs, suspected: () => this.#poller.hint() });
     // The presence marker rows (see `presence.ts`) are lost together with the buckets, so rewrite them.
-    this.#feed.onLoss = () => this.#presence.publish();
+    this.#poller.onLoss = () => this.#presence.publish();
     const changes = changesChannel(connection.target.schema);
     connection.onNotification = (channel, payload) => {
-      if (channel === changes) this.#feed.hint(payload);
+      if (channel === changes) this.#poller.hint(payload);
       else this.#presence.notified(channel, payload);
     };
   }
@@ -128,7 +128,7 @@ class PostgresCoordination implements Coordination {
   }
 
   get watchFailure(): string {
-    return this.#feed.problem;
+    return this.#poller.problem;
   }
 
   get warnings(): readonly string[] {
@@ -143,7 +143,7 @@ class PostgresCoordination implements Coordination {
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
     requireBucketName(name);
     if (options.ttlMs !== undefined) throw new RingcacheError("INTERNAL", "PostgreSQL buckets have no TTL.");
-    const bucket = await PostgresBucket.open(name, options, this.#connection, this.#feed);
+    const bucket = await PostgresBucket.open(name, options, this.#connection, this.#poller);
     if (this.status === "closed") throw closedError();
     this.#buckets.push(bucket);
     return bucket;

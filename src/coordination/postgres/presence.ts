@@ -11,13 +11,13 @@
 import { createHash } from "node:crypto";
 import type { Timer } from "../../base/runtime.ts";
 import type { Presence } from "../coordination.ts";
-import type { Connection } from "./connection.ts";
+import type { PostgresConnection } from "./connection.ts";
 import { tableIn } from "./schema.ts";
 import type { Session } from "./session.ts";
 import { channelOf, writeSettings } from "./statements.ts";
 
 export interface PresenceOptions {
-  readonly connection: Connection;
+  readonly connection: PostgresConnection;
   /** How long live nodes may need to reconnect. */
   readonly graceMs: number;
   /** Called when a probed node may have crashed. */
@@ -60,7 +60,7 @@ const answersMax = 256;
 
 export class PostgresPresence {
   readonly #options: PresenceOptions;
-  readonly #connection: Connection;
+  readonly #connection: PostgresConnection;
   readonly #schema: string;
   readonly #replyChannel: string;
   readonly #names = new Set<string>();

@@ -7,7 +7,7 @@ import { isTransientStoreError, messageOf } from "../../base/errors.ts";
 import type { Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { PostgresClient } from "./client.ts";
-import type { Connection } from "./connection.ts";
+import type { PostgresConnection } from "./connection.ts";
 import { refused, sqlStateOf } from "./errors.ts";
 import { createTable, mayBeDecoded, setUnlogged, tableIn, tableName } from "./schema.ts";
 
@@ -35,11 +35,11 @@ function convert(schema: string): string {
 export class PublicationGuard {
   /** Empty unless the table is published, and this node could not change that. */
   warning = "";
-  readonly #connection: Connection;
+  readonly #connection: PostgresConnection;
   readonly #log: Log;
   #timer: Timer | undefined;
 
-  constructor(connection: Connection, log: Log) {
+  constructor(connection: PostgresConnection, log: Log) {
     this.#connection = connection;
     this.#log = log;
   }

@@ -5,7 +5,7 @@ import { request } from "./api.js";
 import { html } from "./html.js";
 import { LocationFacts } from "./key-location.js";
 import { KeyFacts, KeyTable, MemberTable, StateMark, StateNote, StringValue } from "./key-views.js";
-import { PageButtons, Pager } from "./pager.js";
+import { PageButtons, PagedList } from "./pager.js";
 import { visible } from "./value-text.js";
 
 /** @typedef {import("../../http/keys/browse.ts").KeySummary} KeySummary */
@@ -28,8 +28,8 @@ const patternBytesMax = 1_024;
 /** @extends {Component<Props, { notice?: string, error?: string }>} */
 export class KeyBrowser extends Component {
   /** The search whose results are shown. @type {Search} */ #last = { text: "", db: "0", state: "any" };
-  /** @type {Pager<KeySummary> | undefined} */ #keys;
-  /** @type {{ entry: ValuePage, members: Pager<Member>, location?: KeyLocation } | undefined} */ #opened;
+  /** @type {PagedList<KeySummary> | undefined} */ #keys;
+  /** @type {{ entry: ValuePage, members: PagedList<Member>, location?: KeyLocation } | undefined} */ #opened;
   /** The location of a key that was looked up but can't be shown. @type {KeyLocation | undefined} */ #location;
   /** The search that was submitted last; it may still be queued. @type {Search | undefined} */ #submitted;
   #isFreshOnly = false;
@@ -71,7 +71,7 @@ export class KeyBrowser extends Component {
     if (isPattern && new Blob([text]).size <= patternBytesMax) {
       // Render now, because the scan may be slow.
       this.forceUpdate();
-      this.#keys = new Pager(async (cursor) => {
+      this.#keys = new PagedList(async (cursor) => {
         const page = await this.#list({ match: text, db, state, cursor: String(cursor) });
         return [page.keys.filter(({ id }) => id !== first[0]?.id), page.cursor];
       });
@@ -124,8 +124,8 @@ export class KeyBrowser extends Component {
     const read = (/** @type {number} */ cursor) =>
       this.#request("GET", "/keys/value", { id, state: "any", cursor: String(cursor) });
     const entry = await read(0);
-    /** @type {Pager<Member>} */
-    const members = new Pager(async (cursor) => {
+    /** @type {PagedList<Member>} */
+    const members = new PagedList(async (cursor) => {
       const page = cursor === 0 ? entry : await read(cursor);
       if (page.type !== entry.type) throw new Error("The key was deleted or replaced.");
       return [page.members ?? [], page.cursor ?? 0];
@@ -223,7 +223,7 @@ export class KeyBrowser extends Component {
     `;
   }
 
-  /** @param {Pager<any>} pager @param {string} label */
+  /** @param {PagedList<any>} pager @param {string} label */
   #pageButtons(pager, label) {
     const move = (/** @type {number} */ pages) => this.#act(() => pager.move(pages));
     return html`<${PageButtons} pager=${pager} label=${label} move=${move} />`;

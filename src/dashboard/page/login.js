@@ -6,7 +6,7 @@ import { html } from "./html.js";
 /** @typedef {{ feed: import("./feed.js").Feed }} Props */
 
 /** @extends {Component<Props, { error?: string, isBusy?: boolean }>} */
-export class Login extends Component {
+export class LoginForm extends Component {
   /** @param {Event} event */
   #submit = async (event) => {
     event.preventDefault();

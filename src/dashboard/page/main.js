@@ -9,13 +9,13 @@ import { Feed } from "./feed.js";
 import { HotKeyTable } from "./hot-keys.js";
 import { html } from "./html.js";
 import { KeyBrowser } from "./key-browser.js";
-import { Login } from "./login.js";
+import { LoginForm } from "./login.js";
 import { afterglowMs, Model } from "./model.js";
 import { NamespaceTable } from "./namespaces.js";
 import { Bar, EventList, NodeTable } from "./panels.js";
 import { RingPicture } from "./ring.js";
 import { Selection } from "./selection.js";
-import { SlowLog } from "./slow-log.js";
+import { SlowLogPanel } from "./slow-log.js";
 import { Theme } from "./theme.js";
 
 /**
@@ -68,7 +68,7 @@ function draw() {
   // A user who is restricted to some keys may browse them, but not see the cluster.
   const isRestricted = feed.status === "signed-out" && Boolean(feed.viewer?.role);
   const isOut = feed.status === "signed-out" && !isRestricted;
-  render(isOut ? html`<${Login} feed=${feed} />` : null, place("login"));
+  render(isOut ? html`<${LoginForm} feed=${feed} />` : null, place("login"));
   place("login").hidden = !isOut;
   main.hidden = isOut;
   main.classList.toggle("keys-only", isRestricted);
@@ -79,7 +79,7 @@ function draw() {
     place("keys"),
   );
   const isAdmin = feed.viewer?.role === "admin" && feed.viewer.all_keys;
-  render(isAdmin ? html`<${SlowLog} feed=${feed} />` : null, place("slow-log"));
+  render(isAdmin ? html`<${SlowLogPanel} feed=${feed} />` : null, place("slow-log"));
   document.title = model.clusterName === "" ? "ringcache" : `${model.clusterName} – ringcache`;
   busyUntilMs = performance.now() + (performance.now() - startMs) * (1 / drawingShare - 1);
   // Finished moves stay visible briefly, so a redraw must remove them even if nothing else changes.

@@ -5,7 +5,7 @@ import { html } from "./html.js";
 const pageItems = 20;
 
 /** @template T */
-export class Pager {
+export class PagedList {
   /** Everything fetched so far. @type {T[]} */
   items = [];
   first = 0;
@@ -40,7 +40,7 @@ export class Pager {
   }
 }
 
-/** @param {{ pager: Pager<unknown>, label: string, move: (pages: number) => void }} props */
+/** @param {{ pager: PagedList<unknown>, label: string, move: (pages: number) => void }} props */
 export function PageButtons({ pager: { first, shown, hasNext }, label, move }) {
   if (first === 0 && !hasNext) return null;
   return html`<nav aria-label=${label}>

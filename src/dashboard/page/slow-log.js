@@ -26,7 +26,7 @@ const columns = [
 ];
 
 /** @extends {Component<{ feed: import("./feed.js").Feed }, { report?: Report, error?: string }>} */
-export class SlowLog extends Component {
+export class SlowLogPanel extends Component {
   #timer = 0;
 
   /** @override */

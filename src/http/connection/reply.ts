@@ -1,7 +1,7 @@
 /** Helpers for writing responses. Nearly all bodies are JSON, and all have a `Content-Length`. */
 import { type ServerResponse, STATUS_CODES } from "node:http";
 import type { RingcacheError } from "../../base/errors.ts";
-import type { Outbox } from "./outbox.ts";
+import type { ResponseBatcher } from "./response-batcher.ts";
 
 export const contentType = "application/json; charset=utf-8";
 
@@ -135,10 +135,15 @@ export function nodeJson(node: string): string {
   return lastNodeJson;
 }
 
-export function sendStored(outbox: Outbox, res: ServerResponse, node: string): void {
-  outbox.add(res, 200, `{"success":true,"node":${nodeJson(node)}}`, sendJson);
+export function sendStored(batcher: ResponseBatcher, res: ServerResponse, node: string): void {
+  batcher.add(res, 200, `{"success":true,"node":${nodeJson(node)}}`, sendJson);
 }
 
-export function sendDeleted(outbox: Outbox, res: ServerResponse, isDeleted: boolean, node: string): void {
-  outbox.add(res, 200, `{"deleted":${isDeleted},"node":${nodeJson(node)}}`, sendJson);
+export function sendDeleted(
+  batcher: ResponseBatcher,
+  res: ServerResponse,
+  isDeleted: boolean,
+  node: string,
+): void {
+  batcher.add(res, 200, `{"deleted":${isDeleted},"node":${nodeJson(node)}}`, sendJson);
 }

@@ -1,16 +1,16 @@
 /** The buffer memory of one large HTTP request or response. It is held until the response has been sent. */
 import type { ServerResponse } from "node:http";
-import { type Admission, Claim, type Claimant, Share } from "../../net/admission.ts";
+import { Claim, type Claimant, Share, type TransferAdmission } from "../../net/admission.ts";
 
 export class ResponseShare implements Claimant {
-  readonly #admission: Admission;
+  readonly #admission: TransferAdmission;
   readonly #res: ServerResponse;
   readonly #share = new Share(this);
   #then: (() => void) | undefined;
   #isForValue = false;
   #isReleased = false;
 
-  constructor(admission: Admission, res: ServerResponse) {
+  constructor(admission: TransferAdmission, res: ServerResponse) {
     this.#admission = admission;
     this.#res = res;
   }

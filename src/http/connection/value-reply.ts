@@ -9,12 +9,12 @@ import { transitBuffer } from "../../base/transit-buffer.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
 import { bufferBudgetError } from "./body.ts";
 import type { HttpResponse } from "./http-connection.ts";
-import type { Outbox } from "./outbox.ts";
 import { contentType, nodeJson, noSniff, sendAscii, sendError, sendJson } from "./reply.ts";
+import type { ResponseBatcher } from "./response-batcher.ts";
 
 export interface ValueContext {
   readonly runtime: Runtime;
-  readonly outbox: Outbox;
+  readonly batcher: ResponseBatcher;
   readonly budget: BufferBudget;
 }
 
@@ -34,10 +34,10 @@ export function sendText(
   value: Buffer | undefined,
   of: string,
 ): void {
-  const { outbox } = context;
+  const { batcher } = context;
   const node = nodeJson(of);
   if (value === undefined) {
-    outbox.add(res, 404, `{"found":false,"node":${node}}`, sendJson);
+    batcher.add(res, 404, `{"found":false,"node":${node}}`, sendJson);
     return;
   }
   if (value.length > chunkSizeBytesMax) {
@@ -47,11 +47,11 @@ export function sendText(
   }
   const text = value.toString("latin1");
   if (!mustEscape.test(text)) {
-    outbox.add(res, 200, `{"found":true,"value":"${text}","node":${node}}`, sendAscii);
+    batcher.add(res, 200, `{"found":true,"value":"${text}","node":${node}}`, sendAscii);
     return;
   }
   const json = JSON.stringify(value.toString("utf8"));
-  outbox.add(res, 200, `{"found":true,"value":${json},"node":${node}}`, sendJson);
+  batcher.add(res, 200, `{"found":true,"value":${json},"node":${node}}`, sendJson);
 }
 
 function* jsonChunks(value: Buffer, node: string): Generator<string, void> {

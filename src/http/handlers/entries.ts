@@ -62,17 +62,17 @@ export function get(context: EntryContext, res: HttpResponse, key: Buffer): void
 }
 
 export function remove(context: EntryContext, res: HttpResponse, key: Buffer): void {
-  const { service, outbox } = context;
+  const { service, batcher } = context;
   res.caller.requireKeyAccess(key);
   if (isConditional(res.req)) {
     writeVersioned(service, key, preconditionsOf(res.req), () => ofKey(Code.delete, key)).then(
-      ({ result, node }) => sendDeleted(outbox, res, result === 1, node),
+      ({ result, node }) => sendDeleted(batcher, res, result === 1, node),
       (thrown: unknown) => failOperation(context, res, thrown),
     );
     return;
   }
   service.execute(ofKey(Code.delete, key), (error, count, node) => {
-    if (error === undefined) sendDeleted(outbox, res, count === 1, node);
+    if (error === undefined) sendDeleted(batcher, res, count === 1, node);
     else sendError(res, error, true);
   });
 }
@@ -176,7 +176,7 @@ function storeVersioned(
       if (ownsItsMemory(request.value)) freeBuffer(request.value);
       // RFC 9110, section 9.3.4: no validator if the content was transformed.
       if (etag !== undefined && codingOf(res.req) === undefined) res.setHeader("ETag", etag);
-      sendStored(context.outbox, res, node);
+      sendStored(context.batcher, res, node);
     },
     (thrown: unknown) => failOperation(context, res, thrown),
   );
@@ -187,9 +187,9 @@ export function failOperation(context: EntryContext, res: HttpResponse, thrown: 
   else context.fail(res, thrown);
 }
 
-function store({ service, outbox }: EntryContext, res: HttpResponse, request: Operation): void {
+function store({ service, batcher }: EntryContext, res: HttpResponse, request: Operation): void {
   service.execute(request, (error, _result, node) => {
-    if (error === undefined) sendStored(outbox, res, node);
+    if (error === undefined) sendStored(batcher, res, node);
     else sendError(res, error, true);
   });
 }

@@ -4,7 +4,7 @@ import type { CacheService } from "../../cache/cache-service.ts";
 import { keyText } from "../../cache/keyspace/key-name.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
 import { atomicBatchOf, Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
-import { Members, scoreAt } from "../../cache/keyspace/packed.ts";
+import { PackedCursor, scoreAt } from "../../cache/keyspace/packed.ts";
 import { detached, isFailure, isOverLimit, isWrongType, type Result } from "../../cache/keyspace/result.ts";
 import { scanOf, scanOfStates } from "../../cache/operations/databases.ts";
 import { type Description, State } from "../../cache/operations/types/describe.ts";
@@ -159,7 +159,7 @@ function membersOf(type: number, packed: Span, firstIndex: number): Member[] {
   const part = (from: number, to: number): Excerpt =>
     excerptOf(new Span().of(packed.bytes, from, Math.min(to, from + memberBytesMax)).buffer, to - from);
   const members: Member[] = [];
-  for (const all = new Members(type, packed); all.next(); ) {
+  for (const all = new PackedCursor(type, packed); all.next(); ) {
     const name = part(all.nameFrom, all.nameTo);
     if (type === Type.hash) members.push({ field: name, value: part(all.valueFrom, all.end) });
     else if (type === Type.list) members.push({ index: firstIndex + members.length, value: name });

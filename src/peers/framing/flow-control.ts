@@ -3,7 +3,7 @@
  * heartbeats and acknowledgements share it. Instead the sender *offers* a large payload, and holds it until the receiver
  * has memory and *grants* it.
  */
-import type { Admission } from "../../net/admission.ts";
+import type { TransferAdmission } from "../../net/admission.ts";
 
 /** Kinds of notice frames. Unlike other notices they are sent at once, and carry the id of a call. */
 export const FlowNotice = {
@@ -28,8 +28,8 @@ export interface FlowControl {
   readonly requestKinds: readonly number[];
   readonly replyKinds: readonly number[];
   /** These must differ, or two nodes that are full of requests for each other would deadlock. */
-  readonly requests: Admission;
-  readonly replies: Admission;
+  readonly requests: TransferAdmission;
+  readonly replies: TransferAdmission;
   /** Whether granted requests may be waiting for a lock, whose holder may in turn need a grant. */
   isBlocked(): boolean;
   /** Called repeatedly while a call of this node waits for memory, here or on its peer. */

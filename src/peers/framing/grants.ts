@@ -1,13 +1,13 @@
 /** The receiver's side of `flow-control.ts`, for either the requests or the replies of one connection. */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Admission, Claim, Share } from "../../net/admission.ts";
+import { Claim, Share, type TransferAdmission } from "../../net/admission.ts";
 import { payloadSizeBytesMax } from "./frames.ts";
 
 /** Twice the most calls that a link can have in flight. */
 const sharesMax = 2 ** 17;
 
 export interface GrantsOptions {
-  readonly admission: Admission;
+  readonly admission: TransferAdmission;
   readonly claim: Claim;
   isExecuting(): boolean;
   grant(callId: number): void;

@@ -34,8 +34,8 @@ export class ScriptCache {
   readonly #engine: Engine;
   readonly #definitions: CommandDefinitions;
   /** Two pools, so that generated EVAL texts can't evict the scripts of SCRIPT LOAD. */
-  #evaluated = new Pool();
-  #loaded = new Pool();
+  #evaluated = new ScriptPool();
+  #loaded = new ScriptPool();
 
   constructor(engine: Engine, definitions: CommandDefinitions) {
     this.#engine = engine;
@@ -65,8 +65,8 @@ export class ScriptCache {
   }
 
   clear(): void {
-    this.#evaluated = new Pool();
-    this.#loaded = new Pool();
+    this.#evaluated = new ScriptPool();
+    this.#loaded = new ScriptPool();
   }
 
   #parse(sha: string, text: Buffer, isValid: boolean): Script | string {
@@ -85,7 +85,7 @@ export class ScriptCache {
 }
 
 /** Evicts in insertion order, with a second chance for scripts in use. */
-class Pool {
+class ScriptPool {
   readonly #entries = new Map<string, { readonly script: Script; isUsed: boolean }>();
   #sizeBytes = 0;
 

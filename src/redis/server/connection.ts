@@ -29,10 +29,10 @@ import { Parsed, type RequestParser } from "../resp/parser.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import { Backlog } from "./backlog.ts";
 import { CallQueue } from "./call-queue.ts";
-import { Intake, readSizeBytesMax, sizeOfArgs } from "./intake.ts";
+import { RequestIntake, readSizeBytesMax, sizeOfArgs } from "./intake.ts";
 import { type RequestBatch, type Requester, Taken } from "./request-batch.ts";
 import { Throttle } from "./throttle.ts";
-import { Pace, type Ticks, type TickTask } from "./ticks.ts";
+import { ConnectionPace, type Ticks, type TickTask } from "./ticks.ts";
 
 /**
  * The time slice of one client per tick. A small request can cause a lot of work, such as an APPEND to a
@@ -56,13 +56,13 @@ function isReadOnly(spec: CommandSpec | undefined): boolean {
   return spec?.flags.has("readonly") === true;
 }
 
-export class Connection extends Session implements Requester, Caller, TickTask {
+export class RedisConnection extends Session implements Requester, Caller, TickTask {
   readonly id: number;
   readonly socket: ClientSocket;
   readonly connectedMs: number;
   activeMs: number;
-  readonly intake: Intake;
-  readonly #pace: Pace;
+  readonly intake: RequestIntake;
+  readonly #pace: ConnectionPace;
   readonly #handlers: Handlers;
   readonly #ended: () => void;
   readonly #calls: CallQueue;
@@ -100,12 +100,12 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     super(context, isOnClusterPort);
     this.id = id;
     this.socket = socket;
-    this.intake = new Intake(socket, context.limits, context.budget, (sizeBytes) =>
+    this.intake = new RequestIntake(socket, context.limits, context.budget, (sizeBytes) =>
       this.#throttle.mayReceive(sizeBytes),
     );
     this.intake.authenticated = this.authenticated;
     this.intake.onReceived = (count) => this.#received(count);
-    this.#pace = new Pace(ticks, this);
+    this.#pace = new ConnectionPace(ticks, this);
     this.#handlers = handlers;
     this.#ended = ended;
     this.#calls = new CallQueue(this, this);

@@ -13,7 +13,7 @@ import { systemRuntime as runtime } from "../../base/runtime.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
 import { silentLog as log } from "../../telemetry/log.ts";
 import { tlsServer } from "../resp/socket-servers.ts";
-import { Connection } from "./connection.ts";
+import { RedisConnection } from "./connection.ts";
 import { type RedisOptions, type RedisServer, startRedis } from "./server.ts";
 
 const pollOptions = { timeout: 20_000 };
@@ -190,7 +190,7 @@ test.each<[string, (socket: Socket) => unknown]>([
   holdable.hold();
   await send(socket, encode(["GET", "absent"]));
   await holdable.untilHeld(1);
-  const tick = vi.spyOn(Connection.prototype, "tick");
+  const tick = vi.spyOn(RedisConnection.prototype, "tick");
   onTestFinished(() => tick.mockRestore());
   depart(socket);
   await vi.waitFor(() => expect(tick).toHaveBeenCalled(), pollOptions);

@@ -24,7 +24,7 @@ export function sizeOfArgs(args: readonly Buffer[]): number {
   return sizeBytes;
 }
 
-export class Intake {
+export class RequestIntake {
   /** The arguments of the request that {@link next} has found. */
   args: readonly Buffer[] = noArgs;
   /** The memory used by that request. */

@@ -31,7 +31,7 @@ import { keysRefusal, storedArgs } from "../registry/stored-keys.ts";
 import { argumentsAt, type RequestParser } from "../resp/parser.ts";
 import { BatchTimer } from "./batch-timer.ts";
 import { FastCommand, fastCommandOf, OperationCommand } from "./fast-commands.ts";
-import type { Intake } from "./intake.ts";
+import type { RequestIntake } from "./intake.ts";
 
 /** Whether the batch accepted an offered request. */
 export const Taken = { yes: 0, no: 1, full: 2 } as const;
@@ -50,7 +50,7 @@ const plannedMs = 1;
 
 /** A connection that contributes requests to the batch. */
 export interface Requester extends Session {
-  readonly intake: Intake;
+  readonly intake: RequestIntake;
   /** Whether a request that executes now can write its reply immediately. */
   readonly isDirect: boolean;
   /** Whether the next requests may join a batch, even if earlier ones are unanswered. */

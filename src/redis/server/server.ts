@@ -1,5 +1,5 @@
 /**
- * The Redis server: listens on its ports, creates a `Connection` for each client, and shuts down gracefully.
+ * The Redis server: listens on its ports, creates a `RedisConnection` for each client, and shuts down gracefully.
  */
 
 import type { Reword } from "../../base/option-names.ts";
@@ -29,7 +29,7 @@ import type { ClientSocket, CreateServer } from "../resp/client-socket.ts";
 import { defaultRedisLimits, defaultScriptTimeoutMs, type RedisLimits } from "../resp/limits.ts";
 import { tcpServer } from "../resp/socket-servers.ts";
 import { enableScripting, scriptingOf } from "../scripting/scripting.ts";
-import { Connection } from "./connection.ts";
+import { RedisConnection } from "./connection.ts";
 import { RequestBatch } from "./request-batch.ts";
 import { Ticks } from "./ticks.ts";
 import { TimeoutWatch } from "./timeouts.ts";
@@ -145,7 +145,7 @@ class ServerContext implements RedisContext {
   readonly host: string;
   readonly debug: boolean;
   readonly reword: Reword | undefined;
-  readonly sessions = new Map<number, Connection>();
+  readonly sessions = new Map<number, RedisConnection>();
   readonly tracked = new TrackedKeys(this);
   readonly statistics: Statistics;
   readonly counts: CommandCounts;
@@ -158,7 +158,7 @@ class ServerContext implements RedisContext {
   /** Clients on other machines are refused. */
   readonly #isProtected: boolean;
   #mastership: Mastership | undefined;
-  readonly #listener: ClientListener<Connection>;
+  readonly #listener: ClientListener<RedisConnection>;
   #lastId = 0;
   #timeouts: TimeoutWatch | undefined;
   /** Created once the node has joined. */
@@ -194,7 +194,7 @@ class ServerContext implements RedisContext {
     this.counts = new CommandCounts(runtime, log);
     this.#handlers = this.counts.counting(allHandlers);
     this.statistics = { startedMs, startedWallMs, ...counted };
-    this.#listener = new ClientListener<Connection>({
+    this.#listener = new ClientListener<RedisConnection>({
       ...this.limits,
       connectionsMax: this.limits.clientsMax,
       api: "redis",
@@ -258,7 +258,7 @@ class ServerContext implements RedisContext {
   #accept(socket: ClientSocket, host: string, isOnClusterPort: boolean): void {
     this.statistics.connections++;
     const id = ++this.#lastId;
-    const connection = new Connection(id, socket, this, {
+    const connection = new RedisConnection(id, socket, this, {
       ticks: this.#ticks,
       handlers: this.#handlers,
       isOnClusterPort,
@@ -284,7 +284,7 @@ class ServerContext implements RedisContext {
     }
   }
 
-  #refuse(connection: Connection): void {
+  #refuse(connection: RedisConnection): void {
     this.statistics.rejected++;
     connection.closeWithError("ERR max number of clients reached");
   }

@@ -8,7 +8,13 @@
 
 import { batchOperationsMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { Code } from "../../cache/keyspace/operation.ts";
-import { type Admission, Claim, type Claimant, Share, unclaimedBytesMax } from "../../net/admission.ts";
+import {
+  Claim,
+  type Claimant,
+  Share,
+  type TransferAdmission,
+  unclaimedBytesMax,
+} from "../../net/admission.ts";
 import { commandOf } from "../execution/dispatch.ts";
 import type { Session } from "../execution/session.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
@@ -17,7 +23,7 @@ import { storedArgs } from "../registry/stored-keys.ts";
 import type { ClientSocket } from "../resp/client-socket.ts";
 import type { RequestParser } from "../resp/parser.ts";
 import type { CallQueue } from "./call-queue.ts";
-import type { Intake } from "./intake.ts";
+import type { RequestIntake } from "./intake.ts";
 
 /** Smaller replies aren't worth predicting. */
 const estimatedBytesMin = 1024;
@@ -28,14 +34,14 @@ const estimateMsMax = 5_000;
 /** The commands whose reply is as large as the strings that they name. */
 const valueCommands = new Set(["get", "mget", "getex", "getdel", "getset", "dump"]);
 
-type Client = Session & { readonly socket: ClientSocket; readonly intake: Intake };
+type Client = Session & { readonly socket: ClientSocket; readonly intake: RequestIntake };
 
 export class Throttle implements Claimant {
   readonly admitted: () => void;
   expectedBytes = 0;
   readonly #client: Client;
   readonly #calls: CallQueue;
-  readonly #admission: Admission;
+  readonly #admission: TransferAdmission;
   readonly #share = new Share(this);
   /** As of the last {@link settle}, plus the requests started since. Excludes {@link #arrivingBytes}. */
   #usedBytes = 0;

@@ -150,7 +150,7 @@ export class Ticks {
 const greedyMs = 100;
 
 /** Decides when one connection is served. */
-export class Pace {
+export class ConnectionPace {
   readonly #ticks: Ticks;
   readonly #connection: TickTask;
   /** Whether the connection is already scheduled. */

@@ -4,7 +4,7 @@
  */
 import type { Timer } from "../../base/runtime.ts";
 import type { RedisContext } from "../execution/session.ts";
-import type { Connection } from "./connection.ts";
+import type { RedisConnection } from "./connection.ts";
 
 interface Progress {
   /** The unfinished request, as `RequestParser.unfinished` numbers it. */
@@ -19,11 +19,11 @@ interface Progress {
 
 export class TimeoutWatch {
   readonly #context: RedisContext;
-  readonly #connections: ReadonlyMap<number, Connection>;
-  readonly #progress = new WeakMap<Connection, Progress>();
+  readonly #connections: ReadonlyMap<number, RedisConnection>;
+  readonly #progress = new WeakMap<RedisConnection, Progress>();
   #timer: Timer;
 
-  constructor(context: RedisContext, connections: ReadonlyMap<number, Connection>) {
+  constructor(context: RedisContext, connections: ReadonlyMap<number, RedisConnection>) {
     this.#context = context;
     this.#connections = connections;
     this.#timer = this.#schedule();
@@ -41,7 +41,7 @@ export class TimeoutWatch {
     });
   }
 
-  #check(connection: Connection): void {
+  #check(connection: RedisConnection): void {
     const { intake, socket } = connection;
     if (intake.isDiscarding) return;
     const { limits } = this.#context;
@@ -67,7 +67,7 @@ export class TimeoutWatch {
     }
   }
 
-  #progressOf(connection: Connection): Progress {
+  #progressOf(connection: RedisConnection): Progress {
     let progress = this.#progress.get(connection);
     if (progress === undefined) {
       progress = { request: 0, bytes: 0, unfinishedMs: 0, stalledMs: 0, unauthenticatedMs: 0 };

@@ -5,13 +5,13 @@ import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { Peers } from "../../peers/peers.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
-import { Admission } from "./admission.ts";
+import { MemberAdmission } from "./admission.ts";
 import { Connectivity } from "./connectivity.ts";
 
 /** A node with peer links over a shared in-memory network. */
 class Node {
   readonly peers: Peers;
-  readonly admission: Admission;
+  readonly admission: MemberAdmission;
   changes = 0;
   member: Member;
 
@@ -23,7 +23,7 @@ class Node {
       self: identity,
       secret: Buffer.alloc(32),
     });
-    this.admission = new Admission({
+    this.admission = new MemberAdmission({
       ...{ runtime, log: silentLog },
       connectivity: new Connectivity({
         peers: this.peers,

@@ -30,7 +30,7 @@ export interface AdmissionOptions {
   readonly log: Log;
   readonly connectivity: Connectivity;
   self(): Member;
-  /** A newcomer can be admitted or checked again, or {@link Admission.refusals} has changed. */
+  /** A newcomer can be admitted or checked again, or {@link MemberAdmission.refusals} has changed. */
   changed(): void;
 }
 
@@ -41,7 +41,7 @@ interface Application {
   why: string;
 }
 
-export class Admission {
+export class MemberAdmission {
   readonly #options: AdmissionOptions;
   /** By incarnation. */
   readonly #applications = new Map<string, Application>();

@@ -17,7 +17,7 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Upgrade } from "../partition-map/upgrade.ts";
 import { plan } from "../placement/plan.ts";
-import type { Admission } from "./admission.ts";
+import type { MemberAdmission } from "./admission.ts";
 import { GracePeriods, type GracePeriodsOptions } from "./grace-periods.ts";
 import { LeaderElection } from "./leader-election.ts";
 import { forgetLeavers } from "./leavers.ts";
@@ -42,7 +42,7 @@ export interface CoordinatorOptions extends GracePeriodsOptions {
   readonly role?: Role;
   /** Reports the outcome of each claim of the coordinator key: an error, or none if the store answered. */
   stored?(error?: unknown): void;
-  readonly admission: Pick<Admission, "admit">;
+  readonly admission: Pick<MemberAdmission, "admit">;
   /** Whether this node must neither coordinate nor declare deaths; see `decisions/eligibility.ts`. */
   isOutsider?(): boolean;
   /** See `CrashDetector.closedForMs`. */

@@ -5,7 +5,7 @@ import { removalLevel } from "../../config/release.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
 import { isSameProcess } from "../membership/incarnation.ts";
-import { removedKey, withRemoved } from "../membership/removals.ts";
+import { removedKey, withRemoved } from "../membership/removed-members.ts";
 import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import {
   openStoredCluster,

@@ -9,7 +9,7 @@ import {
   type EligibilityFacts,
 } from "../decisions/eligibility.ts";
 import { isSameProcess } from "../membership/incarnation.ts";
-import type { Removals } from "../membership/removals.ts";
+import type { RemovedMembers } from "../membership/removed-members.ts";
 import { watchRenewals } from "../membership/renewals.ts";
 import { aboutOf, holds, includes, livingMembers, type Member } from "../partition-map/partition-map.ts";
 import { returnsAsOneOf, unavailableIn } from "../partition-map/unavailable.ts";
@@ -43,7 +43,7 @@ export class Candidacy {
   /** Why a coordinator has refused this node; empty if none has. */
   refusal = "";
   readonly #context: Context;
-  readonly #removals: Removals;
+  readonly #removals: RemovedMembers;
   readonly #history: JoinHistory;
   /** Whether a member has renewed since the last failed check. */
   #hasRenewed: (() => boolean) | undefined;
@@ -51,7 +51,7 @@ export class Candidacy {
   #wasMember = false;
   #isWatching = false;
 
-  constructor(context: Context, removals: Removals, history: JoinHistory = {}) {
+  constructor(context: Context, removals: RemovedMembers, history: JoinHistory = {}) {
     this.#context = context;
     this.#removals = removals;
     this.#history = history;

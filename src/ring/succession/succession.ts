@@ -2,7 +2,7 @@
 import type { Bucket } from "../../coordination/coordination.ts";
 import { warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Isolation } from "../health/isolation.ts";
-import { Removals } from "../membership/removals.ts";
+import { RemovedMembers } from "../membership/removed-members.ts";
 import { includes, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Candidacy, type JoinHistory } from "./candidacy.ts";
 import type { Context } from "./context.ts";
@@ -26,14 +26,14 @@ export class Succession {
   readonly missing: MissingMembers;
   readonly loopback: LoopbackCheck;
   readonly #options: SuccessionOptions;
-  readonly #removals: Removals;
+  readonly #removals: RemovedMembers;
   readonly #yielding: Yielding;
   /** Empty unless an operator has removed this node. */
   #removalNotice = "";
 
   constructor(options: SuccessionOptions) {
     this.#options = options;
-    this.#removals = new Removals(options.bucket, () => void this.#leaveIfRemoved());
+    this.#removals = new RemovedMembers(options.bucket, () => void this.#leaveIfRemoved());
     this.candidacy = new Candidacy(options, this.#removals, options.joinHistory);
     this.missing = new MissingMembers(options);
     this.loopback = new LoopbackCheck(options, this.candidacy);

@@ -1,6 +1,6 @@
 /** Fixed-window rate limiting: the key counts hits, and its TTL is the rest of the window. */
 import type { Result } from "../../keyspace/result.ts";
-import { type Call, type Handler, parseNumber } from "./script.ts";
+import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import type { Integer } from "./script-key.ts";
 
 export interface Window {
@@ -26,10 +26,10 @@ export interface WindowPolicy {
   /** The argument that accepts any numeric notation, such as `1e3` or `60.0`. */
   readonly numeric?: "ttl" | "amount";
   /** Default: `[count, leftMs]`. */
-  readonly reply?: (window: Window, call: Call) => Result;
+  readonly reply?: (window: Window, call: NativeCall) => Result;
 }
 
-export type Condition = (window: Window, call: Call) => boolean;
+export type Condition = (window: Window, call: NativeCall) => boolean;
 
 export const hasNoTtl: Condition = ({ leftMs }) => leftMs < 0;
 export const countIsOne: Condition = ({ count }) => count === 1;
@@ -38,7 +38,7 @@ export const everyHitIfEnabled: Condition = (_, call) => call.optional("mode") =
 export const overLimitIfEnabled: Condition = (window, call) =>
   call.optional("mode") === "true" && excessOf(window, call) > 0;
 
-function excessOf({ count }: Window, call: Call): number {
+function excessOf({ count }: Window, call: NativeCall): number {
   return count - call.lenientNumber("limit");
 }
 
@@ -47,7 +47,7 @@ export function fixedWindow(policy: WindowPolicy): Handler {
   return (call) => reply(countHit(call, policy), call);
 }
 
-function countHit(call: Call, policy: WindowPolicy): Window {
+function countHit(call: NativeCall, policy: WindowPolicy): Window {
   const { starts, restartsIf, unitMs = 1 } = policy;
   const counter = call.key();
   const ttl = argumentOf(call, "ttl", policy);
@@ -66,13 +66,13 @@ function countHit(call: Call, policy: WindowPolicy): Window {
   return { count, leftMs: Number(newTtl) * unitMs };
 }
 
-function argumentOf(call: Call, name: "ttl" | "amount", { numeric }: WindowPolicy): Integer {
+function argumentOf(call: NativeCall, name: "ttl" | "amount", { numeric }: WindowPolicy): Integer {
   const text = call.optional(name) ?? "";
   return numeric === name ? parseNumber(text) : text;
 }
 
 /** With exponential backoff, the first excess hit restarts the window and each further one doubles it. */
-function backoffOf(window: Window, call: Call): number | undefined {
+function backoffOf(window: Window, call: NativeCall): number | undefined {
   const excess = call.optional("backoff") === "true" ? excessOf(window, call) : 0;
   return excess > 0
     ? Math.min(call.lenientNumber("ttl") * 2 ** (excess - 1), Number.MAX_SAFE_INTEGER)
@@ -88,7 +88,7 @@ export function countOnly({ count }: Window): Result {
 }
 
 /** Adds 1 if the excess is above `ban`, otherwise nil. A `ban` of -1 disables banning. */
-export function withBan(window: Window, call: Call): Result {
+export function withBan(window: Window, call: NativeCall): Result {
   const ban = call.lenientNumber("ban");
   return [window.count, window.leftMs, ban !== -1 && excessOf(window, call) > ban ? 1 : null];
 }

@@ -1,15 +1,15 @@
 /** A reentrant lock: a hash that maps the holder's token to its hold count. */
 import { Type } from "../../../storage/extension.ts";
 import { hashAdd } from "../types/hashes.ts";
-import { type Call, type Handler, parseNumber } from "./script.ts";
+import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import { bytesOf } from "./script-key.ts";
 
 /** Each key has its own token argument. */
-function isHeld(call: Call, index = 0): boolean {
+function isHeld(call: NativeCall, index = 0): boolean {
   return call.key(index).hasMember(Type.hash, call.text("token", index));
 }
 
-function addHolds(call: Call, delta: 1 | -1): number {
+function addHolds(call: NativeCall, delta: 1 | -1): number {
   const values = [call.text("token"), String(delta)].map(bytesOf);
   return Number(call.key().execute("update", hashAdd, { values }));
 }
@@ -44,7 +44,7 @@ export const unlock: Handler = (call) => {
 export const forceUnlock: Handler = (call) => call.key().delete();
 
 /** Replies 1, or 0 if the caller does not hold the lock. */
-export function renew(call: Call, index = 0): number {
+export function renew(call: NativeCall, index = 0): number {
   if (!isHeld(call, index)) return 0;
   call.key(index).expire(call.text("ttl"));
   return 1;

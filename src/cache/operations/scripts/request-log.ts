@@ -1,7 +1,7 @@
 /** A moving window, stored as a list of request timestamps in seconds, newest first. */
 import { Type } from "../../../storage/extension.ts";
 import { Span } from "../../../storage/span.ts";
-import { Members } from "../../keyspace/packed.ts";
+import { PackedCursor } from "../../keyspace/packed.ts";
 import { limitPrefix, type Result } from "../../keyspace/result.ts";
 import { listPush, listRange, listTrim } from "../types/lists.ts";
 import { type Handler, parseNumber } from "./script.ts";
@@ -18,7 +18,10 @@ type Search = (log: ScriptKey, since: number, limit: number) => Usage;
 
 /** Yields NaN for an element that is not a number. */
 function* timestamps(log: ScriptKey, first: number, last: number): Generator<number, undefined> {
-  const members = new Members(Type.list, log.execute("read", listRange, { numbers: [first, last] }) as Span);
+  const members = new PackedCursor(
+    Type.list,
+    log.execute("read", listRange, { numbers: [first, last] }) as Span,
+  );
   const element = new Span();
   while (members.next()) {
     yield parseNumber(element.of(members.bytes, members.nameFrom, members.nameTo).latin1);

@@ -5,7 +5,7 @@ import type { Result } from "../../keyspace/result.ts";
 import { type Access, missingArgument, notANumber, notAnInteger, ScriptError } from "./script-error.ts";
 import { ScriptKey } from "./script-key.ts";
 
-export type Handler = (call: Call) => Result;
+export type Handler = (call: NativeCall) => Result;
 
 export type Parameter =
   | "amount"
@@ -43,7 +43,7 @@ export function parseNumber(text: string | undefined): number {
 }
 
 /** Arguments are validated on access, because Redis accepts a malformed argument that a script does not use. */
-export class Call {
+export class NativeCall {
   readonly keys: readonly ScriptKey[];
   readonly #args: readonly string[];
   readonly #positions: NativeScript["args"];

@@ -6,7 +6,7 @@ import { limitPrefix } from "../../keyspace/result.ts";
 import type { Execute } from "../types/strings.ts";
 import { collectionLimiters, stringLimiters } from "./limiter-catalogue.ts";
 import { collectionLocks, selectingLocks, stringLocks } from "./lock-catalogue.ts";
-import { Call, type Catalogue, type NativeScript } from "./script.ts";
+import { type Catalogue, NativeCall, type NativeScript } from "./script.ts";
 import { ScriptError } from "./script-error.ts";
 
 function mapOf(...catalogues: Catalogue[]): ReadonlyMap<string, NativeScript> {
@@ -49,7 +49,7 @@ export const script: Execute = (space, { keys, values }) => {
   const native = nativeScripts.get(sha!);
   if (native === undefined) return { failure: "NOSCRIPT No matching script. Please use EVAL." };
   try {
-    return native.run(new Call(native, space, keys, args));
+    return native.run(new NativeCall(native, space, keys, args));
   } catch (error) {
     if (!(error instanceof ScriptError)) throw error;
     const location = `user_script:${lineOf(native, error)}`;

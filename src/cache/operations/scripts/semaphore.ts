@@ -6,7 +6,7 @@ import { scoreBytes, writeScore } from "../../keyspace/packed.ts";
 import { countMembers, removeMembers } from "../types/collections.ts";
 import { RangeFlag, sortedRange, sortedTake } from "../types/sorted-ranges.ts";
 import { sortedAdd } from "../types/sorted-sets.ts";
-import type { Call, Handler } from "./script.ts";
+import type { Handler, NativeCall } from "./script.ts";
 import { bytesOf, type ScriptKey } from "./script-key.ts";
 
 /** Bounds the work of one call: each permit is a member. */
@@ -23,22 +23,22 @@ function addPermits(key: ScriptKey, names: readonly string[], now: number): void
   key.execute("update", sortedAdd, { values: names.flatMap((name) => [bytesOf(name), spanOf(score)]) });
 }
 
-function amountOf(call: Call): number {
+function amountOf(call: NativeCall): number {
   return call.takes("amount") ? call.number("amount") : 1;
 }
 
-function permitName(call: Call, index: number): string {
+function permitName(call: NativeCall, index: number): string {
   return call.takes("amount") ? `${call.text("token")}_${index}` : call.text("token");
 }
 
-function permitNames(call: Call): string[] {
+function permitNames(call: NativeCall): string[] {
   const length = amountOf(call);
   if (length > permitsMax)
     throw call.key().error("update", `ERR a holder can have at most ${permitsMax} permits`);
   return Array.from({ length }, (_, index) => permitName(call, index));
 }
 
-export type Admission = (call: Call, amount: number, limit: number) => boolean;
+export type Admission = (call: NativeCall, amount: number, limit: number) => boolean;
 
 export const hasCapacity: Admission = (call, amount, limit) => {
   const taken = Number(call.key().execute("read", countMembers, { flags: Type.sortedSet }));
@@ -69,7 +69,7 @@ export const releasePermits: Handler = (call) =>
     .execute("update", removeMembers, { values: permitNames(call).map(bytesOf), flags: Type.sortedSet });
 
 /** Redis reads an empty score bound as 0. */
-function boundOf(call: Call, name: "since" | "now"): number {
+function boundOf(call: NativeCall, name: "since" | "now"): number {
   return call.optional(name) === "" ? 0 : call.number(name);
 }
 

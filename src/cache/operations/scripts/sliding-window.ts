@@ -3,11 +3,11 @@
  * previous one is its overlap with the sliding window. `ttl` is the window length in seconds.
  */
 import type { Result } from "../../keyspace/result.ts";
-import { type Call, type Handler, parseNumber } from "./script.ts";
+import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import { type ScriptKey, secondMs } from "./script-key.ts";
 
 /** Makes the current window the previous one if it has ended. Returns whether it had. */
-function rollOver(call: Call, windowMs: number): boolean {
+function rollOver(call: NativeCall, windowMs: number): boolean {
   const current = call.key(1);
   const leftMs = current.pttl();
   if (leftMs <= 0 || leftMs >= windowMs) return false;

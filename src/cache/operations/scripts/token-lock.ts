@@ -1,10 +1,10 @@
 /** Locks whose value is the holder's token, and compare-and-set. Unless noted, the reply is the number of keys affected. */
 import type { Result } from "../../keyspace/result.ts";
-import { type Call, type Handler, parseNumber } from "./script.ts";
+import { type Handler, type NativeCall, parseNumber } from "./script.ts";
 import { ScriptError } from "./script-error.ts";
 import { type Integer, type ScriptKey, secondMs } from "./script-key.ts";
 
-function isHeld(call: Call, lock: ScriptKey = call.key()): boolean {
+function isHeld(call: NativeCall, lock: ScriptKey = call.key()): boolean {
   const token = lock.get();
   return token !== undefined && token === call.optional("token");
 }
@@ -42,7 +42,7 @@ export function renew({ retakes, requiresTtl, ignoresZero }: RenewalPolicy = {})
 }
 
 /** Locks all keys or none. */
-function lockAllIf(isAvailable: (call: Call, lock: ScriptKey) => boolean): Handler {
+function lockAllIf(isAvailable: (call: NativeCall, lock: ScriptKey) => boolean): Handler {
   return (call) => {
     if (!call.keys.every((lock) => isAvailable(call, lock))) return 0;
     for (const lock of call.keys) lock.set(call.text("token"), call.text("ttl"));

@@ -9,7 +9,7 @@ import {
   countOf,
   Edit,
   flagged,
-  Members,
+  PackedCursor,
   storedBytesMax,
   storeRefusal,
   tooLarge,
@@ -114,7 +114,7 @@ export const hasMembers: Execute = (space, operation) => {
   if (space.isLarge) return readEach(Large.of(space, keys[0]!, flags, found), hasMembers, operation);
   const names = new Names(values, space.store.seed);
   const results = values.map(() => 0);
-  const all = new Members(flags, found);
+  const all = new PackedCursor(flags, found);
   for (let left = names.count; left > 0; left--) {
     const i = names.next(all);
     if (i < 0) break;
@@ -139,7 +139,7 @@ export const removeMembers: Execute = (space, operation) => {
   const names = new Names(values, space.store.seed);
   const { count } = names;
   if (space.isTimed) return count - removeTimed(space, keys[0]!, names);
-  const all = new Members(flags, found);
+  const all = new PackedCursor(flags, found);
   edit.of(found);
   let left = count;
   for (; left > 0 && names.next(all) >= 0; left--) edit.replace(all.from, all.end);

@@ -3,7 +3,7 @@ import { Type } from "../../../storage/extension.ts";
 import type { HashSeed } from "../../../storage/hash.ts";
 import { Span } from "../../../storage/span.ts";
 import { compareNames, Names } from "../../keyspace/names.ts";
-import { countOf, Edit, Members } from "../../keyspace/packed.ts";
+import { countOf, Edit, PackedCursor } from "../../keyspace/packed.ts";
 
 export const Combination = { union: 0, intersection: 1, difference: 2 } as const;
 export type Combination = (typeof Combination)[keyof typeof Combination];
@@ -31,7 +31,7 @@ export interface Combined {
 export function mayCombine(inputs: readonly Combined[]): boolean {
   let count = 0;
   for (const { type, members } of inputs) {
-    const all = new Members(type, members);
+    const all = new PackedCursor(type, members);
     while (count <= combinedMembersMax && all.next()) count++;
   }
   return count <= combinedMembersMax;
@@ -47,7 +47,7 @@ export function combine(
   const given = kind === Combination.union ? inputs : inputs.slice(0, 1);
   const spans: Span[] = [];
   for (const { type, members } of given) {
-    const all = new Members(type, members);
+    const all = new PackedCursor(type, members);
     while (all.next()) spans.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
   }
   const names = new Names(spans, seed);
@@ -55,7 +55,7 @@ export function combine(
   /** The number of inputs that contain each name. */
   const counts = new Uint32Array(spans.length);
   for (const { type, members, weight } of aggregate === undefined ? inputs : smallestFirst(inputs)) {
-    const all = new Members(type, members);
+    const all = new PackedCursor(type, members);
     while (all.next()) {
       const i = names.indexOf(all.bytes, all.nameFrom, all.nameTo);
       if (i < 0) continue;

@@ -16,7 +16,7 @@ import { Span, spanOf } from "../../../storage/span.ts";
 import { expiryAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { compareNames, Names } from "../../keyspace/names.ts";
-import { Members, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { PackedCursor, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { type Failure, ok } from "../../keyspace/result.ts";
 import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
 import { storeCollection } from "./collections.ts";
@@ -88,7 +88,7 @@ export function contentOf({ buffer }: Span): { readonly type: number; readonly b
 }
 
 /** Returns a test of whether a member may follow the one tested before it. */
-export function orderCheck(type: number): (member: Members, name: Span) => boolean {
+export function orderCheck(type: number): (member: PackedCursor, name: Span) => boolean {
   if (type !== Type.sortedSet) return () => true;
   let before = Number.NEGATIVE_INFINITY;
   let last: Span | undefined;
@@ -114,7 +114,7 @@ function isWellFormed(space: Keyspace, type: number, body: Span): boolean | "too
   if (type === timedHash && body.length < timeBytes) return false;
   const names: Span[] = [];
   try {
-    const all = type === timedHash ? fieldsOf(body) : new Members(type, body);
+    const all = type === timedHash ? fieldsOf(body) : new PackedCursor(type, body);
     const isInOrder = orderCheck(type);
     while (all.next()) {
       const name = new Span().of(all.bytes, all.nameFrom, all.nameTo);

@@ -4,7 +4,7 @@ import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
-import { Members, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { PackedCursor, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { type Failure, wrongType } from "../../keyspace/result.ts";
 import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
 import { asTime, ExpireFlag } from "./keys.ts";
@@ -138,9 +138,9 @@ class Fields {
   }
 
   /** `expiresAtMs`: 0 for never. */
-  each(visit: (all: Members, expiresAtMs: number) => void): void {
+  each(visit: (all: PackedCursor, expiresAtMs: number) => void): void {
     if (!this.#isTimed) {
-      const all = new Members(Type.hash, this.#found);
+      const all = new PackedCursor(Type.hash, this.#found);
       while (all.next()) visit(all, 0);
       return;
     }

@@ -4,7 +4,7 @@ import type { Plain } from "../../../../tests/support/ask.ts";
 import { PartitionPair } from "../../../../tests/support/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { Code, operation } from "../../keyspace/operation.ts";
-import { Members } from "../../keyspace/packed.ts";
+import { PackedCursor } from "../../keyspace/packed.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const all = (...texts: string[]): Buffer[] => texts.map(bytes);
@@ -17,7 +17,7 @@ beforeEach(() => {
 function fields(key = "k"): Record<string, string> {
   const found: Record<string, string> = {};
   const value = bytes(pair.one(Code.members, [key], { flags: Type.hash }) as string);
-  const members = new Members(Type.hash, { bytes: value, from: 0, to: value.length } as never);
+  const members = new PackedCursor(Type.hash, { bytes: value, from: 0, to: value.length } as never);
   while (members.next()) {
     const { nameFrom, nameTo, valueFrom, end } = members;
     found[value.toString("latin1", nameFrom, nameTo)] = value.toString("latin1", valueFrom, end);
@@ -108,7 +108,7 @@ test("a hash scan returns every field that exists throughout, despite concurrent
   for (let cursor = 0, step = 0; step === 0 || cursor !== 0; step++, pages++) {
     const given = { flags: Type.hash, numbers: [cursor, 10], values: all("") };
     const [next, page] = pair.one(Code.scanMembers, ["k"], given) as [number, string];
-    const members = new Members(Type.hash, { bytes: bytes(page), from: 0, to: page.length } as never);
+    const members = new PackedCursor(Type.hash, { bytes: bytes(page), from: 0, to: page.length } as never);
     while (members.next()) found.add(page.slice(members.nameFrom, members.nameTo));
     cursor = next;
     // Remove odd fields and add new ones during the scan.

@@ -4,7 +4,7 @@ import { integerOf, smallIntegerAt, sumOf } from "../../../storage/integer.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
-import { answerBytesMax, Edit, Members, tooMany } from "../../keyspace/packed.ts";
+import { answerBytesMax, Edit, PackedCursor, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
 import { change, collectionOf, collectionWith } from "./collections.ts";
 import { addDecimals, decimalBytesMax } from "./decimal.ts";
@@ -39,7 +39,7 @@ export function setFields(
   const fields = new Names(values, space.store.seed, 2);
   if (space.isTimed) return setTimed(space, key, fields, values, options);
   const { last } = fields;
-  const all = new Members(Type.hash, found);
+  const all = new PackedCursor(Type.hash, found);
   edit.of(found);
   let added = fields.count;
   for (; added > 0; added--) {
@@ -62,7 +62,7 @@ export function setFields(
 }
 
 function setOne(space: Keyspace, key: Key, found: Span, field: Span, value: Span): number | Failure {
-  const all = new Members(Type.hash, found);
+  const all = new PackedCursor(Type.hash, found);
   const isThere = all.find(field);
   edit.of(found).replace(isThere ? all.valueAt : found.to, all.end);
   if (!isThere) edit.putText(field);
@@ -82,7 +82,7 @@ export const hashLength: Execute = (space, { keys, values }) => {
 function fieldOf(space: Keyspace, key: Key, field: Span): Span | Failure | null {
   const found = collectionWith(space, key, Type.hash, field);
   if (found === undefined) return wrongType;
-  const all = new Members(Type.hash, found);
+  const all = new PackedCursor(Type.hash, found);
   // `found` may be a shared span, so the result is valid only until the next lookup.
   return all.find(field) ? found.of(all.bytes, all.valueFrom, all.end) : null;
 }
@@ -95,7 +95,7 @@ export const hashGetEach: Execute = (space, operation) => {
   if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashGetEach, operation);
   const fields = new Names(values, space.store.seed);
   const results: Result[] = values.map(() => null);
-  const all = new Members(Type.hash, found);
+  const all = new PackedCursor(Type.hash, found);
   for (let left = fields.count; left > 0; left--) {
     const i = fields.next(all);
     if (i < 0) break;

@@ -6,7 +6,7 @@ import { spanOf } from "../../../storage/span.ts";
 import { fragmentation } from "../../keyspace/fragments.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
 import { Code } from "../../keyspace/operation.ts";
-import { Members, scoreBytes, tooMany, writeScore } from "../../keyspace/packed.ts";
+import { PackedCursor, scoreBytes, tooMany, writeScore } from "../../keyspace/packed.ts";
 import { RangeFlag } from "./sorted-ranges.ts";
 import { deltaOf } from "./strings.ts";
 
@@ -95,7 +95,7 @@ function encoded(score: number): Buffer {
 
 function membersOf(packed: unknown): [string, number][] {
   const found: [string, number][] = [];
-  const all = new Members(Type.sortedSet, spanOf(bytes(packed as string)));
+  const all = new PackedCursor(Type.sortedSet, spanOf(bytes(packed as string)));
   while (all.next()) {
     found.push([Buffer.from(all.bytes).toString("latin1", all.nameFrom, all.nameTo), all.score]);
   }

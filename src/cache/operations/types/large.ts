@@ -29,8 +29,8 @@ import {
   answerBytesMax,
   answerMembersMax,
   countOf,
-  Members,
   memberTooLarge,
+  PackedCursor,
   storedBytesMax,
   tooLarge,
   tooMany,
@@ -169,7 +169,7 @@ export class Large {
     const names = new Names(values, this.space.store.seed);
     for (let i = 0; i < names.length; i++) {
       if (names.last[i]! < 0) continue;
-      const near = new Members(this.type, this.with(names.at(i)));
+      const near = new PackedCursor(this.type, this.with(names.at(i)));
       if (near.find(names.at(i))) this.ranks.removeOne(near.score, names.at(i));
     }
   }
@@ -215,7 +215,7 @@ export class Large {
    * Visits the members whose hashes are at or above the cursor, fragment by fragment, while `shouldContinue` returns
    * true. Returns the next cursor, which is 2^32 at the end.
    */
-  scan(cursor: number, visit: (all: Members) => void, shouldContinue: () => boolean): number {
+  scan(cursor: number, visit: (all: PackedCursor) => void, shouldContinue: () => boolean): number {
     let from = cursor;
     while (from < hashes && shouldContinue()) {
       const number = numberOf(this.head, from);
@@ -232,8 +232,8 @@ export class Large {
     return spanOf(this.#membersOf(numberOf(this.head, hash)));
   }
 
-  #all(number: number): Members {
-    return new Members(this.type, spanOf(this.#membersOf(number)));
+  #all(number: number): PackedCursor {
+    return new PackedCursor(this.type, spanOf(this.#membersOf(number)));
   }
 
   #membersOf(number: number): Buffer {
@@ -244,7 +244,7 @@ export class Large {
     return numberOf(this.head, this.space.store.access.hash(bytes, from, to) >>> 0);
   }
 
-  #hashOf({ bytes, nameFrom, nameTo }: Members): number {
+  #hashOf({ bytes, nameFrom, nameTo }: PackedCursor): number {
     return this.space.store.access.hash(bytes, nameFrom, nameTo) >>> 0;
   }
 
@@ -252,7 +252,7 @@ export class Large {
   #divided(members: Span): Map<number, Buffer> {
     const numbers: number[] = [];
     const ends = new Map<number, number>();
-    const all = new Members(this.type, members);
+    const all = new PackedCursor(this.type, members);
     while (all.next()) {
       const number = numberOf(this.head, this.#hashOf(all));
       numbers.push(number);
@@ -263,7 +263,7 @@ export class Large {
       values.set(number, this.#packed([], sizeBytes));
       ends.set(number, flagsBytes);
     }
-    const again = new Members(this.type, members);
+    const again = new PackedCursor(this.type, members);
     for (let i = 0; again.next(); i++) {
       const at = ends.get(numbers[i]!)!;
       copyBytes(again.bytes, again.from, again.end, values.get(numbers[i]!)!, at);
@@ -275,7 +275,7 @@ export class Large {
   /** Splits before a large member is added, because each round of splits would copy it. */
   prepareFor(name: Span, sizeBytes: number): void {
     // A split is a write, so it must be certain that the member is added. With ZADD XX it isn't.
-    if (this.type !== Type.sortedSet && !new Members(this.type, this.with(name)).find(name))
+    if (this.type !== Type.sortedSet && !new PackedCursor(this.type, this.with(name)).find(name))
       this.#resize(sizeBytes);
   }
 

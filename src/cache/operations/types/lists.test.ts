@@ -6,7 +6,7 @@ import { spanOf } from "../../../storage/span.ts";
 import { firstNodeNumber, fragmentation, newId } from "../../keyspace/fragments.ts";
 import { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type OperationArguments } from "../../keyspace/operation.ts";
-import { Members } from "../../keyspace/packed.ts";
+import { PackedCursor } from "../../keyspace/packed.ts";
 import { Ranks } from "../../keyspace/ranks.ts";
 import { wrongType } from "../../keyspace/result.ts";
 import { ListFlag } from "./lists.ts";
@@ -24,7 +24,7 @@ afterEach(() => {
 });
 
 function textsOf(packed: unknown): string[] {
-  const all = new Members(Type.list, spanOf(bytes(packed as string)));
+  const all = new PackedCursor(Type.list, spanOf(bytes(packed as string)));
   const texts: string[] = [];
   while (all.next()) texts.push(Buffer.from(all.bytes).toString("latin1", all.nameFrom, all.nameTo));
   return texts;

@@ -8,7 +8,7 @@ import {
   answerMembersMax,
   countOf,
   Edit,
-  Members,
+  PackedCursor,
   storedBytesMax,
   tooLarge,
   tooMany,
@@ -71,7 +71,7 @@ class List {
   slice(first: number, end: number): Span {
     if (end <= first) return nothing;
     if (this.#large !== undefined) return this.#large.ranks.slice(first, end - first);
-    const all = new Members(Type.list, this.#found);
+    const all = new PackedCursor(Type.list, this.#found);
     const from = placeOf(all, first);
     return new Span().of(all.bytes, from, placeOf(all, end - first));
   }
@@ -85,7 +85,7 @@ class List {
     for (let seen = 0; seen < all; seen += pageMembers) {
       const end = Math.min(seen + pageMembers, all);
       const first = isReverse ? this.count - end : seen;
-      const page = new Members(Type.list, this.slice(first, first + end - seen));
+      const page = new PackedCursor(Type.list, this.slice(first, first + end - seen));
       const ranks: number[] = [];
       for (let rank = first + page.skip(end, value.length); page.next(); ) {
         if (spanEquals(value, page.bytes, page.nameFrom, page.nameTo)) ranks.push(rank);
@@ -124,7 +124,7 @@ class List {
   }
 
   #spliceSmall(ranges: readonly Range[], values: readonly Span[]): Failure | undefined {
-    const all = new Members(Type.list, this.#found);
+    const all = new PackedCursor(Type.list, this.#found);
     edit.of(this.#found);
     let [rank, coming] = [0, values];
     for (const [first, end] of ranges) {
@@ -137,7 +137,7 @@ class List {
 }
 
 /** Skips `count` elements and returns the offset of the next one. */
-function placeOf(all: Members, count: number): number {
+function placeOf(all: PackedCursor, count: number): number {
   all.skip(count);
   return all.end;
 }
@@ -266,7 +266,7 @@ export const listMove: Execute = (space, operation) => {
   if (list.count === 0) return null;
   const last = operation.flags & ListFlag.last;
   const first = last === 0 ? 0 : list.count - 1;
-  const member = new Members(Type.list, list.slice(first, first + 1));
+  const member = new PackedCursor(Type.list, list.slice(first, first + 1));
   member.next();
   const value = spanOf(Buffer.from(member.bytes.subarray(member.nameFrom, member.nameTo)));
   const flags = (operation.flags & ListFlag.toLast) === 0 ? 0 : ListFlag.last;

@@ -8,7 +8,7 @@ import { type Column, columnOf } from "../../keyspace/hash-columns.ts";
 import { integerSetMembersMax } from "../../keyspace/integer-sets.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import type { Operation } from "../../keyspace/operation.ts";
-import { countOf, Members } from "../../keyspace/packed.ts";
+import { countOf, PackedCursor } from "../../keyspace/packed.ts";
 import { type Failure, isFailure, wrongType } from "../../keyspace/result.ts";
 import { liveFieldsOf } from "../../keyspace/timed-hash.ts";
 import { collectionOf } from "./collections.ts";
@@ -55,7 +55,7 @@ function pageOf(space: Keyspace, { keys, numbers, values, flags }: Operation): P
   if (pages === 1 && pattern.length === 0) return [0, found];
   const [first, next] =
     pages === 1 ? [0, hashes] : [cursor, Math.min(cursor + Math.ceil(hashes / pages), hashes)];
-  const all = new Members(flags, found);
+  const all = new PackedCursor(flags, found);
   const matches = globOf(pattern);
   const parts: Uint8Array[] = [];
   while (all.next()) {
@@ -72,7 +72,7 @@ function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer
   const matches = globOf(pattern);
   const parts: Uint8Array[] = [];
   let [count, sizeBytes] = [0, 0];
-  const visit = (all: Members): void => {
+  const visit = (all: PackedCursor): void => {
     count++;
     sizeBytes += all.end - all.from;
     if (pattern.length === 0 || matches(textOf(all))) parts.push(all.bytes.subarray(all.from, all.end));
@@ -110,7 +110,7 @@ export function encodingOfValue(value: Span): string {
 
 /** Assumes the default settings of Redis 7.4. */
 function encodingOfMembers(type: number, value: Span): string {
-  const all = new Members(type, value);
+  const all = new PackedCursor(type, value);
   let [count, longest, isWhole] = [0, 0, type === Type.set];
   for (; all.next(); count++) {
     const { nameFrom, nameTo, valueFrom, end } = all;
@@ -129,6 +129,6 @@ function tableNameOf(type: number): string {
   return type === Type.sortedSet ? "skiplist" : "hashtable";
 }
 
-function textOf({ bytes, nameFrom, nameTo }: Members): Buffer {
+function textOf({ bytes, nameFrom, nameTo }: PackedCursor): Buffer {
   return new Span().of(bytes, nameFrom, nameTo).buffer;
 }

@@ -5,7 +5,7 @@ import { inRedisOrder } from "../../keyspace/integer-sets.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { Code } from "../../keyspace/operation.ts";
-import { Edit, Members, offsetsOf, tooMany } from "../../keyspace/packed.ts";
+import { Edit, offsetsOf, PackedCursor, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
 import { change, collectionOf, removeMembers } from "./collections.ts";
 import { changeEach, Large, touchedMax } from "./large.ts";
@@ -27,7 +27,7 @@ function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number 
   }
   const names = new Names(values, space.store.seed);
   const { last } = names;
-  const all = new Members(Type.set, found);
+  const all = new PackedCursor(Type.set, found);
   let added = names.count;
   for (; added > 0; added--) {
     const i = names.next(all);
@@ -73,7 +73,7 @@ function popFrom(large: Large, key: Key, count: number, drawn: number): Result {
   }
   if (count > touchedMax) return tooMany;
   const names: Span[] = [];
-  const all = new Members(Type.set, popped);
+  const all = new PackedCursor(Type.set, popped);
   while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
   const { keys, values, flags } = { keys: [key], values: names, flags: Type.set };
   removeMembers(space, { code: Code.removeMembers, keys, values, numbers: [], flags });
@@ -88,7 +88,7 @@ export const setMove: Execute = (space, operation) => {
   if (source === undefined) return wrongType;
   if (source.length === 0) return 0;
   const near = space.isLarge ? Large.of(space, from, Type.set, source).with(values[0]!) : source;
-  const isMember = new Members(Type.set, near).find(values[0]!);
+  const isMember = new PackedCursor(Type.set, near).find(values[0]!);
   if (collectionOf(space, to, Type.set) === undefined) return wrongType;
   if (!isMember || from.buffer.equals(to.buffer)) return isMember ? 1 : 0;
   const added = addMembers(space, to, values);

@@ -12,8 +12,8 @@ import {
   answerMembersMax,
   countOf,
   Edit,
-  Members,
   offsetsOf,
+  PackedCursor,
   scoreAt,
   tooMany,
 } from "../../keyspace/packed.ts";
@@ -85,7 +85,7 @@ function takeFrom(large: Large, key: Key, operation: Operation): Result {
   else if (end > first) {
     ranks.remove(first, end - first);
     const names: Span[] = [];
-    const all = new Members(Type.sortedSet, members);
+    const all = new PackedCursor(Type.sortedSet, members);
     while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
     changeEach(large, names, 1, -1, (fragment, values) =>
       removeMembers(space, { ...operation, keys: [fragment], values, flags: Type.sortedSet }),
@@ -139,7 +139,7 @@ function rangeByRank(found: Span, operation: Operation): Range {
   const count = countOf(Type.sortedSet, found);
   const [first, end] = limited(ranksIn(operation.numbers, count, operation.flags), count, operation);
   if (end <= first) return { members: new Span(), count: 0 };
-  const all = new Members(Type.sortedSet, found);
+  const all = new PackedCursor(Type.sortedSet, found);
   all.skip(first);
   const from = all.end;
   all.skip(end - first);
@@ -206,7 +206,7 @@ function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Opera
   const [min, max] = values as readonly [Span, Span];
   if (isEmptyRange(min, max)) return [0, 0];
   const name = new Span();
-  const nameOf = ({ bytes, nameFrom, nameTo }: Members): Span => name.of(bytes, nameFrom, nameTo);
+  const nameOf = ({ bytes, nameFrom, nameTo }: PackedCursor): Span => name.of(bytes, nameFrom, nameTo);
   return [
     ranks.before({ isAfter: (member) => isFrom(nameOf(member), min), isScoreAfter: () => undefined }),
     ranks.before({ isAfter: (member) => !isUpTo(nameOf(member), max), isScoreAfter: () => undefined }),
@@ -270,7 +270,7 @@ function firstOf(all: number, holds: (i: number) => boolean): number {
 }
 
 function nameReader(found: Span, offsets: readonly number[]): (i: number) => Span {
-  const member = new Members(Type.sortedSet, found);
+  const member = new PackedCursor(Type.sortedSet, found);
   const name = new Span();
   return (i) => {
     member.end = offsets[i]!;

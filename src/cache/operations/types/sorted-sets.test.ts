@@ -4,7 +4,7 @@ import { PartitionPair } from "../../../../tests/support/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { spanOf } from "../../../storage/span.ts";
 import { Code, operation } from "../../keyspace/operation.ts";
-import { Members, scoreAt, scoreBytes, writeScore } from "../../keyspace/packed.ts";
+import { PackedCursor, scoreAt, scoreBytes, writeScore } from "../../keyspace/packed.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 
@@ -16,7 +16,7 @@ function scoreOf(score: number): Buffer {
 
 function membersOf(pair: PartitionPair, type: Type): [name: string, score: number][] {
   const value = pair.owner.peek(bytes("k"), pair.nowMs)?.value ?? Buffer.alloc(0);
-  const members = new Members(type, spanOf(value));
+  const members = new PackedCursor(type, spanOf(value));
   const found: [string, number][] = [];
   while (members.next()) {
     const name = value.toString("latin1", members.nameFrom, members.nameTo);

@@ -11,8 +11,8 @@ import { compareNames, Names } from "../../keyspace/names.ts";
 import {
   countOf,
   Edit,
-  Members,
   memberTooLarge,
+  PackedCursor,
   scoreAt,
   scoreBytes,
   sortedNameBytesMax,
@@ -102,7 +102,7 @@ function addOne(
   flags: number,
   outcome: Outcome,
 ): Moved[] | Failure {
-  const all = new Members(Type.sortedSet, found);
+  const all = new PackedCursor(Type.sortedSet, found);
   const isThere = all.find(name);
   const before = isThere ? all.score : Number.NaN;
   const score = next(before, scoreAt(given.bytes, given.from), flags);
@@ -121,7 +121,7 @@ function addOne(
 /** `end` is the end offset of the member being moved, if it exists. */
 function placeOne(found: Span, moved: Moved, end: number): Edit {
   const boundary = boundaryAt(moved.score, moved.name);
-  const all = new Members(Type.sortedSet, found);
+  const all = new PackedCursor(Type.sortedSet, found);
   let at = found.to;
   all.skipBelow(moved.score);
   while (all.next()) {
@@ -186,7 +186,7 @@ function next(before: number, given: number, flags: number): number | undefined 
 function scoresOf(found: Span, names: Names): { scores: Float64Array; offsets: Int32Array } {
   const scores = new Float64Array(names.length).fill(Number.NaN);
   const offsets = new Int32Array(names.length).fill(-1);
-  const all = new Members(Type.sortedSet, found);
+  const all = new PackedCursor(Type.sortedSet, found);
   for (let left = names.count; left > 0; left--) {
     const i = names.next(all);
     if (i < 0) break;
@@ -210,7 +210,7 @@ function offset(found: Span, moved: Moved[]): Edit {
   const coming = moved.sort((a, b) => a.score - b.score || compareNames(a.name, b.name));
   const going = new Set(moved.map((one) => one.offset));
   going.delete(-1);
-  const all = new Members(Type.sortedSet, found);
+  const all = new PackedCursor(Type.sortedSet, found);
   edit.of(found);
   let i = 0;
   while ((i < coming.length || going.size > 0) && all.next()) {
@@ -249,7 +249,7 @@ function putHere({ score, name }: Moved): void {
 
 const other = new Span();
 
-function isBefore({ score, name }: Moved, { bytes, nameFrom, nameTo, score: its }: Members): boolean {
+function isBefore({ score, name }: Moved, { bytes, nameFrom, nameTo, score: its }: PackedCursor): boolean {
   return score < its || (score === its && compareNames(name, other.of(bytes, nameFrom, nameTo)) < 0);
 }
 
@@ -268,7 +268,7 @@ export const sortedScores: Execute = (space, operation) => {
     return readEach(Large.of(space, keys[0]!, Type.sortedSet, found), sortedScores, operation);
   const names = new Names(values, space.store.seed);
   const scores: Result[] = values.map(() => null);
-  const all = new Members(Type.sortedSet, found);
+  const all = new PackedCursor(Type.sortedSet, found);
   for (let left = names.count; left > 0; left--) {
     const i = names.next(all);
     if (i < 0) break;
@@ -283,12 +283,12 @@ export const sortedRank: Execute = (space, { keys, values, flags }) => {
   if (found === undefined) return wrongType;
   if (space.isLarge) {
     const large = Large.of(space, keys[0]!, Type.sortedSet, found);
-    const near = new Members(Type.sortedSet, large.with(values[0]!));
+    const near = new PackedCursor(Type.sortedSet, large.with(values[0]!));
     if (!near.find(values[0]!)) return null;
     const before = large.ranks.rankOf(near.score, values[0]!);
     return flags === 1 ? large.head.count - 1 - before : before;
   }
-  const all = new Members(Type.sortedSet, found);
+  const all = new PackedCursor(Type.sortedSet, found);
   if (!all.find(values[0]!)) return null;
   const others =
     flags === 1 ? other.of(found.bytes, all.end, found.to) : other.of(found.bytes, found.from, all.from);

@@ -12,7 +12,7 @@ import { expiryAt } from "../../keyspace/expiry.ts";
 import { headUnder, reservedKey } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Code, type Operation, ofKey, operation } from "../../keyspace/operation.ts";
-import { Members, scoreBytes, storeRefusal } from "../../keyspace/packed.ts";
+import { PackedCursor, scoreBytes, storeRefusal } from "../../keyspace/packed.ts";
 import { type Failure, isFailure, ok } from "../../keyspace/result.ts";
 import { hashSet } from "./hashes.ts";
 import { Large } from "./large.ts";
@@ -36,7 +36,7 @@ const adders: Readonly<Record<number, { readonly code: Code; readonly execute: E
 /** The operation that adds packed members to a collection, or appends them to a list. */
 export function additionOf(key: Buffer, type: number, page: Span): Operation {
   const values: Span[] = [];
-  for (const all = new Members(type, page); all.next(); ) {
+  for (const all = new PackedCursor(type, page); all.next(); ) {
     values.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
     if (type === Type.hash) values.push(new Span().of(all.bytes, all.valueFrom, all.end));
     else if (type === Type.sortedSet) values.push(new Span().of(all.bytes, all.from, all.from + scoreBytes));

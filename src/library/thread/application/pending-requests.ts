@@ -14,7 +14,7 @@ import {
   sentSizeBytes,
   writeRequest,
 } from "../shared/operations-wire.ts";
-import { Outbox } from "../shared/outbox.ts";
+import { ThreadOutbox } from "../shared/outbox.ts";
 import { replay } from "./notice-delivery.ts";
 import type { Thread } from "./thread.ts";
 import type { ThreadTracker } from "./thread-tracker.ts";
@@ -40,7 +40,7 @@ export class PendingRequests {
   readonly #runtime: Runtime;
   readonly #tracker: ThreadTracker;
   readonly #defaultDeadlineMs: number;
-  readonly #outbox: Outbox;
+  readonly #outbox: ThreadOutbox;
   /** By ID, in the order of the calls. */
   readonly #pending = new Map<number, Pending>();
   /** Undefined while there is no thread. */
@@ -55,7 +55,7 @@ export class PendingRequests {
     this.#runtime = runtime;
     this.#tracker = tracker;
     this.#defaultDeadlineMs = defaultDeadlineMs;
-    this.#outbox = new Outbox(runtime, requestsHeadBytes, (message) => {
+    this.#outbox = new ThreadOutbox(runtime, requestsHeadBytes, (message) => {
       new DataView(message).setFloat64(0, runtime.monotonicMs());
       this.#thread!.post(message);
     });

@@ -13,7 +13,7 @@ import type { DirectNode } from "../../node/direct-node.ts";
 import { isInEveryPartition } from "../../node/invalidation.ts";
 import type { FromNode, Usage } from "../shared/messages.ts";
 import { RequestReader, type SentRequest, writeResult } from "../shared/operations-wire.ts";
-import { Outbox } from "../shared/outbox.ts";
+import { ThreadOutbox } from "../shared/outbox.ts";
 import { type Attempt, ResultWindow } from "./result-window.ts";
 import type { SpanRecorder } from "./span-recorder.ts";
 import { ApplicationClock, ValidityPublisher } from "./validity-publisher.ts";
@@ -26,7 +26,7 @@ export class RequestServer {
   readonly #runtime: Runtime;
   readonly #spans: SpanRecorder | undefined;
   readonly #post: (message: FromNode) => void;
-  readonly #outbox: Outbox;
+  readonly #outbox: ThreadOutbox;
   readonly #clock = new ApplicationClock();
   /** Undefined until the node has joined, and without a near cache. */
   #near: { readonly reader: NearReader; readonly publisher: ValidityPublisher } | undefined;
@@ -38,7 +38,7 @@ export class RequestServer {
     this.#runtime = handle.runtime;
     this.#spans = spans;
     this.#post = post;
-    this.#outbox = new Outbox(handle.runtime, 0, post);
+    this.#outbox = new ThreadOutbox(handle.runtime, 0, post);
     this.window = new ResultWindow(handle.runtime, (attempt) => this.#begin(attempt));
   }
 

@@ -26,7 +26,7 @@ import {
 import { putUint32, uint32At } from "../../../storage/big-endian.ts";
 import { copyBytes, Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Kind } from "../../../telemetry/metrics/operations.ts";
-import type { Outbox } from "./outbox.ts";
+import type { ThreadOutbox } from "./outbox.ts";
 import { errorOf, type SentError, sentErrorOf } from "./sent-error.ts";
 
 export interface SentRequest {
@@ -62,7 +62,7 @@ function operationSizeBytes({ keys, values, numbers }: Operation): number {
   return sizeBytes;
 }
 
-export function writeRequest(outbox: Outbox, sent: SentRequest, sizeBytes: number): void {
+export function writeRequest(outbox: ThreadOutbox, sent: SentRequest, sizeBytes: number): void {
   const { id, request, isOptional, deadlineMs, trace } = sent;
   let at = outbox.reserve(sizeBytes);
   const { bytes } = outbox;
@@ -163,7 +163,7 @@ export class RequestReader {
 
 /** Returns the size of the record. */
 export function writeResult(
-  outbox: Outbox,
+  outbox: ThreadOutbox,
   id: number,
   error: RingcacheError | undefined,
   result: Result,

@@ -4,7 +4,7 @@ import type { Runtime } from "../../../base/runtime.ts";
 /** A larger record gets a message of its own. */
 export const messageBytesMax = 64 * 1024;
 
-export class Outbox {
+export class ThreadOutbox {
   /** The buffer to which the result of the last {@link reserve} refers. */
   bytes: Buffer;
   readonly #reused = Buffer.allocUnsafeSlow(messageBytesMax);

@@ -2,7 +2,7 @@
 import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
 import { noBytes } from "../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { countOf, Members, offsetsOf } from "../../../cache/keyspace/packed.ts";
+import { countOf, offsetsOf, PackedCursor } from "../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { Type } from "../../../storage/extension.ts";
@@ -41,7 +41,7 @@ export function writeMembers(
   if (header === "map") out.map(count);
   else if (header === "set") out.set(count);
   else out.array((part === "both" || part === "texts") && !isNested ? 2 * count : count);
-  const members = new Members(type, span);
+  const members = new PackedCursor(type, span);
   const offsets = isReverse ? offsetsOf(type, span).slice(0, -1) : [];
   for (let i = count; i > 0; i--) {
     if (isReverse) members.end = offsets[i - 1]!;
@@ -51,7 +51,7 @@ export function writeMembers(
   }
 }
 
-export function writeMember(out: ReplyWriter, members: Members, type: Type, part: Part): void {
+export function writeMember(out: ReplyWriter, members: PackedCursor, type: Type, part: Part): void {
   if (part !== "value") out.bulkOf(members.bytes, members.nameFrom, members.nameTo);
   if (part === "name") return;
   if (type === Type.sortedSet && part === "texts") out.text(doubleText(members.score));
@@ -130,7 +130,7 @@ export function random(type: Type, word?: string): Planner {
 const integerMaxHalf = 2n ** 62n - 1n;
 
 export function writeFirstName(out: ReplyWriter, span: Span, type: Type): void {
-  const members = new Members(type, span);
+  const members = new PackedCursor(type, span);
   if (members.next()) writeMember(out, members, type, "name");
   else out.null();
 }

@@ -2,7 +2,7 @@
 
 import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { countOf, Members } from "../../../cache/keyspace/packed.ts";
+import { countOf, PackedCursor } from "../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
 import { aggregateFlag, storeEventOf } from "../../../cache/operations/types/combining.ts";
 import { Type } from "../../../storage/extension.ts";
@@ -83,7 +83,7 @@ function writeHeader(out: ReplyWriter, request: Combining, count: number): void 
 function writePage(out: ReplyWriter, request: Combining, page: Span): void {
   const type = resultTypeOf(request);
   const { withScores = false } = request;
-  for (const all = new Members(type, type === Type.set ? inRedisOrder(page) : page); all.next(); ) {
+  for (const all = new PackedCursor(type, type === Type.set ? inRedisOrder(page) : page); all.next(); ) {
     if (withScores && out.protocol === 3) out.array(2);
     writeMember(out, all, type, withScores ? "both" : "name");
   }

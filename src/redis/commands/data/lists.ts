@@ -1,7 +1,7 @@
 /** Commands on lists. Blocking commands are not supported. */
 
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { Members } from "../../../cache/keyspace/packed.ts";
+import { PackedCursor } from "../../../cache/keyspace/packed.ts";
 import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
 import { ListFlag } from "../../../cache/operations/types/lists.ts";
 import { Type } from "../../../storage/extension.ts";
@@ -31,7 +31,7 @@ const push =
 
 /** Returns a copy of the first item. */
 function firstOf(found: Span): Buffer | undefined {
-  const members = new Members(Type.list, found);
+  const members = new PackedCursor(Type.list, found);
   return members.next() ? Buffer.from(members.bytes.subarray(members.nameFrom, members.nameTo)) : undefined;
 }
 

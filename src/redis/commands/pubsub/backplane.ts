@@ -17,7 +17,7 @@ import type { RedisContext } from "../../execution/session.ts";
 import type { Announcements } from "./announcements.ts";
 import { BatchReply, decodeBatch, RequestType } from "./batch.ts";
 import { type Loss, LostTopics } from "./lost-topics.ts";
-import { Outbox, stallMs } from "./outbox.ts";
+import { PeerOutbox, stallMs } from "./outbox.ts";
 import type { PatternMatcher } from "./pattern-matcher.ts";
 import { RemoteNode } from "./remote-node.ts";
 import { StoreChannel } from "./store-channel.ts";
@@ -45,7 +45,7 @@ export interface BackplaneOptions {
 interface Peer {
   readonly identity: PeerIdentity;
   readonly node: RemoteNode;
-  readonly outbox: Outbox;
+  readonly outbox: PeerOutbox;
   readonly lostTopics: LostTopics;
   /** Each function ends the wait for one unanswered request. */
   readonly requests: Set<() => void>;
@@ -54,7 +54,7 @@ interface Peer {
 /** The remote receivers of a message, and the outboxes that lead to them. */
 export interface Audience {
   readonly receivers: number;
-  readonly outboxes: readonly Outbox[];
+  readonly outboxes: readonly PeerOutbox[];
 }
 
 export class Backplane {
@@ -119,7 +119,7 @@ export class Backplane {
   /** Yields whenever the caller may pause. */
   *audienceOf({ channel, isShard }: Publication): Generator<undefined, Audience> {
     const name = channel.toString("latin1");
-    const outboxes: Outbox[] = [];
+    const outboxes: PeerOutbox[] = [];
     let receivers = 0;
     for (const { node, outbox } of this.#peers.values()) {
       const wantedEverything = node.wantsEverything;
@@ -131,7 +131,7 @@ export class Backplane {
   }
 
   /** Copies the publication into the outboxes, and calls `then` once they have room for more. */
-  send(publication: Publication, outboxes: readonly Outbox[], then: () => void): void {
+  send(publication: Publication, outboxes: readonly PeerOutbox[], then: () => void): void {
     if (outboxes.length > 0) {
       const message = encodePublication(publication);
       for (const outbox of outboxes) if (!outbox.publish(message)) this.#dropped(publication, outbox);
@@ -180,12 +180,12 @@ export class Backplane {
     const abandon = ring.mesh.send(peer, request, end);
   }
 
-  #dropped(publication: Publication, outbox: Outbox): void {
+  #dropped(publication: Publication, outbox: PeerOutbox): void {
     if (this.#options.ring.featureLevel < losslessLevel) return;
     for (const peer of this.#peers.values()) if (peer.outbox === outbox) peer.lostTopics.add(publication);
   }
 
-  get #outboxes(): Outbox[] {
+  get #outboxes(): PeerOutbox[] {
     return [...this.#peers.values()].map(({ outbox }) => outbox);
   }
 
@@ -226,7 +226,7 @@ export class Backplane {
 
   #add(peer: PeerIdentity): void {
     const { announcements, context, matcher, ring } = this.#options;
-    const outbox = new Outbox({
+    const outbox = new PeerOutbox({
       runtime: context.runtime,
       announcements,
       nextSequence: () => ++this.#sequence,

@@ -7,7 +7,7 @@ import { Backplane } from "./backplane.ts";
 import { type Action, DeliveryQueue, queuedBytesMax, queuedSizeBytes } from "./delivery-queue.ts";
 import type { Loss } from "./lost-topics.ts";
 import { mayCarryEvents, Notifications, permittedSubscribers } from "./notifications.ts";
-import { type Outbox, stallMs } from "./outbox.ts";
+import { type PeerOutbox, stallMs } from "./outbox.ts";
 import { PatternMatcher } from "./pattern-matcher.ts";
 import { pusherOf } from "./push.ts";
 import { answer, type Counts, countMethod, namesBytesMax, type Question } from "./subscribers.ts";
@@ -27,7 +27,7 @@ export interface Receivers {
   readonly local: number;
   readonly remote: number;
   /** They lead to the remote receivers. */
-  readonly outboxes: readonly Outbox[];
+  readonly outboxes: readonly PeerOutbox[];
 }
 
 export class Hub {
@@ -151,7 +151,7 @@ export class Hub {
   publish(
     publication: Publication,
     then: (receivers: Receivers) => void,
-    counted: readonly Outbox[] = [],
+    counted: readonly PeerOutbox[] = [],
   ): void {
     this.whenConnected(() => {
       const { backplane } = this;
@@ -183,7 +183,7 @@ export class Hub {
   }
 
   /** For a publisher that holds locks. It gives up on a hung node before the requests for its keys would time out. */
-  async whenReceived(outboxes: readonly Outbox[]): Promise<void> {
+  async whenReceived(outboxes: readonly PeerOutbox[]): Promise<void> {
     if (outboxes.length === 0) return;
     const { runtime, service } = this.#context;
     const received = outboxes.map((outbox) => new Promise<void>((resolve) => outbox.whenReceived(resolve)));
@@ -230,7 +230,7 @@ export class Hub {
   *#publishSteps(
     publication: Publication,
     links: Backplane | undefined,
-    counted: readonly Outbox[],
+    counted: readonly PeerOutbox[],
     then: (receivers: Receivers) => void,
   ): Generator<Action, Action> {
     const local = yield* this.#sends(publication);

@@ -2,7 +2,7 @@ import { expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../../../tests/support/manual-runtime.ts";
 import { Announcements } from "./announcements.ts";
 import { type Batch, BatchReply, decodeBatch } from "./batch.ts";
-import { Outbox, stallMs } from "./outbox.ts";
+import { PeerOutbox, stallMs } from "./outbox.ts";
 import { PatternMatcher } from "./pattern-matcher.ts";
 import { RemoteNode } from "./remote-node.ts";
 import { topicKey } from "./topics.ts";
@@ -14,14 +14,14 @@ class Link {
   readonly runtime = new ManualRuntime();
   readonly announcements = new Announcements();
   readonly overflowed = vi.fn();
-  readonly outbox: Outbox;
+  readonly outbox: PeerOutbox;
   readonly batches: Batch[] = [];
   receiver = new RemoteNode(new PatternMatcher());
   #inFlight: [Buffer, (reply: Buffer) => void] | undefined;
 
   constructor() {
     let sequence = 0;
-    this.outbox = new Outbox({
+    this.outbox = new PeerOutbox({
       runtime: this.runtime,
       announcements: this.announcements,
       nextSequence: () => ++sequence,

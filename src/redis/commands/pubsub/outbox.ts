@@ -43,7 +43,7 @@ interface Waiter {
   resume(): void;
 }
 
-export class Outbox {
+export class PeerOutbox {
   readonly #options: OutboxOptions;
   /** `scheduled`: a batch is built at the end of the tick. `sending` and `stalled`: one is in flight. */
   #state: "idle" | "scheduled" | "sending" | "stalled" | "closed" = "idle";

@@ -5,7 +5,7 @@
 import type { Transaction } from "../../../cache/transactions/transaction.ts";
 import type { Attempt } from "../../execution/call.ts";
 import type { Hub, Receivers } from "./hub.ts";
-import type { Outbox } from "./outbox.ts";
+import type { PeerOutbox } from "./outbox.ts";
 import type { Publication } from "./topics.ts";
 
 const byTransaction = new WeakMap<Transaction, TransactionMessages>();
@@ -24,7 +24,7 @@ export function publishOnCommit(hub: Hub, attempt: Attempt, publication: Publica
 
 class TransactionMessages {
   readonly #hub: Hub;
-  readonly #messages: (readonly [Publication, counted: readonly Outbox[]])[] = [];
+  readonly #messages: (readonly [Publication, counted: readonly PeerOutbox[]])[] = [];
   #release: (() => void) | undefined;
 
   constructor(hub: Hub, transaction: Transaction) {
@@ -43,7 +43,7 @@ class TransactionMessages {
   }
 
   async #publish(): Promise<void> {
-    const used = new Set<Outbox>();
+    const used = new Set<PeerOutbox>();
     for (const [publication, counted] of this.#messages) {
       const sent = await new Promise<Receivers>((resolve) =>
         this.#hub.publish(publication, resolve, counted),

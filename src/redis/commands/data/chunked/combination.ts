@@ -1,6 +1,6 @@
 /** Unions, intersections and differences at the client's node, for inputs that are large or in several partitions. */
 import { atomicBatchOf, Code, ofKey } from "../../../../cache/keyspace/operation.ts";
-import { Members, scoreAt } from "../../../../cache/keyspace/packed.ts";
+import { PackedCursor, scoreAt } from "../../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../../cache/keyspace/result.ts";
 import { Aggregate, aggregated, Combination, weighted } from "../../../../cache/operations/types/combine.ts";
 import { Type } from "../../../../storage/extension.ts";
@@ -136,7 +136,7 @@ function* probe({ key, type }: Input, members: readonly Member[]): Steps<(number
 
 function membersOf({ type, weight }: Input, page: Span): Member[] {
   const members: Member[] = [];
-  for (const all = new Members(type, page); all.next(); ) {
+  for (const all = new PackedCursor(type, page); all.next(); ) {
     const name = new Span().of(all.bytes, all.nameFrom, all.nameTo);
     members.push({ name, score: weighted(type === Type.set ? 1 : all.score, weight) });
   }

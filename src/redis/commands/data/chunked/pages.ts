@@ -4,7 +4,7 @@
  */
 import { noBytes } from "../../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
-import { Members } from "../../../../cache/keyspace/packed.ts";
+import { PackedCursor } from "../../../../cache/keyspace/packed.ts";
 import { isOverLimit, type Result } from "../../../../cache/keyspace/result.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
@@ -25,7 +25,7 @@ export function countMembers({ key, type }: Collection): Operation {
 }
 
 export function* pagesOf(type: number, members: Span): Generator<Span> {
-  const all = new Members(type, members);
+  const all = new PackedCursor(type, members);
   let [from, count] = [members.from, 0];
   for (; all.next(); count++) {
     if (count === 0 || (count < pageMembers && all.end - from <= pageBytes)) continue;

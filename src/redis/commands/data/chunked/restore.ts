@@ -1,6 +1,6 @@
 /** RESTORE of a collection that is too large for one write. */
 import { isRangeError } from "../../../../base/errors.ts";
-import { Members } from "../../../../cache/keyspace/packed.ts";
+import { PackedCursor } from "../../../../cache/keyspace/packed.ts";
 import { isOverLimit, ok } from "../../../../cache/keyspace/result.ts";
 import {
   contentOf,
@@ -44,7 +44,7 @@ function* isWellFormed(call: Call, type: number, body: Span): Steps<boolean> {
   const isInOrder = orderCheck(type);
   try {
     for (const page of pagesOf(type, body)) {
-      for (const all = new Members(type, page); type !== Type.list && all.next(); ) {
+      for (const all = new PackedCursor(type, page); type !== Type.list && all.next(); ) {
         const name = new Span().of(all.bytes, all.nameFrom, all.nameTo);
         if (seen.indexOf(name) >= 0 || !isInOrder(all, name)) return false;
         seen.add(name, 0);

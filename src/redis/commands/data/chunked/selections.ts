@@ -1,7 +1,7 @@
 /** Chunked forms of the operations that select members by count or range. */
 import { columnOf } from "../../../../cache/keyspace/hash-columns.ts";
 import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
-import { answerMembersMax, countOf, Members, tooMany } from "../../../../cache/keyspace/packed.ts";
+import { answerMembersMax, countOf, PackedCursor, tooMany } from "../../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../../cache/keyspace/result.ts";
 import { touchedMax } from "../../../../cache/operations/types/large.ts";
 import { drawnMax } from "../../../../cache/operations/types/random-members.ts";
@@ -78,7 +78,7 @@ function* distinctSample(
   let [wanted, unseen] = [count, size];
   yield* eachPage(call, { key: keys[0]!.buffer, type }, size, function* (page) {
     const chosen: Uint8Array[] = [];
-    for (const all = new Members(type, page); all.next(); unseen--) {
+    for (const all = new PackedCursor(type, page); all.next(); unseen--) {
       if (call.context.runtime.random() * unseen >= wanted) continue;
       chosen.push(all.bytes.subarray(all.from, all.end));
       wanted--;

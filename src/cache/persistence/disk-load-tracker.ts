@@ -20,7 +20,7 @@ export interface LoadingOptions {
   entries(): number;
 }
 
-export class Loading {
+export class DiskLoadTracker {
   readonly #options: LoadingOptions;
   readonly #fromMs: number;
   #timer: Timer;

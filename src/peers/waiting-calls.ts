@@ -7,7 +7,7 @@ export interface QueuedCall {
   readonly payload: Buffer;
 }
 
-export class CallQueue {
+export class WaitingCalls {
   #calls: QueuedCall[] = [];
   #bytes = 0;
   /** The part of `#bytes` that belongs to payloads larger than `partSizeBytes`. */

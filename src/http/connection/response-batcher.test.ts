@@ -2,16 +2,16 @@ import type { ServerResponse } from "node:http";
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../base/runtime.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { Outbox } from "./outbox.ts";
+import { ResponseBatcher } from "./response-batcher.ts";
 
 /** An outbox whose tick is ended manually by the test. */
-function outboxOfOneTick(): { outbox: Outbox; endTick: () => void } {
+function outboxOfOneTick(): { outbox: ResponseBatcher; endTick: () => void } {
   const soon: (() => void)[] = [];
   const runtime = { ...systemRuntime, soon: (fn: () => void) => void soon.push(fn) };
   const endTick = (): void => {
     for (const fn of soon.splice(0)) fn();
   };
-  return { outbox: new Outbox(runtime, silentLog), endTick };
+  return { outbox: new ResponseBatcher(runtime, silentLog), endTick };
 }
 
 const response = (destroyed: string[] = []): ServerResponse =>

@@ -17,7 +17,7 @@ interface QueuedResponse {
 }
 
 /** Bounded by the number of requests in progress. */
-export class Outbox {
+export class ResponseBatcher {
   readonly #runtime: Runtime;
   readonly #log: Log;
   readonly #flush = (): void => this.#sendAll();

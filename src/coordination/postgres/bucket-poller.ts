@@ -3,7 +3,7 @@
  * on a timer. Renewals send no notification, so an idle node's statement rate doesn't grow with the cluster.
  */
 import { type Timer, untilNext } from "../../base/runtime.ts";
-import type { Connection } from "./connection.ts";
+import type { PostgresConnection } from "./connection.ts";
 import { type ReadRequest, readBuckets, type Snapshot } from "./read.ts";
 import type { Session } from "./session.ts";
 
@@ -27,12 +27,12 @@ const pollsPerLease = 4.5;
 const busyPollMs = 40;
 const busyForMs = 1_500;
 
-export class Feed {
+export class BucketPoller {
   /** The error of the last read. Empty if it succeeded. */
   problem = "";
   /** A bucket has begun a new generation. */
   onLoss: () => void = () => {};
-  readonly #connection: Connection;
+  readonly #connection: PostgresConnection;
   readonly #followers = new Set<Follower>();
   /** Callers of {@link refresh} whose read has not been sent. */
   #waiting: (() => void)[] = [];
@@ -41,7 +41,7 @@ export class Feed {
   #timer: Timer | undefined;
   #busyUntilMs = Number.NEGATIVE_INFINITY;
 
-  constructor(connection: Connection) {
+  constructor(connection: PostgresConnection) {
     this.#connection = connection;
     connection.onStatus((status) => {
       if (status === "connected") this.#readSoon();

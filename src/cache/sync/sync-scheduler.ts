@@ -19,7 +19,7 @@ const urgentShare = 0.25;
  */
 const gentle = { sliceMs: 0.12, pauseMs: 1, checkedEveryMs: 100 } as const;
 
-export class Pace {
+export class SyncScheduler {
   readonly #runtime: Runtime;
   readonly #isUrgent: () => boolean;
   /** In arrival order. */

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Runtime } from "../../base/runtime.ts";
-import { Pace } from "./pace.ts";
+import { SyncScheduler } from "./sync-scheduler.ts";
 
 /** An event loop that the test advances tick by tick. */
 class Loop {
@@ -23,7 +23,7 @@ class Loop {
 
 /** Starts `syncs` syncs whose chunks take `chunkMs` each. The result counts the finished chunks. */
 function startSyncs(loop: Loop, syncs: number, chunkMs: number, isUrgent = false): { chunks: number } {
-  const pace = new Pace(loop.runtime, () => isUrgent);
+  const pace = new SyncScheduler(loop.runtime, () => isUrgent);
   const done = { chunks: 0 };
   const sync = async (): Promise<void> => {
     for (;;) {

@@ -11,7 +11,7 @@ import { isSameProcess } from "./incarnation.ts";
 export const removedKey = "removed";
 const incarnationsMax = 256;
 
-export class Removals {
+export class RemovedMembers {
   #incarnations: readonly string[] = [];
   readonly #watch: Watch;
 

@@ -1,5 +1,5 @@
 /** A condition variable for waiting until a partition reaches some state. */
-export class Progress {
+export class ConditionVariable {
   readonly #checks = new Set<() => void>();
   #isOver = false;
 
