@@ -305,7 +305,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /** Deletes the entry and returns whether it existed. */
   async delete(key: string, call?: CallOptions | number): Promise<boolean> {
-    return await this.#scope.run(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete"));
+    return await this.#scope.execute(this.#scope.deletion(key), isOne, callOptionsOf(call, "delete"));
   }
 
   /** Atomically reads and deletes the entry: of concurrent callers, only one gets the value. */
@@ -324,7 +324,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   async expire(key: string, call?: CallOptions): Promise<boolean> {
     checkCall(call, "expire");
-    return await this.#scope.run(ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
+    return await this.#scope.execute(ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
   }
 
   /** Sets a new `ttl`, counted from now, and returns whether the entry exists. 0 means no expiry. */
@@ -336,7 +336,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     const bytes = this.#scope.key(key);
     const expire = operation(Code.expire, [bytes], { numbers: [expiry] });
     const both = atomicBatchOf([expire, ofKey(Code.exists, bytes)]);
-    return await this.#scope.run(both, (results) => (results as readonly Result[])[1] === 1, call);
+    return await this.#scope.execute(both, (results) => (results as readonly Result[])[1] === 1, call);
   }
 
   /**
@@ -406,7 +406,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Needed by calls that wait for anything other than {@link Scope.run}, which already keeps the process
+   * Needed by calls that wait for anything other than {@link Scope.execute}, which already keeps the process
    * alive.
    */
   #keptAlive<T>(call: Promise<T>): Promise<T> {

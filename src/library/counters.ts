@@ -64,7 +64,7 @@ export async function increment(
     sumOf(key, isAlone ? results : (results as readonly Result[])[at]!);
   for (let round = 1; round <= updateAttemptsMax; round++) {
     try {
-      return await scope.run(isAlone ? parts[0]! : atomicBatchOf(parts), sum, options);
+      return await scope.execute(isAlone ? parts[0]! : atomicBatchOf(parts), sum, options);
     } catch (error) {
       if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
     }
@@ -144,12 +144,13 @@ function countOnOwner(
   if (!hasCountCalls(scope)) return countInBatch(scope, scope.key(name), options);
   const { runtime } = scope.host;
   const expiry = putFrom({ ttl: options.window }, runtime).expiry!;
-  if (local !== undefined) return local.add(expiry, (request) => scope.run(request, windowCountOf, options));
+  if (local !== undefined)
+    return local.add(expiry, (request) => scope.execute(request, windowCountOf, options));
   const counted = (result: Result): Counted => {
     const { sum, ttlMs } = windowCountOf(result);
     return { sum, resetAt: Math.round(runtime.wallMs() + ttlMs) };
   };
-  return scope.run(countOf(scope.key(name), expiry), counted, options);
+  return scope.execute(countOf(scope.key(name), expiry), counted, options);
 }
 
 /** For a cluster that has members of earlier releases, or that this process hasn't joined yet. */
@@ -163,7 +164,7 @@ function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOpti
     const results = result as readonly Result[];
     return { sum: results[one.at]!, resetAt: Math.round(runtime.wallMs() + (results.at(-1) as number)) };
   };
-  return scope.run(atomicBatchOf([...one.parts, ofKey(Code.expiry, key)]), counted, options);
+  return scope.execute(atomicBatchOf([...one.parts, ofKey(Code.expiry, key)]), counted, options);
 }
 
 /**
@@ -215,7 +216,7 @@ async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: Call
   }
   if (!Number.isSafeInteger(value)) throw notAnInteger(name);
   const put = { ...preservedOptionsOf(found, {}), if: found.version };
-  await scope.run(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
+  await scope.execute(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
 }
 
 function notAnInteger(key: string): RingcacheError {

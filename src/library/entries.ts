@@ -52,7 +52,7 @@ const backoffMsMax = 250;
 
 /** Reads the raw entry, even if it is stale. Its bytes are copied, so the caller may keep them. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {
-  return scope.run(
+  return scope.execute(
     ofKey(Code.find, key),
     (result) => {
       const found = foundOf(result);
@@ -139,7 +139,7 @@ export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions)
     if (isFailure(value)) throw wrongTypeError();
     return scope.counts.read(value === null ? undefined : scope.codec.decode(value as Span, name));
   };
-  return await scope.run(request, decoded, call);
+  return await scope.execute(request, decoded, call);
 }
 
 /** See `Cache.update`. */

@@ -11,10 +11,11 @@ import { described, requireOptions } from "../config/options.ts";
 import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
 import { clearEverything } from "./node/invalidation.ts";
-import { type CallOptions, callOptionNames, run, withCallTimeout } from "./options/calls.ts";
+import { type CallOptions, callOptionNames } from "./options/calls.ts";
 import { tagBytes } from "./options/entry-options.ts";
 import { inChunks } from "./requests/chunks.ts";
 import type { Scope } from "./requests/scope.ts";
+import { send } from "./requests/send.ts";
 
 export interface InvalidateOptions extends CallOptions {
   /** `delete` (the default) removes the entries; `expire` keeps those stored with `stale` as stale values. */
@@ -54,15 +55,15 @@ export async function invalidateTag(
       ? handle.facts
       : { partitionCount: defaultNodeConfig.partitions, featureLevel: 0 };
   await scope.host.removing(call, (removal) => {
-    const send = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
+    const invalidate = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
       inAll(scope, removal, operation(code, [], { flags, values }), call);
     if (featureLevel >= invalidateTagsLevel) {
       const size = Math.min(Math.ceil(lookupsAtOnce / partitionCount), tagsPerOperationMax);
-      return inChunks(names, { size, unsent }, (chunk) => send(Code.invalidateTags, chunk));
+      return inChunks(names, { size, unsent }, (chunk) => invalidate(Code.invalidateTags, chunk));
     }
     const size = Math.ceil(requestsAtOnce / partitionCount);
     return inChunks(names, { size, unsent }, (chunk) =>
-      Promise.all(chunk.map((name) => send(Code.invalidate, [name]))),
+      Promise.all(chunk.map((name) => invalidate(Code.invalidate, [name]))),
     );
   });
 }
@@ -75,16 +76,16 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
     throw new RingcacheError("OPTION_INVALID", `only must be "cached", not ${described(only)}`);
   }
   if (only === undefined) scope.host.counters.clear(scope.prefix);
-  const send = (part: Operation): Promise<void> =>
+  const invalidate = (part: Operation): Promise<void> =>
     scope.host.removing(options, (removal) => inAll(scope, removal, part, options));
-  if (only === undefined && scope.prefix === "") return send(clearEverything);
+  if (only === undefined && scope.prefix === "") return invalidate(clearEverything);
   const flags = only === undefined ? Invalidation.clear : Invalidation.clearCached;
   const prefix = Buffer.from(scope.prefix);
   if (prefix.length > tagBytesMax) {
     const message = `clear needs a namespace of less than ${tagBytesMax} bytes, including its parents' names`;
     throw new RingcacheError("OPTION_INVALID", message);
   }
-  return send(operation(Code.invalidate, [], { flags, values: [prefix] }));
+  return invalidate(operation(Code.invalidate, [], { flags, values: [prefix] }));
 }
 
 /** The request is sent even if a circuit is open, so that it reaches the partitions that are available. */
@@ -94,13 +95,10 @@ async function inAll(
   part: Operation,
   call: CallOptions,
 ): Promise<void> {
-  const { breaker, handle, runtime } = host;
   if (host.isCompressing)
     host.unsent.sendBefore(part.values.map(({ buffer }) => selectorOf(part.flags, buffer)));
-  const request = removal.requestOf(part);
-  const sent = run(handle, request, nothing, call);
-  const answer = call.timeout === undefined ? sent : withCallTimeout(runtime, sent, call.timeout, request);
-  await (policy.failFast === true ? breaker.guard(everyPartition, answer) : answer);
+  const answer = send(host, removal.requestOf(part), nothing, call);
+  await (policy.failFast === true ? host.breaker.guard(everyPartition, answer) : answer);
 }
 
 function nothing(): void {}

@@ -79,7 +79,7 @@ async function* pagesOf(
           .filter((key) => key.length > 0 && isUtf8(key));
         return { partition, keys, next };
       };
-      const { keys, next } = await scope.run(atomicBatchOf([scan], partition), page, options);
+      const { keys, next } = await scope.execute(atomicBatchOf([scan], partition), page, options);
       cursor = next;
       if (keys.length > 0) yield { partition, keys: await withoutLocks(scope, keys, options) };
     }
@@ -100,13 +100,13 @@ async function valuesOf<V>(
     result instanceof Span ? scope.codec.decode(result, keys[i]!.toString("utf8")) : undefined;
   const limit = operation(Code.limit, [], { numbers: [pageBytes] });
   const reads = keys.map((key) => ofKey(Code.get, key));
-  const values = await scope.run(
+  const values = await scope.execute(
     atomicBatchOf([limit, ...reads], partition),
     (results) => (results as readonly Result[]).slice(1).map(decoded),
     call,
   );
   if (values.length > 0) return values;
-  return [await scope.run(reads[0]!, decoded, call)];
+  return [await scope.execute(reads[0]!, decoded, call)];
 }
 
 /** A glob pattern for the keys that start with `prefix`. See `input/glob.ts`. */

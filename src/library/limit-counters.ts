@@ -58,7 +58,7 @@ export class LimitCounters {
   /** The owner's count, which lacks unreported calls. Undefined outside a window. */
   read(subject: string): Promise<Count | undefined> {
     const key = this.#scope.key(subject);
-    return this.#scope.run(atomicBatchOf([ofKey(Code.get, key), ofKey(Code.expiry, key)]), (results) => {
+    return this.#scope.execute(atomicBatchOf([ofKey(Code.get, key), ofKey(Code.expiry, key)]), (results) => {
       const [value, ttlMs] = results as readonly [Result, number];
       if (value === null) return undefined;
       const sum = isFailure(value) ? value : Number((value as Span).buffer.toString());
@@ -73,16 +73,16 @@ export class LimitCounters {
       operation(Code.add, [key], { numbers: [-1] }),
       operation(Code.compareAndSet, [key], { values: [minusOne, minusOne], numbers: [expired] }),
     ]);
-    await this.#scope.run(request, (results) => sumOf(subject, (results as readonly Result[])[0]!));
+    await this.#scope.execute(request, (results) => sumOf(subject, (results as readonly Result[])[0]!));
   }
 
   /** Never shortens the window, because concurrent extensions arrive in any order. */
   extend(subject: string, ttlMs: number): Promise<void> {
     const expiry = { numbers: [fromNow(ttlMs)], flags: ExpireFlag.ifLater };
-    return this.#scope.run(operation(Code.expire, [this.#scope.key(subject)], expiry), () => {});
+    return this.#scope.execute(operation(Code.expire, [this.#scope.key(subject)], expiry), () => {});
   }
 
   async reset(subject: string): Promise<void> {
-    await this.#scope.run(this.#scope.deletion(subject), () => {});
+    await this.#scope.execute(this.#scope.deletion(subject), () => {});
   }
 }

@@ -59,7 +59,7 @@ export async function lock(
   const untilMs = runtime.monotonicMs() + waitMs;
   while (true) {
     throwIfAborted(options.signal);
-    const taken = await scope.run(putOf(key, holder, held(ttlMs, "absent")), storedOf, options);
+    const taken = await scope.execute(putOf(key, holder, held(ttlMs, "absent")), storedOf, options);
     if (taken.stored) return new Lease(scope, key, holder, taken, ttlMs);
     const leftMs = untilMs - runtime.monotonicMs();
     if (leftMs <= 0) return undefined;
@@ -97,7 +97,7 @@ async function whileHeld(
   const { runtime } = scope.host;
   const call = { timeout: `${Math.ceil(waitMs) + pauseMs}ms`, ...(signal && { signal }) } as const;
   try {
-    await scope.run(waitUntilRemoved(key, Math.ceil(waitMs)), () => undefined, call);
+    await scope.execute(waitUntilRemoved(key, Math.ceil(waitMs)), () => undefined, call);
   } catch {
     await sleep(runtime, Math.min(waitMs, pauseMs * (0.5 + runtime.random())));
   }
@@ -139,7 +139,7 @@ export class Lease implements AsyncDisposable {
     return await this.#ifMine(async () => {
       const { since, lsn } = this.#version;
       const request = putOf(this.#key, this.#holder, held(ttlMs, { since, lsn }));
-      const renewed = await this.#scope.run(request, storedOf);
+      const renewed = await this.#scope.execute(request, storedOf);
       if (renewed.stored) this.#version = renewed;
       return renewed.stored;
     });
@@ -147,7 +147,7 @@ export class Lease implements AsyncDisposable {
 
   /** Releases the lock. Returns false if it was no longer held. */
   async release(): Promise<boolean> {
-    return await this.#ifMine(() => this.#scope.run(removalOf(this.#key, this.#version), wasRemoved));
+    return await this.#ifMine(() => this.#scope.execute(removalOf(this.#key, this.#version), wasRemoved));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -77,10 +77,8 @@ export class QueryResults {
     why: RingcacheError,
   ): Promise<unknown> {
     const { runtime } = this.#scope.host;
-    return keptAlive(
-      runtime,
-      load(this.#scope, key, factory, options, runtime.monotonicMs(), { bypassedBy: why }),
-    );
+    const start = { askedAtMs: runtime.monotonicMs(), bypassedBy: why };
+    return keptAlive(runtime, load(this.#scope, key, factory, options, start));
   }
 }
 

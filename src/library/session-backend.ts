@@ -68,6 +68,6 @@ export class SessionBackend {
       // The condition keeps a step of this machine's clock from shortening the session.
       operation(Code.expire, keys, { numbers: [fromNow(ttlMs)], flags: ExpireFlag.ifLater }),
     ]);
-    return scope.run(request, (results) => (results as readonly Result[])[0] === 1);
+    return scope.execute(request, (results) => (results as readonly Result[])[0] === 1);
   }
 }

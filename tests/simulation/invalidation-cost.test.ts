@@ -3,7 +3,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { atomicBatchOf, setOf } from "../../src/cache/keyspace/operation.ts";
 import { clearOf } from "../../src/cache/operations/databases.ts";
 import { thisRelease } from "../../src/config/release.ts";
-import { run } from "../../src/library/options/calls.ts";
+import { send } from "../../src/library/requests/send.ts";
 import { PeerKind } from "../../src/ring/rpc/calls.ts";
 import { storedKey } from "../../src/storage/databases.ts";
 import { PartitionStore } from "../../src/storage/partition-store.ts";
@@ -145,9 +145,11 @@ describe.each(placements)("with the node $name", ({ threads }) => {
   test("flushing another database leaves near caches alone", async () => {
     const { dropped, keepReading, nodes, settle } = await warm({ threads });
     const { handle } = nodes[0]!;
-    await settle(run(handle!, setOf(storedKey(1, Buffer.from("a")), Buffer.from("1")), String));
+    await settle(send({ handle: handle! }, setOf(storedKey(1, Buffer.from("a")), Buffer.from("1")), String));
     await settle(
-      Promise.all(range(8).map((one) => run(handle!, atomicBatchOf([clearOf(1, 6)], one), String))),
+      Promise.all(
+        range(8).map((one) => send({ handle: handle! }, atomicBatchOf([clearOf(1, 6)], one), String)),
+      ),
     );
     await keepReading(1_000);
     expect(dropped()).toEqual([]);

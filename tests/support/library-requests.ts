@@ -11,10 +11,7 @@ export async function requestsDuring(
   work: () => unknown,
 ): Promise<{ all: number; sent: number; writes: number }> {
   const local = vi.spyOn(LocalReads.prototype, "read");
-  const spies = [DirectNode, ThreadNode].flatMap(({ prototype }) => [
-    vi.spyOn(prototype, "execute"),
-    vi.spyOn(prototype, "tryRead"),
-  ]);
+  const spies = [DirectNode, ThreadNode].map(({ prototype }) => vi.spyOn(prototype, "execute"));
   try {
     await work();
     const requests = spies.flatMap(({ mock }) => mock.calls.map(([request]) => request));

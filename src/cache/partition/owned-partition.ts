@@ -35,7 +35,7 @@ import { LazyFree } from "./lazy-free.ts";
 import { LoadWaiters } from "./load-waiters.ts";
 import type { Partition } from "./partition.ts";
 import type { RemoteReads } from "./remote-reads.ts";
-import { SlotLocks } from "./slot-locks.ts";
+import { type SlotLock, SlotLocks } from "./slot-locks.ts";
 import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
 
 /**
@@ -68,6 +68,19 @@ export interface OwnerHost {
   replicaBroken(): void;
   /** An operation has thrown. */
   internalError(thrown: unknown, partition: number): void;
+}
+
+/** How a request that `submit` has accepted is executed. */
+interface Execution {
+  /** The time on the partition's clock. */
+  readonly nowMs: number;
+  readonly dedupRecord: DedupRecord | undefined;
+  /** The caller has already checked that there is enough memory. */
+  readonly isAdmitted: boolean;
+  /** The slot lock that the request's transaction holds. */
+  readonly lock: SlotLock | undefined;
+  /** The reply doesn't wait for replicas, because the transaction hides it until a renewal with `TokenFlag.commit`. */
+  readonly commitsLater: boolean;
 }
 
 export class OwnedPartition implements StreamOwner {
@@ -127,7 +140,7 @@ export class OwnedPartition implements StreamOwner {
     this.#space.host = host;
     this.#space.partition = partition;
     this.#loadWaiters = new LoadWaiters(this.#space, (to, number, result) =>
-      this.#answer(to, number, result, this.#committedLsn < data.lsn, undefined),
+      this.#answer(to, number, result),
     );
     this.locks = new SlotLocks({
       since,
@@ -274,27 +287,21 @@ export class OwnedPartition implements StreamOwner {
         const result = resultOf(request, before);
         if (dedupRecord.keepsResult === true)
           this.#replicateResult(dedupRecord, writeAnswerOf(request, result, true));
-        return this.#answer(to, number, result, this.#committedLsn < data.lsn, undefined);
+        return this.#answer(to, number, result);
       }
     }
-    if (locking === undefined)
-      return this.#execute(
-        request,
-        to,
-        number,
-        wallMs + data.clockOffsetMs,
-        dedupRecord,
-        isAdmitted,
-        undefined,
-      );
     // After deduplication: a write that survived a failover has happened, although its lock is gone.
-    const options = optionsIn(locking);
-    const lock = this.locks.use(locking, request, options);
+    const options = locking && optionsIn(locking);
+    const lock = options && this.locks.use(locking, request, options);
     if (typeof lock === "number") return answerNow(to, number, [lock]);
-    const commitsLater =
-      (options.flags & TokenFlag.commitLater) !== 0 &&
-      this.streams.every(({ link }) => link.unconfirmedBytes < deferredBytesMax);
-    return this.#execute(request, to, number, lock.nowMs, dedupRecord, isAdmitted, lock.undo, commitsLater);
+    const nowMs = lock?.nowMs ?? wallMs + data.clockOffsetMs;
+    const commitsLater = options !== undefined && this.#mayCommitLater(options.flags);
+    return this.#execute(request, to, number, { nowMs, dedupRecord, isAdmitted, lock, commitsLater });
+  }
+
+  #mayCommitLater(tokenFlags: number): boolean {
+    if ((tokenFlags & TokenFlag.commitLater) === 0) return false;
+    return this.streams.every(({ link }) => link.unconfirmedBytes < deferredBytesMax);
   }
 
   /**
@@ -326,8 +333,7 @@ export class OwnedPartition implements StreamOwner {
     const options = optionsIn(operation);
     const lock = locks.use(operation, request, options);
     if (typeof lock === "number") return answerNow(to, number, [lock]);
-    if ((options.flags & TokenFlag.commit) !== 0)
-      return this.#answer(to, number, [1], this.#committedLsn < data.lsn, undefined);
+    if ((options.flags & TokenFlag.commit) !== 0) return this.#answer(to, number, [1]);
     const readsClock = (options.flags & TokenFlag.readClock) !== 0;
     return answerNow(to, number, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
   }
@@ -338,20 +344,8 @@ export class OwnedPartition implements StreamOwner {
     await this.until(() => this.locks.isEmpty);
   }
 
-  /**
-   * With `commitsLater`, the result goes to a transaction that doesn't reveal it before a renewal with
-   * `TokenFlag.commit`.
-   */
-  #execute(
-    request: Request,
-    to: Listener,
-    number: number,
-    nowMs: number,
-    sent: DedupRecord | undefined,
-    isAdmitted: boolean,
-    undo: UndoLog | undefined,
-    commitsLater = false,
-  ): boolean {
+  #execute(request: Request, to: Listener, number: number, execution: Execution): boolean {
+    const { nowMs, dedupRecord: sent, isAdmitted, lock, commitsLater } = execution;
     const { data } = this;
     const adds = mayAdd(request);
     if (adds && this.#host.isDiskFull(this)) return this.#refuse(to, number, "DISK_FULL");
@@ -361,7 +355,7 @@ export class OwnedPartition implements StreamOwner {
     if (this.#watched?.needsExpiries === true) this.#removeGone(request, nowMs);
     const space = this.#space;
     space.begin(nowMs, data.lsn + 1, this.#isFollowed(), this.mayPatch);
-    space.undo = undo;
+    space.undo = lock?.undo;
     let result: Result | undefined;
     try {
       const isLimited = adds && !isAdmitted && this.mayExceedShare(request);
@@ -386,12 +380,8 @@ export class OwnedPartition implements StreamOwner {
     let written: WriteAnswer | undefined;
     if (dedupRecord !== undefined) {
       written = writeAnswerOf(request, result, !hasChanged && dedupRecord.keepsResult);
-      data.dedupRecords.recordExecution(
-        dedupRecord.origin,
-        dedupRecord.sequence,
-        dedupRecord.oldest,
-        written,
-      );
+      const { origin, sequence, oldest } = dedupRecord;
+      data.dedupRecords.recordExecution(origin, sequence, oldest, written);
     }
     if (hasChanged) this.#changed(space.effects, dedupRecord, written, undefined, commitsLater);
     else if (dedupRecord?.keepsResult === true) this.#replicateResult(dedupRecord, written!);
@@ -564,13 +554,7 @@ export class OwnedPartition implements StreamOwner {
    * partition closes first.
    */
   whenVisible(callback: () => void): void {
-    this.#answer(
-      { done: () => callback(), failed: () => {} },
-      0,
-      null,
-      this.#committedLsn < this.data.lsn,
-      undefined,
-    );
+    this.#answer({ done: () => callback(), failed: () => {} }, 0, null);
   }
 
   progressed(): void {
@@ -616,8 +600,8 @@ export class OwnedPartition implements StreamOwner {
     to: Listener,
     number: number,
     result: Result,
-    waits: boolean,
-    request: Request | undefined,
+    waits = this.#committedLsn < this.data.lsn,
+    request?: Request,
   ): boolean {
     const gated = this.readers?.gated(to, request) ?? to;
     if (!waits || this.#closed) {

@@ -118,6 +118,12 @@ export class Codec<V> {
     );
   }
 
+  /** Encodes the value, and compresses it if that is configured and worthwhile. */
+  encodeForStorage(value: V): Encoded | Promise<Encoded> {
+    const encoded = this.encode(value);
+    return this.compress(encoded) ?? encoded;
+  }
+
   /** `value` is valid during the call only. Throws VALUE_UNDECODABLE, which names `key`, or what a custom serializer throws. */
   decode(value: Span, key: string): V {
     try {

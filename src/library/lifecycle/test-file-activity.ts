@@ -18,7 +18,6 @@ export class TestFileActivity {
   /** Closes the node. Operations that haven't been sent never settle. */
   async stop(host: { readonly handle: NodeHandle; close(): Promise<void> }): Promise<void> {
     host.handle.execute = ignored;
-    host.handle.tryRead = ignored;
     await host.close().catch(ignored);
     this.#isStopped = true;
     for (const release of this.#releases) release();

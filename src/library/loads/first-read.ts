@@ -41,9 +41,9 @@ export class FirstRead implements ReadRules<Negative> {
     const scope = this.#scope;
     const { breaker, handle } = scope.host;
     const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.#options;
-    const waitMs =
+    const attemptMs =
       timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
-    if (handle.facts.featureLevel < readOrLoadLevel) return scope.run(read, decode, undefined, waitMs);
+    if (handle.facts.featureLevel < readOrLoadLevel) return scope.execute(read, decode, undefined, attemptMs);
     const terms = {
       call: this.#loads.nextCall(),
       lifeMs: hardTimeoutMsOf(hardTimeout),
@@ -58,7 +58,7 @@ export class FirstRead implements ReadRules<Negative> {
       this.#sent = undefined;
       return decode(result);
     };
-    return scope.run(readOrLoadOf(read, terms), decodeEither, undefined, waitMs);
+    return scope.execute(readOrLoadOf(read, terms), decodeEither, undefined, attemptMs);
   }
 
   /** Returns the owner's reply to the load, at most once. Undefined if no load was requested. For `reader`, see `LoadRequest`. */

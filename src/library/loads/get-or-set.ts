@@ -26,14 +26,14 @@ export function getOrSet<V>(
   const first = new FirstRead(scope, options);
   const found = forceFresh === true || signal?.aborted ? undefined : tryHit(scope, key, first);
   if (found === undefined)
-    return keptAlive(runtime, load(scope, key, factory, options, runtime.monotonicMs()));
+    return keptAlive(runtime, load(scope, key, factory, options, { askedAtMs: runtime.monotonicMs() }));
   if (!(found instanceof Promise)) return Promise.resolve(hit(scope, found));
   const askedAtMs = runtime.monotonicMs();
   // In a promise reaction, the factory runs in the caller's async context.
   const miss = (): Promise<V | undefined> => {
     const { breaker } = host;
     if (runtime.monotonicMs() - askedAtMs >= breaker.slowMs) breaker.suspect(scope.key(key));
-    const loaded = load(scope, key, factory, options, askedAtMs, { first });
+    const loaded = load(scope, key, factory, options, { askedAtMs, first });
     first.release();
     return keptAlive(runtime, loaded);
   };

@@ -14,7 +14,7 @@ import {
 import type { Scope } from "../requests/scope.ts";
 import type { FactoryContext } from "./factory-call.ts";
 import { FirstRead } from "./first-read.ts";
-import { Loading, loadTargetOf } from "./loading.ts";
+import { KeyLoad } from "./loading.ts";
 
 export interface ManyContext<V> {
   /** The missing keys that no other caller in the cluster is loading. */
@@ -129,11 +129,11 @@ export async function getOrSetMany<V>(
   requireIterable(keys, "getOrSetMany", '["user:1"]');
   requireFunction(factory, "factory");
   checkLoad(options, "getOrSetMany");
-  const { entry, call, rules } = loadRulesOf(options, scope.defaults);
+  const rules = loadRulesOf(options, scope.defaults);
   const { breaker, runtime } = scope.host;
-  scope.put(entry, "getOrSetMany");
+  scope.put(rules.entry, "getOrSetMany");
   const results = new Results<V>();
-  await inChunks(new Set(keys), { signal: call.signal }, async (part) => {
+  await inChunks(new Set(keys), { signal: options.signal }, async (part) => {
     const askedAtMs = runtime.monotonicMs();
     const readKeys = rules.forceFresh || breaker.isProbing ? [] : part;
     const reads = new Map(readKeys.map((key) => [key, new FirstRead(scope, options)]));
@@ -143,12 +143,10 @@ export async function getOrSetMany<V>(
     const batcher = new LoadBatcher(scope.traced(factory), runtime, missing);
     const load = async (key: string): Promise<V | undefined> => {
       try {
-        const subject = { ...loadTargetOf(scope, key), waits: () => batcher.markDecided(key) };
         const error = found.errors.get(key);
         if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
-        return await new Loading(subject, batcher.make, rules, entry, askedAtMs).run({
-          first: reads.get(key),
-        });
+        const start = { askedAtMs, first: reads.get(key), onWait: () => batcher.markDecided(key) };
+        return await new KeyLoad(scope, key, batcher.make, rules, start).run();
       } finally {
         batcher.markDecided(key);
       }

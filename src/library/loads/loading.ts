@@ -10,9 +10,9 @@ import { type Found, putOf } from "../../cache/operations/types/entries.ts";
 import { Basis, Status, type Token } from "../../cache/operations/types/load-completion.ts";
 import type { Loaded } from "../../cache/operations/types/loads.ts";
 import { Flag } from "../../storage/extension.ts";
-import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
+import type { Encoded } from "../encoding/codec.ts";
+import type { PendingRead } from "../near/near-tracker.ts";
 import { throwIfAborted, unlessAborted } from "../options/calls.ts";
-import type { EntryOptions } from "../options/entry-options.ts";
 import { type ErrorContext, reportHidden } from "../options/hidden-errors.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
@@ -25,49 +25,32 @@ import type { Limited, Outcome, SharedLoads } from "./shared-loads.ts";
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
 
-/** A value in its stored form. */
-export interface EncodedValue {
-  readonly bytes: Buffer;
-  readonly flags: number;
-  readonly plainBytes: number;
-}
-
-/** The key being loaded, with the codec and services that its load needs. */
-export interface LoadTarget<V> {
-  readonly name: string;
-  readonly namespace: string;
-  readonly key: Buffer;
-  readonly runtime: Runtime;
-  readonly loads: SharedLoads;
-  readonly counts: NamespaceCounts;
-  /** Values are exempt from eviction. Cached misses never are. */
-  readonly isExempt: boolean;
-  /** See {@link Load}. */
-  readonly reader?: number | undefined;
-  encode(value: V): EncodedValue | Promise<EncodedValue>;
-  decode(found: Found): V | Promise<V>;
-  /** Reports a loaded value that could not be stored in the cluster. */
-  unstored(why: unknown): void;
-  undecodable(found: Found, why: unknown): void;
-  /** Called when this load starts waiting for another caller's factory. */
-  waits?(): void;
-}
-
 export interface LoadStart {
+  /** When the call and its timeout began, on the monotonic clock. */
+  readonly askedAtMs: number;
   /** The read that missed. Its reply is taken synchronously or not at all. */
   readonly first?: FirstRead | undefined;
-  /** The cache counts as unavailable for this reason. */
+  /** The cache counts as unavailable for this reason, which the caller logs. */
   readonly bypassedBy?: RingcacheError;
+  /** Called when this load starts waiting for another caller's factory. */
+  onWait?(): void;
 }
 
 const retryMs = 5;
 
-export class Loading<V> {
-  readonly #target: LoadTarget<V>;
+/** One caller's load of one key. */
+export class KeyLoad<V> {
+  readonly #scope: Scope<V>;
+  readonly #runtime: Runtime;
+  readonly #loads: SharedLoads;
+  /** The key as the caller gave it, without the namespace's prefix. */
+  readonly #name: string;
+  readonly #key: Buffer;
+  /** Undefined unless a value that the owner returns may enter the near cache. */
+  readonly #nearRead: PendingRead | undefined;
   readonly #factory: Factory<V>;
   readonly #rules: LoadRules;
-  readonly #entry: EntryOptions;
-  readonly #askedAtMs: number;
+  readonly #start: LoadStart;
   /** The factory's result, which may not be stored yet. */
   #result: { readonly value: V | undefined } | undefined;
   /**
@@ -83,27 +66,22 @@ export class Loading<V> {
   /** Set for a call inside another factory: when it stops waiting for other loads, which may be waiting for it. */
   #nestedUntilMs: number | undefined;
 
-  /**
-   * `entry` has the options for storing the value, which the factory may override. `askedAtMs` is when the
-   * caller's timeout started.
-   */
-  constructor(
-    target: LoadTarget<V>,
-    factory: Factory<V>,
-    rules: LoadRules,
-    entry: EntryOptions,
-    askedAtMs: number,
-  ) {
-    this.#target = target;
+  /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
+  constructor(scope: Scope<V>, name: string, factory: Factory<V>, rules: LoadRules, start: LoadStart) {
+    this.#scope = scope;
+    this.#runtime = scope.host.runtime;
+    this.#loads = loadStateOf(scope.host).loads;
+    this.#name = name;
+    this.#key = scope.key(name);
+    this.#nearRead = scope.near?.admits(name) === true ? scope.near.beginRead(this.#key) : undefined;
     this.#factory = factory;
     this.#rules = rules;
-    this.#entry = entry;
-    this.#askedAtMs = askedAtMs;
+    this.#start = start;
   }
 
-  async run(start: LoadStart): Promise<V | undefined> {
+  async run(): Promise<V | undefined> {
     try {
-      const value = await this.#load(start);
+      const value = await this.#load();
       if (this.#rules.forceFresh && !this.#isOldValueHandled) await this.#removeOlder();
       return value;
     } catch (error) {
@@ -117,23 +95,25 @@ export class Loading<V> {
    * after the refresh has returned.
    */
   async #removeOlder(): Promise<void> {
-    const { key, loads } = this.#target;
     try {
-      await this.#withTimeout(loads.remove(key), () => this.#timedOut("the previous value was not removed"));
+      await this.#withTimeout(this.#loads.remove(this.#key), () =>
+        this.#timedOut("the previous value was not removed"),
+      );
     } catch (error) {
       if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
     }
   }
 
-  async #load({ first, bypassedBy }: LoadStart): Promise<V | undefined> {
-    const { name, key, reader, loads, runtime } = this.#target;
+  async #load(): Promise<V | undefined> {
+    const { first, bypassedBy } = this.#start;
+    const reader = this.#nearRead?.session;
     const { hardTimeoutMs, eager, forceFresh } = this.#rules;
-    const nowMs = runtime.monotonicMs();
+    const nowMs = this.#runtime.monotonicMs();
     recordRead();
     let waitMs = hardTimeoutMs;
     for (const outer of enclosingFactories()) {
-      if (outer.clusterId === loads.clusterId && outer.key.equals(key)) {
-        throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
+      if (outer.clusterId === this.#loads.clusterId && outer.key.equals(this.#key)) {
+        throw new RingcacheError("FACTORY_FAILED", `the factory for "${this.#name}" requested its own key`);
       }
       // Two factories may request each other's key. A nested call must stop waiting while it still has time
       // to load the value itself.
@@ -142,15 +122,15 @@ export class Loading<V> {
     const untilMs = nowMs + waitMs;
     if (enclosingFactories().length > 0) this.#nestedUntilMs = untilMs;
     if (bypassedBy !== undefined) return await this.#fallBack(bypassedBy);
-    while (runtime.monotonicMs() < untilMs) {
+    while (this.#runtime.monotonicMs() < untilMs) {
       const answer = forceFresh
-        ? loads.force(key, hardTimeoutMs)
-        : (first?.take(reader) ?? loads.request(key, hardTimeoutMs, eager, reader));
+        ? this.#loads.force(this.#key, hardTimeoutMs)
+        : (first?.take(reader) ?? this.#loads.request(this.#key, hardTimeoutMs, eager, reader));
       let loaded: Loaded;
       try {
         loaded = await this.#withTimeout(answer, () => this.#timedOut("the cache did not answer"));
       } catch (error) {
-        loads.decline(key, answer);
+        this.#loads.decline(this.#key, answer);
         if (!isUnavailable(error)) throw error;
         return await this.#fallBack(error);
       }
@@ -160,7 +140,7 @@ export class Loading<V> {
       );
       if (done !== undefined) return done.value;
       // Retry: the loading caller is gone, or the partition is moving.
-      await sleep(runtime, retryMs);
+      await sleep(this.#runtime, retryMs);
     }
     return await this.#withTimeout(this.#loadLocally("another caller's load is taking too long"), () =>
       this.#timedOut(),
@@ -171,11 +151,15 @@ export class Loading<V> {
    * Settles like `work`, or with the result of `late` once the caller's timeout has passed. The work is not
    * cancelled.
    */
-  #withTimeout<T>(work: Promise<T>, late: () => T, fromMs = this.#askedAtMs): Promise<T> {
-    const { runtime } = this.#target;
+  #withTimeout<T>(work: Promise<T>, late: () => T, fromMs = this.#start.askedAtMs): Promise<T> {
     const { timeoutMs } = this.#rules;
     if (timeoutMs === undefined) return work;
-    return raceTimeout(runtime, work, Math.max(fromMs + timeoutMs - runtime.monotonicMs(), 0), late);
+    return raceTimeout(
+      this.#runtime,
+      work,
+      Math.max(fromMs + timeoutMs - this.#runtime.monotonicMs(), 0),
+      late,
+    );
   }
 
   #timedOut(what = "the value was not loaded"): never {
@@ -183,9 +167,9 @@ export class Loading<V> {
   }
 
   #report(error: unknown, reason: ErrorContext["reason"]): void {
-    const { name, namespace } = this.#target;
+    const { namespace } = this.#scope;
     const { onError } = this.#rules;
-    if (onError !== undefined) void reportHidden(onError, error, { key: name, namespace, reason });
+    if (onError !== undefined) void reportHidden(onError, error, { key: this.#name, namespace, reason });
   }
 
   /** Acts on the owner's reply. Returns undefined if the request must be repeated. */
@@ -209,7 +193,7 @@ export class Loading<V> {
     if (outcome.kind === "late" || (outcome.kind === "failed" && found !== undefined)) {
       return { value: await this.#useCached(found!) };
     }
-    this.#target.counts.misses++;
+    this.#scope.counts.misses++;
     return { value: outcome.kind === "value" ? outcome.value : await this.#valueIn(outcome) };
   }
 
@@ -239,24 +223,23 @@ export class Loading<V> {
       return { value: await this.#useCached(found) };
     } catch (error) {
       this.#report(error, "decode");
-      this.#target.undecodable(found, error);
-      const { key, loads } = this.#target;
-      await loads.removeIfUnchanged(key, found);
+      const { host, counts, prefix } = this.#scope;
+      loadStateOf(host).unstored.addUndecodable(counts, prefix + this.#name, found.version.lsn, error);
+      await this.#loads.removeIfUnchanged(this.#key, found);
       return undefined;
     }
   }
 
   #wait(loaded: Loaded, untilMs: number): Promise<LoadResult<V>> {
-    const { counts, key, loads, runtime, waits } = this.#target;
-    counts.waits++;
-    waits?.();
+    this.#scope.counts.waits++;
+    this.#start.onWait?.();
     const again = (): LoadResult<V> => ({ kind: "again" });
     this.#firstAwaited ??= loaded.token;
     const first = this.#firstAwaited;
-    const others = loads
-      .waitFor(key, loaded)
+    const others = this.#loads
+      .waitFor(this.#key, loaded)
       .then((done) => (isValidAfter(done, first) ? done : again()), again);
-    return raceTimeout(runtime, others, Math.max(untilMs - runtime.monotonicMs(), 1), again);
+    return raceTimeout(this.#runtime, others, Math.max(untilMs - this.#runtime.monotonicMs(), 1), again);
   }
 
   /**
@@ -266,14 +249,13 @@ export class Loading<V> {
   #orStale(made: Promise<LoadResult<V>>, found: Found | undefined): Promise<LoadResult<V> | Late> {
     const { softTimeoutMs } = this.#rules;
     if (found === undefined || softTimeoutMs === undefined) return made;
-    return raceTimeout<LoadResult<V> | Late>(this.#target.runtime, made, softTimeoutMs, () => ({
+    return raceTimeout<LoadResult<V> | Late>(this.#runtime, made, softTimeoutMs, () => ({
       kind: "late",
     }));
   }
 
   /** Runs the factory on behalf of all callers. Never rejects. */
   #runSharedLoad(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
-    const { key, loads } = this.#target;
     const made = this.#loadAndStore(token, found);
     const shared = made.then((done): Outcome | Promise<Outcome> => {
       if (done.kind !== "value") return done;
@@ -282,38 +264,41 @@ export class Loading<V> {
         ? { kind: "full" }
         : { kind: "found", found: done.found, onlyBefore: done.onlyBefore };
     });
-    loads.registerLoad(key, token, shared);
+    this.#loads.registerLoad(this.#key, token, shared);
     return made;
   }
 
   async #loadAndStore(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
-    const { key, loads } = this.#target;
     const { forceFresh, retryAfterMs } = this.#rules;
     const call = await this.#newCall(found);
     const limit = (): Limited =>
-      this.#isConfirmed || loads.supported(call.basis) === Basis.source ? {} : { onlyBefore: token };
+      this.#isConfirmed || this.#loads.supported(call.basis) === Basis.source ? {} : { onlyBefore: token };
     let value: V | undefined;
     try {
       value = await this.#runFactory(call);
     } catch (thrown) {
       const error = thrown as RingcacheError;
       if (found !== undefined && !forceFresh) this.#report(error, "factory");
-      const basis = loads.supported(call.basis);
-      this.#isConfirmed = await loads.fail(key, token, error, retryAfterMs, basis).catch(() => false);
+      const basis = this.#loads.supported(call.basis);
+      this.#isConfirmed = await this.#loads
+        .fail(this.#key, token, error, retryAfterMs, basis)
+        .catch(() => false);
       return { kind: "failed", error, ...limit() };
     }
     this.#result = { value };
     this.#isOldValueHandled = call.isSkipped;
     const stored = await this.#store(call, token, value, found).catch(async (error: unknown) => {
       // The caller still gets its value.
-      this.#target.unstored(error);
+      this.#reportUnstored(error);
       this.#report(error, "store");
-      await loads.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
+      await this.#loads
+        .abandon(this.#key, token, { outcome: "refused", message: messageOf(error) })
+        .catch(ignored);
       return undefined;
     });
     if (value !== undefined) return { kind: "value", value, found: stored, ...limit() };
     if (found !== undefined && !this.#isOldValueHandled)
-      await loads.removeIfUnchanged(key, found).catch(ignored);
+      await this.#loads.removeIfUnchanged(this.#key, found).catch(ignored);
     return { kind: "nothing", ...limit() };
   }
 
@@ -324,24 +309,24 @@ export class Loading<V> {
     value: V | undefined,
     previous: Found | undefined,
   ): Promise<Found | undefined> {
-    const { key, loads, runtime, encode } = this.#target;
     const { forceFresh, negativeTtlMs } = this.#rules;
-    const basis = loads.supported(call.basis);
+    const basis = this.#loads.supported(call.basis);
     const changesNothing =
       value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
     if (call.isSkipped || changesNothing) {
       const outcome = value === undefined ? "nothing" : "refused";
-      this.#isConfirmed = await loads.abandon(key, token, { outcome, basis });
+      this.#isConfirmed = await this.#loads.abandon(this.#key, token, { outcome, basis });
       return undefined;
     }
-    const put = call.putWith(this.#entry, negativeTtlMs, value, runtime);
-    const encoded = value === undefined ? noValue : await encode(value);
+    const put = call.putWith(this.#rules.entry, negativeTtlMs, value, this.#runtime);
+    const encoded = value === undefined ? noValue : await this.#scope.codec.encodeForStorage(value);
     const flags = encoded.flags | (put.flags ?? 0);
     const { bytes, plainBytes } = encoded;
-    const isExempt = this.#target.isExempt && value !== undefined;
-    const { stored, since } = await loads.complete(
-      key,
-      putOf(key, bytes, { ...put, flags, plainBytes, token, basis, isDated: true, isExempt }),
+    // Negative entries are never exempt from eviction.
+    const isExempt = this.#scope.policy.evict === false && value !== undefined;
+    const { stored, since } = await this.#loads.complete(
+      this.#key,
+      putOf(this.#key, bytes, { ...put, flags, plainBytes, token, basis, isDated: true, isExempt }),
     );
     this.#isConfirmed = stored;
     this.#isOldValueHandled = stored || since !== 0;
@@ -352,16 +337,19 @@ export class Loading<V> {
   async #fallBack(error: RingcacheError): Promise<V | undefined> {
     if (this.#rules.whenUnavailable === "throw") throw error;
     this.#report(error, "unavailable");
-    const { key, loads, runtime, waits } = this.#target;
     // A load that began before this call may return outdated data, and one load per caller would stampede the source.
     // So callers wait for it to end, and share the next one.
-    const running = loads.localLoad(key, Number.NEGATIVE_INFINITY);
-    if (running !== undefined && loads.localLoad(key, this.#askedAtMs) === undefined) {
-      waits?.();
+    const running = this.#loads.localLoad(this.#key, Number.NEGATIVE_INFINITY);
+    if (running !== undefined && this.#loads.localLoad(this.#key, this.#start.askedAtMs) === undefined) {
+      this.#start.onWait?.();
       await this.#withTimeout<unknown>(this.#unlessDeadlocked(running), ignored);
     }
     // The timeout restarts: the cache may have used all of it.
-    return await this.#withTimeout(this.#loadLocally(error), () => this.#timedOut(), runtime.monotonicMs());
+    return await this.#withTimeout(
+      this.#loadLocally(error),
+      () => this.#timedOut(),
+      this.#runtime.monotonicMs(),
+    );
   }
 
   /**
@@ -369,88 +357,99 @@ export class Loading<V> {
    * before the load did.
    */
   async #loadLocally(why: unknown): Promise<V | undefined> {
-    const { counts, encode, key, name, loads, runtime, unstored, waits } = this.#target;
-    const other = loads.localLoad(key, this.#askedAtMs);
+    const other = this.#loads.localLoad(this.#key, this.#start.askedAtMs);
     if (other !== undefined) {
-      counts.waits++;
-      waits?.();
+      this.#scope.counts.waits++;
+      this.#start.onWait?.();
       const outcome = await this.#unlessDeadlocked(other);
       if (outcome.kind === "full") return await this.#loadUnshared();
-      counts.misses++;
+      this.#scope.counts.misses++;
       return await this.#valueIn(outcome);
     }
-    const fromMs = runtime.monotonicMs();
-    const call = new FactoryCall<V>(name, undefined);
+    const fromMs = this.#runtime.monotonicMs();
+    const call = new FactoryCall<V>(this.#name, undefined);
     const made = this.#loadUnshared(call);
     const shared = async (value: V | undefined): Promise<Outcome> => {
       if (call.isSkipped) return { kind: "full" };
       if (value === undefined) return { kind: "nothing" };
-      unstored(why);
-      const { bytes, flags, plainBytes } = await encode(value);
+      this.#reportUnstored(why);
+      const { bytes, flags, plainBytes } = await this.#scope.codec.encodeForStorage(value);
       return { kind: "found", found: foundOf(bytes, flags, plainBytes, call.basis) };
     };
     const failed = (error: RingcacheError): Outcome => ({ kind: "failed", error });
     const outcome = made.then((value) => shared(value).catch((): Outcome => ({ kind: "full" })), failed);
-    loads.registerLocalLoad(key, fromMs, outcome);
+    this.#loads.registerLocalLoad(this.#key, fromMs, outcome);
     return await made;
   }
 
   /** Two factories may wait for each other's key. Then each has to load the other's value itself. */
   #unlessDeadlocked(other: Promise<Outcome>): Promise<Outcome> {
     if (this.#nestedUntilMs === undefined) return other;
-    const { runtime } = this.#target;
-    return raceTimeout(runtime, other, this.#nestedUntilMs - runtime.monotonicMs(), () => ({ kind: "full" }));
+    return raceTimeout(this.#runtime, other, this.#nestedUntilMs - this.#runtime.monotonicMs(), () => ({
+      kind: "full",
+    }));
   }
 
   /** Runs the factory for this caller only. */
-  async #loadUnshared(call = new FactoryCall<V>(this.#target.name, undefined)): Promise<V | undefined> {
-    this.#target.counts.misses++;
+  async #loadUnshared(call = new FactoryCall<V>(this.#name, undefined)): Promise<V | undefined> {
+    this.#scope.counts.misses++;
     const value = await this.#runFactory(call);
     this.#isOldValueHandled = call.isSkipped;
     return value;
   }
 
   async #newCall(found: Found | undefined): Promise<FactoryCall<V>> {
-    const { name } = this.#target;
-    if (found === undefined || (found.flags & Flag.nothing) !== 0) return new FactoryCall<V>(name, undefined);
+    if (found === undefined || (found.flags & Flag.nothing) !== 0)
+      return new FactoryCall<V>(this.#name, undefined);
     try {
-      const value = await this.#target.decode(found);
-      return new FactoryCall<V>(name, { value, ageMs: found.ageMs ?? 0 }, found.tags);
+      const value = await this.#decode(found);
+      return new FactoryCall<V>(this.#name, { value, ageMs: found.ageMs ?? 0 }, found.tags);
     } catch {
       // Ignore a value that was written with another serializer.
-      return new FactoryCall<V>(name, undefined);
+      return new FactoryCall<V>(this.#name, undefined);
     }
   }
 
   #runFactory(call: FactoryCall<V>): Promise<V | undefined> {
-    const { counts, key, loads, runtime } = this.#target;
     const { hardTimeoutMs } = this.#rules;
-    const startedAtMs = runtime.monotonicMs();
+    const startedAtMs = this.#runtime.monotonicMs();
     const own = {
-      clusterId: loads.clusterId,
-      key,
+      clusterId: this.#loads.clusterId,
+      key: this.#key,
       call,
       startedAtMs,
       untilMs: startedAtMs + hardTimeoutMs,
       isFinished: false,
     };
-    counts.loads++;
-    const made = runFactory(own, () => call.invoke(this.#factory, runtime, hardTimeoutMs));
-    made.catch(() => counts.failedLoads++);
+    this.#scope.counts.loads++;
+    const made = runFactory(own, () => call.invoke(this.#factory, this.#runtime, hardTimeoutMs));
+    made.catch(() => this.#scope.counts.failedLoads++);
     return made;
   }
 
   /** Returns the cached value, and counts it as a hit or a stale read. */
   async #useCached(found: Found): Promise<V | undefined> {
     const value = await this.#valueOf(found);
-    if (found.isStale) this.#target.counts.stale++;
-    else this.#target.counts.hits++;
+    if (found.isStale) this.#scope.counts.stale++;
+    else this.#scope.counts.hits++;
     return value;
   }
 
   async #valueOf(found: Found): Promise<V | undefined> {
     if (found.isStale) recordRead(Basis.stale);
-    return (found.flags & Flag.nothing) !== 0 ? undefined : await this.#target.decode(found);
+    return (found.flags & Flag.nothing) !== 0 ? undefined : await this.#decode(found);
+  }
+
+  #decode(found: Found): V | Promise<V> {
+    if (this.#nearRead === undefined) return this.#scope.codec.decodeFound(found, this.#name);
+    return this.#scope.near!.keep(this.#name, this.#nearRead, found);
+  }
+
+  /** Counts and logs a loaded value that could not be stored in the cluster. */
+  #reportUnstored(why: unknown): void {
+    const { host, counts } = this.#scope;
+    if (this.#start.bypassedBy === undefined) loadStateOf(host).unstored.add(counts, why);
+    else counts.unstored++;
   }
 }
 
@@ -471,7 +470,7 @@ function isValidAfter({ onlyBefore: load }: Limited, first: Token): boolean {
     : load.ownershipEpoch > first.ownershipEpoch;
 }
 
-const noValue: EncodedValue = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
+const noValue: Encoded = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
 
 function foundOf(value: Buffer, flags: number, plainBytes: number, basis: Basis): Found {
   const version = { since: 0, lsn: 0 };
@@ -481,49 +480,19 @@ function foundOf(value: Buffer, flags: number, plainBytes: number, basis: Basis)
 
 function ignored(): void {}
 
-/** The rest of a `getOrSet` that found no fresh value. `askedAtMs`: when the call began. */
+/** Continues a `getOrSet` that found no fresh value. */
 export async function load<V>(
   scope: Scope<V>,
   key: string,
   factory: Factory<V>,
   options: LoadOptions,
-  askedAtMs: number,
-  start: LoadStart = {},
+  start: LoadStart,
 ): Promise<V | undefined> {
-  throwIfAborted(options.signal);
-  const { entry, call, rules } = loadRulesOf(options, scope.defaults);
-  const target = loadTargetOf(scope, key);
-  // A caller that bypasses the cache logs the reason itself.
-  if (start.bypassedBy !== undefined) target.unstored = () => scope.counts.unstored++;
+  const { signal } = options;
+  throwIfAborted(signal);
+  const rules = loadRulesOf(options, scope.defaults);
+  const keyLoad = new KeyLoad(scope, key, scope.traced(factory), rules, start);
   // Invalid options fail before the factory runs.
-  scope.put(entry, "getOrSet");
-  const loaded = new Loading(target, scope.traced(factory), rules, entry, askedAtMs).run(start);
-  return await (call.signal === undefined ? loaded : unlessAborted(loaded, call.signal, "none"));
-}
-
-/** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
-export function loadTargetOf<V>(scope: Scope<V>, key: string): LoadTarget<V> {
-  const { codec, host, near } = scope;
-  const { loads, unstored } = loadStateOf(host);
-  const bytes = scope.key(key);
-  const pendingRead = near?.admits(key) === true ? near.beginRead(bytes) : undefined;
-  return {
-    name: key,
-    namespace: scope.namespace,
-    key: bytes,
-    reader: pendingRead?.session,
-    runtime: host.runtime,
-    loads,
-    counts: scope.counts,
-    isExempt: scope.policy.evict === false,
-    unstored: (why) => unstored.add(scope.counts, why),
-    undecodable: ({ version: { lsn } }, why) =>
-      unstored.addUndecodable(scope.counts, scope.prefix + key, lsn, why),
-    encode: (value) => {
-      const encoded = codec.encode(value);
-      return codec.compress(encoded) ?? encoded;
-    },
-    decode: (found) =>
-      pendingRead === undefined ? codec.decodeFound(found, key) : near!.keep(key, pendingRead, found),
-  };
+  scope.put(rules.entry, "getOrSet");
+  return await (signal === undefined ? keyLoad.run() : unlessAborted(keyLoad.run(), signal, "none"));
 }

@@ -30,9 +30,9 @@ import {
 } from "../../cache/operations/types/loads.ts";
 import { windowsLevel } from "../../cache/operations/windows.ts";
 import { decodeThrown, encodeThrown } from "../encoding/thrown.ts";
-import type { NodeHandle } from "../node/node-handle.ts";
-import { type CallOptions, isOne, run } from "../options/calls.ts";
-import type { CircuitBreaker } from "../requests/circuit-breaker.ts";
+import { type CallOptions, isOne } from "../options/calls.ts";
+import type { Host } from "../requests/host.ts";
+import { send } from "../requests/send.ts";
 
 /**
  * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its
@@ -57,14 +57,8 @@ const waitSeconds = 10;
 /** A removal that follows a fallback has to outlast the outage. This is the longest deadline of an operation. */
 const removalDeadlineMs = 600_000;
 
-export interface LoadHost {
-  readonly handle: NodeHandle;
-  readonly breaker: CircuitBreaker;
-  joined(): Promise<unknown>;
-}
-
 export class SharedLoads {
-  readonly #host: LoadHost;
+  readonly #host: Host;
   readonly #waits = new Map<string, Promise<Outcome>>();
   /** The loads that this process is running without the cluster, by key, with their start times. */
   readonly #localLoads = new Map<string, { readonly fromMs: number; readonly outcome: Promise<Outcome> }>();
@@ -72,7 +66,7 @@ export class SharedLoads {
   readonly #requests = new Map<string, Promise<Loaded>>();
   #calls = 0;
 
-  constructor(host: LoadHost) {
+  constructor(host: Host) {
     this.#host = host;
   }
 
@@ -115,7 +109,7 @@ export class SharedLoads {
   /** Repeats an unanswered request, even if the circuit is open: only its reply reveals a token that was granted. */
   repeat(key: Buffer, terms: LoadTerms, reader?: number): Promise<Loaded> {
     const request = loadOf(key, { ...terms, waitMs: 0, waitsForLoad: false, reader });
-    const answer = run(this.#host.handle, request, copyOfLoaded);
+    const answer = send(this.#host, request, copyOfLoaded);
     return this.#host.breaker.guard(key, answer, "none").catch((error: unknown) => {
       this.decline(key, answer);
       throw error;
@@ -200,14 +194,14 @@ export class SharedLoads {
 
   /** Completes the load by sending its value to the owner. For the result, see `completeLoad`. */
   complete(key: Buffer, put: Operation): Promise<ReturnType<typeof storedOf>> {
-    return this.#run(key, put, storedOf);
+    return this.#sendGuarded(key, put, storedOf);
   }
 
   /** Removes the entry that was `found`, unless a fresh value has replaced it. */
   async removeIfUnchanged(key: Buffer, { version }: Found): Promise<void> {
-    if (await this.#run(key, removalOf(key, version), wasRemoved)) return;
+    if (await this.#sendGuarded(key, removalOf(key, version), wasRemoved)) return;
     // To a guard, a stale entry has the version of a missing one.
-    await this.#run(key, removalOf(key, { since: version.since, lsn: 0 }), wasRemoved);
+    await this.#sendGuarded(key, removalOf(key, { since: version.since, lsn: 0 }), wasRemoved);
   }
 
   /** Deletes the entry. In an outage this rejects, but the delete stays queued without keeping the process alive. */
@@ -229,7 +223,7 @@ export class SharedLoads {
 
   /** Resolves with true if the owner confirms that the load overlaps no removal. */
   abandon(key: Buffer, token: Token, abandonment: Abandonment): Promise<boolean> {
-    return this.#run(key, abandonOf(key, token, abandonment), isOne);
+    return this.#sendGuarded(key, abandonOf(key, token, abandonment), isOne);
   }
 
   async #await(key: Buffer): Promise<Outcome> {
@@ -258,8 +252,8 @@ export class SharedLoads {
   #load(key: Buffer, load: LoadRequest, call?: CallOptions): Promise<Loaded> {
     const request = loadOf(key, load);
     let answer: Promise<Loaded> | undefined;
-    const send = (): Promise<Loaded> => (answer = run(this.#host.handle, request, copyOfLoaded, call));
-    return this.#host.breaker.call(key, "none", send, load.waitMs).catch((error: unknown) => {
+    const sendNow = (): Promise<Loaded> => (answer = send(this.#host, request, copyOfLoaded, call));
+    return this.#host.breaker.call(key, "none", sendNow, load.waitMs).catch((error: unknown) => {
       if (answer !== undefined) this.decline(key, answer);
       throw error;
     });
@@ -269,8 +263,8 @@ export class SharedLoads {
     return this.#host.breaker.call(key, "none", () => this.#host.joined());
   }
 
-  #run<T>(key: Buffer, request: Request, of: (result: Result) => T): Promise<T> {
-    return this.#host.breaker.guard(key, run(this.#host.handle, request, of));
+  #sendGuarded<T>(key: Buffer, request: Request, decode: (result: Result) => T): Promise<T> {
+    return this.#host.breaker.guard(key, send(this.#host, request, decode));
   }
 }
 

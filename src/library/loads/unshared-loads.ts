@@ -6,7 +6,7 @@ import { hardTimeoutMsOf } from "../options/load-options.ts";
 import type { Scope } from "../requests/scope.ts";
 import { FirstRead } from "./first-read.ts";
 import { tryHit } from "./get-or-set.ts";
-import { loadTargetOf } from "./loading.ts";
+import { loadStateOf } from "./load-state.ts";
 
 /** The right to store a value that is loaded from now on, unless one of its tags is invalidated first. Call exactly one method. */
 export interface Grant {
@@ -31,17 +31,19 @@ export function lookUp(scope: Scope<unknown>, key: string): string | Promise<Loo
 }
 
 async function requestGrant(scope: Scope<unknown>, name: string, first: FirstRead): Promise<Lookup> {
-  const { key, loads, runtime, encode, unstored } = loadTargetOf(scope, name);
+  const { runtime } = scope.host;
+  const { loads, unstored } = loadStateOf(scope.host);
+  const key = scope.key(name);
   const answer = first.take() ?? loads.request(key, hardTimeoutMsOf(undefined), 0);
   const { status, token } = await answer;
   if (status !== Status.granted) return undefined;
   const decline = (): void => loads.decline(key, answer);
   const store = async (text: string, options: EntryOptions): Promise<void> => {
     try {
-      const { bytes, ...encoding } = await encode(text);
+      const { bytes, ...encoding } = await scope.codec.encodeForStorage(text);
       await loads.complete(key, putOf(key, bytes, { ...putFrom(options, runtime), ...encoding, token }));
     } catch (error) {
-      unstored(error);
+      unstored.add(scope.counts, error);
       decline();
     }
   };

@@ -122,18 +122,13 @@ export class DirectNode implements NodeHandle {
     return snapshot === undefined ? 0 : snapshot.epoch + snapshot.copyBytesSent;
   }
 
-  execute(request: Request, done: Done, deadlineMs?: number): void {
+  execute(request: Request, done: Done, deadlineMs?: number, isOptional = false): void {
     const node = this.#started?.node;
     if (node === undefined)
       this.onceJoined(deadlineMs, done, (leftMs) => this.execute(request, done, leftMs));
+    else if (isOptional) node.tryRead(withHolder(request, node.ring.incarnation), done, deadlineMs!);
     else if (request.keys.length === 0 && mayChange(request)) this.#invalidate(request, done, deadlineMs);
     else node.execute(withHolder(request, node.ring.incarnation), done, deadlineMs);
-  }
-
-  tryRead(request: Request, done: Done, waitMs: number): void {
-    const node = this.#started?.node;
-    if (node !== undefined) node.tryRead(withHolder(request, node.ring.incarnation), done, waitMs);
-    else this.execute(request, done, waitMs);
   }
 
   /** Calls `go` with what is left of the deadline when the node joins, or else `done` with an error. */

@@ -50,10 +50,11 @@ export interface NodeHandle {
   /** Changes whenever the handover advances. Undefined if an exit would end it, because the node runs on this thread. */
   readonly backgroundProgress?: number | undefined;
 
-  /** Like `CacheNode.execute`, but waits for the node to join. Names the node as the holder of a load. */
-  execute(request: Request, done: Done, deadlineMs?: number): void;
-  /** Like `CacheNode.tryRead`, with the same differences as {@link execute}. */
-  tryRead(request: Request, done: Done, waitMs: number): void;
+  /**
+   * Like `CacheNode.execute`, but waits for the node to join, and names the node as the holder of a load. `isOptional`
+   * marks a read that its caller can do without: it gets one attempt, and a failure isn't counted.
+   */
+  execute(request: Request, done: Done, deadlineMs?: number, isOptional?: boolean): void;
   /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
   poll(): void;
   /** After a signal: puts the node on standby, where it keeps executing operations. A cache that has never joined stops joining. */

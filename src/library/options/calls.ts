@@ -1,16 +1,10 @@
-/** Executes operations on the node as promises, with the per-call `signal` and `timeout` options. */
+/** The per-call `signal` and `timeout` options. */
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
-import { type Runtime, raceTimeout } from "../../base/runtime.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../cache/keyspace/result.ts";
-import type { CacheNode } from "../../cache/node.ts";
-import { changesValue, mayChange } from "../../cache/operations/execute.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
 import { described, requireOptions } from "../../config/options.ts";
 import { onAbort } from "./abort-listeners.ts";
-import { type Duration, durationMs, requireDuration } from "./durations.ts";
-import type { UnconfirmedWrites } from "./unconfirmed-writes.ts";
+import { type Duration, requireDuration } from "./durations.ts";
 
 /** Limits how long the caller waits. An operation that was already sent may still be executed. */
 export interface CallOptions {
@@ -34,89 +28,6 @@ export function timeoutMsOf(timeout: Duration): number {
 /** Throws OPTION_INVALID. */
 export function checkCall(call: CallOptions | undefined, method: string): void {
   if (call !== undefined) requireOptions(call, callOptionNames, method, "{ signal }");
-}
-
-export interface Executor extends Pick<CacheNode, "execute" | "tryRead"> {
-  readonly runtime: Runtime;
-  readonly writes: UnconfirmedWrites;
-}
-
-/**
- * Executes the request and resolves with `of(result)`. The result is valid only during that callback, and an
- * exception from it rejects the promise. For `waitMs`, see `CacheNode.tryRead`.
- */
-export function run<T>(
-  host: Executor,
-  request: Request,
-  of: (result: Result) => T,
-  call?: CallOptions,
-  waitMs?: number,
-): Promise<T> {
-  if (call === undefined) return execute(host, request, of, undefined, waitMs);
-  const { signal, timeout } = call;
-  const deadlineMs = timeout === undefined ? undefined : timeoutMsOf(timeout);
-  throwIfAborted(signal);
-  const executed = execute(host, request, of, deadlineMs, waitMs);
-  return signal === undefined
-    ? executed
-    : unlessAborted(executed, signal, mayChange(request) ? "unknown" : "none");
-}
-
-function execute<T>(
-  host: Executor,
-  request: Request,
-  of: (result: Result) => T,
-  deadlineMs: number | undefined,
-  waitMs: number | undefined,
-): Promise<T> {
-  return new Promise((resolve, reject) => {
-    let isDone = false;
-    let release: (() => void) | undefined;
-    let writes: UnconfirmedWrites | undefined;
-    const done: Done = (error, result) => {
-      if (!isDone) {
-        release?.();
-        writes?.ended(error !== undefined || isFailure(result));
-      }
-      isDone = true;
-      if (error !== undefined) return reject(error);
-      try {
-        resolve(of(result));
-      } catch (thrown) {
-        reject(thrown);
-      }
-    };
-    if (waitMs === undefined) host.execute(request, done, deadlineMs);
-    else host.tryRead(request, done, waitMs);
-    if (isDone) return;
-    // The hot path: `keptAlive` would add promises, even to operations that complete synchronously.
-    release = host.runtime.keepAlive?.();
-    if (changesValue(request)) writes = host.writes;
-    writes?.began();
-  });
-}
-
-/**
- * Extra time for the node to report a timeout itself. It checks deadlines only periodically, but its error
- * says whether the operation was executed.
- */
-const timeoutGraceMs = 20;
-
-/**
- * Settles like `work`, an operation with this timeout, but rejects shortly after the timeout even if the node
- * hasn't reported it.
- */
-export function withCallTimeout<T>(
-  runtime: Runtime,
-  work: Promise<T>,
-  timeout: Duration,
-  request: Request,
-): Promise<T> {
-  const outcome = mayChange(request) ? "unknown" : "none";
-  return raceTimeout(runtime, work, durationMs(timeout) + timeoutGraceMs, () => {
-    const message = `the operation exceeded its timeout of ${described(timeout)}`;
-    throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
-  });
 }
 
 /** Settles like `work`, but rejects with ABORTED and the given `outcome` if the signal aborts first. */

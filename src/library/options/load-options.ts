@@ -46,10 +46,10 @@ export interface LoadOptions extends DefaultOptions, CallOptions {
   readonly forceFresh?: boolean;
 }
 
-/**
- * The validated {@link LoadOptions}, without the entry options and the signal. Durations are in milliseconds.
- */
+/** The validated {@link LoadOptions}, without the signal. */
 export interface LoadRules {
+  /** The options for storing the value, which the factory may override. */
+  readonly entry: EntryOptions;
   readonly revalidate: "wait" | "background";
   readonly softTimeoutMs: number | undefined;
   readonly hardTimeoutMs: number;
@@ -88,18 +88,8 @@ export function checkLoad(options: LoadOptions, method: string, names = loadOpti
   throwIfAborted(options.signal);
 }
 
-/**
- * Applies the defaults, and splits the result into entry options, call options and load rules. Throws
- * OPTION_INVALID.
- */
-export function loadRulesOf(
-  options: LoadOptions,
-  defaults: DefaultOptions | undefined,
-): {
-  entry: EntryOptions;
-  call: Pick<CallOptions, "signal">;
-  rules: LoadRules;
-} {
+/** Applies the defaults and validates the result. Throws OPTION_INVALID. */
+export function loadRulesOf(options: LoadOptions, defaults: DefaultOptions | undefined): LoadRules {
   const {
     revalidate = "wait",
     softTimeout,
@@ -111,37 +101,24 @@ export function loadRulesOf(
     onError,
     ...others
   }: LoadOptions = defaults === undefined ? options : withDefaults<LoadOptions>(defaults, options);
-  const {
-    negativeTtl = 0,
-    whenUnavailable = "factory",
-    signal,
-    timeout,
-    ttl,
-    jitter,
-    idle,
-    stale,
-    tags,
-  } = others;
+  const { negativeTtl = 0, whenUnavailable = "factory", timeout, ttl, jitter, idle, stale, tags } = others;
   requireOneOf(revalidate, ["wait", "background"], "revalidate");
   requireOneOf(whenUnavailable, ["factory", "throw"], "whenUnavailable");
   requireBoolean(rethrow, "rethrow");
   if (onError !== undefined) requireFunction(onError, "onError");
   return {
     entry: { ttl, jitter, idle, stale, tags } as EntryOptions,
-    call: { ...(signal && { signal }) },
-    rules: {
-      revalidate,
-      softTimeoutMs: softTimeout === undefined ? undefined : requireDuration(softTimeout, "softTimeout"),
-      hardTimeoutMs: hardTimeoutMsOf(hardTimeout),
-      retryAfterMs: requireDuration(retryAfter, "retryAfter"),
-      eager: eagerOf(eager),
-      forceFresh,
-      rethrow,
-      onError,
-      timeoutMs: timeout === undefined ? undefined : timeoutMsOf(timeout),
-      negativeTtlMs: requireDuration(negativeTtl, "negativeTtl"),
-      whenUnavailable,
-    },
+    revalidate,
+    softTimeoutMs: softTimeout === undefined ? undefined : requireDuration(softTimeout, "softTimeout"),
+    hardTimeoutMs: hardTimeoutMsOf(hardTimeout),
+    retryAfterMs: requireDuration(retryAfter, "retryAfter"),
+    eager: eagerOf(eager),
+    forceFresh,
+    rethrow,
+    onError,
+    timeoutMs: timeout === undefined ? undefined : timeoutMsOf(timeout),
+    negativeTtlMs: requireDuration(negativeTtl, "negativeTtl"),
+    whenUnavailable,
   };
 }
 

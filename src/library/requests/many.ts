@@ -82,7 +82,7 @@ export async function deleteMany(
   const existed = (results: Result): boolean => isOne(removedIn(results));
   return await scope.host.removing(call, (removal) =>
     each(scope.host, all(), call, ([key]) =>
-      scope.run(removal.requestOf(scope.deletion(key)), existed, call),
+      scope.execute(removal.requestOf(scope.deletion(key)), existed, call),
     ),
   );
 }

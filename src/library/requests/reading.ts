@@ -37,7 +37,7 @@ export interface ReadRules<N> {
   readonly eager?: number | undefined;
   /** The result for a negative entry, if the read can tell it from a missing one. */
   readonly ifNegative?: N;
-  /** Replaces `Scope.run`. */
+  /** Replaces `Scope.execute`. */
   send?<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined>;
 }
 
@@ -64,7 +64,7 @@ export function read<V, N = never>(
   const request = getOf(keySpan(scope.prefix + requireKey(name)));
   const decode = (value: Result): V | undefined =>
     value === null ? undefined : codec.decode(value as Span, name);
-  return rules.send?.(request, decode) ?? scope.run(request, decode, call);
+  return rules.send?.(request, decode) ?? scope.execute(request, decode, call);
 }
 
 /** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
@@ -90,7 +90,9 @@ function readEntry<V, N>(
       : scope.near!.keep(name, pendingRead, found);
   };
   const request = findOf(scope, key, pendingRead);
-  return (rules.send?.(request, decode) ?? scope.run(request, decode, call)) as Promise<V | N | undefined>;
+  return (rules.send?.(request, decode) ?? scope.execute(request, decode, call)) as Promise<
+    V | N | undefined
+  >;
 }
 
 /** See `Cache.has`. May throw synchronously. */
@@ -101,7 +103,7 @@ export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): bo
   const key = scope.key(name);
   const isAdmitted = near?.admits(name, Detail.existence) === true && hasFindFlags(scope);
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
-  if (pendingRead === undefined) return scope.run(ofKey(Code.exists, key), isOne, call);
+  if (pendingRead === undefined) return scope.execute(ofKey(Code.exists, key), isOne, call);
   const decode = (result: Result): boolean => {
     const found = foundOf(result);
     if (found === undefined || found.isStale) return false;
@@ -109,7 +111,7 @@ export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): bo
     if (typeOf(found.flags) === Type.string) near!.keepExistence(name, pendingRead, found);
     return !isNegative(found);
   };
-  return scope.run(findOf(scope, key, pendingRead, FindFlag.withoutValue), decode, call);
+  return scope.execute(findOf(scope, key, pendingRead, FindFlag.withoutValue), decode, call);
 }
 
 /** Returns the entry even if it is stale. Never uses an eventual near cache. May throw synchronously. */
@@ -139,7 +141,11 @@ export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions)
     };
     return isPacked(found) ? codec.unpack(found).then(keep) : keep(found.value);
   };
-  return scope.run(findOf(scope, key, pendingRead, FindFlag.withStale), decode, call) as Read<EntryRecord>;
+  return scope.execute(
+    findOf(scope, key, pendingRead, FindFlag.withStale),
+    decode,
+    call,
+  ) as Read<EntryRecord>;
 }
 
 /** The {@link FindFlag}s in `wanted` apply only to a read for the near cache. */

@@ -3,7 +3,6 @@
  * sends requests.
  */
 
-import { RingcacheError } from "../../base/errors.ts";
 import {
   Code,
   type Operation,
@@ -12,17 +11,9 @@ import {
   type Request,
   setOf,
 } from "../../cache/keyspace/operation.ts";
-import {
-  type Failure,
-  isFailure,
-  isWrongType,
-  type Result,
-  wrongTypeError,
-} from "../../cache/keyspace/result.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
 import { selectorsOf } from "../../cache/keyspace/selectors.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
 import { hasMetadata, type Put, putOf } from "../../cache/operations/types/entries.ts";
-import { blockingMsOf } from "../../cache/operations/types/loads.ts";
 import { notLocal } from "../../cache/routing/local-reads.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
@@ -30,11 +21,12 @@ import type { Codec, Encoded } from "../encoding/codec.ts";
 import { keyBytes, requireKey } from "../encoding/keys.ts";
 import type { NearValues } from "../near/near-cache.ts";
 import type { Detail, NearEntry } from "../near/near-entry.ts";
-import { type CallOptions, run, throwIfAborted, timeoutMsOf, withCallTimeout } from "../options/calls.ts";
+import { type CallOptions, throwIfAborted, timeoutMsOf } from "../options/calls.ts";
 import { putWith, type SetOptions } from "../options/entry-options.ts";
 import type { DefaultOptions } from "../options/load-options.ts";
 import type { Host } from "./host.ts";
 import { recordRead } from "./running-factories.ts";
+import { send, sendFailingFast } from "./send.ts";
 
 /** Separates a namespace from its keys. */
 export const separator = ":";
@@ -74,6 +66,7 @@ export class Scope<V> {
   readonly defaults: DefaultOptions | undefined;
   readonly counts: NamespaceCounts;
   readonly policy: NamespacePolicy;
+  readonly #sender: typeof sendFailingFast;
   #near: NearValues<V> | undefined;
 
   constructor(host: Host, { codec, defaults, policy = {}, prefix = "", namespace }: ScopeOptions<V>) {
@@ -82,6 +75,7 @@ export class Scope<V> {
     this.codec = codec;
     this.defaults = defaults;
     this.policy = policy;
+    this.#sender = policy.failFast === true ? sendFailingFast : send;
     this.namespace = namespace ?? prefix.slice(0, -separator.length);
     this.counts = host.handle.namespaces.of(this.namespace);
   }
@@ -166,17 +160,19 @@ export class Scope<V> {
     return (context) => spans.during(`LOAD ${clusterName}`, attributes, async () => factory(context));
   }
 
-  /**
-   * Executes the request and maps its result with `of`. A failure result is thrown as FIELD_INVALID or
-   * WRONG_TYPE. For `waitMs`, see `CacheNode.tryRead`.
-   */
-  run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
+  /** Sends the request after any write of its key that is still being compressed. For the parameters, see {@link send}. */
+  execute<T>(
+    request: Request,
+    decode: (result: Result) => T,
+    call?: CallOptions,
+    attemptMs?: number,
+  ): Promise<T> {
+    const { host } = this;
     // Scans bypass `nearFor`, and so do writes that return a value.
     recordRead();
-    const before = this.host.pendingWrite(request.keys[0]);
-    return before === undefined
-      ? this.#run(request, of, call, waitMs)
-      : this.host.unsent.after(before, () => this.#run(request, of, call, waitMs), "unknown");
+    const before = host.pendingWrite(request.keys[0]);
+    if (before === undefined) return this.#sender(host, request, decode, call, attemptMs);
+    return host.unsent.after(before, () => this.#sender(host, request, decode, call, attemptMs), "unknown");
   }
 
   /**
@@ -187,11 +183,11 @@ export class Scope<V> {
     key: Buffer,
     encoded: Encoded,
     put: Put,
-    of: (result: Result) => T,
+    decode: (result: Result) => T,
     call?: CallOptions,
   ): Promise<T> {
     const compressing = this.codec.compress(encoded);
-    if (compressing === undefined) return this.run(storing(key, encoded, put), of, call);
+    if (compressing === undefined) return this.execute(storing(key, encoded, put), decode, call);
     const span = spanOf(key);
     // An exiting process or an invalidation can't wait, and sends the value uncompressed.
     let stored = encoded;
@@ -200,35 +196,11 @@ export class Scope<V> {
     });
     const sent = this.host.unsent.after(
       Promise.all([compressed, this.host.pendingWrite(span)]),
-      () => ({ answer: this.#run(storing(key, stored, put), of, call) }),
+      () => ({ answer: this.#sender(this.host, storing(key, stored, put), decode, call) }),
       selectorsOf(key, put.tags ?? []),
     );
     this.host.trackPendingWrite(span, sent);
     return sent.then(({ answer }) => answer);
-  }
-
-  #run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
-    if (this.policy.failFast !== true) return this.#send(request, of, call, waitMs);
-    const target = ("partition" in request ? request.partition : undefined) ?? request.keys[0]!.buffer;
-    const send = (): Promise<T> => this.#send(request, of, call, waitMs);
-    return this.host.breaker.call(
-      target,
-      mayChange(request) ? "unknown" : "none",
-      send,
-      blockingMsOf(request),
-    );
-  }
-
-  #send<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
-    const { runtime } = this.host;
-    const answer = run(
-      this.host.handle,
-      request,
-      (result) => (isFailure(result) ? refuse(result) : of(result)),
-      call,
-      waitMs,
-    );
-    return call?.timeout === undefined ? answer : withCallTimeout(runtime, answer, call.timeout, request);
   }
 }
 
@@ -246,9 +218,4 @@ function storing(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): 
     }
   }
   return putOf(key, bytes, { ...put, flags: flags | (put.flags ?? 0), plainBytes });
-}
-
-function refuse(result: Failure): never {
-  if (isWrongType(result)) throw wrongTypeError();
-  throw new RingcacheError("FIELD_INVALID", result.failure.replace(/^[A-Z]+ /, ""));
 }

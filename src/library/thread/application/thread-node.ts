@@ -123,12 +123,15 @@ export class ThreadNode implements NodeHandle {
     return this.#link.backgroundProgress;
   }
 
-  execute(request: Request, done: Done, deadlineMs = 0): void {
-    this.#send(request, done, false, deadlineMs);
-  }
-
-  tryRead(request: Request, done: Done, waitMs: number): void {
-    this.#send(request, done, true, waitMs);
+  execute(request: Request, done: Done, deadlineMs = 0, isOptional = false): void {
+    if (this.#link.isClosed) {
+      done(closedError(), null, "");
+      return;
+    }
+    this.joining?.start();
+    this.#used();
+    const span = this.spans && this.#spanOf(request, this.spans);
+    this.#requests.add(request, done, isOptional, deadlineMs, span);
   }
 
   poll(): void {
@@ -205,22 +208,6 @@ export class ThreadNode implements NodeHandle {
     this.#link.stopRestarting();
     // Otherwise the next call would start a node that nothing stops.
     if (this.#link.isClosed) this.joining?.stop(closedError());
-  }
-
-  #send(request: Request, done: Done, isOptional: boolean, deadlineMs: number): void {
-    if (this.#link.isClosed) {
-      done(closedError(), null, "");
-      return;
-    }
-    this.joining?.start();
-    this.#used();
-    this.#requests.add(
-      request,
-      done,
-      isOptional,
-      deadlineMs,
-      this.spans && this.#spanOf(request, this.spans),
-    );
   }
 
   /** The span starts here, where the caller's context is. The node's thread says how it ends. */

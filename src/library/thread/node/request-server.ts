@@ -134,8 +134,7 @@ export class RequestServer {
       };
     const isNear = request.code === Code.nearFind || (request.code === Code.load && hasReader(request));
     const [tracked, stamped] = isNear ? this.#track(request, done) : [request, done];
-    if (isOptional) this.#handle.tryRead(tracked, stamped, deadlineMs!);
-    else this.#handle.execute(tracked, stamped, deadlineMs);
+    this.#handle.execute(tracked, stamped, deadlineMs, isOptional);
   }
 
   /** Names this node's session with the key's owner in the request, or makes it a plain one if there is no session. */

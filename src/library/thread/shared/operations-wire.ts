@@ -32,7 +32,7 @@ import { errorOf, type SentError, sentErrorOf } from "./sent-error.ts";
 export interface SentRequest {
   readonly id: number;
   readonly request: Request;
-  /** See `CacheNode.tryRead`. */
+  /** See `NodeHandle.execute`. */
   readonly isOptional: boolean;
   /** 0 for the node's default. */
   readonly deadlineMs: number;

@@ -1,0 +1,91 @@
+/** Turns a request to the node into a promise. Every request that the library awaits passes through {@link send}. */
+import { type Outcome, RingcacheError } from "../../base/errors.ts";
+import { raceTimeout } from "../../base/runtime.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
+import {
+  type Failure,
+  isFailure,
+  isWrongType,
+  type Result,
+  wrongTypeError,
+} from "../../cache/keyspace/result.ts";
+import { changesValue, mayChange } from "../../cache/operations/execute.ts";
+import { blockingMsOf } from "../../cache/operations/types/loads.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import { described } from "../../config/options.ts";
+import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
+import type { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
+import type { Host } from "./host.ts";
+
+/** Extra time for the node to report a call's timeout itself, because its error says whether the request was executed. */
+const timeoutGraceMs = 20;
+
+/**
+ * Executes the request and resolves with `decode(result)`. The result's bytes are valid only during that callback. A
+ * failure result rejects with WRONG_TYPE or FIELD_INVALID. Invalid or aborted `call` options throw synchronously.
+ *
+ * @param attemptMs Makes the request an optional read, which gets one attempt of at most this duration.
+ */
+export function send<T>(
+  { handle }: Pick<Host, "handle">,
+  request: Request,
+  decode: (result: Result) => T,
+  call?: CallOptions,
+  attemptMs?: number,
+): Promise<T> {
+  const timeoutMs = call?.timeout === undefined ? undefined : timeoutMsOf(call.timeout);
+  throwIfAborted(call?.signal);
+  let answer = new Promise<T>((resolve, reject) => {
+    let isDone = false;
+    let release: (() => void) | undefined;
+    let writes: UnconfirmedWrites | undefined;
+    const done: Done = (error, result) => {
+      const failure = error ?? (isFailure(result) ? errorOf(result) : undefined);
+      if (!isDone) {
+        release?.();
+        writes?.ended(failure !== undefined);
+      }
+      isDone = true;
+      if (failure !== undefined) return reject(failure);
+      try {
+        resolve(decode(result));
+      } catch (thrown) {
+        reject(thrown);
+      }
+    };
+    handle.execute(request, done, attemptMs ?? timeoutMs, attemptMs !== undefined);
+    if (isDone) return;
+    // This is the hot path: `keptAlive` would add promises, even to operations that complete synchronously.
+    release = handle.runtime.keepAlive?.();
+    if (changesValue(request)) writes = handle.writes;
+    writes?.began();
+  });
+  if (call?.signal !== undefined) answer = unlessAborted(answer, call.signal, outcomeOnceSent(request));
+  if (timeoutMs === undefined) return answer;
+  return raceTimeout(handle.runtime, answer, timeoutMs + timeoutGraceMs, () => {
+    const message = `the operation exceeded its timeout of ${described(call?.timeout)}`;
+    throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome: outcomeOnceSent(request) });
+  });
+}
+
+/** Like {@link send}, but rejects as soon as the circuit of the request's partition is open. */
+export function sendFailingFast<T>(
+  host: Host,
+  request: Request,
+  decode: (result: Result) => T,
+  call?: CallOptions,
+  attemptMs?: number,
+): Promise<T> {
+  const target = ("partition" in request ? request.partition : undefined) ?? request.keys[0]!.buffer;
+  const sendNow = (): Promise<T> => send(host, request, decode, call, attemptMs);
+  return host.breaker.call(target, outcomeOnceSent(request), sendNow, blockingMsOf(request));
+}
+
+function outcomeOnceSent(request: Request): Outcome {
+  return mayChange(request) ? "unknown" : "none";
+}
+
+function errorOf(result: Failure): RingcacheError {
+  if (isWrongType(result)) return wrongTypeError();
+  return new RingcacheError("FIELD_INVALID", result.failure.replace(/^[A-Z]+ /, ""));
+}
