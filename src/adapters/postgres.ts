@@ -14,12 +14,13 @@ import type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";
 import type { Attachment, QueryCacheParts } from "./postgres/attach/attachment.ts";
 import { ChangeLog } from "./postgres/change-log.ts";
 import { closedError, Database } from "./postgres/database.ts";
-import { Follower, type Source } from "./postgres/follower.ts";
+import { type CatchUpState, Follower } from "./postgres/follower.ts";
 import { Freshness } from "./postgres/freshness.ts";
 import { install, uninstall } from "./postgres/install.ts";
 import { installSql, uninstallSql, uninstallTablesSql } from "./postgres/install-sql.ts";
 import { Objects } from "./postgres/objects.ts";
-import { Reader } from "./postgres/reader.ts";
+import { QueryReader } from "./postgres/query-reader.ts";
+import { bypassWarning, QueryWarnings } from "./postgres/query-warnings.ts";
 import { type Reads, readsOf } from "./postgres/reads.ts";
 import {
   invalid,
@@ -29,7 +30,6 @@ import {
   type WatchedTables,
   watchedTablesOf,
 } from "./postgres/tables.ts";
-import { Warnings, warningOf } from "./postgres/warnings.ts";
 
 export type { QueryCacheStatus, StatementStatus } from "../telemetry/metrics/query-metrics.ts";
 export type { ColumnValue, Reads } from "./postgres/reads.ts";
@@ -46,7 +46,7 @@ export interface QueryCacheOptions<T extends Tables | TableNames = Tables> {
 }
 
 export interface QueryOptions<T extends Tables = Tables> extends LoadOptions {
-  /** Must not be 0, because it limits the harm of an incomplete `reads`. */
+  /** Must not be 0: the TTL limits how long a result stays outdated if `reads` is incomplete. */
   readonly ttl: Duration;
   /** Every table that the factory reads. */
   readonly reads: Reads<T>;
@@ -83,12 +83,12 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   readonly #objects: Objects;
   readonly #database: Database;
   readonly #follower: Follower;
-  readonly #freshness: Freshness<Source | RingcacheError>;
-  readonly #warnings: Warnings;
-  readonly #reader: Reader;
+  readonly #freshness: Freshness<CatchUpState | RingcacheError>;
+  readonly #warnings: QueryWarnings;
+  readonly #reader: QueryReader;
   readonly #parts: QueryCacheParts;
   #attachment: Attachment | undefined;
-  /** Saves parsing the same duration for every hit. */
+  /** The last `ttl` that passed validation, which saves parsing the same duration for every hit. */
   #validTtl: Duration = 1;
   #isClosed = false;
 
@@ -110,8 +110,8 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     this.#follower = new Follower(backend, log, target.schema, this.#tables);
     const maxLagMs = requireDuration(maxLag, "maxLag");
     this.#freshness = new Freshness((isSync) => this.#catchUp(isSync), this.#runtime, maxLagMs);
-    this.#warnings = new Warnings(this.#host, target.location);
-    this.#reader = new Reader(backend, this.#freshness, this.#warnings);
+    this.#warnings = new QueryWarnings(this.#host, target.location);
+    this.#reader = new QueryReader(backend, this.#freshness, this.#warnings);
     this.#parts = {
       backend,
       log,
@@ -169,10 +169,10 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
    * and DATABASE_UNAVAILABLE if a table can't be locked within about 7 s.
    */
   install(): Promise<void> {
-    return this.#alter((database) => install(database, this.#objects, this.#tables, this.#warnings));
+    return this.#runDdl((database) => install(database, this.#objects, this.#tables, this.#warnings));
   }
 
-  /** What `install()` executes, as one statement for a migration. It is safe to repeat. */
+  /** The SQL that `install()` executes, as one idempotent statement for a migration. */
   installSql(): string {
     return installSql(this.#objects, this.#tables.values(), this.#database.target.user);
   }
@@ -182,17 +182,17 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
    * every application that watches them. Throws like `install()`, and OPTION_INVALID.
    */
   uninstall(tables?: readonly string[]): Promise<void> {
-    return this.#alter(async (database) => await uninstall(database, this.uninstallSql(tables)));
+    return this.#runDdl(async (database) => await uninstall(database, this.uninstallSql(tables)));
   }
 
-  /** What `uninstall()` executes, as one statement for a down migration. It is safe to repeat. */
+  /** The SQL that `uninstall()` executes, as one idempotent statement for a down migration. */
   uninstallSql(tables?: readonly string[]): string {
     return tables === undefined
       ? uninstallSql(this.#objects)
       : uninstallTablesSql(this.#objects, sqlNamesOf(tables));
   }
 
-  /** This process's figures, which `cache.status()` and `cache.metrics()` include. */
+  /** This process's query cache statistics, which `cache.status()` and `cache.metrics()` include. */
   status(): QueryCacheStatus {
     const { state, failure, lagMs } = this.#freshness;
     const coverage = state instanceof RingcacheError ? undefined : state?.coverage;
@@ -205,7 +205,7 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
       resets: this.#follower.resets,
       bypassed_reads: this.#warnings.bypassedReads,
       warnings: (failure === undefined ? errors : [failure])
-        .map(({ message }) => warningOf(message))
+        .map(({ message }) => bypassWarning(message))
         .concat(coverage?.warnings ?? [], this.#attachment?.warnings ?? []),
       ...this.#attachment?.status(),
     };
@@ -223,7 +223,7 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     return this.close();
   }
 
-  async #catchUp(isSync: boolean): Promise<Source | RingcacheError> {
+  async #catchUp(isSync: boolean): Promise<CatchUpState | RingcacheError> {
     const state = await (this.#attachment?.catalog ?? this.#follower).catchUp(isSync);
     if ("coverage" in state) for (const problem of state.coverage.warnings) this.#warnings.degraded(problem);
     return state;
@@ -239,7 +239,7 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   }
 
   /** Runs DDL on a connection of its own, so that catch-ups continue while it waits for locks. */
-  async #alter(work: (database: Database) => Promise<unknown>): Promise<void> {
+  async #runDdl(work: (database: Database) => Promise<unknown>): Promise<void> {
     if (this.#isClosed) throw closedError();
     const database = new Database(this.#database.target, this.#runtime, installTimeoutMs);
     await keptAlive(

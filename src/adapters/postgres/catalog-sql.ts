@@ -4,24 +4,24 @@ import { digest, textArray } from "./sql.ts";
 
 /** A table with all its partitions or children, which are called its members. */
 export interface CatalogTable {
-  /** With the schema, and quoted where necessary. */
+  /** The schema-qualified name, quoted where necessary. */
   readonly name: string;
   /** The parts of `name`, without quotes. */
   readonly schema: string;
   readonly relation: string;
   readonly has_row_security: boolean;
-  /** It is in the first schema of the search path. */
+  /** Whether the table is in the first schema of the search path. */
   readonly is_in_first_schema: boolean;
-  /** The requested names that resolve to it. */
+  /** The requested names that resolve to this table. */
   readonly requested_as: readonly string[];
-  /** The members' OIDs, including its own. */
+  /** The members' OIDs, including the table's own. */
   readonly members: readonly string[];
   /** Changes with any DDL on a member. */
   readonly fingerprint: string;
   readonly obstacle: "view" | "foreign" | "unsupported" | "subscribed" | "replicated" | "child" | null;
   /** A member that lacks a working trigger. */
   readonly untracked: string | null;
-  /** A column that its triggers log, but that has been dropped or renamed. */
+  /** A column that the table's triggers log, but that has been dropped or renamed. */
   readonly missing_column: string | null;
   readonly columns: readonly CatalogColumn[] | null;
 }
@@ -33,14 +33,14 @@ export interface CatalogColumn {
   readonly type_id: string;
   /** The type's output function. */
   readonly output: string;
-  /** Those of an enum, or of a domain of one. */
+  /** The enum labels, if the type is an enum or a domain over one. */
   readonly labels: readonly string[];
   readonly is_deterministic: boolean;
   readonly is_virtual: boolean;
   readonly is_logged: boolean;
 }
 
-/** A query for ringcache's triggers, with the columns that each logs. Of `tgtype`, each event has one bit. */
+/** A query for ringcache's triggers, with the columns that each logs. `tgtype` is a bit mask with one bit per event. */
 export function triggersSql({ triggerFunctions }: Objects): string {
   return `SELECT t.oid, t.xmin, tgrelid, tgname, tgfoid, tgtype,
       tgenabled = 'A' AND tgtype IN (4, 8, 16, 32) AND tgqual IS NULL AS is_enabled,
@@ -49,14 +49,14 @@ export function triggersSql({ triggerFunctions }: Objects): string {
 }
 
 /** The rows of `pg_enum` for the types that the query `types` returns, through any depth of domains and arrays. */
-function labelsIn(types: string): string {
+function enumLabelsSql(types: string): string {
   return `pg_enum WHERE enumtypid = ANY (ARRAY(WITH RECURSIVE types (id) AS (${types}
     UNION SELECT (SELECT coalesce(nullif(typbasetype, 0), typelem) FROM pg_type WHERE oid = id) FROM types) TABLE types))`;
 }
 
 /**
- * Whether an extension replicates into this database. Only its publisher knows into which tables. Replication origins belong
- * to the whole server, and the extension's subscriptions need privileges to read, but the size of their table doesn't.
+ * Whether an extension replicates into this database; only the publisher knows into which tables. Replication origins are
+ * server-wide, so this also checks the size of the subscription table, which unlike its rows needs no privileges.
  */
 const isReplicated = `(EXISTS (SELECT FROM pg_replication_origin WHERE roname !~ '^pg_')
   AND EXISTS (SELECT FROM pg_extension WHERE extname IN ('pglogical', 'spock', 'bdr', 'pgactive') AND 0 IS DISTINCT FROM
@@ -75,7 +75,7 @@ export function catalogSql(objects: Objects, sqlNames: readonly string[]): strin
       FROM pg_proc p WHERE p.oid = ANY (ARRAY(SELECT tgfoid FROM triggers))),
     versions AS (SELECT c.oid, ${digest(`concat(c.oid, ' ', c.xmin, ' ', relnamespace::regnamespace,
         ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum),
-        ARRAY(SELECT xmin FROM ${labelsIn("SELECT atttypid FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= 16384")} ORDER BY oid),
+        ARRAY(SELECT xmin FROM ${enumLabelsSql("SELECT atttypid FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= 16384")} ORDER BY oid),
         ARRAY(SELECT (oid, xmin) FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal ORDER BY oid),
         ARRAY(SELECT f FROM functions f WHERE oid = ANY (ARRAY(SELECT tgfoid FROM pg_trigger WHERE tgrelid = c.oid)) ORDER BY oid),
         ARRAY(SELECT (inhrelid, xmin) FROM pg_inherits WHERE inhparent = c.oid OR inhrelid = c.oid ORDER BY inhrelid, inhparent),
@@ -117,7 +117,7 @@ export const tablesSql: string = `(WITH RECURSIVE
       (SELECT min(name) FROM unnest(logged) list, jsonb_array_elements_text(list) name
         WHERE NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = root AND attname = name::name)) AS missing_column,
       (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'type_id', atttypid, 'output', typoutput,
-          'labels', ARRAY(SELECT enumlabel FROM ${labelsIn("SELECT atttypid WHERE atttypid >= 16384")}),
+          'labels', ARRAY(SELECT enumlabel FROM ${enumLabelsSql("SELECT atttypid WHERE atttypid >= 16384")}),
           'is_deterministic', collisdeterministic IS NOT false, 'is_virtual', attgenerated = 'v',
           'is_logged', to_jsonb(attname::text) <@ ALL (logged)))
         FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation

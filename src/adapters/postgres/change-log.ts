@@ -4,14 +4,14 @@ import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { type CatalogTable, catalogSql, fingerprintSql, tablesSql } from "./catalog-sql.ts";
 import type { Database } from "./database.ts";
 import { type Objects, retention, serverStart } from "./objects.ts";
-import { withGrants } from "./privileges.ts";
+import { addMissingGrants } from "./privileges.ts";
 import { literal } from "./sql.ts";
 import type { WatchedTables } from "./tables.ts";
 
 export interface Head {
   /** See `Objects.origin`. */
   readonly origin: string;
-  /** Names one unbroken log on one running server. Snapshots are comparable only within a generation. */
+  /** Identifies a gapless log during one run of one server. Snapshots are comparable only within a generation. */
   readonly generation: string;
   /** The changes that are visible in this snapshot may have been deleted. */
   readonly pruned: string;
@@ -24,18 +24,17 @@ export interface Change {
   /** A table's OID. */
   readonly relation: string;
   readonly statements: number;
-  /** Null for all rows. */
+  /** The hashes of the changed values. Null if any row may have changed. */
   readonly hashes: readonly string[] | null;
 }
 
 /** An open or prepared transaction that has written to a table. */
 export interface Writer {
   readonly xid: string;
-  /** The table's name. */
   readonly table: string;
 }
 
-/** Everything in it is as of `snapshot`. */
+/** The result of one read of the change log and the catalog. All fields are as of `snapshot`. */
 export interface LogReading {
   readonly database: string;
   readonly search_path: readonly string[];
@@ -48,7 +47,7 @@ export interface LogReading {
   readonly tables: readonly CatalogTable[];
 }
 
-/** `head` is null if it is missing or of another origin. */
+/** `head` is null if the head row is missing or has another `origin`. */
 type Reply = Omit<LogReading, "head" | "tables"> & { head: Head | null; tables: CatalogTable[] | null };
 
 /** A row of the log as JSON: the head, or one statement with a list of hashes for each of its rows. */
@@ -62,9 +61,9 @@ interface LogRow {
 export const statementsMax = 500_000;
 /** The most values that one catch-up invalidates individually. */
 export const hashesMax = 2_000;
-/** The values of a table with more statements aren't examined. */
-const examinedMax = 10_000;
-const fewRowsMax = 200;
+/** A table with more logged statements than this is invalidated whole, without reading their hashes. */
+const examinedStatementsMax = 10_000;
+const quickReadRowsMax = 200;
 const pruneRowsMax = 5_000;
 
 /** The IDs of the transactions that hold a write lock, by the relation's OID. */
@@ -112,7 +111,7 @@ export class ChangeLog {
           `${message}. Use a role that can write to the change log`,
           { cause },
         );
-      throw await withGrants(error, this.#database, this.#objects, { sqlNames: this.sqlNames });
+      throw await addMissingGrants(error, this.#database, this.#objects, { sqlNames: this.sqlNames });
     }
   }
 
@@ -126,7 +125,7 @@ export class ChangeLog {
     const { snapshot, started, json } =
       (await this.#database.query(`SET LOCAL enable_seqscan = off; SET LOCAL bytea_output = hex;
       SELECT pg_current_snapshot() AS snapshot, ${serverStart} AS started, to_json(ARRAY(
-        SELECT entry FROM ${this.#objects.log} entry WHERE xid = '0' OR ${isUnseenBy(since)} LIMIT ${fewRowsMax})) AS json`))!;
+        SELECT entry FROM ${this.#objects.log} entry WHERE xid = '0' OR ${unseenBySql(since)} LIMIT ${quickReadRowsMax})) AS json`))!;
     const rows = JSON.parse(json!) as LogRow[];
     const head = rows.find((row) => row.head !== null)?.head;
     const isSameLog =
@@ -136,11 +135,11 @@ export class ChangeLog {
     const changes = rows.filter((row) => row.head === null).map(changeOf);
     const isKnown = ({ relation }: Change): boolean =>
       last.tables.some(({ members }) => members.includes(relation));
-    if (!isSameLog || rows.length === fewRowsMax || !changes.every(isKnown)) return undefined;
+    if (!isSameLog || rows.length === quickReadRowsMax || !changes.every(isKnown)) return undefined;
     return { ...last, snapshot: snapshot!, changes };
   }
 
-  /** The writers of these tables at present. `pg_locks` has IDs of 32 bits, which a recent `snapshot` extends to 64. */
+  /** The open transactions that write to these tables. A recent `snapshot` extends the 32-bit IDs of `pg_locks` to 64. */
   async writersOf(tables: readonly CatalogTable[], snapshot: string): Promise<Writer[]> {
     if (tables.length === 0) return [];
     const row = await this.#database.query(writersSql);
@@ -154,7 +153,7 @@ export class ChangeLog {
     );
   }
 
-  /** Deletes in batches, between which catch-ups can use the connection. */
+  /** Deletes old log rows in batches, between which catch-ups can use the connection. */
   async prune(): Promise<void> {
     const sql = `SELECT ${this.#objects.prune}('${retention}', ${pruneRowsMax}) AS has_more`;
     while ((await this.#database.query(sql))!.has_more === "t");
@@ -187,7 +186,7 @@ export class ChangeLog {
       ${fingerprintSql} AS fingerprint, ${this.definitionsSql} AS definitions, ${withTables ? tablesSql : "NULL"} AS tables`;
   }
 
-  /** One statement, so that all columns share a snapshot. The log's statistics are always outdated, hence the setting. */
+  /** Selects all columns in one snapshot. Sequential scans are off because the log's statistics are always outdated. */
   async #select<T>(columns: string): Promise<T> {
     const row = await this.#database.query(
       `SET LOCAL enable_seqscan = off; ${this.#catalogSql} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
@@ -202,15 +201,15 @@ function changeOf({ relation, hashes }: LogRow): Change {
   return { relation, statements: 1, hashes: hashes && [...new Set(listed)] };
 }
 
-function isUnseenBy(snapshot: string): string {
+function unseenBySql(snapshot: string): string {
   const { xmax, running } = parseSnapshot(snapshot);
   return `xid >= '${xmax}' OR xid = ANY (${literal(`{${running.join()}}`)})`;
 }
 
 function changesSql(log: string, since: string): string {
   return `(WITH
-    unseen AS (SELECT relation, hashes FROM ${log} WHERE ${isUnseenBy(since)} LIMIT ${statementsMax}),
-    counted AS (SELECT relation, count(*) AS statements, bool_or(hashes IS NULL) OR count(*) > ${examinedMax} AS is_all
+    unseen AS (SELECT relation, hashes FROM ${log} WHERE ${unseenBySql(since)} LIMIT ${statementsMax}),
+    counted AS (SELECT relation, count(*) AS statements, bool_or(hashes IS NULL) OR count(*) > ${examinedStatementsMax} AS is_all
       FROM unseen GROUP BY relation),
     listed AS (SELECT relation, array_remove(array_agg(DISTINCT encode(hash, 'hex') COLLATE "C"), NULL) AS hashes
       FROM unseen, unnest(hashes) hash WHERE relation = ANY (ARRAY(SELECT relation FROM counted WHERE NOT is_all)) GROUP BY relation)

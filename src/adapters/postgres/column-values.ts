@@ -19,7 +19,7 @@ const uuid: Normalize = (input) => {
 const boolean: Normalize = (input) =>
   /^(t|true|f|false)$/i.test(input) ? input[0]!.toLowerCase() : undefined;
 
-/** The types whose equality is that of their text, by output function. A domain has the function of its base type. */
+/** By output function, the types whose values are equal exactly if their text is. A domain has its base type's function. */
 const normalizers: ReadonlyMap<string, Normalize> = new Map([
   ["int2out", integer],
   ["int4out", integer],
@@ -33,7 +33,7 @@ const normalizers: ReadonlyMap<string, Normalize> = new Map([
 
 export const supportedOutputs: readonly string[] = [...normalizers.keys(), "enum_out"];
 
-/** Undefined for an unsupported type. An input that is no label of an enum may be an ORM's name for any of them. */
+/** Undefined for an unsupported type. An enum accepts only its labels: other input may be an ORM's alias for any label. */
 export function normalizerOf(output: string, labels: readonly string[]): Normalize | undefined {
   if (output === "enum_out") return (input) => (labels.includes(input) ? input : undefined);
   return normalizers.get(output);

@@ -12,7 +12,7 @@ export interface Gap {
   readonly table: string;
   readonly column: string | undefined;
   readonly error: RingcacheError;
-  /** `install()` closes it. */
+  /** Whether `install()` fixes the problem. */
   readonly isInstallable: boolean;
 }
 
@@ -39,16 +39,16 @@ const obstacles: Readonly<Record<NonNullable<CatalogTable["obstacle"]>, string>>
   unsupported: "is not an ordinary or partitioned table: remove it from tables",
 };
 
-/** Of an entry's 64 tags, this leaves some for those of `defaults` and of the factory. */
+/** An entry can have 64 tags. This limit leaves room for the tags from `defaults` and from the factory. */
 const tagsMax = 54;
 
 export class Coverage {
   readonly gaps: Gap[] = [];
   /** Problems that don't prevent caching. */
   readonly warnings: string[] = [];
-  /** The tables that the search path finds after its first schema. Another table could come to hide them. */
-  readonly foundLater: string[] = [];
-  /** By their names in `tables`. */
+  /** The tables found after the first schema of the search path, which a new table in an earlier schema could shadow. */
+  readonly shadowable: string[] = [];
+  /** The watched tables that exist and are supported, by their names in the option `tables`. */
   readonly tables = new Map<string, CoveredTable>();
 
   constructor(watched: WatchedTables, catalog: readonly CatalogTable[]) {
@@ -71,7 +71,7 @@ export class Coverage {
     return undefined;
   }
 
-  /** `reads` must have no gap. A table with unclear values, or too many beside the call's own tags, counts as read whole. */
+  /** A result's tags. `reads` must have no gap. A table with unrecognized or too many values is tagged as read whole. */
   tagsOf(reads: readonly Read[], tags: Tags, ownTagCount: number): string[] {
     const all = [volatileTag, tags.everything];
     const keys = new Set(reads.map(({ table }) => table));
@@ -86,7 +86,7 @@ export class Coverage {
   }
 
   #addTable(key: string, table: WatchedTable, found: CatalogTable): void {
-    if (!table.hasSchema && !found.is_in_first_schema) this.foundLater.push(found.name);
+    if (!table.hasSchema && !found.is_in_first_schema) this.shadowable.push(found.name);
     if (found.untracked !== null)
       this.#addGap(
         `a trigger on ${found.untracked} is missing, outdated, disabled or not ENABLE ALWAYS: ${runInstall}`,

@@ -11,16 +11,16 @@ import {
 } from "./change-log.ts";
 import type { Tags } from "./tags.ts";
 
-/** States that every change up to a snapshot has been invalidated. That stays true, so an older cursor only repeats work. */
+/** A position in the log: every change up to `snapshot` has been invalidated. An outdated cursor only repeats work. */
 export interface Cursor {
   readonly snapshot: string;
-  /** By name, the tables whose changes were being logged. Names contain a dot, so none is a property of `Object`. */
+  /** The fingerprints of the logged tables, by name. Names contain a dot, so none is a property of `Object`. */
   readonly fingerprints: Readonly<Record<string, string>>;
   /** The tables whose changes are no longer logged, newest first. A process that hasn't noticed may still cache them. */
   readonly lost: readonly string[];
   /** The writers that were open when a gap ended. The log may lack their changes, so their end invalidates the table. */
   readonly writers: readonly Writer[];
-  /** See {@link LogReading.definitions}. Processes without an attached driver pass it on. */
+  /** See {@link LogReading.definitions}. Processes without an attached driver copy it from the previous cursor. */
   readonly definitions?: string | undefined;
 }
 
@@ -28,7 +28,7 @@ export interface Advance {
   readonly invalidated: readonly string[];
   /** The reading's catalog differs from the cursor's, or may differ. */
   readonly isCatalogChanged: boolean;
-  /** To be stored after the invalidation. Undefined if the stored cursor will do. */
+  /** The cursor to store after the invalidation. Undefined if the stored one needs no update. */
   readonly next: Cursor | undefined;
 }
 
@@ -41,8 +41,8 @@ export function tablesAfterGap(cursor: Cursor | undefined, reading: LogReading):
 }
 
 /**
- * `newWriters` are those of {@link tablesAfterGap}. `isSync` also covers processes that are still within `maxLag` of their
- * own last catch-up.
+ * Computes the tags to invalidate and the next cursor. `newWriters` are the open writers of {@link tablesAfterGap}. `isSync`
+ * also invalidates the `lost` tables, which other processes may still cache until their next catch-up.
  */
 export function advance(
   cursor: Cursor | undefined,
@@ -90,7 +90,10 @@ function isLogged({ obstacle, untracked }: CatalogTable): boolean {
   return obstacle === null && untracked === null;
 }
 
-/** A cursor from the future means that the server was rolled back without a restart, as by a snapshot of a virtual machine. */
+/**
+ * Whether the reading has every change since the cursor. A cursor that is ahead of the reading means that the server was
+ * rolled back without a restart, as by restoring a virtual machine's snapshot.
+ */
 function isComplete({ snapshot, head, changes }: LogReading, cursor: Cursor): boolean {
   const statements = changes.reduce((sum, change) => sum + change.statements, 0);
   return (
@@ -120,7 +123,7 @@ function changesByTable({ tables, changes }: LogReading): Changes {
   return byTable;
 }
 
-/** Beyond {@link hashesMax}, the busiest tables are invalidated whole. */
+/** The tags to invalidate. Beyond {@link hashesMax} values, the tables with the most changes are invalidated whole. */
 function tagsOf(changes: Changes, tags: Tags): string[] {
   let hashesLeft = hashesMax;
   return [...changes]

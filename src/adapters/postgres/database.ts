@@ -7,7 +7,7 @@ import { connectToPrimary, requireVersion } from "../../coordination/postgres/pr
 import type { PostgresTarget } from "../../coordination/postgres/url.ts";
 import { literal } from "./sql.ts";
 
-/** Reconnecting follows a host name to its new server, and an idle process holds no connection. */
+/** Connections close at this age, so that DNS changes take effect and an idle process holds no connection. */
 const connectionLifeMs = 60_000;
 /** Time for the server to report its own statement timeout. */
 const graceMs = 1_000;
@@ -29,7 +29,7 @@ export class Database {
       target.searchPath === ""
         ? "SET LOCAL search_path TO DEFAULT"
         : `SELECT set_config('search_path', ${literal(target.searchPath)}, true)`;
-    // A serializable read of the log could abort the application's transactions.
+    // READ COMMITTED is forced because a serializable read of the log could abort the application's transactions.
     this.#settings = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = ${timeoutMs};
       SET LOCAL lock_timeout = 0; SET LOCAL jit = off; ${searchPath};`;
   }

@@ -11,16 +11,16 @@ import type { WatchedTables } from "./tables.ts";
 import { Tags } from "./tags.ts";
 
 /** The state of the last catch-up, which a read needs before it can use a cached result. */
-export interface Source {
+export interface CatchUpState {
   readonly results: QueryResults;
   readonly coverage: Coverage;
   readonly tags: Tags;
   readonly reading: LogReading;
 }
 
-/** Part of all keys, so that a release with another cursor or other tags shares no entries with this one. */
+/** The format version in all keys, so that releases with different cursors or tags share no entries. */
 const format = 2;
-/** Removes the cursors of earlier generations. */
+/** Cursors expire so that those of earlier generations don't accumulate. */
 const cursorTtl = "7d";
 
 export class Follower {
@@ -39,8 +39,8 @@ export class Follower {
     this.#tables = tables;
   }
 
-  /** Resolves with an error if no outdated result is left, but nothing may be cached. For `isSync`, see {@link advance}. */
-  async catchUp(isSync: boolean): Promise<Source | RingcacheError> {
+  /** Resolves with an error if invalidation succeeded but caching is impossible. For `isSync`, see {@link advance}. */
+  async catchUp(isSync: boolean): Promise<CatchUpState | RingcacheError> {
     const { cursors, host } = this.#backend;
     const { cursor, reading } = await this.#read();
     if (reading === undefined) {
@@ -51,17 +51,17 @@ export class Follower {
       );
     }
     const tags = this.#tagsOf(reading);
-    // This must precede the invalidation, which then covers the writers that have ended since the reading.
+    // Writers must be listed before the invalidation, which then covers any that have ended since the reading.
     const writers = await this.#log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
     const { invalidated, isCatalogChanged, next } = advance(cursor, reading, writers, tags, isSync);
-    // Permits go first, so that no result of an outdated analysis is stored after the invalidation.
+    // Permits are invalidated first, so that no result of an outdated analysis is stored after the invalidation.
     if (isCatalogChanged) await cursors.invalidateTag(tags.permits);
     await this.#invalidate(invalidated);
     if (invalidated[0] === tags.everything) this.resets++;
     await this.#store(next, reading);
     // After a failure, a later catch-up or the triggers prune instead.
     if (reading.head.is_prunable) this.#log.prune().catch(() => {});
-    if (host.handle.facts.featureLevel >= volatileTagLevel) return this.#sourceOf(reading, tags);
+    if (host.handle.facts.featureLevel >= volatileTagLevel) return this.#stateOf(reading, tags);
     return new RingcacheError(
       "UPGRADE_INCOMPLETE",
       `cached queries need feature level ${volatileTagLevel}: see \`ringcache upgrade\``,
@@ -101,7 +101,7 @@ export class Follower {
     return `${format}:${generation}`;
   }
 
-  /** Each generation has its own cursor, so a reading that reveals a new generation is repeated. */
+  /** Reads the cursor, then the log. Repeats once if the log has a new generation, because each has its own cursor. */
   async #read(mayRepeat = true): Promise<{ cursor: Cursor | undefined; reading: LogReading | undefined }> {
     const { cursors } = this.#backend;
     const cursor = this.#generation === undefined ? undefined : await cursors.get<Cursor>(this.#cursorKey());
@@ -116,7 +116,7 @@ export class Follower {
   }
 
   /** Processes share results only if they follow the same log with the same cursor, and their table names mean the same. */
-  #sourceOf(reading: LogReading, tags: Tags): Source {
+  #stateOf(reading: LogReading, tags: Tags): CatchUpState {
     const { tables, search_path } = reading;
     const { host, resultsOf } = this.#backend;
     const coverage = new Coverage(this.#tables, tables);
@@ -124,7 +124,7 @@ export class Follower {
       this.#cursorKey(),
       host.handle.facts.clusterId,
       search_path,
-      coverage.foundLater.sort(),
+      coverage.shadowable.sort(),
     ];
     return { results: resultsOf(shortHash(JSON.stringify(identity))), coverage, tags, reading };
   }

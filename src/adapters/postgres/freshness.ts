@@ -13,7 +13,7 @@ const retryMs = 250;
 export class Freshness<State> {
   /** The result of the last complete catch-up. */
   state: State | undefined;
-  /** Why the latest catch-up has failed, or that it is overdue. */
+  /** Set if the latest catch-up has failed or is overdue. */
   failure: RingcacheError | undefined;
   /** How long the last complete catch-up took. */
   durationMs = 0;
@@ -36,12 +36,12 @@ export class Freshness<State> {
     this.#resumes = new ResumeGuard(runtime, maxLagMs);
   }
 
-  /** Infinite before the first catch-up. */
+  /** The time since the last complete catch-up started. Infinite before the first. */
   get lagMs(): number {
     return this.#runtime.monotonicMs() - this.#asOfMs;
   }
 
-  /** How recent a catch-up must be for a read that starts now. Starts one in the background after half of `maxLag`. */
+  /** Returns the earliest catch-up start that a new read accepts. Starts a background catch-up after half of `maxLag`. */
   beginRead(): number {
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs >= this.#refreshAtMs && this.#running === undefined) {
@@ -64,7 +64,7 @@ export class Freshness<State> {
     return this.#asOfMs >= neededMs ? this.state : undefined;
   }
 
-  /** Waits up to `limitMs` for a result of {@link asOf}, but not during an outage. */
+  /** Waits up to `limitMs` for a catch-up that started at or after `neededMs`. In an outage, returns the error at once. */
   async wait(neededMs: number, limitMs: number): Promise<State | RingcacheError> {
     const untilMs = this.#runtime.monotonicMs() + limitMs;
     while (this.#asOfMs < neededMs) {
@@ -78,7 +78,7 @@ export class Freshness<State> {
     return this.state!;
   }
 
-  /** Settles like a catch-up that starts after this call. */
+  /** Resolves or rejects with the outcome of a catch-up that starts after this call. */
   sync(): Promise<void> {
     if (this.#running === undefined) return this.#start(true);
     const next = (): Promise<void> => {
@@ -104,7 +104,7 @@ export class Freshness<State> {
 
   #start(isSync: boolean): Promise<void> {
     const done = this.#run(isSync);
-    // Reads learn of a failure from the field.
+    // Reads get the error from `this.failure`.
     done.catch(() => {});
     this.#running = { done };
     return done;

@@ -8,8 +8,8 @@ import type { WatchedTable } from "./tables.ts";
 
 /** Marks a schema that `uninstall` may drop. */
 const schemaComment = "Created for ringcache/postgres";
-/** Lets processes that start together install one after the other. The key is arbitrary. */
-const serialize = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
+/** An advisory lock that serializes concurrent installs and uninstalls. The key is arbitrary. */
+const installLockSql = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
 
 /** The columns of the table `root` that are part of a primary, unique or foreign key, and can be watched. */
 const keyColumnsSql = `SELECT attname::text FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation
@@ -55,7 +55,7 @@ export function installSql(objects: Objects, tables: Iterable<WatchedTable>, rol
   return `DO $ringcache$
 DECLARE plan jsonb; step record; item record; body text; routine text; new_owner regrole;
 BEGIN
-  ${serialize}
+  ${installLockSql}
   ${ensureLog(objects, role)}
   WITH RECURSIVE requested (root, columns) AS (VALUES
     ${rows.join(",\n    ")}),
@@ -72,8 +72,8 @@ END $ringcache$;
 }
 
 /**
- * A node may be creating the schema for its coordination table at the same time.
- * A superuser's objects go to the schema's owner, who could otherwise run code as that superuser by replacing the log.
+ * Creates the schema, log and prune function if missing. A node may be creating the schema concurrently. A superuser's
+ * objects go to the schema's owner, who could otherwise run code as that superuser by replacing the log.
  */
 function ensureLog(objects: Objects, role: string): string {
   const { schema, log, prune } = objects;
@@ -105,8 +105,8 @@ function ensureLog(objects: Objects, role: string): string {
 }
 
 /**
- * Selects the members whose triggers must change. All keep or get the columns that their root logs, for other versions of the
- * application. Outdated triggers are left to their table's owner, so that an upgrade doesn't fail another role's `install()`.
+ * Sets `plan` to the member tables whose triggers must change. Columns that their root already logs stay logged, for other
+ * versions of the application. Outdated triggers are left to the table's owner, so that another role's `install()` succeeds.
  */
 function planOfMembers(objects: Objects): string {
   return `triggers AS (${triggersSql(objects)}),
@@ -165,7 +165,7 @@ export function uninstallSql({ schema, log, prune, triggerFunctions }: Objects):
   return `DO $ringcache$
 DECLARE routine regprocedure;
 BEGIN
-  ${serialize}
+  ${installLockSql}
   ${lockAll(locks)}
   FOR routine IN ${triggerFunctions} LOOP EXECUTE format('DROP FUNCTION %s CASCADE', routine); END LOOP;
   DROP FUNCTION IF EXISTS ${prune};
@@ -183,7 +183,7 @@ export function uninstallTablesSql({ triggerFunctions }: Objects, sqlNames: read
   return `DO $ringcache$
 DECLARE unwanted oid[]; item record;
 BEGIN
-  ${serialize}
+  ${installLockSql}
   WITH RECURSIVE members (oid) AS (SELECT unnest(${textArray(sqlNames)})::regclass::oid
     UNION SELECT inhrelid FROM members JOIN pg_inherits ON inhparent = oid)
   SELECT array_agg(oid) INTO unwanted FROM pg_trigger WHERE tgrelid IN (TABLE members) AND tgfoid IN (${triggerFunctions});

@@ -5,11 +5,11 @@ import { Coverage } from "./coverage.ts";
 import type { Database } from "./database.ts";
 import { installSql } from "./install-sql.ts";
 import type { Objects } from "./objects.ts";
-import { isDenied, withGrants } from "./privileges.ts";
+import { addMissingGrants, isDenied } from "./privileges.ts";
+import type { QueryWarnings } from "./query-warnings.ts";
 import type { WatchedTables } from "./tables.ts";
-import type { Warnings } from "./warnings.ts";
 
-/** Any role may write to a watched table, so the settings of all count. */
+/** The `temp_file_limit` settings of all roles, because any role may write to a watched table. */
 const tempFileLimitsSql = `SELECT string_agg(value, ', ') AS limits FROM (SELECT current_setting('temp_file_limit') AS value
   UNION SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, unnest(setconfig) setting WHERE setting ~ '^temp_file_limit='
     AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) settings WHERE value !~ '^-'`;
@@ -18,7 +18,7 @@ export async function install(
   database: Database,
   objects: Objects,
   tables: WatchedTables,
-  warnings: Warnings,
+  warnings: QueryWarnings,
 ): Promise<void> {
   const log = new ChangeLog(database, objects, tables);
   let altered: string[] = [];
@@ -35,7 +35,7 @@ export async function install(
       .flatMap(({ members }) => members);
     await database.query(installSql(objects, tables.values(), database.target.user));
   } catch (error) {
-    throw await withGrants(error, database, objects, { sqlNames: log.sqlNames, altered });
+    throw await addMissingGrants(error, database, objects, { sqlNames: log.sqlNames, altered });
   }
   const { limits } = (await database.query(tempFileLimitsSql))!;
   if (limits)

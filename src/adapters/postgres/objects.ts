@@ -7,7 +7,7 @@ export const logName = "ringcache_changes";
 export const pruneName = "ringcache_prune";
 /** A change stays in the log for at least this long after its commit. */
 export const retention = "10 min";
-/** After this long without a reader that prunes, the triggers take over. */
+/** If no reader has pruned the log for this long, the triggers prune it. */
 const abandonedAfter = "30 min";
 /** A statement that changes more rows is logged as a change of all rows. */
 const rowsMax = 100;
@@ -29,7 +29,7 @@ export const mergeGuard: string = `
         END;
       END IF;`;
 
-/** A condition on a trigger and its function: it needs {@link mergeGuard} but lacks it, as those of release 0.6.0 do. */
+/** An SQL condition: a trigger's function needs {@link mergeGuard} but lacks it, as in release 0.6.0. */
 export const missesMerges: string = `(strpos(prosrc, 'PG_CONTEXT') = 0 AND current_setting('server_version_num')::int >= 150000
   AND tgrelid IN (SELECT partrelid FROM pg_partitioned_table))`;
 
@@ -41,15 +41,15 @@ export class Objects {
   readonly schema: string;
   readonly log: string;
   readonly prune: string;
-  /** Followed by the digest of a trigger function's body, so that a function never changes under an open transaction. */
+  /** A trigger function's name is this prefix plus its body's digest, so it never changes under an open transaction. */
   readonly functionPrefix: string;
   /** A condition on `pg_proc`: the trigger function is as it was installed, and its owner may write to the log. */
   readonly isWorking: string;
   /** A query for the trigger functions' OIDs. */
   readonly triggerFunctions: string;
   /**
-   * An expression that changes whenever the log may have lost rows, or transaction IDs may be reused: with a restart,
-   * failover or restore, and with any DDL on the log. A crash of one backend shows otherwise, because it empties the log.
+   * An SQL expression that changes whenever the log may have lost rows, or transaction IDs may be reused: with a restart,
+   * failover or restore, and with any DDL on the log. A backend crash empties the log, so the missing head row reveals it.
    */
   readonly origin: string;
   /** The arguments of the advisory lock that serializes pruning. */
@@ -72,8 +72,8 @@ export class Objects {
   }
 
   /**
-   * One row per statement, where NULL `hashes` mean all rows. The *head* row has the `xid` 0, and shares the table so that
-   * emptying the log is noticed. The table is unlogged, which saves WAL and keeps it out of publications.
+   * The log has one row per statement, where NULL `hashes` mean all rows. The *head* row (`xid` 0) is in the same table so
+   * that emptying the log is noticed. The table is unlogged, which saves WAL and keeps it out of publications.
    */
   createLog(): string {
     return `CREATE UNLOGGED TABLE ${this.log} (xid xid8 NOT NULL, relation oid, hashes bytea[], head jsonb)
@@ -84,8 +84,8 @@ export class Objects {
   }
 
   /**
-   * Deletes only rows that are visible in the head's snapshot `pruned`, which was `pending` for a retention period. A head of
-   * another origin is replaced, which starts a new generation. Returns whether rows are left to delete.
+   * The prune function deletes only rows visible in the head's snapshot `pruned`, which was `pending` for a retention
+   * period, and returns whether more are left. It replaces a head with another origin, which starts a new generation.
    */
   createPrune(): string {
     const { log } = this;

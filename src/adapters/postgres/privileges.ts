@@ -1,4 +1,4 @@
-/** Turns "permission denied" into the statements that give the role what it lacks. */
+/** Adds the GRANT statements for a role's missing privileges to "permission denied" errors. */
 import { RingcacheError } from "../../base/errors.ts";
 import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
 import type { Database } from "./database.ts";
@@ -12,7 +12,7 @@ export interface Access {
   readonly altered?: readonly string[];
 }
 
-/** What a role needs to follow the log. `role` must already be quoted. */
+/** The GRANT statements that let a role read and prune the log. `role` must already be quoted. */
 export function grantSql({ schema, log }: Objects, role: string): string {
   return `GRANT USAGE ON SCHEMA "${schema}" TO ${role}; GRANT SELECT, INSERT, DELETE ON ${log} TO ${role};`;
 }
@@ -21,8 +21,8 @@ export function isDenied(error: unknown): error is RingcacheError {
   return error instanceof RingcacheError && sqlStateOf(error.cause) === SqlState.insufficientPrivilege;
 }
 
-/** Returns `error` itself unless it is about privileges and some are found to be missing. */
-export async function withGrants(
+/** Adds the missing grants, if any are found, to a permission error. Returns any other error unchanged. */
+export async function addMissingGrants(
   error: unknown,
   database: Database,
   objects: Objects,
@@ -39,7 +39,7 @@ export async function withGrants(
   );
 }
 
-/** Finds objects through the catalog, because resolving a name needs USAGE on its schema. */
+/** A query for the missing grants. It searches the catalog, because resolving a name needs USAGE on its schema. */
 function missingGrantsSql(objects: Objects, { sqlNames, altered }: Access): string {
   const { schema, prune } = objects;
   const toRead = [

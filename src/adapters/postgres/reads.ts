@@ -26,7 +26,7 @@ export function readsOf(reads: unknown, tables: WatchedTables): Read[] {
   const all: Read[] = [];
   if (isRecord(reads)) {
     for (const table in reads) {
-      const { columns } = tables.get(table) ?? unlisted("table", table, "tables", tables);
+      const { columns } = tables.get(table) ?? throwUnlisted("table", table, "tables", tables);
       const rows = reads[table];
       if (rows === true) all.push({ table, column: undefined, value: null });
       else addRows(all, rows, table, columns);
@@ -40,7 +40,7 @@ function addRows(all: Read[], rows: unknown, table: string, columns: WatchedTabl
   const before = all.length;
   if (isRecord(rows)) {
     for (const column in rows) {
-      if (columns?.has(column) === false) unlisted("column", column, `tables.${table}`, columns);
+      if (columns?.has(column) === false) throwUnlisted("column", column, `tables.${table}`, columns);
       const given = rows[column];
       if (!Array.isArray(given)) all.push(readOf(table, column, given));
       // An empty list selects no row, but its query still depends on the table's definition.
@@ -66,7 +66,7 @@ function readOf(table: string, column: string, value: unknown): Read {
   );
 }
 
-function unlisted(kind: string, name: string, list: string, known: ReadonlyMap<string, unknown>): never {
+function throwUnlisted(kind: string, name: string, list: string, known: ReadonlyMap<string, unknown>): never {
   const names = [...known.keys()].join(", ") || "none";
   invalid(`reads names the ${kind} ${described(name)}, which is not in ${list} (listed: ${names})`);
 }

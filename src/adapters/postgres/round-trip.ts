@@ -1,9 +1,9 @@
-/** Checks that a hit would equal the miss. `isDeepStrictEqual` names no culprit, and rejects all objects of another realm, as under Jest. */
+/** Checks that a result survives serialization. `isDeepStrictEqual` names no field, and fails across realms, as in Jest. */
 import { isDeepStrictEqual, types } from "node:util";
 import { messageOf } from "../../base/errors.ts";
 import type { Serializer } from "../../library/encoding/serializers.ts";
 
-/** Describes what storing the value would change. Undefined if nothing. */
+/** Describes how serializing and deserializing would change the value. Undefined if it is preserved. */
 export function alterationOf(value: unknown, serializer: Serializer<unknown>): string | undefined {
   if (value === undefined) return undefined;
   try {
@@ -14,7 +14,7 @@ export function alterationOf(value: unknown, serializer: Serializer<unknown>): s
       new Set(),
     );
   } catch (error) {
-    // V8's message quotes a function's whole source.
+    // Only the first line is kept, because V8's message quotes a function's whole source.
     const [reason] = messageOf(Object(error).cause ?? error).split("\n");
     return `a result of the type ${kindOf(value)} can't be serialized (${reason})`;
   }
@@ -25,9 +25,9 @@ function differenceOf(value: unknown, copy: unknown, field: string, seen: Set<un
   const [before, after] = [kindOf(value), kindOf(copy)];
   if (before !== after) return `the serializer would change ${field} from ${before} to ${after}`;
   const changed = `the serializer would change ${field}`;
-  if (typeof value !== "object" || !hasSameAncestry(value!, copy!)) return changed;
+  if (typeof value !== "object" || !hasSamePrototypes(value!, copy!)) return changed;
   seen.add(value);
-  const difference = differenceOf(contentOf(value!), contentOf(copy!), field, seen);
+  const difference = differenceOf(internalValueOf(value!), internalValueOf(copy!), field, seen);
   if (difference !== undefined) return difference;
   // Listing a typed array's keys would create a string for each element.
   if (types.isTypedArray(value))
@@ -66,13 +66,13 @@ function kindOf(value: unknown): string {
 }
 
 /** Compares the prototype chains by name, because each realm has its own built-in prototypes. */
-function hasSameAncestry(value: object, copy: object): boolean {
+function hasSamePrototypes(value: object, copy: object): boolean {
   const [a, b] = [Object.getPrototypeOf(value), Object.getPrototypeOf(copy)];
-  return a === b || (kindOf(value) === kindOf(copy) && hasSameAncestry(a, b));
+  return a === b || (kindOf(value) === kindOf(copy) && hasSamePrototypes(a, b));
 }
 
-/** What a built-in object holds apart from its fields. */
-function contentOf(value: object): unknown {
+/** The internal value of a built-in object such as a Date, Map or buffer, which its properties don't show. */
+function internalValueOf(value: object): unknown {
   if (Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype) return undefined;
   if (types.isDate(value) || types.isBoxedPrimitive(value)) return value.valueOf();
   if (types.isMap(value) || types.isSet(value)) return [...value];

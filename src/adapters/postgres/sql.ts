@@ -4,7 +4,7 @@ export function identifier(name: string): string {
   return `"${name.replaceAll('"', '""')}"`;
 }
 
-/** Doesn't depend on `standard_conforming_strings`, and can't end a dollar-quoted block that surrounds it. */
+/** Quotes a string so that it doesn't depend on `standard_conforming_strings`, and can't end a dollar-quoted block. */
 export function literal(text: string): string {
   const escaped = text.replaceAll("'", "''").replaceAll("\\", "\\\\").replaceAll("$", "\\044");
   return escaped.includes("\\") ? `E'${escaped}'` : `'${escaped}'`;

@@ -13,14 +13,14 @@ export type Tables = Readonly<Record<string, readonly string[]>>;
 export type TableNames = readonly string[];
 
 export interface WatchedTable {
-  /** Quoted for SQL. */
+  /** The table's name, quoted for SQL. */
   readonly sqlName: string;
   readonly hasSchema: boolean;
-  /** The names in the catalog, by the application's spelling. Undefined stands for the key columns. */
+  /** Maps the application's column names to the catalog's. Undefined if the key columns are watched. */
   readonly columns: ReadonlyMap<string, string> | undefined;
 }
 
-/** By the application's spelling. */
+/** Keyed by each table's name as the option `tables` spells it. */
 export type WatchedTables = ReadonlyMap<string, WatchedTable>;
 
 /** PostgreSQL would silently truncate a longer name. */
@@ -29,7 +29,7 @@ const quoted = '"(?:[^"]|"")+"';
 const quotedName = new RegExp(`^${quoted}$`);
 const tableName = new RegExp(`^(?:(${quoted}|[^.]+)\\.)??(${quoted}|[^.]+)$`);
 
-/** Throws OPTION_INVALID. */
+/** Validates and parses the option `tables`. Throws OPTION_INVALID. */
 export function watchedTablesOf(tables: Tables | TableNames): WatchedTables {
   if (typeof tables !== "object" || Object.keys(tables ?? {}).length === 0)
     invalid(`tables must name at least one table, as in ["products"], not ${described(tables)}`);

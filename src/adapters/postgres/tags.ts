@@ -12,7 +12,7 @@ export class Tags {
   /** The tag of the permits that `attach/catalog.ts` describes. */
   readonly permits: string;
 
-  /** `schema` is ringcache's own. */
+  /** `schema` is the schema of the change log. */
   constructor(database: string, schema: string) {
     this.everything = `pg:${shortHash(`${schema}.${database}`)}`;
     this.statements = `${this.everything}:statements`;

@@ -1,4 +1,4 @@
-/** Queries of the catalog for what a result depends on besides its tables: functions, operators, types, names and roles. */
+/** Catalog queries for the *definitions*: the functions, operators, types, names and roles that results depend on. */
 import type { Objects } from "../objects.ts";
 import { digest, textArray } from "../sql.ts";
 import { Effect } from "./effect.ts";
@@ -16,11 +16,11 @@ export interface DefinitionsReply {
   readonly operators: Effects;
   /** The views and the tables with policies, with the effect of the functions that reading them calls. */
   readonly relations: Effects;
-  /** The schemas of all relations that are named like a table with triggers, by that name. */
+  /** For each name of a table with ringcache's triggers, all schemas that have a relation of that name. */
   readonly namesakes: Readonly<Record<string, readonly string[]>> | null;
   /** The OIDs of the types whose text depends only on the value and the session's settings. */
   readonly plain_types: readonly string[];
-  /** The names of those to which a cast is safe. That excludes domains, whose constraints can call any function. */
+  /** The names of the plain types that are safe to cast to. Domains aren't: their constraints can call any function. */
   readonly cast_types: readonly string[];
   /** A user-defined function that any statement may call without naming it, through a cast or an operator class. */
   readonly implicit_function: string | null;
@@ -56,7 +56,7 @@ export const rolesSql: string =
   digest(`pg_catalog.concat(ARRAY(SELECT xmin FROM pg_catalog.pg_auth_members ORDER BY xmin::text::bigint),
   ARRAY(SELECT (oid, rolname, rolsuper, rolinherit) FROM pg_catalog.pg_roles ORDER BY oid))`);
 
-/** An expression that changes with these definitions and with the roles' privileges. It has the same value for every role. */
+/** An SQL expression that changes with the definitions and the roles' privileges. Its value is the same for every role. */
 export function versionSql(objects: Objects): string {
   const rows = [
     ...["operator", "cast", "amproc", "collation", "rewrite"].map(
@@ -72,7 +72,7 @@ export function versionSql(objects: Objects): string {
     ${rolesSql}, ARRAY(SELECT (relnamespace, relname) FROM ${namesakes(objects)} ORDER BY relnamespace, relname))`);
 }
 
-/** A user's function isn't trusted whatever it declares, because PostgreSQL doesn't check that. */
+/** Each function's effect. A user-defined function is never pure, because PostgreSQL doesn't verify its volatility. */
 const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_type, is_trusted, CASE
     WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)}) OR is_trusted AND proname = 'unaccent' THEN ${Effect.pure}
     WHEN NOT is_trusted THEN CASE provolatile WHEN 'v' THEN ${Effect.catalog} ELSE ${Effect.rows} END
@@ -82,7 +82,7 @@ const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_typ
     ELSE ${Effect.catalog} END AS effect
   FROM pg_proc p, LATERAL (SELECT p.oid < ${firstUserOid} OR ${isFromExtension("pg_proc", "p.oid")}) origin (is_trusted)`;
 
-/** `pg_depend` omits built-in functions, so this searches the stored expression trees. */
+/** The effects of views and policies, found in their expression trees because `pg_depend` omits built-in functions. */
 const relationsSql = `mentions AS MATERIALIZED (SELECT DISTINCT relation, found[1] = 'relid' AS is_relation, found[2]::oid AS oid
     FROM (SELECT ev_class, ev_action::text FROM pg_rewrite WHERE ev_type = '1' AND oid >= ${firstUserOid}
       UNION ALL SELECT polrelid, polqual::text FROM pg_policy WHERE polcmd IN ('r', '*')) trees (relation, tree),
@@ -90,7 +90,7 @@ const relationsSql = `mentions AS MATERIALIZED (SELECT DISTINCT relation, found[
   relations (oid, effect) AS (SELECT relation, effect FROM mentions JOIN functions USING (oid) WHERE NOT is_relation
     UNION SELECT relation, effect FROM mentions JOIN relations USING (oid) WHERE is_relation)`;
 
-/** Most `reg` types and `aclitem` print names from the catalog, and the input of `timetz` depends on the date. */
+/** The plain types. Excludes `aclitem` and most `reg` types (they print catalog names) and `timetz` (date-dependent). */
 const typesSql = `types (oid) AS (SELECT oid FROM pg_type t WHERE typtype = 'e' OR typtype IN ('b', 'r', 'm') AND typcategory <> 'A'
       AND typname !~ '^(reg(?!config$)|aclitem$|timetz$)' AND (oid < ${firstUserOid} OR ${isFromExtension("pg_type", "t.oid")})
     UNION SELECT t.oid FROM pg_type t JOIN types ON types.oid = coalesce(nullif(typbasetype, 0), typelem))`;

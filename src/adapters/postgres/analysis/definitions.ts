@@ -1,4 +1,4 @@
-/** Assesses a statement by the names that it uses. A name counts like the worst object that has it, in any schema. */
+/** Assesses a statement by the names that it uses. A name has the highest effect of any object so named, in any schema. */
 import type { DefinitionsReply } from "./definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "./effect.ts";
 import type { Syntax } from "./syntax.ts";
@@ -35,7 +35,7 @@ export class Definitions {
     const { functions, row_functions, operators, relations, namesakes, cast_types, implicit_function } =
       this.#reply;
     let result = syntax.assessment;
-    const uses = (kind: string, names: Set<string>, effects: typeof functions, ifUnknown: Effect): void => {
+    const check = (kind: string, names: Set<string>, effects: typeof functions, ifUnknown: Effect): void => {
       for (const name of names)
         result = atLeast(
           result,
@@ -46,11 +46,11 @@ export class Definitions {
     const refuse = (refusal: string): void => {
       result = atLeast(result, Effect.readOnly, refusal);
     };
-    uses("function", syntax.functions, functions, Effect.catalog);
-    uses("function", syntax.rowFields, row_functions, Effect.pure);
-    uses("function", syntax.scalarFields, functions, Effect.pure);
-    uses("operator", syntax.operators, operators, Effect.catalog);
-    uses("view or row-level security of", syntax.relations, relations, Effect.pure);
+    check("function", syntax.functions, functions, Effect.catalog);
+    check("function", syntax.rowFields, row_functions, Effect.pure);
+    check("function", syntax.scalarFields, functions, Effect.pure);
+    check("operator", syntax.operators, operators, Effect.catalog);
+    check("view or row-level security of", syntax.relations, relations, Effect.pure);
     for (const name of syntax.types) if (!cast_types.includes(name)) refuse(`it casts to the type ${name}`);
     for (const name of syntax.relations)
       if (!syntax.ctes.has(name) && ownValue(namesakes, name) === undefined) refuse(notWatched(name));
@@ -67,7 +67,7 @@ export function notWatched(name: string): string {
   return `${name} is not a watched table`;
 }
 
-/** A name such as `constructor` must not find a property of `Object`. */
+/** Looks up an own property, so that a name such as `constructor` doesn't match `Object.prototype`. */
 function ownValue<V>(record: Readonly<Record<string, V>> | null, name: string): V | undefined {
   return record !== null && Object.hasOwn(record, name) ? record[name] : undefined;
 }

@@ -15,7 +15,7 @@ export interface Environment {
 
 export interface Dependencies {
   readonly parameterCount: number;
-  /** As the status shows them. */
+  /** The tables and their filter columns, formatted for `status()`. */
   readonly tables: readonly string[];
   readonly rows: readonly Rows[];
 }
@@ -27,10 +27,10 @@ interface Rows {
   readonly operands: readonly Operand[];
 }
 
-/** Each table needs one of an entry's tags. */
+/** The most tables that a cached statement may read, because each needs one of the entry's tags. */
 const tablesMax = 50;
 
-/** The statement must be pure. Returns text if it can't be cached, with the reason. */
+/** The dependencies of a pure statement, or a string that says why it can't be cached. */
 export function dependenciesOf(tree: ParseResult, environment: Environment): Dependencies | string {
   const { all, refusal, parameterCount } = new References(tree, (name) => resolve(name, environment));
   if (refusal !== undefined || all.length === 0) return refusal ?? readsNoTable;
@@ -42,7 +42,7 @@ export function dependenciesOf(tree: ParseResult, environment: Environment): Dep
   return tables.length > tablesMax ? `it reads over ${tablesMax} tables` : { parameterCount, tables, rows };
 }
 
-export function readsWith({ rows }: Dependencies, parameters: readonly Parameter[]): Read[] {
+export function bindReads({ rows }: Dependencies, parameters: readonly Parameter[]): Read[] {
   return rows.flatMap(({ table, column, operands }): Read[] => {
     const values = operands.flatMap((operand) => valuesOf(operand, parameters));
     if (values.includes(undefined)) return [{ table, column: undefined, value: null }];
@@ -50,11 +50,11 @@ export function readsWith({ rows }: Dependencies, parameters: readonly Parameter
   });
 }
 
-/** Any one limit will do. The most selective is usually `id`, or else the first column. */
-function rowsOf({ table, limits }: Reference): Rows {
-  const limited = [...table.columns.keys()].filter((column) => limits.has(column));
-  const column = limited.includes("id") ? "id" : limited[0];
-  return { table: table.key, column, operands: column === undefined ? [] : limits.get(column)! };
+/** Picks one of the reference's filters. Any is correct; the most selective is usually `id`, or else the first column. */
+function rowsOf({ table, filters }: Reference): Rows {
+  const filtered = [...table.columns.keys()].filter((column) => filters.has(column));
+  const column = filtered.includes("id") ? "id" : filtered[0];
+  return { table: table.key, column, operands: column === undefined ? [] : filters.get(column)! };
 }
 
 function resolve(

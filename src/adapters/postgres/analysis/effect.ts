@@ -1,27 +1,27 @@
-/** What a statement or function may do. Each level includes the lower ones. */
+/** The possible side effects of a statement or function. Each level includes the lower ones. */
 export const Effect = {
-  /** Its result depends only on rows, parameters and the session's context, so it can be cached. */
+  /** Cacheable: the result depends only on rows, parameters and the session's context. */
   pure: 0,
-  /** It changes nothing, but its result may vary. */
+  /** Changes nothing, but the result may vary. */
   readOnly: 1,
-  /** It may change the session's context. */
+  /** May change the session's context. */
   session: 2,
-  /** It may change rows. Their triggers may change the session. */
+  /** May change rows, whose triggers may change the session. */
   rows: 3,
-  /** It may change anything, including the catalog. */
+  /** May change anything, including the catalog. */
   catalog: 4,
 } as const;
 export type Effect = (typeof Effect)[keyof typeof Effect];
 
 export interface Assessment {
   readonly effect: Effect;
-  /** Why the statement can't be cached. Undefined if it is pure. It never quotes a literal. */
+  /** Why the statement can't be cached, without quoting any of its literals. Undefined for a pure statement. */
   readonly refusal?: string;
 }
 
 export const pure: Assessment = { effect: Effect.pure };
 
-/** Returns the assessment with the higher effect, or the earlier one of two equals. */
+/** Raises an assessment to `effect`. If it is already that high, it keeps its earlier refusal. */
 export function atLeast(current: Assessment, effect: Effect, refusal: string): Assessment {
   return effect > current.effect ? { effect, refusal } : current;
 }

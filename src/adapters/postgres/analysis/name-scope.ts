@@ -1,4 +1,4 @@
-/** Resolves column names as PostgreSQL does, and gives up wherever that would take the columns of a subquery or function. */
+/** Resolves column names as PostgreSQL does, except where that requires knowing the columns of a subquery or function. */
 import type { Node } from "@pgsql/types";
 import type { CatalogColumn } from "../catalog-sql.ts";
 import type { CoveredTable } from "../coverage.ts";
@@ -8,19 +8,19 @@ import { partsOf } from "./tree.ts";
 /** One mention of a table in a statement. */
 export interface Reference {
   readonly table: CoveredTable;
-  /** By watched column, values of which a row must have one in order to affect the result. */
-  readonly limits: Map<string, readonly Operand[]>;
+  /** Equality filters by watched column: a row can affect the result only if the column has one of these values. */
+  readonly filters: Map<string, readonly Operand[]>;
 }
 
 /** An item of a FROM clause. */
 export interface FromItem {
   /** Undefined if the name is unknown, and so may hide any outer one. */
   readonly name: string | undefined;
-  /** Only for a table that has kept its columns' names. */
+  /** Set only for a table whose columns aren't renamed by an alias list. */
   readonly reference?: Reference;
-  /** Only for a table without an alias. */
+  /** Set only for a table without an alias. */
   readonly schema?: string;
-  /** It stands for the merged columns of USING or NATURAL, which hide those of the tables. */
+  /** The item represents the merged columns of a USING or NATURAL join, which hide the tables' own columns. */
   readonly isMerged?: boolean;
 }
 
@@ -36,7 +36,7 @@ export interface Column {
   readonly catalog: CatalogColumn;
 }
 
-/** Undefined unless the node certainly is a table's column. An ambiguous name needs no care, because the statement fails. */
+/** Resolves a node to a table's column, or undefined if in doubt. Ambiguous names are harmless: PostgreSQL rejects them. */
 export function columnOf(node: Node, scope: NameScope): Column | undefined {
   if (!("ColumnRef" in node)) return undefined;
   const [name, table, schema] = partsOf(node.ColumnRef.fields).reverse();

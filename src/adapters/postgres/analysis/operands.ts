@@ -8,14 +8,14 @@ export type Parameter = string | Buffer | null;
 export interface Operand {
   /** A literal's text, or a parameter's number. */
   readonly source: string | number;
-  /** It stands for the elements of an array. */
+  /** The operand is an array, and the column is compared with its elements. */
   readonly isArray: boolean;
 }
 
-/** More values than these wouldn't fit into an entry's tags. */
+/** The most values in one comparison. More wouldn't fit into an entry's tags. */
 const valuesMax = 50;
 const literalLengthMax = 256;
-/** Casts to these keep the value, unless they have a modifier such as a length. */
+/** A cast to one of these types preserves the value, unless it has a modifier such as a length. */
 const losslessType = /^(int[248]|uuid|bool|text|varchar)$/;
 const element = String.raw`"(?:[^"\\]|\\.)*"|(?!null[,}])[\w-]+`;
 const flatArray = new RegExp(`^\\{(?:(?:${element})(?:,|(?=\\}$))){0,${valuesMax}}\\}$`, "is");
@@ -32,7 +32,7 @@ export function operandsOf(kind: Sql.A_Expr["kind"], node: Sql.Node): Operand[] 
   return sources.map((source) => ({ source: source!, isArray }));
 }
 
-/** A NULL isn't accepted, because `transform_null_equals` turns `= NULL` into `IS NULL`. */
+/** A literal's text or a parameter's number. Rejects NULL: `transform_null_equals` turns `= NULL` into `IS NULL`. */
 function sourceOf(given: Sql.Node, isArray: boolean): string | number | undefined {
   const { arg: node = given, typeName: type } = "TypeCast" in given ? given.TypeCast : {};
   if (type && (type.typmods || !losslessType.test(baseNameOf(type.names)))) return undefined;
@@ -46,7 +46,7 @@ function sourceOf(given: Sql.Node, isArray: boolean): string | number | undefine
   return text !== undefined && text.length <= literalLengthMax ? text : undefined;
 }
 
-/** Undefined if the values are unclear. A null parameter equals nothing. */
+/** The operand's values for these parameters, or undefined if they can't be determined. A null parameter has none. */
 export function valuesOf(
   { source, isArray }: Operand,
   parameters: readonly Parameter[],

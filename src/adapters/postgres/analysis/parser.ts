@@ -3,7 +3,7 @@ import { brotliDecompressSync } from "node:zlib";
 import type { ParseResult } from "@pgsql/types";
 import { instantiate, parserProgram } from "#sql-parser";
 
-/** TypeScript declares it only for browsers. */
+/** TypeScript declares `WebAssembly` only for browsers. */
 declare const WebAssembly: { compile(binary: Uint8Array): Promise<object> };
 
 /** Returns undefined for a syntax error or any failure of the parser. Locations in the tree count UTF-8 bytes. */
@@ -20,7 +20,7 @@ interface Instance {
   _wasm_free_parse_result(result: number): void;
 }
 
-/** An instance starts with 40 MiB, most of it untouched stack, and never shrinks. */
+/** A larger instance is discarded, because its memory never shrinks. It starts at 40 MiB, mostly untouched stack. */
 const retainedBytesMax = 48 * 1024 * 1024;
 
 /** Rejects if WebAssembly is unavailable, as with `node --jitless`, or its memory can't be reserved. */
@@ -28,13 +28,13 @@ export async function loadParser(): Promise<Parse> {
   const compiled = await WebAssembly.compile(
     brotliDecompressSync(Buffer.from(parserProgram().binary, "base64")),
   );
-  let instance: Instance | undefined = instanceOf(compiled);
+  let instance: Instance | undefined = createInstance(compiled);
   return (sql) => {
     // The parser would ignore the text after a NUL.
     if (sql.includes("\0")) return undefined;
     const { exitCode } = process;
     try {
-      instance ??= instanceOf(compiled);
+      instance ??= createInstance(compiled);
       const tree = parseWith(instance, sql);
       if (instance.HEAPU8.length > retainedBytesMax) instance = undefined;
       return tree;
@@ -47,7 +47,7 @@ export async function loadParser(): Promise<Parse> {
   };
 }
 
-function instanceOf(compiledWasm: object): Instance {
+function createInstance(compiledWasm: object): Instance {
   const options = { compiledWasm, print() {}, printErr() {} };
   instantiate(options).catch(() => {});
   if ("initError" in options) throw options.initError;

@@ -4,7 +4,7 @@ import { partsOf, walk } from "./tree.ts";
 
 const randomName = /"[\da-f]{8}(?:_[\da-f]{4}){3}_[\da-f]{12}"/g;
 
-/** Numbers such names in the order of their first use. The new names have the same form, so they can't collide with any other. */
+/** Numbers the UUID-like names in order of first use. The new names are UUID-like too, so they collide with no others. */
 export function withNumberedNames(sql: string): string {
   const numbers = new Map<string, number>();
   return sql.replace(randomName, (name) => {
@@ -13,7 +13,7 @@ export function withNumberedNames(sql: string): string {
   });
 }
 
-/** Whether each such name in the text is a table's alias or a reference to one, so that it can't influence the result. */
+/** Whether every UUID-like name is a table alias or a reference to one, so that renaming it can't change the result. */
 export function areOnlyAliases(sql: string, tree: Sql.ParseResult): boolean {
   const uses: (string | undefined)[] = [];
   walk(tree, (name, node) => {

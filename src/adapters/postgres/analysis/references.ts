@@ -1,12 +1,12 @@
 /**
- * Finds the tables that a pure SELECT reads, and the conditions that limit them. A reference is *limited* if removing all
- * rows without certain values from it could never change the result.
+ * Finds the tables that a pure SELECT reads, and their equality filters. A table reference has a *filter* on a column if
+ * removing all rows with other values in that column could never change the result.
  */
 import type * as Sql from "@pgsql/types";
 import type { CoveredTable } from "../coverage.ts";
 import { columnOf, type FromItem, type NameScope, type Reference } from "./name-scope.ts";
 import { type Operand, operandsOf } from "./operands.ts";
-import { convertedToTime, mayBeRelativeTime, relativeTimeRefusal } from "./relative-time.ts";
+import { mayBeRelativeTime, relativeTimeRefusal, timeConversionInput } from "./relative-time.ts";
 import { partsOf, walk } from "./tree.ts";
 
 /** Returns the table, or why a statement that reads it can't be cached. */
@@ -26,7 +26,7 @@ export class References {
   parameterCount = 0;
   readonly #resolve: ResolveTable;
   readonly #comparisons: [WatchedColumn, Operand[]][] = [];
-  /** A limit of the second column also limits the first. */
+  /** Pairs of columns that must be equal. A filter on the second also applies to the first. */
   readonly #equalities: [WatchedColumn, WatchedColumn][] = [];
   /** How often each parameter is used outside `#comparisons`. Such a use could give it a type that rounds or truncates it. */
   readonly #otherUses = new Map<string | number, number>();
@@ -35,14 +35,14 @@ export class References {
     this.#resolve = resolve;
     this.#visit(tree, { items: [], ctes: [] });
     for (const [column, operands] of this.#comparisons)
-      if (!operands.some(({ source }) => this.#otherUses.get(source))) this.#limit(column, operands);
+      if (!operands.some(({ source }) => this.#otherUses.get(source))) this.#addFilter(column, operands);
   }
 
-  #limit({ reference, column }: WatchedColumn, operands: Operand[]): void {
-    if (reference.limits.has(column)) return;
-    reference.limits.set(column, operands);
+  #addFilter({ reference, column }: WatchedColumn, operands: Operand[]): void {
+    if (reference.filters.has(column)) return;
+    reference.filters.set(column, operands);
     for (const [to, from] of this.#equalities)
-      if (from.reference === reference && from.column === column) this.#limit(to, operands);
+      if (from.reference === reference && from.column === column) this.#addFilter(to, operands);
   }
 
   #visit(tree: object, scope: NameScope): void {
@@ -51,7 +51,7 @@ export class References {
       else if (name === "ParamRef") this.#countUse((node as Sql.ParamRef).number ?? 0, 1);
       else if (name === "sval" && mayBeRelativeTime((node as Sql.String).sval ?? ""))
         this.refusal ??= relativeTimeRefusal;
-      const input = convertedToTime(name, node);
+      const input = timeConversionInput(name, node);
       if (input !== undefined && !/^(date|time)/.test(columnOf(input, scope)?.catalog.output ?? ""))
         this.refusal ??= "it may convert text to a date relative to the current time";
       return name !== "SelectStmt" && name !== "ColumnRef";
@@ -99,7 +99,7 @@ export class References {
       this.refusal ??= table;
       return { name };
     }
-    const reference = { table, limits: new Map() };
+    const reference = { table, filters: new Map() };
     this.all.push(reference);
     if (alias === undefined) return { name, reference, schema: table.catalog.schema };
     return alias.colnames === undefined ? { name, reference } : { name };
@@ -110,7 +110,7 @@ export class References {
     const right = this.#visitFrom(join.rarg!, { ...lateral, items: [...lateral.items, ...left] });
     const items = [...left, ...right];
     const scope = { ...lateral, items };
-    // An outer join keeps the rows of its other side even if they fail the condition.
+    // The items that ON filters. An outer join keeps the rows of its preserved side even if they fail the condition.
     const filtered: Partial<Record<Sql.JoinType, FromItem[]>> = {
       JOIN_INNER: items,
       JOIN_LEFT: right,
@@ -123,7 +123,7 @@ export class References {
     return [...items, { name: join.join_using_alias?.aliasname ?? "", isMerged: true }];
   }
 
-  /** `filtered` are the items whose rows are discarded unless they meet the condition. */
+  /** Collects a condition's equalities. `filtered` are the items whose rows are discarded unless they meet it. */
   #addCondition(node: Sql.Node | undefined, scope: NameScope, filtered: readonly FromItem[]): void {
     if (node === undefined) return;
     if ("BoolExpr" in node && node.BoolExpr.boolop === "AND_EXPR")

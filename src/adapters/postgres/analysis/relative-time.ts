@@ -2,19 +2,19 @@
 import type * as Sql from "@pgsql/types";
 import { baseNameOf } from "./tree.ts";
 
-const word = /(?<![a-z])(now|today|tomorrow|yesterday)(?![a-z])/i;
+const relativeTimeWord = /(?<![a-z])(now|today|tomorrow|yesterday)(?![a-z])/i;
 const temporalType = /^(date|time|timestamp(tz)?|(date|ts|tstz)(multi)?range)$/;
 const temporalFunction = /^(date|date_trunc|timezone|to_date|to_timestamp)$/;
 
 export const relativeTimeRefusal = "a literal or parameter may be a date relative to the current time";
 
-/** In an array or range, quotes and backslashes can split a word. */
+/** Also searches without quotes and backslashes, which can split a word in an array or range literal. */
 export function mayBeRelativeTime(text: string): boolean {
-  return word.test(text) || word.test(text.replace(/["\\]/g, ""));
+  return relativeTimeWord.test(text) || relativeTimeWord.test(text.replace(/["\\]/g, ""));
 }
 
-/** If the node converts something to a date or time, and that may be text other than a literal or parameter, returns it. */
-export function convertedToTime(name: string, node: object): Sql.Node | undefined {
+/** The input of a conversion to a date or time. Undefined for a literal, a parameter or a date function's result. */
+export function timeConversionInput(name: string, node: object): Sql.Node | undefined {
   if (name !== "TypeCast" && name !== "FuncCall") return undefined;
   const { typeName, funcname, arg, args = [arg] } = node as Sql.TypeCast & Sql.FuncCall;
   const [input] = args;

@@ -1,4 +1,4 @@
-/** What a statement's syntax reveals without the catalog: its own effect, and the names that it uses. */
+/** Analyzes a statement without the catalog: the effect of its syntax, and the names that it uses. */
 import type * as Sql from "@pgsql/types";
 import { type Assessment, atLeast, Effect, pure } from "./effect.ts";
 import { baseNameOf, partsOf, walk } from "./tree.ts";
@@ -11,8 +11,8 @@ const pureNodes = new Set(
   ),
 );
 
-/** Any other statement counts as a change of the catalog, and any other expression as a change of rows. */
-const otherNodes: readonly [RegExp, Effect, string][] = [
+/** The effects of impure nodes. An unlisted statement may change the catalog, and an unlisted expression rows. */
+const impureNodes: readonly [RegExp, Effect, string][] = [
   [/^(Insert|Update|Delete|Merge|Copy)Stmt$/, Effect.rows, "it is a write"],
   [/^(VariableSet|Discard|Load)Stmt$/, Effect.session, "it changes the session"],
   [
@@ -30,24 +30,24 @@ const otherNodes: readonly [RegExp, Effect, string][] = [
 
 const systemColumn = /^(ctid|xmin|xmax|cmin|cmax|tableoid)$/;
 
-/** Names have no schema, so each stands for all objects of that name. */
+/** Names are collected without their schema, so each stands for all objects of that name. */
 export class Syntax {
   assessment: Assessment = pure;
-  /** Whether it is valid and consists of queries and DML, in which every value is a literal or a parameter. */
+  /** Whether the text is valid and has only queries and DML, in which every value is a literal or a parameter. */
   isQuery = true;
   readonly relations = new Set<string>();
   readonly ctes = new Set<string>();
   readonly functions = new Set<string>();
-  /** Joins, CASE, IN and BETWEEN use these without naming them. */
+  /** Starts with the operators that joins, CASE, IN and BETWEEN use implicitly. */
   readonly operators = new Set(["=", "<", "<=", ">", ">="]);
   readonly types = new Set<string>();
   /** The `f` of each `row.f`, which calls a function if the row has no such column. */
   readonly rowFields = new Set<string>();
-  /** The same where `row` may be a scalar, which any function might take. */
+  /** Like `rowFields`, but `row` may be a scalar, so `f` could be any function. */
   readonly scalarFields = new Set<string>();
 
   /** `tree` is undefined for a statement that wasn't parsed. */
-  constructor(tree: Sql.ParseResult | undefined, unparsed = "it can't be parsed") {
+  constructor(tree: Sql.ParseResult | undefined, unparsedReason = "it can't be parsed") {
     const columns: string[][] = [];
     const scalars = new Set<string | undefined>();
     const visit = (name: string, node: object): boolean => {
@@ -57,7 +57,7 @@ export class Syntax {
       return name !== "ColumnRef";
     };
     if (tree === undefined || !walk(tree, visit)) {
-      this.#raise(Effect.catalog, tree === undefined ? unparsed : "it is nested too deeply");
+      this.#raise(Effect.catalog, tree === undefined ? unparsedReason : "it is nested too deeply");
       this.isQuery = false;
     } else if (tree.stmts?.length !== 1) this.#raise(Effect.readOnly, "it is not a single statement");
     for (const parts of columns) {
@@ -69,7 +69,7 @@ export class Syntax {
   }
 
   #add(name: string, node: object): void {
-    if (/^[A-Z]/.test(name) && !pureNodes.has(name)) this.#addOther(name, node);
+    if (/^[A-Z]/.test(name) && !pureNodes.has(name)) this.#addImpure(name, node);
     else if (name === "intoClause") this.#raise(Effect.catalog, "it creates a table");
     else if (name === "RangeVar" || name === "relation")
       this.relations.add((node as Sql.RangeVar).relname ?? "");
@@ -86,9 +86,9 @@ export class Syntax {
       }
   }
 
-  #addOther(name: string, node: object): void {
+  #addImpure(name: string, node: object): void {
     const [, effect = Effect.rows, refusal = `it uses unsupported syntax (${name})`] =
-      otherNodes.find(([pattern]) => pattern.test(name)) ?? [];
+      impureNodes.find(([pattern]) => pattern.test(name)) ?? [];
     const commitsAnother = (node as Sql.TransactionStmt).kind === "TRANS_STMT_COMMIT_PREPARED";
     this.#raise(commitsAnother ? Effect.catalog : effect, refusal);
     if (/(?<!^Insert|^Update|^Delete|^Merge)Stmt$/.test(name)) this.isQuery = false;

@@ -1,7 +1,7 @@
 /** Reads PostgreSQL's syntax trees. A node is an object with one property, whose capitalized name is its type. */
 import type { Node } from "@pgsql/types";
 
-/** Counts nested objects and arrays. A join or an operator adds two levels, and a subquery about seven. */
+/** The maximum nesting of objects and arrays. A join or an operator adds two levels, and a subquery about seven. */
 export const depthMax = 500;
 
 /**

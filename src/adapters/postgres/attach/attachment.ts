@@ -1,4 +1,4 @@
-/** `QueryCache.attach`: decides for each statement of the application whether it may use the cache. Only that call loads this. */
+/** Decides for each of the application's statements whether it may use the cache. Loaded lazily by `QueryCache.attach`. */
 import type { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, settledWithin, type Timer } from "../../../base/runtime.ts";
 import type { QueryBackend } from "../../../library/query-backend.ts";
@@ -9,11 +9,11 @@ import type { Parameter } from "../analysis/operands.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
 import type { ChangeLog } from "../change-log.ts";
 import type { Database } from "../database.ts";
-import type { Follower, Source } from "../follower.ts";
+import type { CatchUpState, Follower } from "../follower.ts";
 import type { Freshness } from "../freshness.ts";
 import type { Objects } from "../objects.ts";
-import type { Reader } from "../reader.ts";
-import type { Warnings } from "../warnings.ts";
+import type { QueryReader } from "../query-reader.ts";
+import type { QueryWarnings } from "../query-warnings.ts";
 import { AttachedCatalog } from "./catalog.ts";
 import { ClientSession } from "./client-session.ts";
 import { type Driver, driverOf, type PgClient } from "./driver.ts";
@@ -30,9 +30,9 @@ export interface QueryCacheParts {
   readonly objects: Objects;
   readonly log: ChangeLog;
   readonly follower: Follower;
-  readonly freshness: Freshness<Source | RingcacheError>;
-  readonly reader: Reader;
-  readonly warnings: Warnings;
+  readonly freshness: Freshness<CatchUpState | RingcacheError>;
+  readonly reader: QueryReader;
+  readonly warnings: QueryWarnings;
 }
 
 const firstCatchUpMsMax = 3_000;
@@ -118,24 +118,24 @@ export class Attachment {
     this.#calls++;
     stats.calls++;
     session.begin(call, effect);
-    const parameters = refusal ?? this.#obstacleOf(call, session, statement) ?? parametersOf(call);
+    const parameters = refusal ?? this.#refusalOf(call, session, statement) ?? parametersOf(call);
     if (typeof parameters !== "string") {
       this.#reader.read({ call, session, statement, parameters });
       return null;
     }
     stats.reason = parameters;
-    session.time(stats);
+    session.startTiming(stats);
     return call.send();
   }
 
   /** Why this call of a pure statement can't use the cache. */
-  #obstacleOf(call: Call, session: ClientSession, { text }: Statement): string | undefined {
+  #refusalOf(call: Call, session: ClientSession, { text }: Statement): string | undefined {
     const { client, driver, query } = call;
     if (client.pipeline) return "the client is in pipeline mode";
     if (!session.isIdle) return "it runs inside a transaction";
     if (query.constructor !== driver.Query || query.rows) return "it uses a cursor or stream";
     if (query.binary || Array.isArray(query.types)) return "it uses binary mode or typed parameters";
-    // A later call may give only the name.
+    // A named statement must reach the server once, because a later call may give only its name.
     if (query.name && preparedTextOf(call) !== (query.text || text)) return "it is being prepared";
     // A factory would keep an outdated result for its whole TTL. A batching ORM can run its statements in any async context.
     if (call.isInFactory || this.#parts.reader.isLoading) return "it runs during a getOrSet factory";
@@ -147,7 +147,7 @@ function preparedTextOf({ client, query }: Call): string | undefined {
   return query.name ? client.connection.parsedStatements[query.name] : undefined;
 }
 
-/** Returns text if `pg` is going to refuse them. */
+/** Serializes the parameters as `pg` does. If `pg` would reject them, returns the reason as a string. */
 function parametersOf({ driver, query }: Call): Parameter[] | string {
   try {
     const values = query.values ?? [];

@@ -9,11 +9,11 @@ import { volatileTag } from "../../../cache/keyspace/volatile-tag.ts";
 import { Definitions } from "../analysis/definitions.ts";
 import { definitionsSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
-import type { Follower, Source } from "../follower.ts";
+import type { CatchUpState, Follower } from "../follower.ts";
 import type { Objects } from "../objects.ts";
-import type { Warnings } from "../warnings.ts";
+import type { QueryWarnings } from "../query-warnings.ts";
 
-export interface AttachedSource extends Source {
+export interface AttachedState extends CatchUpState {
   readonly definitions: Definitions;
   /** The permit's key. */
   readonly permit: string;
@@ -23,11 +23,11 @@ interface CatalogParts {
   readonly follower: Follower;
   readonly database: Database;
   readonly objects: Objects;
-  readonly warnings: Warnings;
+  readonly warnings: QueryWarnings;
 }
 
 export class AttachedCatalog {
-  /** The latest ones, which tell reads from writes even while the cache is unavailable. */
+  /** The latest definitions, kept to tell reads from writes even while the cache is unavailable. */
   definitions: Definitions | undefined;
   readonly #parts: CatalogParts;
   readonly #runtime: Runtime;
@@ -38,26 +38,26 @@ export class AttachedCatalog {
     this.#runtime = runtime;
   }
 
-  /** Like {@link Follower.catchUp}. Returns a plain source if statements can't be cached until the next catch-up. */
-  async catchUp(isSync: boolean): Promise<Source | RingcacheError> {
+  /** Like {@link Follower.catchUp}. The state has no permit if statements can't be cached until the next catch-up. */
+  async catchUp(isSync: boolean): Promise<CatchUpState | RingcacheError> {
     this.definitions ??= await this.#load().catch(() => undefined);
-    const source = await this.#parts.follower.catchUp(isSync);
-    if (source instanceof RingcacheError) return source;
-    return await this.#complete(source).catch((error: RingcacheError) => {
+    const state = await this.#parts.follower.catchUp(isSync);
+    if (state instanceof RingcacheError) return state;
+    return await this.#addDefinitions(state).catch((error: RingcacheError) => {
       if (error.code !== "CLOSED") this.#parts.warnings.bypassed(error.message);
-      return source;
+      return state;
     });
   }
 
-  async #complete(first: Source): Promise<AttachedSource | Source | RingcacheError> {
-    const source = (await first.results.texts.has(this.#permit)) ? first : await this.#renewPermit(first);
-    if (source instanceof RingcacheError) return source;
-    if (source.reading.definitions !== this.definitions?.version) this.definitions = await this.#load();
-    if (source.reading.definitions !== this.definitions.version) return source;
-    return { ...source, definitions: this.definitions, permit: this.#permit };
+  async #addDefinitions(first: CatchUpState): Promise<AttachedState | CatchUpState | RingcacheError> {
+    const state = (await first.results.texts.has(this.#permit)) ? first : await this.#renewPermit(first);
+    if (state instanceof RingcacheError) return state;
+    if (state.reading.definitions !== this.definitions?.version) this.definitions = await this.#load();
+    if (state.reading.definitions !== this.definitions.version) return state;
+    return { ...state, definitions: this.definitions, permit: this.#permit };
   }
 
-  async #renewPermit({ results, tags }: Source): Promise<Source | RingcacheError> {
+  async #renewPermit({ results, tags }: CatchUpState): Promise<CatchUpState | RingcacheError> {
     const key = this.#runtime.randomBytes(12).toString("hex");
     await results.texts.set(key, "permit", { ttl: "1h", tags: [volatileTag, tags.permits] });
     this.#permit = key;

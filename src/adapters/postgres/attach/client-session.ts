@@ -4,18 +4,18 @@ import { Effect, higherOf } from "../analysis/effect.ts";
 import { type Context, contextOf, probeSql } from "./context.ts";
 import { hasPipelinedQueries } from "./driver.ts";
 import type { Call } from "./hooks.ts";
+import { isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
 import type { Message } from "./recorded-result.ts";
-import { isDisconnect, Relay } from "./relay.ts";
 import type { ShapeStats } from "./shape-stats.ts";
 import type { WriteBarrier } from "./write-barrier.ts";
 
-/** How long a reload of the server's configuration can go unnoticed by a connection that has only hits. */
+/** How long a probed context is reused. A connection with only hits may miss a configuration reload for this long. */
 const contextLifeMs = 10_000;
-/** A write that has succeeded stops waiting after this share of its `query_timeout`. */
+/** A successful write stops waiting for its catch-up after this fraction of its `query_timeout`. */
 const timeoutShare = 0.9;
 
 export class ClientSession {
-  readonly relay: Relay;
+  readonly interceptor: MessageInterceptor;
   /** False inside a transaction, and while that is unknown. */
   isIdle: boolean;
   readonly #runtime: Runtime;
@@ -41,7 +41,9 @@ export class ClientSession {
     // A client that was in use before `attach` may be in a transaction that has done anything.
     this.isIdle = call.isFirst;
     this.#effect = call.isFirst ? Effect.pure : Effect.catalog;
-    this.relay = new Relay(call.client.connection, (name, message) => this.#observe(name, message));
+    this.interceptor = new MessageInterceptor(call.client.connection, (name, message) =>
+      this.#observe(name, message),
+    );
   }
 
   begin(call: Call, effect: Effect): void {
@@ -56,16 +58,16 @@ export class ClientSession {
   }
 
   /** Measures the statement that is about to be sent. */
-  time(stats: ShapeStats): void {
+  startTiming(stats: ShapeStats): void {
     this.#timing = { stats, fromMs: this.#runtime.monotonicMs() };
   }
 
-  /** Undefined if the probe fails. `version` is that of the definitions, on which the effective search path depends. */
+  /** Probes or reuses the context; undefined on failure. A new definitions `version` may change the search path. */
   async context(version: string, onProbe: (nowMs: number) => void): Promise<Context | undefined> {
     const nowMs = this.#runtime.monotonicMs();
     if (this.#probed?.version === version && nowMs < this.#probed.untilMs) return this.#probed.context;
     onProbe(nowMs);
-    const row = await this.relay.select(probeSql);
+    const row = await this.interceptor.select(probeSql);
     const context = row && contextOf(row, this.#call.client.processID);
     this.#probed = { context, version, untilMs: nowMs + contextLifeMs };
     return context;
@@ -104,24 +106,25 @@ export class ClientSession {
   #onReady(isIdle: boolean): Promise<unknown> | undefined {
     const { client, timeoutMs } = this.#call;
     const effect = this.#effect;
-    // If a statement that failed had committed, its error has waited for the catch-up.
+    // If a failed statement had committed, `#observe` has already delayed its error until the catch-up.
     const mayHaveCommitted = !this.#hasFailed && (this.#hasCommitted || (isIdle && !this.#isRolledBack));
-    if (!this.#hasFailed) this.#timing?.stats.executed(this.#runtime.monotonicMs() - this.#timing.fromMs);
+    if (!this.#hasFailed)
+      this.#timing?.stats.recordExecution(this.#runtime.monotonicMs() - this.#timing.fromMs);
     this.#timing = undefined;
     this.isIdle = isIdle;
     this.#hasFailed = this.#hasCommitted = this.#isRolledBack = false;
     if (isIdle && !hasPipelinedQueries(client)) this.#effect = Effect.pure;
     if (!mayHaveCommitted || effect < Effect.rows) return undefined;
-    const mayAsk = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
-    if (!mayAsk || !this.#barrier.ignores(client.database)) return this.#catchUp(effect);
-    return this.relay.select("SELECT current_database()").then((row) => {
+    const mayQueryName = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
+    if (!mayQueryName || !this.#barrier.isOtherDatabase(client.database)) return this.#catchUp(effect);
+    return this.interceptor.select("SELECT current_database()").then((row) => {
       this.#database = row?.[0];
       return this.#catchUp(effect);
     });
   }
 
   #catchUp(effect: Effect): Promise<void> | undefined {
-    if (effect < Effect.rows || this.#barrier.ignores(this.#database)) return undefined;
+    if (effect < Effect.rows || this.#barrier.isOtherDatabase(this.#database)) return undefined;
     const { queuedAtMs, timeoutMs } = this.#call;
     return this.#barrier.wait(effect, queuedAtMs + timeoutMs * timeoutShare - this.#runtime.monotonicMs());
   }

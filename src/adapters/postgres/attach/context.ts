@@ -1,4 +1,4 @@
-/** A session's *context*: everything about it that a pure statement's result depends on. */
+/** A session's *context*: all session state on which a pure statement's result depends. */
 import { serverStart } from "../objects.ts";
 import { digestOf } from "./digest.ts";
 
@@ -14,7 +14,7 @@ interface ContextReply {
 }
 
 export interface Context extends Pick<ContextReply, "origin" | "database" | "schemas"> {
-  /** Equal for sessions that get equal results. */
+  /** A digest of the context. Sessions with the same ID share results. */
   readonly id: string;
   /** Why the session can't use the cache. */
   readonly refusal: string | undefined;
@@ -24,7 +24,7 @@ export interface Context extends Pick<ContextReply, "origin" | "database" | "sch
 
 /** Settings without an influence on results, which would only keep sessions from sharing them. */
 const ignoredSettings = "^(application_name$|client_min_messages$|transaction_|log_)|_timeout$";
-/** PgBouncer sets these for each client on whichever backend it gets. */
+/** The settings that PgBouncer restores for a client on every backend that it assigns. */
 const trackedSettings = "'TimeZone', 'DateStyle', 'client_encoding', 'standard_conforming_strings'";
 
 const contextSql = `(SELECT pg_catalog.json_build_object(
@@ -43,12 +43,12 @@ const contextSql = `(SELECT pg_catalog.json_build_object(
         THEN 'the session holds an advisory lock' END)
   FROM pg_catalog.pg_settings WHERE source NOT IN ('default', 'override') AND name !~ '${ignoredSettings}')`;
 
-/** Only a reload of the configuration changes the settings of a direct connection without a statement of its own. */
+/** Checks a direct connection's context: apart from its own statements, only a configuration reload changes settings. */
 const reloadSql = "pg_catalog.pg_conf_load_time()";
 
 export const probeSql: string = `SELECT ${contextSql}, ${reloadSql}, pg_catalog.pg_backend_pid()`;
 
-/** `row` is the result of {@link probeSql}. A pooler announces a process ID of its own making. */
+/** Parses the result of {@link probeSql}. A pooler is detected by announcing a process ID that isn't the backend's. */
 export function contextOf(row: readonly string[], announcedPid: number | null): Context {
   const [json, reloadedAt, pid] = row as [string, string, string];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;

@@ -1,6 +1,6 @@
 import { hash } from "node:crypto";
 
-/** A cryptographic hash, because an application's users choose its parameters. */
+/** The hash is cryptographic because an application's users choose statement parameters, and could craft collisions. */
 export function digestOf(text: string): string {
   return hash("sha256", text, "base64url");
 }

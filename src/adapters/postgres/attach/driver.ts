@@ -37,7 +37,7 @@ export interface PgClient {
   readonly database: string | undefined;
   readonly processID: number | null;
   readonly hasExecuted?: boolean;
-  /** In this mode, queries are submitted at once, and wait for their replies in `_sentQueryQueue`. */
+  /** In pipeline mode, queries are submitted at once, and wait for their replies in `_sentQueryQueue`. */
   readonly pipeline?: boolean;
   readonly _sentQueryQueue?: readonly PgQuery[];
   readonly _queryQueue?: readonly PgQuery[];
@@ -76,14 +76,14 @@ export function driverOf(given: unknown): Driver {
     );
   const version = versionOf(Client);
   const [major, minor] = version?.split(".").map(Number) ?? [8, minorVersionMin];
-  const prepareValue = major === 8 && minor! >= minorVersionMin ? rehearse(Client) : undefined;
+  const prepareValue = major === 8 && minor! >= minorVersionMin ? testPrivateApi(Client) : undefined;
   if (prepareValue !== undefined) return { Client, Pool, Query, prepareValue };
   invalid(
     `attach needs pg 8.${minorVersionMin} or a later 8.x without pg-native, and doesn't work with this one (${version ?? "unknown version"}): use getOrSet instead`,
   );
 }
 
-/** `pg` doesn't export its version. Undefined if it is bundled, or a test runner has loaded it. */
+/** Finds the version of `pg`, which isn't exported, in the module cache. Undefined in a bundle or under a test runner. */
 function versionOf(Client: unknown): string | undefined {
   try {
     const loaded = Object.values(createRequire(process.execPath).cache).find(
@@ -96,10 +96,10 @@ function versionOf(Client: unknown): string | undefined {
 }
 
 /**
- * Answers a query on a client that has no socket, as a hit does. If that works, returns the function that converts
- * parameters, which only recent versions export.
+ * Tests the private API of `pg` by replaying a result on a client without a socket, as a hit does. On success, returns the
+ * function that serializes parameters, which only recent versions export.
  */
-function rehearse(Client: Driver["Client"]): Driver["prepareValue"] | undefined {
+function testPrivateApi(Client: Driver["Client"]): Driver["prepareValue"] | undefined {
   try {
     const client = new Client({
       stream: { writable: false },

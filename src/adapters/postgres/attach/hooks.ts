@@ -1,7 +1,4 @@
-/**
- * Intercepts each query at the moment when `pg` would send it. The queue stays that of `pg`, and with it the order of
- * statements, their callbacks and their timeouts.
- */
+/** Intercepts each query when `pg` would send it. `pg` still owns the queue, so order, callbacks and timeouts hold. */
 import type { Runtime } from "../../../base/runtime.ts";
 import { ownClients } from "../../../coordination/postgres/client.ts";
 import type { QueryResults } from "../../../library/query-backend.ts";
@@ -12,13 +9,12 @@ export interface Call {
   readonly driver: Driver;
   readonly client: PgClient;
   readonly query: PgQuery;
-  /** The client had executed nothing before. */
+  /** The client had executed no query when this one was queued. */
   readonly isFirst: boolean;
   readonly isInFactory: boolean;
   readonly queuedAtMs: number;
-  /** Its `query_timeout`, or Infinity. */
+  /** The query's `query_timeout`, or Infinity. */
   readonly timeoutMs: number;
-  /** Sends it to the database. */
   send(): Submitted;
 }
 
@@ -33,7 +29,7 @@ export function installHooks(
   onSubmit: (call: Call) => Submitted,
 ): () => void {
   const intercepted = new WeakSet<PgQuery>();
-  /** The option of the `query` call in progress, which `pg` doesn't keep. */
+  /** The `query_timeout` option of the `query` call in progress, which `pg` doesn't store on the query. */
   let callTimeout: unknown;
 
   function intercept(client: PgClient, query: PgQuery): void {
@@ -70,7 +66,7 @@ export function installHooks(
       for (let i = queue.length - 1; i >= 0 && !intercepted.has(queue[i]!); i--) intercept(client, queue[i]!);
       return proceed();
     }),
-    // A pool calls back in the async context of whoever has released the client.
+    // Without the binding, the callback would run in the async context of the code that released the client.
     wrap(driver.Pool.prototype, "connect", (_, args, proceed) => {
       if (typeof args[0] === "function") args[0] = loads.bindToLoads(args[0] as () => void);
       return proceed();

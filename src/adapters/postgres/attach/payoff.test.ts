@@ -8,8 +8,8 @@ function setUp() {
   const read = (i: number) => {
     if (!payoff.admits(keys[i]!, 0)) return "skipped";
     const isHit = cached.has(i);
-    if (isHit) payoff.hit(keys[i]!, 0.1);
-    else payoff.missed(keys[i]!, 0);
+    if (isHit) payoff.recordHit(keys[i]!, 0.1);
+    else payoff.recordMiss(keys[i]!, 0);
     cached.add(i);
     return isHit ? "hit" : "miss";
   };

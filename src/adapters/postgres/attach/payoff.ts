@@ -1,26 +1,26 @@
 /**
- * Decides whether the hits of one statement shape pay for its misses. Both the shape and each of its keys have a credit, counted
- * in misses. Once the shape's runs out, it pauses, and only the keys that have credit left use the cache.
+ * Decides whether caching a statement shape saves more than it costs. The shape and each of its keys have a credit, which
+ * hits earn and misses spend. When the shape's credit runs out, caching pauses except for keys that have credit left.
  */
 
-/** One statement with its parameters. */
+/** The caching history of one key: a statement with particular parameter values. */
 export interface KeyHistory {
   credit: number;
   hasMissed: boolean;
   tooLargeUntilMs: number;
 }
 
-/** The CPU time of a lookup, a store and the later invalidation, in all processes. */
+/** The cost of a miss and the unit of credit: the CPU time of a lookup, a store and an invalidation, in all processes. */
 const missMs = 1;
 const shapeCreditMax = 32;
-/** Further hits earn nothing, so that a hot key doesn't pay for the misses of cold ones. */
+/** Hits beyond this credit earn nothing, so that a hot key doesn't pay for the misses of cold ones. */
 const keyCreditMax = 3;
-/** A hit relieves the database even if the statement is fast. */
+/** The minimum credit for a hit, which reduces the database's load even if the statement is fast. */
 const hitCreditMin = 0.25;
-/** Filling a cold cache should cause no pause. */
+/** A key's first miss is cheap, so that warming a cold cache causes no pause. */
 const firstMissCost = 0.02;
 const trialCredit = 3;
-/** Each pause is twice as long as the previous one. */
+/** The length of the first pause, in calls. Each further pause doubles it. */
 const pauseCallsMin = 64;
 const pauseCallsMax = 1_024;
 const pauseMsMax = 10_000;
@@ -37,19 +37,19 @@ export class Payoff {
     return false;
   }
 
-  hit(key: KeyHistory, savedMs: number): void {
+  recordHit(key: KeyHistory, savedMs: number): void {
     const earned = Math.min(keyCreditMax - key.credit, Math.max(hitCreditMin, savedMs / missMs));
     key.credit += earned;
     this.#credit = Math.min(shapeCreditMax, this.#credit + earned);
     if (this.#credit === shapeCreditMax) this.#nextPauseCalls = pauseCallsMin;
   }
 
-  missed(key: KeyHistory, nowMs: number): void {
+  recordMiss(key: KeyHistory, nowMs: number): void {
     this.charge(key, nowMs, key.hasMissed || this.#nextPauseCalls > pauseCallsMin ? 1 : firstMissCost);
     key.hasMissed = true;
   }
 
-  /** Counts work that costs about as much as a miss. */
+  /** Deducts credit for a miss or similarly expensive work, and starts a pause if the shape's credit runs out. */
   charge(key: KeyHistory, nowMs: number, shapeCost = 1): void {
     key.credit = Math.max(0, key.credit) - 1;
     this.#credit -= shapeCost;

@@ -12,11 +12,11 @@ interface Field {
 
 /** The properties of the server's messages that are used here. */
 export interface Message {
-  /** Of `rowDescription` and `dataRow`. */
+  /** The columns of a `rowDescription`, or the values of a `dataRow`. */
   readonly fields?: readonly unknown[];
-  /** Of `commandComplete`: a command tag such as `SELECT 1`. */
+  /** The command tag of a `commandComplete`, such as `SELECT 1`. */
   readonly text?: string;
-  /** Of `readyForQuery`: `I` outside a transaction. */
+  /** The transaction status of a `readyForQuery`: `I` outside a transaction. */
   readonly status?: string;
 }
 
@@ -24,7 +24,7 @@ type StoredField = [string, number, number, number, number, number];
 type Stored = [StoredField[], (string | null)[][]];
 export type FieldClass = new () => object;
 
-/** In characters. A larger result would block the event loop on each hit, and displace many others. */
+/** The longest cached result, in characters. A longer one would block the event loop on each hit, and evict many others. */
 export const resultLengthMax: number = 1024 * 1024;
 /** The quotes and comma around a value. */
 const valueOverhead = 3;
@@ -58,8 +58,8 @@ export class Recording {
   }
 }
 
-/** The messages of a recording's text. Undefined if something else has written the entry. */
-export function messagesOf(text: string, FieldClass: FieldClass): [string, Message][] | undefined {
+/** Decodes {@link Recording.text} into the messages to replay. Undefined if the text isn't a recording. */
+export function decodeRecording(text: string, FieldClass: FieldClass): [string, Message][] | undefined {
   try {
     const [stored, rows] = JSON.parse(text) as Stored;
     const fields = stored.map((values) => {

@@ -1,4 +1,3 @@
-/** The figures of one statement shape. */
 import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import { Payoff } from "./payoff.ts";
 
@@ -20,12 +19,12 @@ export class ShapeStats {
     this.#statement = statement;
   }
 
-  executed(durationMs: number): void {
+  recordExecution(durationMs: number): void {
     this.fastMs = this.#executions++ === 0 ? durationMs : Math.min(durationMs, this.fastMs * 1.05);
     this.#executionsMs += durationMs;
   }
 
-  hit(durationMs: number): void {
+  recordHit(durationMs: number): void {
     this.#hits++;
     this.#hitsMs += durationMs;
   }

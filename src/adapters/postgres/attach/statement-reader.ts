@@ -1,23 +1,23 @@
-/** Executes a pure statement: from the cache if that is safe and likely to pay, and otherwise in the database. */
+/** Executes a pure statement: from the cache if that is safe and likely to save time, and otherwise in the database. */
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, raceTimeout } from "../../../base/runtime.ts";
 import type { Grant, Lookup } from "../../../library/loads/unshared-loads.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
-import { readsWith } from "../analysis/dependencies.ts";
+import { bindReads } from "../analysis/dependencies.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
-import type { Source } from "../follower.ts";
+import type { CatchUpState } from "../follower.ts";
 import type { Freshness } from "../freshness.ts";
-import type { Warnings } from "../warnings.ts";
-import type { AttachedSource } from "./catalog.ts";
+import type { QueryWarnings } from "../query-warnings.ts";
+import type { AttachedState } from "./catalog.ts";
 import type { ClientSession } from "./client-session.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
 import type { Call } from "./hooks.ts";
 import type { KeyHistory } from "./payoff.ts";
 import { RecentMap } from "./recent-map.ts";
-import { messagesOf, resultLengthMax } from "./recorded-result.ts";
-import { lengthMax, type Statement, type Statements, type Verdict } from "./statements.ts";
+import { decodeRecording, resultLengthMax } from "./recorded-result.ts";
+import { type CachePlan, lengthMax, type Statement, type Statements } from "./statements.ts";
 
 export interface StatementRead {
   readonly call: Call;
@@ -27,19 +27,19 @@ export interface StatementRead {
 }
 
 interface RepeatedRead extends StatementRead {
-  /** Covers the statement and its parameters. */
+  /** A digest of the statement and its parameters. */
   readonly id: string;
   readonly history: KeyHistory;
 }
 
 /** The results of the checks that precede a lookup. */
 interface Admission {
-  readonly source: AttachedSource;
+  readonly state: AttachedState;
   readonly context: Context;
-  readonly verdict: Verdict;
+  readonly plan: CachePlan;
 }
 
-/** Only frees memory, because changes invalidate results. */
+/** The TTL of results only frees memory. Invalidation keeps them current. */
 const ttl = "1h";
 /** A read waits for the cache no longer than this, nor for more than a quarter of its `query_timeout`. */
 const waitMsMax = 250;
@@ -50,15 +50,15 @@ const tooLarge = `its result is longer than ${resultLengthMax} characters`;
 export class StatementReader {
   hits = 0;
   readonly #statements: Statements;
-  readonly #freshness: Freshness<Source | RingcacheError>;
-  readonly #warnings: Warnings;
+  readonly #freshness: Freshness<CatchUpState | RingcacheError>;
+  readonly #warnings: QueryWarnings;
   readonly #runtime: Runtime;
   readonly #keys = new RecentMap<KeyHistory>(25_000);
 
   constructor(
     statements: Statements,
-    freshness: Freshness<Source | RingcacheError>,
-    warnings: Warnings,
+    freshness: Freshness<CatchUpState | RingcacheError>,
+    warnings: QueryWarnings,
     runtime: Runtime,
   ) {
     this.#statements = statements;
@@ -77,7 +77,7 @@ export class StatementReader {
     const history = this.#keys.get(id);
     const { calls, reason, payoff } = statement.stats;
     if (history === undefined) {
-      // Many statements never repeat, and a miss costs more than a simple query.
+      // The first call skips the cache: many statements never repeat, and a miss costs more than a simple query.
       this.#keys.set(id, { credit: 0, hasMissed: false, tooLargeUntilMs: 0 });
       send(read, calls === 1 ? "it hasn't been repeated with the same values" : reason);
     } else if (read.call.queuedAtMs < history.tooLargeUntilMs) send(read, tooLarge);
@@ -92,55 +92,56 @@ export class StatementReader {
     const startMs = this.#runtime.monotonicMs();
     const admission = await this.#admit(read).catch(() => "its analysis has failed");
     if (typeof admission === "string") return send(read, admission);
-    const { source, verdict } = admission;
-    stats.tables = verdict.tables;
+    const { state, plan } = admission;
+    stats.tables = plan.tables;
     stats.reason = undefined;
     const found = await this.#lookUp(read, admission);
-    const messages = typeof found === "string" ? messagesOf(found, session.relay.FieldClass) : undefined;
-    source.results.texts.count(messages === undefined ? "misses" : "hits");
+    const messages =
+      typeof found === "string" ? decodeRecording(found, session.interceptor.FieldClass) : undefined;
+    state.results.texts.count(messages === undefined ? "misses" : "hits");
     if (messages === undefined)
       return typeof found === "object" ? this.#load(read, admission, found) : send(read);
     this.hits++;
-    stats.payoff.hit(history, stats.fastMs);
-    stats.hit(this.#runtime.monotonicMs() - startMs);
+    stats.payoff.recordHit(history, stats.fastMs);
+    stats.recordHit(this.#runtime.monotonicMs() - startMs);
     // Like a reply from the server, a hit lets the event loop run.
     this.#runtime.soon(() => {
       if (session.isPending(call))
-        for (const [name, message] of messages) session.relay.deliver(name, message);
+        for (const [name, message] of messages) session.interceptor.deliver(name, message);
     });
   }
 
-  /** Returns text if the read can't use the cache, with the reason. */
+  /** Checks whether the read may use the cache. If not, returns the reason as a string. */
   async #admit({ call, session, statement, parameters, history }: RepeatedRead): Promise<Admission | string> {
     if (parameters.some((value) => mayBeRelativeTime(String(value)))) return relativeTimeRefusal;
     const freshness = this.#freshness;
     const neededMs = freshness.beginRead();
     if (freshness.asOf(neededMs) === undefined && statement.stats.fastMs > freshness.durationMs)
       await freshness.wait(neededMs, Math.min(statement.stats.fastMs, this.#waitMsOf(call)));
-    const source: AttachedSource | Source | RingcacheError | undefined =
+    const state: AttachedState | CatchUpState | RingcacheError | undefined =
       freshness.asOf(neededMs) ?? freshness.failure;
-    if (source instanceof RingcacheError) {
-      this.#warnings.bypassed(source.message);
-      return source.message;
+    if (state instanceof RingcacheError) {
+      this.#warnings.bypassed(state.message);
+      return state.message;
     }
-    if (source === undefined || !isAttached(source) || !session.isPending(call))
+    if (state === undefined || !isAttached(state) || !session.isPending(call))
       return "the process is catching up";
-    const context = await session.context(source.definitions.version, (nowMs) =>
+    const context = await session.context(state.definitions.version, (nowMs) =>
       statement.stats.payoff.charge(history, nowMs),
     );
     if (context === undefined) return "the session's settings can't be read";
     if (context.refusal !== undefined) return context.refusal;
-    if (!source.reading.head.origin.startsWith(context.origin))
+    if (!state.reading.head.origin.startsWith(context.origin))
       return "the connection leads to another database or server";
-    const verdict = this.#statements.verdictOf(statement, source, context);
-    if (typeof verdict === "string") return verdict;
-    return verdict.parameterCount === parameters.length
-      ? { source, context, verdict }
+    const plan = this.#statements.planOf(statement, state, context);
+    if (typeof plan === "string") return plan;
+    return plan.parameterCount === parameters.length
+      ? { state, context, plan }
       : "it has the wrong number of parameters";
   }
 
-  #lookUp({ call, id }: RepeatedRead, { source, verdict }: Admission): Lookup | Promise<Lookup> {
-    const found = source.results.texts.lookUp(verdict.keyPrefix + id);
+  #lookUp({ call, id }: RepeatedRead, { state, plan }: Admission): Lookup | Promise<Lookup> {
+    const found = state.results.texts.lookUp(plan.keyPrefix + id);
     if (typeof found === "string") return found;
     const waitMs = this.#waitMsOf(call);
     return raceTimeout(this.#runtime, found, waitMs, () => {
@@ -155,26 +156,26 @@ export class StatementReader {
     return Math.max(0, Math.min(waitMsMax, queuedAtMs + timeoutMs / 4 - this.#runtime.monotonicMs()));
   }
 
-  /** The grant must precede both the statement and the check of the permit. The caller doesn't wait for the store. */
+  /** Executes a miss and stores it after replying. `grant` must predate both the statement and the permit check. */
   async #load(
     { call, session, statement, parameters, history }: RepeatedRead,
-    { source, context, verdict }: Admission,
+    { state, context, plan }: Admission,
     grant: Grant,
   ): Promise<void> {
     if (!session.isPending(call)) return grant.decline();
-    const { results, coverage, tags } = source;
-    statement.stats.payoff.missed(history, this.#runtime.monotonicMs());
-    session.time(statement.stats);
+    const { results, coverage, tags } = state;
+    statement.stats.payoff.recordMiss(history, this.#runtime.monotonicMs());
+    session.startTiming(statement.stats);
     const [reply, isPermitted] = await Promise.all([
-      session.relay.record(`SELECT ${context.check.sql}, ${rolesSql}`, statement.text, parameters),
-      results.texts.has(source.permit).catch(() => false),
+      session.interceptor.record(`SELECT ${context.check.sql}, ${rolesSql}`, statement.text, parameters),
+      results.texts.has(state.permit).catch(() => false),
     ]);
-    // A privilege that is granted and revoked between two catch-ups would otherwise leave no trace.
-    if (!isPermitted || (reply && reply.checked[1] !== source.definitions.roles)) this.#freshness.expire();
+    // The roles are compared here because catch-ups miss a privilege that is granted and revoked between two of them.
+    if (!isPermitted || (reply && reply.checked[1] !== state.definitions.roles)) this.#freshness.expire();
     else if (reply?.checked[0] !== context.check.expected) session.forgetContext();
     else if (reply.recording.isTooLarge) history.tooLargeUntilMs = call.queuedAtMs + tooLargeForMs;
     else {
-      const rowTags = coverage.tagsOf(readsWith(verdict, parameters), tags, 1);
+      const rowTags = coverage.tagsOf(bindReads(plan, parameters), tags, 1);
       return await grant.store(reply.recording.text, {
         ttl,
         jitter: 0.1,
@@ -185,16 +186,16 @@ export class StatementReader {
   }
 }
 
-function isAttached(source: Source): source is AttachedSource {
-  return "permit" in source;
+function isAttached(state: CatchUpState): state is AttachedState {
+  return "permit" in state;
 }
 
-/** Sends the parameters as they were converted, because the application may have changed its objects since. */
+/** Sends the statement uncached, with the parameters as serialized earlier: the application may have mutated them since. */
 function send({ call, session, statement: { stats }, parameters }: StatementRead, reason?: string): void {
   if (!session.isPending(call)) return;
   const { values } = call.query;
   stats.reason = reason;
-  session.time(stats);
+  session.startTiming(stats);
   call.query.values = parameters;
   call.send();
   call.query.values = values;

@@ -1,4 +1,4 @@
-/** Remembers the analysis of recent statements. The tables are keyed by digests, and keep neither SQL text nor syntax trees. */
+/** Caches the analysis of recent statements. The maps are keyed by digests, and keep neither SQL text nor syntax trees. */
 import { ownString } from "../../../base/own-string.ts";
 import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import { type Dependencies, dependenciesOf } from "../analysis/dependencies.ts";
@@ -6,7 +6,7 @@ import type { Parse } from "../analysis/parser.ts";
 import { areOnlyAliases, withNumberedNames } from "../analysis/random-aliases.ts";
 import { shapeOf } from "../analysis/shape.ts";
 import { Syntax } from "../analysis/syntax.ts";
-import type { AttachedSource } from "./catalog.ts";
+import type { AttachedState } from "./catalog.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
 import { RecentMap } from "./recent-map.ts";
@@ -14,30 +14,30 @@ import { ShapeStats } from "./shape-stats.ts";
 
 export interface Statement {
   readonly text: string;
-  /** The digest of `text`, apart from random aliases. */
+  /** The digest of `text` with its random aliases normalized. */
   readonly id: string;
   readonly syntax: Syntax;
   readonly stats: ShapeStats;
 }
 
-export interface Verdict extends Dependencies {
-  /** Starts the keys of its results. It covers the context, the definitions and the resolved tables. */
+export interface CachePlan extends Dependencies {
+  /** The key prefix of the statement's results: a digest of the context, the definitions and the resolved tables. */
   readonly keyPrefix: string;
 }
 
 type KnownShape = Pick<Statement, "syntax" | "stats">;
 
-/** In characters, for a statement and for its parameters. */
+/** The maximum length in characters of a cached statement, and separately of its parameters. */
 export const lengthMax = 100_000;
 const shownLengthMax = 1_000;
-const shownMax = 50;
+const shownShapesMax = 50;
 
 export class Statements {
   readonly #parse: Parse;
   /** The key in `#shapes`, by statement ID. */
   readonly #shapeKeys = new RecentMap<string>(10_000);
   readonly #shapes = new RecentMap<KnownShape>(1_000);
-  readonly #verdicts = new RecentMap<Verdict | string>(5_000);
+  readonly #plans = new RecentMap<CachePlan | string>(5_000);
   readonly #mayRename = new RecentMap<boolean>(1_000);
 
   constructor(parse: Parse) {
@@ -53,19 +53,19 @@ export class Statements {
     return { text, id, syntax, stats };
   }
 
-  /** Returns text if the statement can't be cached, with the reason. */
-  verdictOf({ text, id }: Statement, source: AttachedSource, context: Context): Verdict | string {
-    const key = id + context.id + source.definitions.version + source.reading.fingerprint;
-    return this.#verdicts.get(key) ?? this.#verdicts.set(key, this.#analyze(text, source, context));
+  /** The statement's dependencies and key prefix, or a string that says why it can't be cached. */
+  planOf({ text, id }: Statement, state: AttachedState, context: Context): CachePlan | string {
+    const key = id + context.id + state.definitions.version + state.reading.fingerprint;
+    return this.#plans.get(key) ?? this.#plans.set(key, this.#analyze(text, state, context));
   }
 
   busiest(): StatementStatus[] {
     const all = this.#shapes.values().sort((a, b) => b.stats.calls - a.stats.calls);
-    return all.slice(0, shownMax).map(({ stats }) => stats.status());
+    return all.slice(0, shownShapesMax).map(({ stats }) => stats.status());
   }
 
-  /** Assesses the statement again, so that what is cached never rests on its shape. */
-  #analyze(text: string, { coverage, definitions }: AttachedSource, context: Context): Verdict | string {
+  /** Parses and assesses the exact text, so that the decision to cache never relies on the shape alone. */
+  #analyze(text: string, { coverage, definitions }: AttachedState, context: Context): CachePlan | string {
     const tree = this.#parse(text);
     const found =
       definitions.assess(new Syntax(tree)).refusal ??
@@ -92,7 +92,7 @@ export class Statements {
       const tree = this.#parse(text);
       const syntax = new Syntax(tree);
       if (tree === undefined) key = id;
-      const shown = syntax.isQuery ? abridged(shape.text) : firstWordOf(shape.text);
+      const shown = syntax.isQuery ? abridge(shape.text) : firstWordOf(shape.text);
       known = this.#shapes.set(key, { syntax, stats: new ShapeStats(ownString(shown)) });
     }
     this.#shapeKeys.set(id, key);
@@ -108,14 +108,14 @@ export class Statements {
   }
 }
 
-/** Keeps the end, because the statements of an ORM differ only after their long lists of columns. */
-function abridged(shape: string): string {
+/** Shortens a shape in the middle, because the statements of an ORM differ only after their long lists of columns. */
+function abridge(shape: string): string {
   const text = shape.replace(/\s+/g, " ").trim();
   const start = `${text.slice(0, shownLengthMax / 5)} … `;
   return text.length <= shownLengthMax ? text : start + text.slice(start.length - shownLengthMax);
 }
 
-/** In invalid SQL and in commands such as SET, a value can look like a name. */
+/** Redacts all but the first word, because in invalid SQL and in commands such as SET, a value can look like a name. */
 function firstWordOf(text: string): string {
   const [, word, isAll] = /^\s*([a-z]{0,16})([\s;]*$)?/i.exec(text)!;
   return word !== "" && (isAll !== undefined || word === text.trim()) ? word! : `${word} …`.trim();

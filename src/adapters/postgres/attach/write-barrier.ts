@@ -2,18 +2,18 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { keptAlive, type Runtime, raceTimeout } from "../../../base/runtime.ts";
 import { Effect } from "../analysis/effect.ts";
-import type { Follower, Source } from "../follower.ts";
+import type { CatchUpState, Follower } from "../follower.ts";
 import type { Freshness } from "../freshness.ts";
 
 /** Just over the default `maxLag`, after which every process sees a write even if its catch-up has failed. */
 const waitMsMax = 1_010;
-/** Waiting writes would exhaust the application's pool in an outage. Then only one in each `waitMsMax` waits, for this long. */
+/** In an outage, only one write per `waitMsMax` waits, for this long. More would exhaust the application's pool. */
 const trialMs = 100;
 
 export class WriteBarrier {
   isClosed = false;
   readonly #follower: Follower;
-  readonly #freshness: Freshness<Source | RingcacheError>;
+  readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #runtime: Runtime;
   #latest: Promise<unknown> = Promise.resolve();
   /** The catch-up that hasn't started yet, which all writes since the start of the previous one share. */
@@ -22,14 +22,14 @@ export class WriteBarrier {
   #failingSinceMs = Infinity;
   #nextTrialAtMs = 0;
 
-  constructor(follower: Follower, freshness: Freshness<Source | RingcacheError>, runtime: Runtime) {
+  constructor(follower: Follower, freshness: Freshness<CatchUpState | RingcacheError>, runtime: Runtime) {
     this.#follower = follower;
     this.#freshness = freshness;
     this.#runtime = runtime;
   }
 
   /** Whether writes to the database of this name certainly need no catch-up. */
-  ignores(database: string | undefined): boolean {
+  isOtherDatabase(database: string | undefined): boolean {
     const { state } = this.#freshness;
     return (
       !this.isClosed &&
@@ -40,7 +40,7 @@ export class WriteBarrier {
     );
   }
 
-  /** If the catch-up doesn't succeed in time, this process bypasses the cache until a later one does. */
+  /** Waits for a catch-up. If it doesn't succeed in time, this process bypasses the cache until a later one does. */
   wait(effect: Effect, limitMs: number): Promise<void> | undefined {
     if (this.isClosed) return undefined;
     const nowMs = this.#runtime.monotonicMs();

@@ -1,4 +1,4 @@
-/** Sits between a connection and its client, like a proxy: it delays the server's messages, hides its own, and replays others. */
+/** Intercepts the server's messages to a `pg` client, to delay them, hide internal queries and replay cached results. */
 import type { Parameter } from "../analysis/operands.ts";
 import type { PgConnection } from "./driver.ts";
 import { type FieldClass, type Message, Recording } from "./recorded-result.ts";
@@ -6,10 +6,10 @@ import { type FieldClass, type Message, Recording } from "./recorded-result.ts";
 /** Sees each event before the client does. If it returns a promise, this event and all later ones wait for that. */
 export type Observer = (name: string, message: Message) => Promise<unknown> | undefined;
 
-/** Belong to the connection, not to the statement that is running. */
+/** Events that belong to the connection, not to the running statement, and so are never hidden from the client. */
 const connectionEvent = /^(notification|parameterStatus|error|end)$/;
 
-export class Relay {
+export class MessageInterceptor {
   /** The driver's class of field descriptions, which it doesn't export. */
   FieldClass: FieldClass = Object;
   readonly #connection: PgConnection;
@@ -66,7 +66,7 @@ export class Relay {
     connection.parse({ text: checkSql });
     connection.bind({});
     connection.execute({});
-    // It gets no name, because a prepared statement keeps the time zone in which its literals were parsed.
+    // The statement is unnamed, because a prepared statement keeps the time zone in which its literals were parsed.
     connection.parse({ text });
     connection.bind({ values });
     connection.describe({ type: "P" });
@@ -86,7 +86,7 @@ export class Relay {
           if (name === "commandComplete") recording = new Recording();
           return !connectionEvent.test(name);
         }
-        // The client would take this for the preparation of its named statement.
+        // Hides `parseComplete`, which the client would mistake for the preparation of its named statement.
         return name === "parseComplete";
       };
     });

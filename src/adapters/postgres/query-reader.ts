@@ -1,4 +1,4 @@
-/** Executes one read: through the cache if no change can have been missed, and otherwise without it. */
+/** Executes `QueryCache.getOrSet`: through the cache if no change can have been missed, and otherwise without it. */
 import type { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 import type { FactoryContext } from "../../library/loads/factory-call.ts";
@@ -6,11 +6,11 @@ import type { Factory } from "../../library/loads/loading.ts";
 import { timeoutMsOf, unlessAborted } from "../../library/options/calls.ts";
 import type { LoadOptions } from "../../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
-import type { Source } from "./follower.ts";
+import type { CatchUpState } from "./follower.ts";
 import type { Freshness } from "./freshness.ts";
+import type { QueryWarnings } from "./query-warnings.ts";
 import type { Read } from "./reads.ts";
 import { alterationOf } from "./round-trip.ts";
-import type { Warnings } from "./warnings.ts";
 
 interface Query {
   readonly key: string;
@@ -19,18 +19,18 @@ interface Query {
   readonly reads: readonly Read[];
 }
 
-export class Reader {
+export class QueryReader {
   readonly #runtime: Runtime;
-  readonly #freshness: Freshness<Source | RingcacheError>;
-  readonly #warnings: Warnings;
-  /** Bypassed loads are shared only within this object, because another may follow another database. */
+  readonly #freshness: Freshness<CatchUpState | RingcacheError>;
+  readonly #warnings: QueryWarnings;
+  /** A private namespace for loads that bypass the cache, because another query cache may use another database. */
   readonly #uncached: QueryResults;
   #runningLoads = 0;
 
   constructor(
     { host, resultsOf }: QueryBackend<unknown>,
-    freshness: Freshness<Source | RingcacheError>,
-    warnings: Warnings,
+    freshness: Freshness<CatchUpState | RingcacheError>,
+    warnings: QueryWarnings,
   ) {
     this.#runtime = host.runtime;
     this.#freshness = freshness;
@@ -47,30 +47,30 @@ export class Reader {
     let neededMs = this.#freshness.beginRead();
     // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
     if (this.#runningLoads > 0) neededMs = Math.max(neededMs, this.#uncached.enclosingLoadAtMs ?? neededMs);
-    const source = this.#freshness.asOf(neededMs);
-    return source === undefined ? this.#readOnceFresh(neededMs, query) : this.#readFrom(source, query);
+    const state = this.#freshness.asOf(neededMs);
+    return state === undefined ? this.#readAfterCatchUp(neededMs, query) : this.#readFrom(state, query);
   }
 
-  /** The wait adds at most half of the call's `timeout`. */
-  async #readOnceFresh(neededMs: number, query: Query): Promise<unknown> {
+  /** Waits for a catch-up, for at most half of the call's `timeout`, and then reads. */
+  async #readAfterCatchUp(neededMs: number, query: Query): Promise<unknown> {
     const { signal, timeout } = query.options;
     const waiting = this.#freshness.wait(
       neededMs,
       timeout === undefined ? Infinity : timeoutMsOf(timeout) / 2,
     );
-    const source = await keptAlive(this.#runtime, signal ? unlessAborted(waiting, signal, "none") : waiting);
-    return await this.#readFrom(source, query);
+    const state = await keptAlive(this.#runtime, signal ? unlessAborted(waiting, signal, "none") : waiting);
+    return await this.#readFrom(state, query);
   }
 
-  #readFrom(source: Source | RingcacheError, query: Query): Promise<unknown> {
-    if (!("results" in source)) return this.#bypass(source, query);
-    const gap = source.coverage.gapIn(query.reads);
+  #readFrom(state: CatchUpState | RingcacheError, query: Query): Promise<unknown> {
+    if (!("results" in state)) return this.#bypass(state, query);
+    const gap = state.coverage.gapIn(query.reads);
     if (gap !== undefined) return this.#bypass(gap.error, query);
-    return source.results.getOrSet(query.key, (context) => this.#load(source, query, context), query.options);
+    return state.results.getOrSet(query.key, (context) => this.#load(state, query, context), query.options);
   }
 
   async #load(
-    { coverage, tags, results }: Source,
+    { coverage, tags, results }: CatchUpState,
     { factory, options, reads }: Query,
     context: FactoryContext<unknown>,
   ): Promise<unknown> {
@@ -92,7 +92,7 @@ export class Reader {
   #bypass(why: RingcacheError, { key, factory, options }: Query): Promise<unknown> {
     if (why.code === "CLOSED") throw why;
     this.#warnings.bypassed(why.message);
-    // Callers that share a load get serialized copies.
+    // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared.
     const unaltered: Factory<unknown> = async (context) => {
       const value = await factory(context);
       return alterationOf(value, this.#uncached.serializer) === undefined ? value : context.skip(value);

@@ -5,7 +5,7 @@ import { warnUnlessLogged } from "../../telemetry/default-log.ts";
 const logEveryMs = 60_000;
 const reasonsMax = 100;
 
-export class Warnings {
+export class QueryWarnings {
   bypassedReads = 0;
   readonly #host: Host;
   readonly #database: string;
@@ -19,10 +19,10 @@ export class Warnings {
   /** Counts a read that doesn't use the cache. */
   bypassed(reason: string): void {
     this.bypassedReads++;
-    this.#warn({ event: "queries-bypassed", error: reason }, warningOf(reason));
+    this.#warn({ event: "queries-bypassed", error: reason }, bypassWarning(reason));
   }
 
-  /** For a problem that doesn't prevent caching. */
+  /** Reports a problem that doesn't prevent caching. */
   degraded(problem: string): void {
     this.#warn({ event: "queries-degraded", error: problem }, problem);
   }
@@ -44,6 +44,6 @@ export class Warnings {
   }
 }
 
-export function warningOf(reason: string): string {
+export function bypassWarning(reason: string): string {
   return `Queries run without the cache: ${reason}`;
 }
