@@ -32,10 +32,7 @@ export interface NextCaches {
   readonly useCacheHandler: UseCacheHandler;
 }
 
-/**
- * Creates both handlers on one cache, which joins the cluster when the server starts, but not during `next
- * build`.
- */
+/** Creates both handlers on one cache, which joins the cluster when the server starts, but not during `next build`. */
 export function nextCaches(options: AdapterOptions = {}): NextCaches {
   const store = new Store(new LazyCache(options));
   const calls = new CallsInFlight();
@@ -44,7 +41,7 @@ export function nextCaches(options: AdapterOptions = {}): NextCaches {
     constructor(context: HandlerContext = {}) {
       build ??= new Build(context);
       super(store, build);
-      // A request begins, possibly after a revalidation on another instance.
+      // Next.js creates a handler per request, and another instance may have revalidated a pending write's tags.
       calls.releaseWrites();
     }
   }

@@ -1,7 +1,4 @@
-/**
- * Distinguishes one release of an application from the next. `BUILD_ID` alone is enough only if Next.js
- * generated it at random.
- */
+/** Distinguishes an application's releases. `BUILD_ID` alone is enough only if Next.js generated it at random. */
 import { createHash } from "node:crypto";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";

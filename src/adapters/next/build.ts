@@ -37,7 +37,7 @@ export class Build {
         `${modules}/file-system-cache.js`,
       ).default;
       const context = { fs, serverDistDir, revalidatedTags: [] };
-      // Without `flushToDisk` it reads no data; with it, it copies each page that it reads.
+      // Without `flushToDisk`, FileSystemCache reads no fetch data. With it, it copies each page that it reads.
       this.data = new FileSystemCache({ ...context, flushToDisk: true });
       this.#pages = new FileSystemCache({ ...context, flushToDisk: false });
       const { areTagsStale, tagsManifest } = load(`${modules}/tags-manifest.external.js`);
@@ -56,17 +56,17 @@ export class Build {
     return (await files?.get(key, { ...context, tags: [] })) ?? undefined;
   }
 
-  /** Where Next.js would overwrite its file, this leaves a marker, which outlasts a restart of the whole cluster. */
+  /** Records on disk that a prerendered file is outdated, so that it stays hidden after a restart of the cluster. */
   async markReplaced(key: string): Promise<void> {
     // On a read-only file system, the replacement is recorded only in the cluster.
-    if (this.#mayWrite) await mkdir(this.#marker(key), { recursive: true }).catch(() => {});
+    if (this.#mayWrite) await mkdir(this.#markerPath(key), { recursive: true }).catch(() => {});
   }
 
   isReplaced(key: string): boolean {
-    return existsSync(this.#marker(key));
+    return existsSync(this.#markerPath(key));
   }
 
-  #marker(key: string): string {
+  #markerPath(key: string): string {
     return resolve(this.#markerFolder, createHash("sha256").update(key).digest("hex"));
   }
 }

@@ -26,7 +26,7 @@ interface StoredEntry extends Stored {
 export class ClusterCacheHandler implements CacheHandler {
   readonly #store: Store;
   readonly #build: Build;
-  /** A load follows the read of its key, so a revalidation after that read also applies to the loaded value. */
+  /** When each key was read. Its load starts then, so any later revalidation also applies to the loaded value. */
   readonly #readAtMs = new Map<string, number>();
 
   constructor(store: Store, build: Build) {
@@ -59,7 +59,7 @@ export class ClusterCacheHandler implements CacheHandler {
     await this.#store.write(key, async () => {
       await Promise.all([
         this.#store.set(await this.#storeKey(key, fetchCache), entry, tags, cacheControl?.expire),
-        withTimeout(this.#retirePrerendered(key, value, context)),
+        withTimeout(this.#markReplaced(key, value, context)),
       ]);
     });
   }
@@ -73,13 +73,13 @@ export class ClusterCacheHandler implements CacheHandler {
   async #get(key: string, context: GetContext): Promise<Stored | undefined> {
     const { kind, tags = [], softTags = [] } = context;
     const shared = await this.#store.get<StoredEntry>(await this.#storeKey(key, kind === "FETCH"));
-    const entry: StoredEntry | undefined = shared?.value ?? (await this.#prerendered(key, context));
+    const entry: StoredEntry | undefined = shared?.value ?? (await this.#getPrerendered(key, context));
     if (entry === undefined) return undefined;
     const { startedMs = entry.lastModified, ...found } = entry;
     const allTags = [...tags, ...tagsOf(entry.value), ...(shared?.tags ?? [])];
     const freshness = await this.#store.freshness(allTags, softTags, startedMs);
     if (freshness === "expired") return undefined;
-    return freshness === "stale" || shared?.isStale ? this.#markedStale(found, context) : found;
+    return freshness === "stale" || shared?.isStale ? this.#markStale(found, context) : found;
   }
 
   /** Ignores the data files of earlier builds: revalidations never update them. */
@@ -90,8 +90,8 @@ export class ClusterCacheHandler implements CacheHandler {
     return found !== undefined && found.lastModified >= processStartMs ? found : undefined;
   }
 
-  /** The build's version of the entry, unless it has been replaced. */
-  async #prerendered(key: string, context: GetContext): Promise<Stored | undefined> {
+  /** Reads the entry that `next build` prerendered, unless it has been replaced. */
+  async #getPrerendered(key: string, context: GetContext): Promise<Stored | undefined> {
     const found = await this.#build.get(key, context);
     if (found === undefined || this.#build.isReplaced(key)) return undefined;
     const manifest = await this.#store.manifest();
@@ -99,8 +99,8 @@ export class ClusterCacheHandler implements CacheHandler {
     return freshness === "fresh" ? found : undefined;
   }
 
-  /** Keeps the build's version from coming back when its replacement is evicted. */
-  async #retirePrerendered(key: string, value: unknown, context: SetContext): Promise<void> {
+  /** Marks the prerendered entry as replaced, so that it doesn't come back when its replacement is evicted. */
+  async #markReplaced(key: string, value: unknown, context: SetContext): Promise<void> {
     // `getStaticProps` can replace a page by a redirect, or by null for "not found".
     const { kind = "PAGES" }: Value = Object(value);
     const found = await this.#build.get(key, { ...context, kind: kind === "REDIRECT" ? "PAGES" : kind });
@@ -111,7 +111,7 @@ export class ClusterCacheHandler implements CacheHandler {
   }
 
   /** Makes Next.js serve the entry and refresh it in the background. */
-  #markedStale(entry: Stored, context: GetContext): Stored {
+  #markStale(entry: Stored, context: GetContext): Stored {
     const { kind, revalidate }: Value = Object(entry.value);
     if (context.kind === "FETCH") {
       const ageSeconds = (context.revalidate || revalidate || foreverSeconds) + 60;
@@ -120,7 +120,7 @@ export class ClusterCacheHandler implements CacheHandler {
     if (this.#build.supportsStaleTag && (kind === "APP_PAGE" || kind === "APP_ROUTE")) {
       return { ...entry, value: withTags(entry.value, [...tagsOf(entry.value), staleTag]) };
     }
-    // Next.js 16 renders before it responds.
+    // With this fallback, Next.js 16 renders the page again before it responds, not in the background.
     return { ...entry, lastModified: -1 };
   }
 

@@ -1,6 +1,6 @@
 /**
- * The entries and tags behind both handlers. The tag manifest decides whether an entry is fresh. Entries also carry the
- * cache's own tags, which free their memory, and through which `cache.invalidateTag` and 0.2.0 instances reach them.
+ * The entries and tags behind both handlers. The tag manifest decides whether an entry is fresh. Entries also carry cache
+ * tags, so that a revalidation frees their memory, and `cache.invalidateTag` and 0.2.0 instances can invalidate them.
  */
 import cluster from "node:cluster";
 import { createHash } from "node:crypto";
@@ -43,7 +43,7 @@ export class Store {
   readonly #warnings = new Warnings("ringcache/next");
   readonly #writes = new PendingWrites();
   readonly #revalidations = new PendingWrites();
-  /** Next.js passes each revalidation to all its handlers in one tick. */
+  /** Deduplicates revalidations: Next.js passes each one to all its handlers in the same tick. */
   readonly #revalidatedThisTick = new Map<string, Promise<unknown>>();
   readonly #failed = new FailedInvalidations<Revalidation>(
     (revalidation) => this.#revalidate(revalidation),
@@ -77,7 +77,7 @@ export class Store {
 
   async get<V>(key: string): Promise<Entry<V> | undefined> {
     const { entries } = await this.#open();
-    return await (entries as Cache<V>).entry(fitted(key, keyBytesMax));
+    return await (entries as Cache<V>).entry(validName(key, keyBytesMax));
   }
 
   async set(
@@ -89,14 +89,14 @@ export class Store {
     const { entries } = await this.#open();
     const ttl = Math.min(Math.max(expireSeconds, 1), ttlSecondsMax);
     const options = { ...exactly(ttl), stale: ttl, tags: tags.slice(0, tagsMax).map(cacheTag) };
-    await withTimeout(entries.set(fitted(key, keyBytesMax), value, options));
+    await withTimeout(entries.set(validName(key, keyBytesMax), value, options));
   }
 
   async manifest(): Promise<TagManifest> {
     return (await this.#open()).manifest;
   }
 
-  /** `softTags` are those of the path that reads the entry. */
+  /** The freshness of an entry whose load began at `startedMs`. `softTags` are the requested path's implicit tags. */
   async freshness(
     tags: readonly string[],
     softTags: readonly string[],
@@ -115,7 +115,7 @@ export class Store {
     return [...paths.values()].some((atMs) => startedMs < atMs) ? "expired" : freshness;
   }
 
-  /** Rejects if a partition is unreachable, and is then retried in the background. */
+  /** Rejects if a partition is unreachable. The revalidation is then retried in the background. */
   async revalidate(tags: readonly string[], { expire }: Durations = { expire: 0 }): Promise<void> {
     if (this.isBuild) return;
     const call = JSON.stringify([tags, String(expire)]);
@@ -134,7 +134,7 @@ export class Store {
     try {
       await this.#revalidate(revalidation);
     } catch (error) {
-      this.#failed.add(revalidation.tag, merged(revalidation, this.#failed.get(revalidation.tag)));
+      this.#failed.add(revalidation.tag, merge(revalidation, this.#failed.get(revalidation.tag)));
       throw error;
     }
   }
@@ -162,18 +162,18 @@ export class Store {
   }
 }
 
-/** One revalidation that covers both. If they differ, that is an immediate expiry. */
-function merged(one: Revalidation, other = one): Revalidation {
+/** Merges two revalidations of a tag. If their `expireSeconds` differ, the result expires entries immediately. */
+function merge(one: Revalidation, other = one): Revalidation {
   const expireSeconds = one.expireSeconds === other.expireSeconds ? one.expireSeconds : 0;
   return { tag: one.tag, atMs: Math.max(one.atMs, other.atMs), expireSeconds };
 }
 
 function cacheTag(tag: string): string {
-  return fitted(tag, tagBytesMax);
+  return validName(tag, tagBytesMax);
 }
 
-/** Replaces a key or tag that the cache would refuse by its hash. */
-function fitted(name: string, bytesMax: number): string {
+/** Returns a key or tag unchanged if the cache accepts it, and otherwise its hash. */
+function validName(name: string, bytesMax: number): string {
   if (!name.isWellFormed()) return createHash("sha256").update(name, "utf16le").digest("hex");
   if (name !== "" && Buffer.byteLength(name) <= bytesMax) return name;
   return createHash("sha256").update(name).digest("hex");

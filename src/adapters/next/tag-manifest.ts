@@ -13,13 +13,13 @@ import { exactly } from "../../library/options/entry-options.ts";
 
 export type Freshness = "fresh" | "stale" | "expired";
 
-/** Entries up to `atMs` are stale and those up to `expiredMs` expired. `deadlineMs` expires entries once it has passed. */
+/** Entries loaded by `atMs` are stale, and by `expiredMs` expired. Once past, `deadlineMs` becomes `expiredMs`. */
 type Revalidation = readonly [atMs: number, expiredMs: number, deadlineMs: number];
 
 interface Shard {
   /** Revalidations up to this time may have been forgotten, so entries that old count as expired. Absent: none were. */
   readonly horizonMs?: number;
-  /** By tag id. */
+  /** Each tag's latest revalidation, by the id that {@link locate} gives it. */
   readonly tags: Readonly<Record<string, Revalidation>>;
 }
 
@@ -27,9 +27,9 @@ interface Shard {
 const namespace = "next-tags-1";
 const shardKeys = Array.from({ length: 128 }, (_, index) => String(index));
 const tagsPerShardMax = 128;
-/** Overrides the defaults of the application's cache. */
+/** No expiry and no tags, whatever the defaults of the application's cache. */
 const permanent = { ...exactly(0), tags: [] };
-/** Earlier than any entry: reproducible builds give files the time 0. */
+/** A time before any entry's. 0 won't do, because reproducible builds give files that timestamp. */
 const never = -1;
 
 export class TagManifest {
@@ -50,7 +50,7 @@ export class TagManifest {
     let freshness: Freshness = "fresh";
     for (const { key, id } of locations) {
       const shard = shards.get(key) ?? lostShard();
-      const [atMs, expiredMs] = asOf(nowMs, shard.tags[id]);
+      const [atMs, expiredMs] = applyDeadline(nowMs, shard.tags[id]);
       if (entryMs <= Math.max(expiredMs, shard.horizonMs ?? never)) return "expired";
       if (entryMs <= atMs) freshness = "stale";
     }
@@ -62,14 +62,14 @@ export class TagManifest {
     const { key, id } = locate(tag);
     await this.#read([key]);
     const add = (shard = lostShard()): Shard => {
-      const [previousMs, expiredMs, previousDeadlineMs] = asOf(atMs, shard.tags[id]);
+      const [previousMs, expiredMs, previousDeadlineMs] = applyDeadline(atMs, shard.tags[id]);
       const deadlineMs =
         expireSeconds === undefined
           ? previousDeadlineMs
           : Math.min(atMs + expireSeconds * 1_000, Number.MAX_SAFE_INTEGER);
       // An immediate expiry must not wait for the clock of a reader that is behind.
-      const revalidation = asOf(atMs, [Math.max(atMs, previousMs), expiredMs, deadlineMs]);
-      return trimmed({ ...shard, tags: { ...shard.tags, [id]: revalidation } });
+      const revalidation = applyDeadline(atMs, [Math.max(atMs, previousMs), expiredMs, deadlineMs]);
+      return trimShard({ ...shard, tags: { ...shard.tags, [id]: revalidation } });
     };
     await this.#shards.update(key, add, permanent);
   }
@@ -123,14 +123,14 @@ function lostShard(): Shard {
   return { horizonMs: systemRuntime.wallMs(), tags: {} };
 }
 
-/** Applies the deadline if it has passed. */
-function asOf(nowMs: number, revalidation: Revalidation = [never, never, never]): Revalidation {
+/** Moves a revalidation's deadline into its `expiredMs` if the deadline has passed. */
+function applyDeadline(nowMs: number, revalidation: Revalidation = [never, never, never]): Revalidation {
   const [atMs, expiredMs, deadlineMs] = revalidation;
   return deadlineMs > nowMs ? revalidation : [atMs, Math.max(expiredMs, deadlineMs), never];
 }
 
 /** Drops the oldest revalidation of an overfull shard. */
-function trimmed(shard: Shard): Shard {
+function trimShard(shard: Shard): Shard {
   const tags = Object.entries(shard.tags);
   if (tags.length <= tagsPerShardMax) return shard;
   const [, [oldestMs]] = tags.sort(([, [a]], [, [b]]) => b - a).pop()!;

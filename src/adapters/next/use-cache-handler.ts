@@ -21,7 +21,7 @@ export function createUseCacheHandler(
   calls: CallsInFlight,
   build: () => Build | undefined,
 ): Required<UseCacheHandler> {
-  const results = store.isBuild ? buildResults() : clusterResults(store, build);
+  const results = store.isBuild ? buildTimeResults() : clusterResults(store, build);
   const revalidate = (tags: readonly string[], durations: Durations = { expire: 0 }): Promise<void> => {
     if (durations.expire === 0) calls.expire(tags);
     return store.revalidate(tags, durations);
@@ -34,7 +34,7 @@ export function createUseCacheHandler(
       return { ...entry, value: new Blob([bytes]).stream() };
     },
     set: async (key, pending) => {
-      const result = buffered(pending);
+      const result = bufferEntry(pending);
       await Promise.all([result, calls.write(results.set(`function:${key}`, result))]);
     },
     refreshTags: async () => {},
@@ -66,7 +66,7 @@ function clusterResults(store: Store, build: () => Build | undefined): Results {
 }
 
 /** Shares results between the pages that one build worker prerenders. */
-function buildResults(): Results {
+function buildTimeResults(): Results {
   const results = new Map<string, Promise<Result | undefined>>();
   let sizeBytes = 0;
   return {
@@ -82,8 +82,8 @@ function buildResults(): Results {
   };
 }
 
-/** Undefined if the result must not be cached. */
-async function buffered(pending: Promise<UseCacheEntry>): Promise<Result | undefined> {
+/** Reads the entry's stream into memory. Returns undefined if the result must not be cached. */
+async function bufferEntry(pending: Promise<UseCacheEntry>): Promise<Result | undefined> {
   try {
     const { value, ...entry } = await pending;
     const bytes = new Uint8Array(await new Response(value).arrayBuffer());
