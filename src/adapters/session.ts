@@ -77,7 +77,7 @@ export class RingcacheSessionStore extends EventEmitter {
   }
 
   get<Data>(id: string, callback: Callback<Data | null>): void {
-    // `@fastify/session` never calls `touch`, so the read counts as the request. It always stores a `sameSite`.
+    // `@fastify/session` never calls `touch`, so reads renew its sessions. They always have a `sameSite`.
     const renews = ({ cookie }: SessionData) => this.generate === undefined && cookie?.sameSite !== undefined;
     settle(
       this.#sessions.read(id, renews).then((data) => (data as Data | undefined) ?? null),
@@ -173,7 +173,7 @@ export class RingcacheSessionStore extends EventEmitter {
       ...data,
       cookie: Object.assign(Object.create(cookiePrototype), { path: "/", httpOnly: true }, attributes, times),
     });
-    this.#sessions.origins.derived(session, data);
+    this.#sessions.origins.recordDerived(session, data);
     this.#responses.watch(session);
     Object.assign(request, { session });
     return session as Session;
@@ -189,11 +189,8 @@ export class RingcacheSessionStore extends EventEmitter {
   }
 }
 
-/**
- * The callback runs outside the promise chain, so that an exception it throws is not mistaken for a store
- * failure.
- */
-function settle<T>(work: Promise<T | undefined>, callback: Callback<T> = nothing): void {
+/** Calls back outside the promise chain, so that an exception in the callback isn't mistaken for a store failure. */
+function settle<T>(work: Promise<T | undefined>, callback: Callback<T> = () => {}): void {
   work.then(
     (result) => microtask(() => callback(null, result)),
     (error: Error) => microtask(() => callback(error)),
@@ -205,5 +202,3 @@ async function collect<T>(items: AsyncIterable<T>): Promise<T[]> {
   for await (const item of items) all.push(item);
   return all;
 }
-
-function nothing(): undefined {}

@@ -1,7 +1,7 @@
 /** The parts of a session that the store reads. */
 import { dateOf, wallMsOf } from "../../base/runtime.ts";
 
-/** Stored as JSON, `expires` is a string. */
+/** `cookie.expires` is a string once the session has been stored as JSON. */
 export interface SessionData {
   readonly cookie?: {
     readonly expires?: ReturnType<typeof dateOf> | string | null;
@@ -9,7 +9,7 @@ export interface SessionData {
     readonly sameSite?: unknown;
     toJSON?(key?: string): object;
   };
-  /** `@fastify/session` 11.2 regenerates a session in place, by changing this. */
+  /** `@fastify/session` 11.2 regenerates a session in place, by changing `generation`. */
   readonly __fastifySessionMetadata?: { readonly generation?: string };
 }
 
@@ -19,20 +19,20 @@ export interface Lifetime {
   readonly expiresAtMs: number;
 }
 
-/** The libraries derive `expires` and `originalMaxAge` from each other and the clock, so both drift. */
+/** The tolerance for comparing `expires` and `originalMaxAge`, which the libraries derive from each other and the clock. */
 export const driftMsMax = 100;
 const libraryFields = ["cookie", "__fastifySessionMetadata"];
 
 export function lifetimeOf(data: SessionData): Lifetime {
   const expiresAtMs = expiryOf(data);
-  // `new Date(0)` ends a cookie, and must not pass for no expiry.
+  // `new Date(0)` expires a cookie. It becomes -1, because 0 means no expiry.
   return {
     maxAgeMs: data.cookie?.originalMaxAge || 0,
     expiresAtMs: expiresAtMs === 0 ? -1 : (expiresAtMs ?? 0),
   };
 }
 
-/** In Unix milliseconds. */
+/** The cookie's expiry in Unix milliseconds. */
 function expiryOf({ cookie }: SessionData): number | undefined {
   if (!cookie?.expires) return undefined;
   return typeof cookie.expires === "string" ? wallMsOf(cookie.expires) : cookie.expires.valueOf();
@@ -42,15 +42,15 @@ export function haveSameMaxAge(one: Lifetime, other: Lifetime): boolean {
   return Math.abs(one.maxAgeMs - other.maxAgeMs) <= driftMsMax;
 }
 
-/** Whether a cookie has a `maxAge`, and was at most renewed since it had the lifetime `before`. */
-export function continues(now: Lifetime, before: Lifetime): boolean {
+/** Whether a cookie has the same positive `maxAge` as `before`, and an expiry that is no earlier. */
+export function isSameOrRenewed(now: Lifetime, before: Lifetime): boolean {
   return (
     now.maxAgeMs > 0 && haveSameMaxAge(now, before) && now.expiresAtMs >= before.expiresAtMs - driftMsMax
   );
 }
 
 /** A touch extends the entry without rewriting it, so a cookie with a `maxAge` takes its expiry from the entry. */
-export function extendedTo(data: SessionData, expiresAtMs = 0): SessionData {
+export function withExpiry(data: SessionData, expiresAtMs = 0): SessionData {
   if (!data.cookie?.originalMaxAge || (expiryOf(data) ?? expiresAtMs) >= expiresAtMs) return data;
   return { ...data, cookie: { ...data.cookie, expires: dateOf(expiresAtMs).toISOString() } };
 }

@@ -1,7 +1,4 @@
-/**
- * What the store knows about the internals of `@fastify/session`, which builds its sessions without the store and,
- * before 11.2, doesn't say whether one is new.
- */
+/** Reads internals of `@fastify/session`, which builds sessions without the store and, before 11.2, doesn't mark new ones. */
 import type { SessionData } from "./data.ts";
 
 interface Request {
@@ -34,7 +31,7 @@ export function sourceOf(session: object): object | undefined {
   return privateField<{ [source]?: object }>(session, "cookieOpts")?.[source];
 }
 
-/** Undefined for a session of another library. */
+/** The Fastify request that owns the session. Undefined for a session of another library. */
 export function requestOf(session: object): Request | undefined {
   return privateField(session, "request");
 }
@@ -45,15 +42,15 @@ export function isFromCookie(session: object): boolean {
   return Object.values(requestOf(session)?.cookies ?? {}).some((value) => value?.includes(`${sessionId}.`));
 }
 
-/** The id of the request's session, if that is another object: `regenerate` saves the new one before it assigns it. */
+/** The id of the session that this one replaces, if any: `regenerate` saves a session before assigning it to the request. */
 export function replacedIdOf(session: object): string | undefined {
   const current = requestOf(session)?.session;
   return current === session ? undefined : current?.sessionId;
 }
 
 /**
- * A restored cookie gains `originalExpires`, which is never read back. Storing it would make an unchanged session grow,
- * which fails when the exempt memory is full.
+ * Drops `originalExpires`, which a restored cookie gains and nothing reads back. Storing it would make an unchanged session
+ * grow, which fails when the memory for entries exempt from eviction is full.
  */
 export function withoutOriginalExpires(data: SessionData): SessionData {
   const cookie = data.cookie as { originalExpires?: unknown; toJSON?(): object } | undefined;

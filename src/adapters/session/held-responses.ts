@@ -16,7 +16,7 @@ export interface ExpressSession {
 
 interface Hold {
   writes: number;
-  /** The application's call of `end`, if it came during a write that it didn't wait for. */
+  /** The application's call of `response.end`, deferred until the session's writes have settled. */
   end: (() => void) | undefined;
 }
 
@@ -29,13 +29,12 @@ export class HeldResponses {
   watch(session: ExpressSession): void {
     const { req: request, destroy } = session;
     if (this.#holdOf(request) === undefined) return;
-    const value = (callback: unknown): unknown =>
-      this.#within(request, () => destroy.call(session, callback));
+    const value = (callback: unknown): unknown => this.#runAs(request, () => destroy.call(session, callback));
     Object.defineProperty(session, "destroy", { value, configurable: true, writable: true });
   }
 
   /** Makes the request the {@link current} one during a synchronous call. */
-  #within<T>(request: SessionRequest, call: () => T): T {
+  #runAs<T>(request: SessionRequest, call: () => T): T {
     const previous = this.current;
     this.current = request;
     try {
@@ -55,9 +54,9 @@ export class HeldResponses {
     this.#holds.set(response, hold);
     const original = response.end;
     response.end = (...args: unknown[]) => {
-      const end = (): ServerResponse => this.#within(request, () => Reflect.apply(original, response, args));
+      const end = (): ServerResponse => this.#runAs(request, () => Reflect.apply(original, response, args));
       if (hold.writes === 0) return end();
-      // This sends nothing, but tells later middleware that the request has been answered.
+      // `writeHead` sends nothing yet, but tells later middleware that the request has been answered.
       if (!response.headersSent) response.writeHead?.(response.statusCode);
       hold.end ??= end;
       return response as ServerResponse;
@@ -79,7 +78,7 @@ export class HeldResponses {
       try {
         end?.();
       } catch (error) {
-        // The application's call has returned, so nobody else can handle an invalid argument.
+        // The application's call of `end` has already returned, so it can't catch an error such as an invalid argument.
         response.destroy?.(error as Error);
       }
       socket?.uncork?.();

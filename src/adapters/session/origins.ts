@@ -13,7 +13,7 @@ export interface Origin {
   readonly isLoaded: boolean;
   /** When the session was loaded or created, in Unix milliseconds. */
   readonly atMs: number;
-  /** As this request last read or wrote it. */
+  /** The cookie's lifetime as this request last read or wrote it. */
   lifetime: Lifetime;
   /** The entry that this request loaded, until it writes another. */
   stored?: StoredSession | undefined;
@@ -22,23 +22,23 @@ export interface Origin {
 }
 
 export class Origins {
-  /** By stored data, session or Fastify request. */
+  /** Keyed by the stored data, the session object or the Fastify request. */
   readonly #origins = new WeakMap<object, Origin>();
   #hasLoaded = false;
   #hasTraced = false;
 
-  /** Undefined for a new session, and for data that is copied to another id. */
+  /** Looks up a session's origin. Undefined for a new session, and for data that is copied to another id. */
   of(id: string, session: SessionData): Origin | undefined {
     for (const holder of [session, sourceOf(session), requestOf(session)]) {
       const origin = holder && this.#origins.get(holder);
       if (origin?.id === id) return origin;
     }
-    // For versions of `@fastify/session` that leave no trace. It is less exact, because an id generator may repeat an id.
+    // A fallback for `@fastify/session` versions on which `makeTraceable` fails. It is inexact if an id is reused.
     if (!this.#hasLoaded || this.#hasTraced || !isFromCookie(session)) return undefined;
     return { id, isLoaded: true, atMs: 0, lifetime: { ...lifetimeOf(session), expiresAtMs: 0 } };
   }
 
-  loaded(id: string, data: SessionData, stored?: StoredSession): void {
+  recordLoaded(id: string, data: SessionData, stored?: StoredSession): void {
     this.#hasLoaded = true;
     this.#origins.set(data, originOf(id, data, true, stored));
     makeTraceable(data, () => {
@@ -47,13 +47,13 @@ export class Origins {
   }
 
   /** Records that `session` was built from `data`. */
-  derived(session: object, data: object): void {
+  recordDerived(session: object, data: object): void {
     const origin = this.#origins.get(data);
     if (origin !== undefined) this.#origins.set(session, origin);
   }
 
-  /** If `write` fails, the session is new again, so that the application can retry. */
-  created(id: string, session: SessionData, write: Promise<unknown>): void {
+  /** Records a session's first save. If `write` fails, the session is new again, so that the application can retry. */
+  recordCreated(id: string, session: SessionData, write: Promise<unknown>): void {
     const origin = originOf(id, session, false);
     const holders = [session, requestOf(session) ?? session];
     for (const holder of holders) this.#origins.set(holder, origin);
@@ -71,7 +71,7 @@ export class Origins {
 function originOf(id: string, data: SessionData, isLoaded: boolean, stored?: StoredSession): Origin {
   const atMs = systemRuntime.wallMs();
   const { maxAgeMs, expiresAtMs } = lifetimeOf(data);
-  // The clock of the process that wrote the cookie may be ahead.
+  // The expiry is capped because the clock of the process that wrote the cookie may be ahead.
   return {
     id,
     isLoaded,

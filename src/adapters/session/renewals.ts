@@ -1,18 +1,18 @@
 /**
- * Decides how long a session's entry lives. A sliding lifetime is renewed when less than all of it is left, and then gets a
- * slack on top. So no session ends early, and requests within the slack write nothing.
+ * Computes the TTL of a session's entry. Once the TTL falls below a sliding lifetime, it is reset to that lifetime plus a
+ * *slack*. No session therefore ends early, and requests within the slack write nothing.
  */
 import { systemRuntime } from "../../base/runtime.ts";
 import type { EntryRecord } from "../../library/encoding/entry-record.ts";
 import type { Renewal } from "../../library/session-backend.ts";
-import { continues, driftMsMax, haveSameMaxAge, type Lifetime, lifetimeOf } from "./data.ts";
-import { dataIn, type StoredSession } from "./stored-session.ts";
+import { driftMsMax, haveSameMaxAge, isSameOrRenewed, type Lifetime, lifetimeOf } from "./data.ts";
+import { decodeSession, type StoredSession } from "./stored-session.ts";
 
 const defaultSlackShare = 0.01;
 const defaultSlackMsMax = 60_000;
 /** Allows for the time between a read and the library's check of the cookie's expiry. */
 const checkDelayMsMax = 10_000;
-/** A deferred renewal needs time for its batch and a failover. The share bounds what a session loses if its process is killed. */
+/** The minimum TTL to defer a renewal: time for its batch and a failover, and a share that bounds the loss in a crash. */
 const deferral = { leftMsMin: 10_000, leftShareMin: 0.5 };
 
 /** In all methods, `cookie` is the lifetime to store, and `before` the one that the request last read or wrote. */
@@ -36,12 +36,12 @@ export class Renewals {
     if (cookie.expiresAtMs === 0) return this.#withSlack(this.#ttlMs);
     const exactMs = this.exactMsOf(cookie);
     const isSliding = cookie.maxAgeMs > 0 && exactMs > 0 && exactMs <= cookie.maxAgeMs + driftMsMax;
-    // An expiry that the request hasn't renewed may derive from the entry's, so its slack would accumulate.
+    // Only a renewed expiry gets slack. Any other may derive from the entry's, so the slack would accumulate.
     const isRenewed =
       before === undefined || !haveSameMaxAge(cookie, before) || cookie.expiresAtMs > before.expiresAtMs;
     const ttlMs = isSliding && isRenewed ? exactMs + this.#slackMsOf(cookie.maxAgeMs) : exactMs;
     const expiresAt = stored?.record.expiresAt;
-    if (before === undefined || expiresAt === undefined || !continues(cookie, before)) return ttlMs;
+    if (before === undefined || expiresAt === undefined || !isSameOrRenewed(cookie, before)) return ttlMs;
     // Other requests may have extended the entry since this one computed its cookie's expiry.
     return Math.max(ttlMs, Math.min(expiresAt - systemRuntime.wallMs(), this.#withSlack(before.maxAgeMs)));
   }
@@ -53,22 +53,23 @@ export class Renewals {
     const hasExpiry = cookie.expiresAtMs !== 0;
     if (hasExpiry && cookie.maxAgeMs === 0)
       return cookie.expiresAtMs === lifetime.expiresAtMs && expiresAt >= cookie.expiresAtMs - driftMsMax;
-    if (hasExpiry && !continues(cookie, before)) return false;
+    if (hasExpiry && !isSameOrRenewed(cookie, before)) return false;
     const leftMs = leftMsOf(record);
     const leftMsMax = this.#withSlack(hasExpiry ? cookie.maxAgeMs : this.#ttlMs) + driftMsMax;
     return leftMs >= this.exactMsOf(cookie) && leftMs <= leftMsMax;
   }
 
-  /** The extension of a sliding lifetime that the entry needs, if the request doesn't have to wait for it. */
-  deferrable(key: string, stored: StoredSession, cookie: Lifetime, before: Lifetime): Renewal | undefined {
-    if (this.#slackMs === 0 || !(cookie.expiresAtMs === 0 || continues(cookie, before))) return undefined;
+  /** The renewal that a sliding lifetime needs. Undefined if none is due, or if it can't run in the background. */
+  dueRenewal(key: string, stored: StoredSession, cookie: Lifetime, before: Lifetime): Renewal | undefined {
+    if (this.#slackMs === 0 || !(cookie.expiresAtMs === 0 || isSameOrRenewed(cookie, before)))
+      return undefined;
     const leftMs = leftMsOf(stored.record);
     const neededMs = this.exactMsOf(cookie);
     if (leftMs >= neededMs || leftMs < Math.max(neededMs * deferral.leftShareMin, deferral.leftMsMin))
       return undefined;
     const nowMs = systemRuntime.wallMs();
     const appliesTo = (record: EntryRecord): boolean => {
-      const lifetime = lifetimeOf(dataIn(record, key));
+      const lifetime = lifetimeOf(decodeSession(record, key));
       const hasSameSettings =
         cookie.expiresAtMs === 0 ? lifetime.expiresAtMs === 0 : haveSameMaxAge(lifetime, cookie);
       const wasShortened = (record.expiresAt ?? Infinity) < nowMs + leftMs - driftMsMax;

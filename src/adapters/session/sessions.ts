@@ -17,7 +17,6 @@ import {
 } from "../../library/session-backend.ts";
 import { PendingWrites } from "../shared/pending-writes.ts";
 import {
-  extendedTo,
   generationOf,
   haveSameMaxAge,
   isEmpty,
@@ -25,27 +24,28 @@ import {
   type Lifetime,
   lifetimeOf,
   type SessionData,
+  withExpiry,
 } from "./data.ts";
 import { replacedIdOf, withoutOriginalExpires } from "./fastify.ts";
 import { type Origin, Origins } from "./origins.ts";
 import type { Renewals } from "./renewals.ts";
-import { dataIn, StoredSession } from "./stored-session.ts";
+import { decodeSession, StoredSession } from "./stored-session.ts";
 
-/** A shorter request saves a change without reading the entry's expiry, and can set it back by at most this much. */
+/** A request shorter than this saves changes without rereading the entry, so it may shorten the TTL by up to this much. */
 const longRequestMs = 1_000;
 const backoffMsMax = 250;
 
 export class Sessions {
   readonly origins: Origins = new Origins();
   readonly entries: Cache<SessionData>;
-  /** The same keys. */
+  /** The same namespace as `entries`, but its writes aren't exempt from eviction. */
   readonly #evictable: Cache<SessionData>;
   readonly #backend: SessionBackend;
   readonly #renewals: Renewals;
   readonly #evicts: boolean;
-  /** The parallel requests of one page would otherwise conflict with each other. */
+  /** Serializes a session's conditional writes, which would otherwise conflict between a page's parallel requests. */
   readonly #writes = new PendingWrites();
-  /** See {@link saveRegenerated}. */
+  /** The empty sessions that {@link saveRegenerated} has stored, which still count as new. */
   readonly #provisional = new WeakSet<object>();
 
   constructor(cache: Cache, namespace: string, renewals: Renewals, evict: boolean) {
@@ -61,26 +61,26 @@ export class Sessions {
   async read(id: string, renews?: (data: SessionData) => boolean): Promise<SessionData | undefined> {
     const record = await this.#backend.read(id);
     if (record === undefined || record.isStale) return undefined;
-    const value = dataIn(record, id);
+    const value = decodeSession(record, id);
     const stored = new StoredSession(record, value);
     const { lifetime } = stored;
     const renewals = this.#renewals;
-    const data = extendedTo(value, renewals.cookieExpiryOf(stored));
+    const data = withExpiry(value, renewals.cookieExpiryOf(stored));
     const isRenewing = lifetime.expiresAtMs === 0 && renews?.(data) === true;
-    if (isRenewing && !(this.#hasRightExemption(stored) && this.#coverInBackground(id, stored, lifetime))) {
-      // A conflicting write has renewed it too. A full memory or disk must not fail the read, which a logout needs.
+    if (isRenewing && !(this.#hasRightExemption(stored) && this.#tryDeferRenewal(id, stored, lifetime))) {
+      // A conflicting write also renews the session. A full memory or disk must not fail the read, which a logout needs.
       await this.#replace(id, data, renewals.ttlMsOf(lifetime), { version: record.version }).catch(
-        unlessFull,
+        throwUnlessFull,
       );
     }
-    this.origins.loaded(id, data, stored);
+    this.origins.recordLoaded(id, data, stored);
     return data;
   }
 
   async all(): Promise<Record<string, SessionData>> {
     const all: [string, SessionData][] = [];
     for await (const [id, data] of this.entries.entries()) {
-      this.origins.loaded(id, data);
+      this.origins.recordLoaded(id, data);
       all.push([id, data]);
     }
     return Object.fromEntries(all);
@@ -108,9 +108,9 @@ export class Sessions {
     if (isProvisional && (await this.#find(id)) === undefined)
       return await this.#create(id, data).then(() => true);
     let isSaved = false;
-    await this.#retried(id, origin, async (stored) => {
+    await this.#retryOnConflict(id, origin, async (stored) => {
       if ((stored.generation ?? id) !== generation) return true;
-      isSaved = origin !== undefined && stored.holds(data) && this.#saveUnchanged(stored, data, origin);
+      isSaved = origin !== undefined && stored.matches(data) && this.#saveUnchanged(stored, data, origin);
       if (isSaved) return true;
       // An expired session gets the shortest TTL, because a delete would be unconditional.
       const ttlMs = Math.max(this.#renewals.ttlMsOf(lifetimeOf(data), origin?.lifetime, stored), 1);
@@ -131,17 +131,17 @@ export class Sessions {
     const extend = (stored: StoredSession): boolean | Promise<boolean> => {
       // The lifetime that another request has set meanwhile wins over an unchanged one.
       if (!isChanged && !haveSameMaxAge(stored.lifetime, origin.lifetime)) return true;
-      // Rewriting stores the new `maxAge`, and exempts an empty session whose visitor has returned.
+      // Rewriting stores the new `maxAge`, and exempts an empty session from eviction once its visitor has returned.
       const mustRewrite = isChanged || (stored.isEmpty && !this.#hasRightExemption(stored));
-      if (!mustRewrite && this.#coverInBackground(id, stored, lifetime, origin.lifetime)) return true;
+      if (!mustRewrite && this.#tryDeferRenewal(id, stored, lifetime, origin.lifetime)) return true;
       const ttlMs = renewals.ttlMsOf(lifetime, origin.lifetime, stored);
       if (ttlMs <= 0 || !mustRewrite) return this.#expireIn(id, ttlMs);
       const { record } = stored;
-      return this.#replace(id, { ...dataIn(record, id), cookie: data.cookie! }, ttlMs, {
+      return this.#replace(id, { ...decodeSession(record, id), cookie: data.cookie! }, ttlMs, {
         version: record.version,
       });
     };
-    if (isChanged) return await this.#retried(id, origin, extend);
+    if (isChanged) return await this.#retryOnConflict(id, origin, extend);
     const stored = await this.#find(id, origin);
     if (stored !== undefined) await extend(stored);
   }
@@ -156,8 +156,8 @@ export class Sessions {
 
   #create(id: string, data: SessionData): Promise<void> {
     const write = this.#put(id, data);
-    // An application may reuse a plain object to create a session again.
-    if (isRequestSession(data)) this.origins.created(id, data, write);
+    // Plain objects aren't tracked, because an application may reuse one to create the session again.
+    if (isRequestSession(data)) this.origins.recordCreated(id, data, write);
     return write;
   }
 
@@ -167,9 +167,9 @@ export class Sessions {
       ? this.#renewals.ttlMsOf(lifetime)
       : this.#renewals.exactMsOf(lifetime);
     if (ttlMs <= 0) return await this.delete(id);
-    // Anonymous requests can create any number of empty sessions.
+    // Empty sessions are evictable, because anonymous requests can create any number of them.
     const entries = isRequestSession(data) && isEmpty(data) ? this.#evictable : this.entries;
-    await entries.set(id, withoutOriginalExpires(data), lasting(ttlMs));
+    await entries.set(id, withoutOriginalExpires(data), entryOptions(ttlMs));
   }
 
   async #update(origin: Origin, data: SessionData): Promise<void> {
@@ -179,11 +179,11 @@ export class Sessions {
     const isLong =
       this.#renewals.exactMsOf(lifetimeOf(data)) <= 0 || systemRuntime.wallMs() - atMs > longRequestMs;
     const loaded = origin.stored;
-    const isAsLoaded = loaded?.holds(data);
+    const isAsLoaded = loaded?.matches(data);
     const stored = isAsLoaded === false && !isLong ? loaded : await this.#find(id, origin);
     if (stored === undefined) return;
     const lifetime = lifetimeOf(data);
-    const isSame = stored === loaded ? isAsLoaded : stored.holds(data);
+    const isSame = stored === loaded ? isAsLoaded : stored.matches(data);
     if (!(isSame && this.#saveUnchanged(stored, data, origin))) {
       const ttlMs = this.#renewals.ttlMsOf(lifetime, origin.lifetime, stored);
       origin.stored = undefined;
@@ -193,18 +193,18 @@ export class Sessions {
     origin.lifetime = lifetime;
   }
 
-  /** For data that the entry already holds. Returns false if its expiry or exemption needs a write now. */
+  /** Saves unchanged data with at most a deferred renewal. False if the TTL or eviction exemption needs a write now. */
   #saveUnchanged(stored: StoredSession, data: SessionData, { id, lifetime, isLoaded }: Origin): boolean {
     return (
       this.#hasRightExemption(stored, isLoaded) &&
-      this.#coverInBackground(id, stored, lifetimeOf(data), lifetime)
+      this.#tryDeferRenewal(id, stored, lifetimeOf(data), lifetime)
     );
   }
 
   /** Defers a renewal if one is due. Returns false if the entry's expiry needs a write now. */
-  #coverInBackground(id: string, stored: StoredSession, cookie: Lifetime, before = cookie): boolean {
+  #tryDeferRenewal(id: string, stored: StoredSession, cookie: Lifetime, before = cookie): boolean {
     if (this.#renewals.covers(stored, cookie, before)) return true;
-    const renewal = this.#renewals.deferrable(id, stored, cookie, before);
+    const renewal = this.#renewals.dueRenewal(id, stored, cookie, before);
     return renewal !== undefined && this.#backend.renewLater(renewal);
   }
 
@@ -212,7 +212,7 @@ export class Sessions {
     return record.isExempt === (!this.#evicts && (hasReturned || !isEmpty));
   }
 
-  /** Returns whether the condition was met. An empty session is exempt only if its visitor has returned and there is room. */
+  /** Returns whether `condition` held. An empty session is evictable unless its visitor has returned and there is room. */
   async #replace(
     id: string,
     data: SessionData,
@@ -221,7 +221,7 @@ export class Sessions {
     hasReturned = true,
   ): Promise<boolean> {
     const write = async (entries: Cache<SessionData>): Promise<boolean> =>
-      (await entries.set(id, withoutOriginalExpires(data), { ...lasting(ttlMs), if: condition })).stored;
+      (await entries.set(id, withoutOriginalExpires(data), { ...entryOptions(ttlMs), if: condition })).stored;
     try {
       if (hasReturned || !isEmpty(data)) return await write(this.entries);
     } catch (error) {
@@ -231,7 +231,7 @@ export class Sessions {
   }
 
   /** Calls `write` with the current entry until it returns true or the session is gone. Throws VERSION_CHANGED. */
-  #retried(
+  #retryOnConflict(
     id: string,
     origin: Origin | undefined,
     write: (stored: StoredSession) => boolean | Promise<boolean>,
@@ -254,11 +254,13 @@ export class Sessions {
     const record = await this.#backend.read(id);
     if (record === undefined || record.isStale) return undefined;
     const loaded = origin?.stored;
-    return loaded?.record.version === record.version ? loaded : new StoredSession(record, dataIn(record, id));
+    return loaded?.record.version === record.version
+      ? loaded
+      : new StoredSession(record, decodeSession(record, id));
   }
 }
 
-function lasting(ttlMs: number): EntryOptions {
+function entryOptions(ttlMs: number): EntryOptions {
   return { ...exactly(ttlMs / 1_000), tags: [] };
 }
 
@@ -266,6 +268,6 @@ function isFull(error: unknown): boolean {
   return error instanceof RingcacheError && (error.code === "MEMORY_FULL" || error.code === "DISK_FULL");
 }
 
-function unlessFull(error: unknown): void {
+function throwUnlessFull(error: unknown): void {
   if (!isFull(error)) throw error;
 }

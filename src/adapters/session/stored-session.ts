@@ -1,4 +1,4 @@
-/** What a read shows of a session's entry. It shares no object with the request, which may change its session. */
+/** A snapshot of a session's entry. It shares no object with the request, which may mutate its session. */
 import { Codec } from "../../library/encoding/codec.ts";
 import type { EntryRecord } from "../../library/encoding/entry-record.ts";
 import {
@@ -12,8 +12,8 @@ import {
 
 const codec = new Codec<SessionData>({ serializer: "json" });
 
-/** Returns a new object on every call. Throws VALUE_UNDECODABLE. */
-export function dataIn({ encoded }: EntryRecord, id: string): SessionData {
+/** Decodes a session's entry into a new object on every call. Throws VALUE_UNDECODABLE. */
+export function decodeSession({ encoded }: EntryRecord, id: string): SessionData {
   return codec.decodeRetained(encoded, id);
 }
 
@@ -36,7 +36,7 @@ export class StoredSession {
   }
 
   /** Whether the entry has this data, generation and cookie settings. An expiry that derives from `maxAge` may differ. */
-  holds(data: SessionData): boolean {
+  matches(data: SessionData): boolean {
     if (!this.#hasSettingsOf(lifetimeOf(data))) return false;
     const { cookie } = data;
     try {
