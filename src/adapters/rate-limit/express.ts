@@ -1,4 +1,3 @@
-/** The store of express-rate-limit. */
 import { RingcacheError } from "../../base/errors.ts";
 import { dateOf, systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
@@ -43,7 +42,7 @@ export class ExpressStore {
   readonly #cache: Cache;
   readonly #settings: Settings;
   readonly #warnings = new Warnings("ringcache/rate-limit");
-  /** express-rate-limit only logs an error from `init`, so later calls throw it again. */
+  /** The limit, or the error from `init`. express-rate-limit only logs that error, so later calls throw it again. */
   #state: Limit | Error | undefined;
 
   constructor(cache: Cache, settings: Settings) {

@@ -1,4 +1,4 @@
-/** The store of `@fastify/rate-limit`. The plugin constructs it for the global limit, and asks for a child for every other. */
+/** The store of `@fastify/rate-limit`. The plugin constructs it for the global limit, and calls `child` for other limits. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { Count, LimitCounters } from "../../library/limit-counters.ts";
@@ -12,7 +12,7 @@ import {
 } from "./settings.ts";
 import { subjectOf } from "./subjects.ts";
 
-/** What the plugin passes to a store. Its own types declare less. */
+/** The options that the plugin passes to a store. The plugin's type declarations omit some of them. */
 interface LimiterOptions {
   readonly max?: unknown;
   readonly timeWindow?: unknown;
@@ -20,7 +20,7 @@ interface LimiterOptions {
   readonly continueExceeding?: boolean;
   readonly exponentialBackoff?: boolean;
   readonly groupId?: string;
-  readonly store?: { readonly source?: Source };
+  readonly store?: { readonly source?: SharedState };
   /** Missing for the global limit, and empty for `createRateLimit` and `rateLimit`. */
   readonly routeInfo?: {
     readonly method?: string | string[];
@@ -30,8 +30,8 @@ interface LimiterOptions {
 }
 
 /** The state of one call of {@link fastifyStore}. */
-interface Source extends Settings {
-  /** The limiters that no route or group identifies. */
+interface SharedState extends Settings {
+  /** The windows and names taken by limiters without a route or group, to detect two that would share counters. */
   readonly claimed: Set<string>;
 }
 
@@ -47,7 +47,7 @@ export function fastifyStore(
 ): new (
   options: object,
 ) => FastifyStore {
-  const source: Source = { ...settingsOf(cache, options, "fastifyStore"), claimed: new Set() };
+  const source: SharedState = { ...settingsOf(cache, options, "fastifyStore"), claimed: new Set() };
   return class extends FastifyStore {
     static readonly source = source;
 
@@ -58,16 +58,16 @@ export function fastifyStore(
 }
 
 export class FastifyStore {
-  readonly #source: Source;
+  readonly #source: SharedState;
   readonly #options: LimiterOptions;
   readonly #counters: LimitCounters;
   readonly #rule: Rule;
 
-  constructor(source: Source, options: LimiterOptions) {
+  constructor(source: SharedState, options: LimiterOptions) {
     const { max, timeWindow, ban = -1, continueExceeding, exponentialBackoff, groupId } = options;
-    // A key keeps its counter when a function returns another window, such as the time until midnight.
+    // 0 stands for a computed window, such as the time until midnight, so that a key keeps its counter as it varies.
     const windowMs = typeof timeWindow === "function" ? 0 : requireWindowMs(timeWindow, "timeWindow");
-    // The routes of a group can have different limits.
+    // These options need exact counts. `groupId` does because the routes of a group can have different limits.
     const isExact = windowMs === 0 || ban >= 0 || continueExceeding || exponentialBackoff || groupId;
     this.#source = source;
     this.#options = options;
@@ -109,7 +109,7 @@ export class FastifyStore {
 
 /** The name of a limiter's counters. It must be the same in all processes, so it can't depend on the order of creation. */
 function claimName(
-  { name, claimed }: Source,
+  { name, claimed }: SharedState,
   { routeInfo, groupId, max }: LimiterOptions,
   windowMs: number,
 ): string {

@@ -33,7 +33,7 @@ export function settingsOf(cache: unknown, options: RateLimitStoreOptions, calle
   return { name: requireName(name), tolerance, countersOf: method.bind(cache) };
 }
 
-/** A tolerance needs a fixed limit. express-slow-down passes 0, and derives its delay from the count. */
+/** The tolerance applies only to a fixed, positive limit. express-slow-down passes 0, and needs the exact count. */
 export function ruleOf(limit: unknown, tolerance: number): Rule {
   const isFixed = typeof limit === "number" && Number.isSafeInteger(limit) && limit > 0;
   return isFixed ? { limit, tolerance } : { limit: 0, tolerance: 0 };

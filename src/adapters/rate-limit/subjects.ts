@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { RingcacheError } from "../../base/errors.ts";
 
-/** Bounds the memory that one request can take from other counters. */
+/** Longer keys are hashed, which bounds the memory that one request can take from other counters. */
 const subjectBytesMax = 128;
 const hashMark = "#";
 
