@@ -1,7 +1,4 @@
-/**
- * Next.js and undici don't report a failed invalidation to the application. Without a retry, its entries would be served
- * again after the outage.
- */
+/** Retries failed invalidations, which Next.js and undici don't report. Their entries would otherwise be served again. */
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 
@@ -13,7 +10,7 @@ export class FailedInvalidations<Invalidation> {
   readonly #invalidateAll: () => Promise<void>;
   /** Boxed, so that a retry can tell whether its key has failed again meanwhile. */
   readonly #pending = new Map<string, { readonly invalidation: Invalidation }>();
-  /** Failures that only `invalidateAll` covers. */
+  /** Counts the times that `#pending` was discarded on overflow. Only `invalidateAll` makes up for them. */
   #overflows = 0;
   #isRetrying = false;
 
@@ -28,7 +25,7 @@ export class FailedInvalidations<Invalidation> {
     return this.#overflows > 0;
   }
 
-  /** The key's invalidation that the cluster may not know of. */
+  /** The key's failed invalidation, until a retry succeeds. */
   get(key: string): Invalidation | undefined {
     return this.#pending.get(key)?.invalidation;
   }
@@ -66,7 +63,7 @@ export class FailedInvalidations<Invalidation> {
   /** Stops at the first failure, to limit the load during an outage. */
   async #retryEach(): Promise<void> {
     for (const [key, pending] of this.#pending) {
-      // Moves to the end, so that a key that keeps failing doesn't block the others.
+      // Moves the key to the end, so that one that keeps failing doesn't block the others.
       this.#pending.delete(key);
       this.#pending.set(key, pending);
       await this.#invalidate(pending.invalidation);

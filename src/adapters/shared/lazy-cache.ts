@@ -1,7 +1,4 @@
-/**
- * Provides the cache for an adapter that a framework creates from a configuration file. It uses the
- * application's cache if given one, and otherwise the process's shared node.
- */
+/** The cache of an adapter that a framework creates from its configuration: the given one, or one on the shared node. */
 import type { Cache } from "../../library/cache.ts";
 import { type CreateCacheOptions, createCacheOptionNames } from "../../library/create-cache.ts";
 import { onFirstServer } from "../../library/lifecycle/first-server.ts";
@@ -36,12 +33,11 @@ export class LazyCache {
     return this.#given ?? this.#join();
   }
 
-  /** Opens the cache ahead of its first use. */
   openEarly(): void {
     try {
       if (this.#given === undefined) this.#join();
     } catch {
-      // The first use reports it.
+      // The first call of `open` reports the error.
     }
   }
 
@@ -59,7 +55,7 @@ export class LazyCache {
     });
   }
 
-  /** The last cache of the process to close closes the node. */
+  /** Closes the cache unless the application supplied it. The shared node closes with its last cache. */
   async close(): Promise<void> {
     this.#stopWaiting?.();
     await this.#opened?.close();

@@ -1,4 +1,4 @@
-/** Next.js and undici don't await their stores' writes, yet expect the next read to see them. */
+/** Orders writes by key. Next.js and undici don't await their stores' writes, yet expect the next read to see them. */
 import { RingcacheError } from "../../base/errors.ts";
 import { raceTimeout, systemRuntime } from "../../base/runtime.ts";
 

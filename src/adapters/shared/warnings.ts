@@ -1,7 +1,4 @@
-/**
- * Warnings for adapters that bypass the cache when it fails. Without them, an outage would disable caching
- * silently.
- */
+/** Warnings for adapters that bypass the cache when it fails, so that an outage doesn't disable caching silently. */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 
 export class Warnings {
