@@ -31,7 +31,7 @@ export interface KeyvRingcacheOptions {
 /** Longer TTLs, such as `Infinity`, mean no expiry. */
 const ttlMsMax = 100 * 365 * 86_400_000;
 
-/** The near cache freezes plain objects and shares them between callers, but decodes a class instance for each read. */
+/** Wraps an object so that each read decodes its own copy. The near cache would freeze and share a plain object. */
 class Unshared {
   readonly value: unknown;
 
@@ -118,7 +118,7 @@ export class KeyvRingcache {
     return unwrap(await this.#cache.get(this.#storedKey(key)));
   }
 
-  /** `ttl` is in milliseconds; a negative one has already expired. */
+  /** `ttl` is in milliseconds. A negative TTL deletes the key. */
   async set(key: string, value: string, ttl?: number): Promise<boolean> {
     const stored = this.#storedKey(key);
     if (ttl && ttl < 0) await this.#cache.delete(stored);
@@ -129,7 +129,7 @@ export class KeyvRingcache {
   async getMany(keys: string[]): Promise<(string | undefined)[]> {
     const stored = keys.map((key) => this.#storedKey(key));
     const found = await this.#cache.getMany(stored);
-    throwFirst(found.errors);
+    for (const error of found.errors.values()) throw error;
     return stored.map((key) => unwrap(found.get(key)));
   }
 
@@ -141,7 +141,7 @@ export class KeyvRingcache {
     return await this.#cache.delete(this.#storedKey(key));
   }
 
-  /** Whether all keys existed; with Keyv 6, whether each did. */
+  /** Returns whether all keys existed, or with Keyv 6, one boolean per key. */
   async deleteMany<Result extends boolean | boolean[] = boolean>(keys: string[]): Promise<Result> {
     const existed = await Promise.all(keys.map((key) => this.delete(key)));
     return (this.#isKeyv6 ? existed : existed.every(Boolean)) as Result;
@@ -192,8 +192,4 @@ export class KeyvRingcache {
   #addedPrefix(namespace: string): string {
     return this.#isKeyv6 ? namespace + this.#separator : `:${encodeURIComponent(namespace)}:`;
   }
-}
-
-function throwFirst(errors: ReadonlyMap<string, Error>): void {
-  for (const error of errors.values()) throw error;
 }

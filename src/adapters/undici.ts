@@ -16,7 +16,7 @@ import { FailedInvalidations } from "./shared/failed-invalidations.ts";
 import { PendingWrites, withTimeout } from "./shared/pending-writes.ts";
 import { Warnings } from "./shared/warnings.ts";
 
-/** Distinct `Vary` headers per URL. */
+/** The most distinct `Vary` headers that are kept per URL. */
 const groupsMax = 8;
 /** Attempts to update an index that other processes are changing. */
 const attemptsMax = 8;
@@ -54,7 +54,7 @@ export interface CachedResponse {
 
 export interface FoundResponse extends CachedResponse {
   readonly cacheControlDirectives: object;
-  /** Chunks: after a 304, undici iterates over the body to store it again. */
+  /** The body as an array of chunks, because after a 304, undici iterates over it to store it again. */
   readonly body: Buffer[];
 }
 
@@ -64,25 +64,25 @@ interface StoredResponse {
 }
 
 /** The variants that depend on the request headers `names`. Their keys begin with `id`. */
-interface Group {
+interface VaryGroup {
   readonly names: readonly string[];
   readonly id: string;
 }
 
 /** The groups of a URL, oldest first. 0.2.0 reads and writes only the first. */
-interface Index extends Group {
-  readonly more?: readonly Group[];
+interface VaryIndex extends VaryGroup {
+  readonly more?: readonly VaryGroup[];
 }
 
 /** A URL's key holds its only response, or the index of its variants. */
-type Found = StoredResponse | Index;
+type UrlEntry = StoredResponse | VaryIndex;
 
 export class UndiciRingcache {
-  readonly #cache: Cache<Found>;
+  readonly #cache: Cache<UrlEntry>;
   readonly #writes = new PendingWrites();
-  /** A write stops waiting for a slow removal before it, but a read must not. */
+  /** Tracked separately because a later write stops waiting for a slow removal, but a read must not. */
   readonly #removals = new PendingWrites();
-  /** The keys to remove, by URL. */
+  /** Failed removals: the keys that are still to be removed, by URL. */
   readonly #failed = new FailedInvalidations<ReadonlySet<string>>(
     (keys) => this.#remove(keys),
     () => this.#cache.clear(),
@@ -91,7 +91,10 @@ export class UndiciRingcache {
 
   /** The application closes the cache. */
   constructor(cache: Cache<never> | Cache) {
-    this.#cache = (cache as Cache).namespace<Found>("undici", { serializer: "structured", failFast: true });
+    this.#cache = (cache as Cache).namespace<UrlEntry>("undici", {
+      serializer: "structured",
+      failFast: true,
+    });
   }
 
   /** Also returns undefined if the cache is unreachable, so that undici sends the request to the origin. */
@@ -115,7 +118,7 @@ export class UndiciRingcache {
     return new Writable({
       write(chunk: Buffer, _encoding, written) {
         sizeBytes += chunk.length;
-        // An error would make undici delete the URL's other responses.
+        // The stream is destroyed without an error, which would make undici delete the URL's other responses.
         if (sizeBytes > bodyBytesMax) this.destroy();
         else chunks.push(chunk);
         written();
@@ -200,16 +203,16 @@ export class UndiciRingcache {
   }
 }
 
-/** Nothing is stored under such a key, and a retry would never succeed. */
+/** Removals ignore an invalid key: nothing is stored under it, and a retry would never succeed. */
 function isInvalidKey(error: Error): boolean {
   return error instanceof RingcacheError && (error.code === "KEY_TOO_LONG" || error.code === "KEY_INVALID");
 }
 
-function isUsable(found: Found | undefined): found is StoredResponse {
+function isUsable(found: UrlEntry | undefined): found is StoredResponse {
   return found !== undefined && "response" in found && found.response.deleteAt > systemRuntime.wallMs();
 }
 
-function groupsOf(found: Found | undefined): Group[] {
+function groupsOf(found: UrlEntry | undefined): VaryGroup[] {
   if (found === undefined || "response" in found) return [];
   const { more = [], ...first } = found;
   return [first, ...more];
@@ -227,6 +230,6 @@ function keyOf(request: RequestKey): string {
   return `${request.method} ${urlOf(request)}`;
 }
 
-function variantKey({ id, names }: Group, headers: Record<string, unknown> = {}): string {
+function variantKey({ id, names }: VaryGroup, headers: Record<string, unknown> = {}): string {
   return `${id} ${JSON.stringify(names.map((name) => headers[name] ?? null))}`;
 }

@@ -42,60 +42,59 @@ export interface RingcacheDriver {
   dispose(): Promise<void>;
 }
 
-/**
- * Nitro expects a driver to be the default export. The methods can't use `this`, because unstorage calls them
- * unbound.
- */
+/** Nitro expects a driver as the default export. The methods can't use `this`, because unstorage calls them unbound. */
 export default function ringcacheDriver(options: RingcacheDriverOptions = {}): RingcacheDriver {
   // A Nitro mount also names its `driver` among the options.
   const { base: mountBase, ttl, driver: _, ...rest }: RingcacheDriverOptions & { driver?: string } = options;
   const lazy = new LazyCache(rest);
   lazy.openOnceListening();
-  const use = async <T>(call: (cache: Cache<Uint8Array>) => Promise<T>, base?: string): Promise<T> => {
+  const withCache = async <T>(call: (cache: Cache<Uint8Array>) => Promise<T>, base?: string): Promise<T> => {
     const name = joinKeys(["unstorage", mountBase, base]);
     const cache = (await lazy.open()).namespace<Uint8Array>(name, { serializer: "bytes", failFast: true });
     return await call(cache).catch(throwJoinFailure);
   };
   const setItemRaw: RingcacheDriver["setItemRaw"] = (key, value, given) => {
     const seconds = given?.ttl ?? ttl;
-    // The defaults of the application's cache are meant for its own values, unlike those in the driver's options.
+    // Only `defaults` from the driver's options apply. An application's cache has defaults for its own values.
     const usesDefaults = !seconds && seconds !== 0 && rest.cache === undefined;
-    return use((cache) => cache.set(key, bytesOf(value), usesDefaults ? undefined : exactly(seconds || 0)));
+    return withCache((cache) =>
+      cache.set(key, bytesOf(value), usesDefaults ? undefined : exactly(seconds || 0)),
+    );
   };
   return {
     name: "ringcache",
     options,
-    hasItem: (key) => use((cache) => cache.has(key)),
-    getItem: async (key) => textOf(await use((cache) => cache.get(key))),
-    getItems: async (asked) => {
-      const found = await use((cache) => cache.getMany(asked.map(({ key }) => key)));
+    hasItem: (key) => withCache((cache) => cache.has(key)),
+    getItem: async (key) => textOf(await withCache((cache) => cache.get(key))),
+    getItems: async (items) => {
+      const found = await withCache((cache) => cache.getMany(items.map(({ key }) => key)));
       for (const error of found.errors.values()) throwJoinFailure(error);
-      return asked.map(({ key }) => ({ key, value: textOf(found.get(key)) }));
+      return items.map(({ key }) => ({ key, value: textOf(found.get(key)) }));
     },
-    getItemRaw: async (key) => (await use((cache) => cache.get(key))) ?? null,
+    getItemRaw: async (key) => (await withCache((cache) => cache.get(key))) ?? null,
     setItem: setItemRaw,
     setItemRaw,
     removeItem: async (key) => {
-      await use((cache) => cache.delete(key));
+      await withCache((cache) => cache.delete(key));
     },
     getKeys: (base = "") =>
-      use(async (cache) => {
+      withCache(async (cache) => {
         const keys: string[] = [];
         for await (const key of cache.keys({ prefix: base })) keys.push(key);
         return keys;
       }),
-    clear: (base) => use((cache) => cache.clear(), base),
+    clear: (base) => withCache((cache) => cache.clear(), base),
     dispose: () => lazy.close(),
   };
 }
 
-/** The driver's callers get the reason why the cache can't join, such as COORDINATION_UNAVAILABLE. */
+/** Rethrows an error, replacing NOT_READY with the reason why the node can't join, such as COORDINATION_UNAVAILABLE. */
 function throwJoinFailure(error: unknown): never {
   const isUnsent = error instanceof RingcacheError && error.code === "NOT_READY" && error.outcome === "none";
   throw isUnsent ? (error.cause ?? error) : error;
 }
 
-/** unstorage treats slashes as colons. */
+/** Joins key segments with colons. Slashes also become colons, as in unstorage. */
 function joinKeys(parts: readonly (string | undefined)[]): string {
   return parts
     .join(":")
