@@ -2,6 +2,7 @@
  * Reads of an entry with its metadata, and conditional writes: `entry`, `compareAndSet`, `pull` and `update`.
  */
 
+import { backoff } from "../base/backoff.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
 import { fromNow } from "../cache/keyspace/expiry.ts";
@@ -44,11 +45,8 @@ export interface Stored {
 }
 
 export const updateAttemptsMax = 50;
-/**
- * The cap of the randomized backoff, which doubles with each attempt so that concurrent callers rarely
- * collide again.
- */
-const backoffMsMax = 250;
+/** The longest pause after a conflict. The actual one is random, so that concurrent callers rarely collide again. */
+export const conflictPauseMsMax = backoff({ firstMs: 1, maxMs: 250 });
 
 /** Reads the raw entry, even if it is stale. Its bytes are copied, so the caller may keep them. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {
@@ -164,7 +162,7 @@ export async function update<V>(
       ? { ...preservedOptionsOf(found, put, options), ...condition }
       : { ...put, ...condition };
     if (await scope.store(key, encoded, kept, (result) => storedOf(result).stored, options)) return value;
-    await sleep(runtime, runtime.random() * Math.min(2 ** round, backoffMsMax));
+    await sleep(runtime, runtime.random() * conflictPauseMsMax(round));
   }
   throw tooManyConflicts();
 }

@@ -3,6 +3,7 @@
  * call exactly once.
  */
 
+import { backoff } from "../base/backoff.ts";
 import { messageOf, type Outcome, RingcacheError } from "../base/errors.ts";
 import { type Timer, untilCheck } from "../base/runtime.ts";
 import { formatAddress } from "../net/addresses.ts";
@@ -22,8 +23,8 @@ const sweepMs = 10;
  * operations have deadlines of their own.
  */
 const grantWaitMsMax = 60_000;
-const backoffMsMin = 50;
 const backoffMsMax = 500;
+const redialDelayMs = backoff({ firstMs: 50, maxMs: backoffMsMax });
 
 /**
  * How long calls are held back while switching to the peer's connection, and the delay before the switch is
@@ -278,8 +279,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     else if (wasUp && this.#failures++ === 0) this.#connect();
     else {
       if (!wasUp) this.#failures++;
-      const backoffMs = Math.min(backoffMsMin * 2 ** (this.#failures - 1), backoffMsMax);
-      this.#retry = runtime.after(backoffMs * (0.5 + runtime.random() / 2), () => {
+      this.#retry = runtime.after(redialDelayMs(this.#failures - 1) * (0.5 + runtime.random() / 2), () => {
         this.#retry = undefined;
         this.#connect();
       });

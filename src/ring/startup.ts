@@ -1,10 +1,11 @@
 /** Applies one deadline and one abort mechanism to all steps of a node's startup. */
+
+import { backoff } from "../base/backoff.ts";
 import { isTransientStoreError, RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 
-const retryMsMin = 50;
-const retryMsMax = 1_000;
+const retryDelayMs = backoff({ firstMs: 50, maxMs: 1_000 });
 /** How often startup considers logging what it is waiting for. A faster startup logs nothing. */
 const progressLogMs = 2_000;
 
@@ -109,7 +110,7 @@ export class Startup {
 
   /** Retries `step` with backoff while it returns undefined or fails with a transient store error. */
   async until<T>(waitsFor: string, step: () => Promise<T | undefined>): Promise<T> {
-    for (let delayMs = retryMsMin; ; delayMs = Math.min(2 * delayMs, retryMsMax)) {
+    for (let retries = 0; ; retries++) {
       try {
         const result = await this.within(waitsFor, step());
         this.isStoreFailing = false;
@@ -119,7 +120,7 @@ export class Startup {
         this.storeFailed(error);
       }
       const pause = new Promise<void>((resolve) => {
-        this.#retry = this.#runtime.after(delayMs, resolve);
+        this.#retry = this.#runtime.after(retryDelayMs(retries), resolve);
       });
       await this.within(waitsFor, pause);
     }

@@ -8,7 +8,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, sleep, systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
-import { tooManyConflicts, updateAttemptsMax } from "../../library/entries.ts";
+import { conflictPauseMsMax, tooManyConflicts, updateAttemptsMax } from "../../library/entries.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
 import {
   type HasSessionBackend,
@@ -33,7 +33,6 @@ import { decodeSession, StoredSession } from "./stored-session.ts";
 
 /** A request shorter than this saves changes without rereading the entry, so it may shorten the TTL by up to this much. */
 const longRequestMs = 1_000;
-const backoffMsMax = 250;
 
 export class Sessions {
   readonly origins: Origins = new Origins();
@@ -242,7 +241,7 @@ export class Sessions {
         if (stored === undefined || (await write(stored))) return;
         await keptAlive(
           systemRuntime,
-          sleep(systemRuntime, systemRuntime.random() * Math.min(2 ** attempt, backoffMsMax)),
+          sleep(systemRuntime, systemRuntime.random() * conflictPauseMsMax(attempt)),
         );
       }
       throw tooManyConflicts();

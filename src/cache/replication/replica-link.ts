@@ -7,6 +7,7 @@
  * connections.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import { freeBuffer } from "../../base/free-buffer.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
@@ -37,8 +38,7 @@ const eagerBytes = 512;
 const lingerMs = 4;
 /** Far longer than sending a full window takes. Broken connections are detected sooner than this. */
 const sendTimeoutMs = 10_000;
-const resendMsMin = 5;
-const resendMsMax = 200;
+const resendDelayMs = backoff({ firstMs: 5, maxMs: 200 });
 
 /** The stream of one partition's writes to one replica. */
 export interface WriteStream {
@@ -272,7 +272,7 @@ export class ReplicaLink {
     this.#sent = 0;
     this.#inFlightBytes = 0;
     if (this.#resend !== undefined) return;
-    const delayMs = Math.min(resendMsMin * 2 ** Math.min(this.#failures++, 10), resendMsMax);
+    const delayMs = resendDelayMs(this.#failures++);
     this.#resend = this.#runtime.after(delayMs, () => {
       this.#resend = undefined;
       this.#pump();

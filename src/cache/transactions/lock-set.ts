@@ -1,4 +1,6 @@
 /** The locks of one attempt of a transaction, on the node that has the client. */
+
+import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { type AtomicBatch, Code, operation } from "../keyspace/operation.ts";
@@ -18,7 +20,7 @@ import type { DeadlineExtension } from "../routing/deadline-extension.ts";
 import type { LockScope } from "./lock-scope.ts";
 
 /** How long a transaction waits for a lock while it holds others. It doubles after each timeout, for slow networks. */
-const holdingWaitMs = { first: 250, max: 1_000 } as const;
+const holdingWaitMs = backoff({ firstMs: 250, maxMs: 1_000 });
 const rollbackAtOnce = operation(Code.rollback, []);
 /** A page takes the owner and its replicas about 10 ms. */
 const rollbackInPages = operation(Code.rollback, [], { numbers: [2_048] });
@@ -49,7 +51,7 @@ export class LockSet {
   readonly #context: LockContext;
   /** By partition, including those that are only requested. */
   readonly #locks = new Map<number, HeldLock>();
-  #waitMs: number = holdingWaitMs.first;
+  #timeouts = 0;
   #renewal: Timer | undefined;
   /**
    * The number of queued lock extensions. Waiting for one counts as progress, because it may take longer than
@@ -98,7 +100,7 @@ export class LockSet {
       const isExtended = context.extension.of(deadlineAtMs) > deadlineAtMs;
       if (outcome instanceof RingcacheError && !(isExtended && outcome.code === "DEADLINE_EXCEEDED"))
         throw new RingcacheError(outcome.code, outcome.message);
-      this.#waitMs = Math.min(2 * this.#waitMs, holdingWaitMs.max);
+      this.#timeouts++;
     }
   }
 
@@ -169,7 +171,7 @@ export class LockSet {
     this.#unlockFrom(wanted[conflict]![0]);
     for (const [partition, slots] of wanted.slice(conflict)) {
       // With no other lock held, a timeout would only cost it its place in the queue.
-      const timeoutMs = this.#locks.size === 0 ? this.#context.leaseMs : this.#waitMs;
+      const timeoutMs = this.#locks.size === 0 ? this.#context.leaseMs : holdingWaitMs(this.#timeouts);
       if ((await this.#lock(partition, slots, LockMode.queue, timeoutMs)) !== true) return partition;
     }
     return undefined;
@@ -179,7 +181,7 @@ export class LockSet {
     partition: number,
     slots: ReadonlySet<number>,
     mode: LockMode,
-    timeoutMs: number = this.#waitMs,
+    timeoutMs: number = holdingWaitMs(this.#timeouts),
   ): Promise<boolean | RingcacheError> {
     const context = this.#context;
     const lock = this.#locks.get(partition) ?? {

@@ -1,6 +1,7 @@
 /** Coordination through NATS JetStream. */
 import { jetstream, jetstreamManager, type StreamInfo } from "@nats-io/jetstream";
 import { connect, type NatsConnection, type ServerInfo } from "@nats-io/transport-node";
+import { backoff } from "../../base/backoff.ts";
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { CertificateExpiry } from "../../net/tls/expiry.ts";
@@ -64,8 +65,7 @@ export interface NatsOptions {
  * Kept short, because other nodes' presence probes may find a node absent if it stays disconnected for more
  * than 50 ms.
  */
-const reconnectMsMin = 20;
-const reconnectMsMax = 1_000;
+const reconnectDelayMs = backoff({ firstMs: 20, maxMs: 767, factor: 1.2 });
 /** Pings can be rare, because request timeouts already detect an unresponsive server. */
 const pingIntervalMs = 120_000;
 /** The number of distinct server errors that are remembered so that each is logged once per connection. */
@@ -291,9 +291,7 @@ async function dial(
     noAsyncTraces: true,
     reconnectDelayHandler: () => {
       // The client calls this on every iteration of its reconnect loop, so the backoff factor is small.
-      attempts += 1;
-      const delayMs = Math.min(reconnectMsMin * 1.2 ** Math.min(attempts, 20), reconnectMsMax);
-      return Math.round(delayMs * (0.75 + runtime.random() / 4));
+      return Math.round(reconnectDelayMs(++attempts) * (0.75 + runtime.random() / 4));
     },
   });
   let timer: { cancel(): void } | undefined;

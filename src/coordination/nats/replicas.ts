@@ -1,6 +1,7 @@
 /** Reports a bucket that has too few replicas in a NATS cluster, and raises the count once NATS can place them. */
 import { JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
 import { errors as natsErrors } from "@nats-io/transport-node";
+import { backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import { streamOf } from "./layout.ts";
@@ -12,8 +13,7 @@ export const clusterReplicas = 3;
 /** The error code with which a standalone server rejects more than one replica. */
 const notClustered = 10074;
 
-const retryMsMin = 1_000;
-const retryMsMax = 30_000;
+const retryDelayMs = backoff({ firstMs: 1_000, maxMs: 30_000 });
 
 /** The permission to update streams is optional, so its absence must not fail a node. */
 export function isUpdateDenied(error: unknown): boolean {
@@ -73,8 +73,8 @@ export class BucketReplicas {
       { event: "bucket-under-replicated", bucket, replicas: this.#count },
       "The bucket does not tolerate the loss of a NATS server.",
     );
-    for (let delayMs = retryMsMin; this.#isUnderReplicated; delayMs = Math.min(2 * delayMs, retryMsMax)) {
-      await sleep(runtime, delayMs * (0.5 + runtime.random() / 2));
+    for (let retries = 0; this.#isUnderReplicated; retries++) {
+      await sleep(runtime, retryDelayMs(retries) * (0.5 + runtime.random() / 2));
       if (this.#session.status === "closed") return;
       if (this.#session.status === "connected") this.#obstacle = await this.#attempt().catch(messageOf);
     }

@@ -6,6 +6,7 @@
  */
 import { AckPolicy, DeliverPolicy, type StreamInfo } from "@nats-io/jetstream";
 import { createInbox, type Msg, nanos, type Subscription } from "@nats-io/transport-node";
+import { backoff } from "../../base/backoff.ts";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Timer } from "../../base/runtime.ts";
 import type { Change, Watch, WatchHandlers } from "../coordination.ts";
@@ -24,8 +25,7 @@ import { isStreamNotFound, type NatsStream, type StreamUser } from "./stream.ts"
 /** The interval of the consumer's idle heartbeats, which are the server's only traffic to an idle node. */
 const heartbeatMs = 1_500;
 const silenceMsMax = 3_500;
-const retryMsMin = 100;
-const retryMsMax = 1_000;
+const retryDelayMs = backoff({ firstMs: 100, maxMs: 1_000 });
 /**
  * Consecutive failures, spanning a few seconds, after which the watch is reported as broken. A starting
  * server rejects a few attempts.
@@ -310,8 +310,7 @@ export class NatsWatch implements StreamUser {
   #retry(generation: number): void {
     if (generation !== this.#generation) return;
     this.#failures += 1;
-    const delayMs = Math.min(retryMsMin * 2 ** Math.min(this.#failures - 1, 8), retryMsMax);
-    this.#timer = this.#session.runtime.after(delayMs, () => this.#restart());
+    this.#timer = this.#session.runtime.after(retryDelayMs(this.#failures - 1), () => this.#restart());
   }
 
   #armHeartbeatTimeout(generation: number): void {

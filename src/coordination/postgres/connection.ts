@@ -1,4 +1,6 @@
 /** A node's one connection: runs requests in order and with a deadline, and replaces the session when it ends. */
+
+import { backoff } from "../../base/backoff.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -27,8 +29,7 @@ interface Request {
   isSettled: boolean;
 }
 
-const reconnectMsMin = 20;
-const reconnectMsMax = 1_000;
+const reconnectDelayMs = backoff({ firstMs: 20, maxMs: 1_000, factor: 1.5 });
 /** A session that ends sooner doesn't reset the backoff. */
 const stableMs = 1_000;
 
@@ -45,7 +46,7 @@ export class PostgresConnection {
   #running: Request | undefined;
   #session: Session | undefined;
   #status: CoordinationStatus = "connected";
-  #reconnectMs = reconnectMsMin;
+  #reconnects = 0;
   /** Why the last attempt to reconnect failed. */
   #reconnectError: RingcacheError | undefined;
   /** Ends the session unless the running request, which is overdue, completes first. */
@@ -179,7 +180,7 @@ export class PostgresConnection {
     void session.client.ended.then((reason) => {
       if (this.#status === "closed") return;
       this.#session = undefined;
-      if (this.runtime.monotonicMs() - adoptedAtMs >= stableMs) this.#reconnectMs = reconnectMsMin;
+      if (this.runtime.monotonicMs() - adoptedAtMs >= stableMs) this.#reconnects = 0;
       this.#setStatus("disconnected");
       this.#options.log.warn(
         { event: "store-disconnected", location: this.target.location, error: reason.message },
@@ -194,8 +195,7 @@ export class PostgresConnection {
     const { signal } = this.#closing;
     let session: Session | undefined;
     while (session === undefined && !signal.aborted) {
-      await sleep(this.runtime, this.#reconnectMs * (0.5 + this.runtime.random() / 2));
-      this.#reconnectMs = Math.min(1.5 * this.#reconnectMs, reconnectMsMax);
+      await sleep(this.runtime, reconnectDelayMs(this.#reconnects++) * (0.5 + this.runtime.random() / 2));
       try {
         const target = this.#options.currentTarget();
         const isPooled = target.isPooled || wasPooled;

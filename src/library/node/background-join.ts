@@ -1,4 +1,6 @@
 /** Starts a node while the application already runs, and retries until it has joined. */
+
+import { backoff } from "../../base/backoff.ts";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -11,8 +13,7 @@ const graceMs = 3_000;
 const refusedGraceMs = 7_000;
 /** The wait for progress is counted in checks, so that a blocked event loop doesn't use it up. */
 const checkEveryMs = 250;
-const retryMsMin = 100;
-const retryMsMax = 1_000;
+const retryDelayMs = backoff({ firstMs: 100, maxMs: 1_000 });
 const refusedRetryMs = 10_000;
 
 export interface JoinAttempt {
@@ -55,7 +56,7 @@ export class BackgroundJoin<Started> {
     this.#options = options;
     this.#grace = options.runtime.after(graceMs, () => this.#report(false));
     this.#checkProgress(0);
-    this.#run(retryMsMin);
+    this.#run(0);
   }
 
   /** Gives up. Resolves when no attempt is running; the last one may have succeeded. */
@@ -66,7 +67,7 @@ export class BackgroundJoin<Started> {
     await this.#ended;
   }
 
-  #run(retryMs: number): void {
+  #run(retries: number): void {
     const { joined, runtime, start } = this.#options;
     const succeeded = (started: Started): void => {
       this.#cancelTimers();
@@ -76,8 +77,8 @@ export class BackgroundJoin<Started> {
       if (this.#isStopped) return;
       const verdict = this.#judge(error);
       this.#warn(error, this.#report(true, error, verdict));
-      const again = (): void => this.#run(Math.min(2 * retryMs, retryMsMax));
-      this.#retry = runtime.after(verdict.refusal === undefined ? retryMs : refusedRetryMs, again);
+      const delayMs = verdict.refusal === undefined ? retryDelayMs(retries) : refusedRetryMs;
+      this.#retry = runtime.after(delayMs, () => this.#run(retries + 1));
     };
     this.#abort = new AbortController();
     this.#attempt = { signal: this.#abort.signal, isProgressing: () => false };

@@ -3,6 +3,7 @@
  * for the folder, or until it has handed its partitions over.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import { rewordFor } from "../../base/option-names.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -22,6 +23,7 @@ const pollMs = 50;
 const claimWaitMs = 500;
 /** The wait after a search for free folders doubles up to this, while partitions stay unavailable. */
 const searchMsMax = 4_000;
+const searchDelayMs = backoff({ firstMs: pollMs, maxMs: searchMsMax });
 
 export interface AdoptionsOptions {
   readonly dir: string;
@@ -95,11 +97,11 @@ export class Adoptions {
         .holders.filter(hasDisk)
         .map(({ id }) => id);
     this.#isSearching = true;
-    for (let waitMs = pollMs; this.#state === "open" && awaited().length > 0; waitMs *= 2) {
+    for (let searches = 0; this.#state === "open" && awaited().length > 0; searches++) {
       try {
         const folders = await survey(dir, ring.config, runtime);
         const missing = awaited().filter((id) => !folders.some(({ node }) => node === id));
-        if (missing.length > 0 && waitMs > searchMsMax)
+        if (missing.length > 0 && searchDelayMs(searches) === searchMsMax)
           this.#warn(
             `partitions wait for the data folders of ${missing.join(", ")}, which are not in ${dir}. If they are lost, run \`ringcache recover --accept-loss ${clusterFlags}\``,
           );
@@ -112,7 +114,7 @@ export class Adoptions {
       } catch (error) {
         this.#warn(messageOf(error));
       }
-      await sleep(runtime, Math.min(waitMs, searchMsMax));
+      await sleep(runtime, searchDelayMs(searches));
     }
     this.#isSearching = false;
   }

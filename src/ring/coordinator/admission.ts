@@ -5,6 +5,7 @@
  * publishes the reason in its own member record and retries later.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { formatAddress } from "../../net/addresses.ts";
@@ -18,8 +19,7 @@ import type { Connectivity } from "./connectivity.ts";
 const witnesses = 2;
 /** The maximum number of members that test a newcomer before it is refused. */
 const witnessesMax = 5;
-const retryMsMin = 250;
-const retryMsMax = 10_000;
+const retryDelayMs = backoff({ firstMs: 250, maxMs: 10_000 });
 /** A failed check is reported to the newcomer only once the retry backoff has reached this delay. */
 const reportFromMs = 1_000;
 /** The maximum number of refusals in a member record. The oldest is dropped first. */
@@ -36,7 +36,7 @@ export interface AdmissionOptions {
 
 interface Application {
   state: "waiting" | "checking" | "admitted";
-  retryMs: number;
+  retries: number;
   /** The last refusal, kept so that the same one is reported only once. */
   why: string;
 }
@@ -97,7 +97,7 @@ export class MemberAdmission {
     const isFounder = members.length === 0 && incarnation === self().incarnation;
     const application: Application = {
       state: isFounder ? "admitted" : "waiting",
-      retryMs: retryMsMin,
+      retries: 0,
       why: "",
     };
     this.#applications.set(incarnation, application);
@@ -125,19 +125,19 @@ export class MemberAdmission {
     }
     const { id, incarnation } = newcomer;
     const sentence = `${id} was not admitted to the ring: ${why}.`;
+    const delayMs = retryDelayMs(application.retries++);
     // Report an incompatibility immediately. A connectivity failure may be transient, as when the witness has
     // just died.
-    if (sentence !== application.why && (mismatch !== "" || application.retryMs >= reportFromMs)) {
+    if (sentence !== application.why && (mismatch !== "" || delayMs >= reportFromMs)) {
       log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
       this.#setRefusal(newcomer, { incarnation, why: sentence });
       changed();
       application.why = sentence;
     }
-    runtime.after(application.retryMs, () => {
+    runtime.after(delayMs, () => {
       application.state = "waiting";
       changed();
     });
-    application.retryMs = Math.min(2 * application.retryMs, retryMsMax);
   }
 
   /**

@@ -25,6 +25,7 @@
  * absence from the store.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import type { Coordination, Presence } from "../../coordination/coordination.ts";
 import { type Address, formatAddress } from "../../net/addresses.ts";
@@ -47,8 +48,7 @@ const inquiryMsMax = 500;
  * Interval of the initial presence probes to a new member. It starts doubling after {@link firstProbesMax}
  * failures.
  */
-const firstProbeMsMin = 250;
-const firstProbeMsMax = 60_000;
+const firstProbeDelayMs = backoff({ firstMs: 250, maxMs: 60_000 });
 /** The number of unanswered initial probes after which a warning is logged. */
 const firstProbesMax = 4;
 const warnEveryMs = 60_000;
@@ -62,7 +62,7 @@ const checkMsMax = 5_000;
 /** When a process exits, the kernel closes all its connections within this time. */
 const closeWindowMs = 1_000;
 /** Interval of the probes to a member that has left the map. It doubles after each one. */
-const pursueMsMin = 25;
+const pursueDelayMs = backoff({ firstMs: 25, maxMs: Number.POSITIVE_INFINITY });
 const proofsMax = 1_024;
 const never = Number.NEGATIVE_INFINITY;
 
@@ -284,7 +284,6 @@ export class CrashDetector {
     const { coordination, log, clusterName, runtime } = this.#options;
     const { id, incarnation } = known.member;
     const isCurrent = (): boolean => !this.#stopped && this.#known.get(incarnation) === known;
-    let waitMs = firstProbeMsMin;
     for (let attempts = 1; isCurrent(); attempts++) {
       const presence = await coordination.seek(nameInStore(clusterName, known.member), probeTimeoutMs);
       if (presence === "present") {
@@ -297,10 +296,9 @@ export class CrashDetector {
         const message = `${id} can't be probed through ${coordination.name}: a crash will be detected only when its lease expires`;
         log.warn({ event: "presence-unknown", member: id }, message);
       }
-      await sleep(runtime, waitMs);
       // Retry quickly at first: the member may just be busy starting, and until it answers, only its lease
       // would reveal a crash.
-      if (attempts >= firstProbesMax) waitMs = Math.min(2 * waitMs, firstProbeMsMax);
+      await sleep(runtime, firstProbeDelayMs(Math.max(attempts - firstProbesMax, 0)));
     }
   }
 
@@ -311,12 +309,12 @@ export class CrashDetector {
   async #pursue(known: TrackedPeer): Promise<void> {
     const { isAwaited, peers, runtime } = this.#options;
     const { member } = known;
-    for (let waitMs = pursueMsMin; !this.#stopped && isAwaited(member.incarnation); waitMs *= 2) {
+    for (let probes = 0; !this.#stopped && isAwaited(member.incarnation); probes++) {
       const found = await peers.probe(member, probeTimeoutMs);
       known.refusal = found === "refused" || found === "replaced" ? found : undefined;
       if (found === "alive") known.closedAtMs = never;
       if (known.refusal !== undefined && !known.isProbing) await this.#inquire(known);
-      await sleep(runtime, waitMs);
+      await sleep(runtime, pursueDelayMs(probes));
     }
   }
 

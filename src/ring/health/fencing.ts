@@ -3,6 +3,7 @@
  * the very tick that relies on it, because event loops stall.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
@@ -20,8 +21,7 @@ const rejoinPollMs = 100;
 const rejoinRetryMs = 1_000;
 /** A node that is declared dead again within `soonMs` waits before it rejoins, twice as long each time. */
 const soonMs = 60_000;
-const pauseMsMin = 1_000;
-const pauseMsMax = 16_000;
+const rejoinPauseMs = backoff({ firstMs: 1_000, maxMs: 16_000 });
 
 export interface FencingOptions {
   readonly config: Pick<NodeConfig, "platform">;
@@ -42,6 +42,7 @@ export class Fencing {
   #stopAnswering: () => void = () => {};
   #fencedAtMs = Number.NEGATIVE_INFINITY;
   #pauseMs = 0;
+  #repeats = 0;
 
   constructor(options: FencingOptions) {
     this.#options = options;
@@ -100,7 +101,8 @@ export class Fencing {
     const nowMs = runtime.monotonicMs();
     const isAgain = nowMs - this.#fencedAtMs < soonMs + this.#pauseMs;
     this.#fencedAtMs = nowMs;
-    this.#pauseMs = isAgain ? Math.min(Math.max(2 * this.#pauseMs, pauseMsMin), pauseMsMax) : 0;
+    if (!isAgain) this.#repeats = 0;
+    this.#pauseMs = isAgain ? rejoinPauseMs(this.#repeats++) : 0;
     if (!isAgain) return;
     const { self } = this.#options.membership;
     const address = formatAddress(self);

@@ -6,6 +6,7 @@
  * the others as unreachable replicas.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -65,12 +66,11 @@ export class Isolation {
   #sinceTick = 0;
   #isolated = false;
   #rejoinTick = 0;
-  #rejoinMs: number;
+  #rejoins = 0;
 
   constructor(options: IsolationOptions) {
     this.#options = options;
     this.#intervalMs = pingIntervalMs(options.heartbeatMs, options.leaseMs);
-    this.#rejoinMs = options.leaseMs;
   }
 
   /**
@@ -122,8 +122,9 @@ export class Isolation {
     const { isolated, leaseMs } = this.#options;
     this.#isolated = true;
     const soon = this.#sinceMs(this.#sinceTick) < rejoinMsMax;
-    this.#rejoinMs = soon ? Math.min(2 * this.#rejoinMs, rejoinMsMax) : leaseMs;
-    this.#rejoinTick = this.#tick + Math.ceil(this.#rejoinMs / this.#intervalMs);
+    this.#rejoins = soon ? this.#rejoins + 1 : 0;
+    const delayMs = soon ? backoff({ firstMs: leaseMs, maxMs: rejoinMsMax })(this.#rejoins) : leaseMs;
+    this.#rejoinTick = this.#tick + Math.ceil(delayMs / this.#intervalMs);
     isolated();
   }
 

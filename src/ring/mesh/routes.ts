@@ -2,6 +2,8 @@
  * Sends a request to any node until it is answered: over the direct link, or through a member. Clients have no links to each
  * other, and any link may be cut. A request may therefore arrive more than once.
  */
+
+import { backoff } from "../../base/backoff.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { CallHandler, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -10,11 +12,9 @@ import type { Relay } from "../health/relay.ts";
 import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 
 /** Short, because a cut link may stay silent. It doubles with each round over the routes. */
-const firstTimeoutMs = 400;
-const timeoutMsMax = 6_400;
+const roundTimeoutMs = backoff({ firstMs: 400, maxMs: 6_400 });
 /** Between rounds; doubles likewise. */
-const firstPauseMs = 10;
-const pauseMsMax = 1_000;
+const roundPauseMs = backoff({ firstMs: 10, maxMs: 1_000 });
 const relaysPerRound = 2;
 /** How long a working relay is preferred to a direct link that has failed. */
 const detourMs = 10_000;
@@ -129,7 +129,7 @@ export class Routes {
       return;
     }
     const { destination, kind, payload, round } = pending;
-    const timeoutMs = Math.min(firstTimeoutMs * 2 ** round, timeoutMsMax) + transferMs(payload.length);
+    const timeoutMs = roundTimeoutMs(round) + transferMs(payload.length);
     const handler: CallHandler = {
       reply: (reply) => this.#answered(pending, route, reply),
       failed: ({ code }) => {
@@ -143,7 +143,7 @@ export class Routes {
 
   #pause(pending: Pending): void {
     const { roundFailed, runtime } = this.#options;
-    pending.pause = runtime.after(Math.min(firstPauseMs * 2 ** pending.round++, pauseMsMax), () => {
+    pending.pause = runtime.after(roundPauseMs(pending.round++), () => {
       roundFailed();
       if (pending.destination.pending.has(pending))
         this.#attempt(pending, this.#routesTo(pending.destination, pending.round));

@@ -15,10 +15,10 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MoveCounters } from "../../telemetry/metrics/moves.ts";
 import type { Assignment, Member } from "../partition-map/partition-map.ts";
-import { backOffMs } from "./back-off.ts";
 import type { Hooks, PartitionsHook } from "./hooks.ts";
 import type { Handover, OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
+import { retryDelayMs } from "./retry-delay.ts";
 
 /** The maximum number of partitions that are sealed and handed over together. */
 const batchMax = 8;
@@ -210,7 +210,7 @@ export class Handovers {
       },
       `handing partition ${ownershipEpoch.partition} over to ${handover.to.id} failed, retrying`,
     );
-    const delayMs = backOffMs(runtime, ownershipEpoch.failures);
+    const delayMs = retryDelayMs(runtime, ownershipEpoch.failures);
     ownershipEpoch.failures++;
     ownershipEpoch.pause = runtime.after(delayMs, () => {
       ownershipEpoch.pause = undefined;

@@ -8,9 +8,9 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MoveCounters } from "../../telemetry/metrics/moves.ts";
 import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import { backOffMs } from "./back-off.ts";
 import type { OwnershipEpoch, ReplicaSync, SyncRank, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
+import { retryDelayMs } from "./retry-delay.ts";
 
 const concurrentSyncsMax = 8;
 /** Caps the back-off after a refusal for lack of room at about a second: asking is cheap, and room may appear at any time. */
@@ -147,7 +147,7 @@ export class ReplicaSyncs {
     }
     this.#running.delete(sync);
     sync.state = "pausing";
-    sync.pause = runtime.after(backOffMs(runtime, sync.failures++), () => {
+    sync.pause = runtime.after(retryDelayMs(runtime, sync.failures++), () => {
       sync.state = "waiting";
       this.#enqueue(sync);
       this.start();

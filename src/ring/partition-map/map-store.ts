@@ -8,6 +8,7 @@
  * restored in the same way.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { sleep } from "../../base/runtime.ts";
@@ -30,13 +31,12 @@ import {
 import { decodeRecoveryRequest, type RecoveryRequest, recoveryKey } from "./recovery-request.ts";
 
 /** Delay between retries while the store doesn't answer or returns stale reads. */
-const retryDelayMs = 20;
+const retryDelayMs = backoff({ firstMs: 20, maxMs: 500 });
 /**
  * After this many unconfirmed writes, every retry waits. A folder that can't be synced stores each write and fails at
  * once, which would otherwise occupy the event loop for good.
  */
 const unconfirmedMax = 8;
-const retryDelayMsMax = 500;
 /** More maps than could have been published without any live node seeing one of them. */
 const restoredEpochStep = 1_000;
 
@@ -319,7 +319,7 @@ export class MapStore {
   }
 
   async #publish(change: (map: PartitionMap) => PartitionMap | undefined): Promise<void> {
-    let delayMs = retryDelayMs;
+    let retries = 0;
     let unconfirmed = 0;
     for (;;) {
       while (this.#restoration !== undefined && !this.#closed) await this.#restoration.ended;
@@ -359,10 +359,9 @@ export class MapStore {
         unconfirmed++;
       }
       if (!(await this.#catchUp(base)) || unconfirmed > unconfirmedMax) {
-        await sleep(this.#options.runtime, delayMs * (0.5 + this.#options.runtime.random()));
-        delayMs = Math.min(delayMs * 2, retryDelayMsMax);
+        await sleep(this.#options.runtime, retryDelayMs(retries++) * (0.5 + this.#options.runtime.random()));
       } else {
-        delayMs = retryDelayMs;
+        retries = 0;
       }
     }
   }

@@ -1,4 +1,6 @@
 /** Keeps a thread running for the node, and carries the application's calls to it. */
+
+import { backoff } from "../../../base/backoff.ts";
 import { messageOf, RingcacheError, stackOf } from "../../../base/errors.ts";
 import type { Runtime, Timer } from "../../../base/runtime.ts";
 import type { Log } from "../../../telemetry/log.ts";
@@ -8,8 +10,7 @@ import { errorOf } from "../shared/sent-error.ts";
 import type { PendingRequests } from "./pending-requests.ts";
 import type { StartThread, Thread } from "./thread.ts";
 
-const restartMsMin = 50;
-const restartMsMax = 5_000;
+const restartDelayMs = backoff({ firstMs: 50, maxMs: 5_000 });
 /** The backoff starts over after a thread has run for this long. */
 const stableMs = 30_000;
 
@@ -43,7 +44,7 @@ export class ThreadLink {
   #isDelivering = false;
   #mayRestart = true;
   #isClosed = false;
-  #restartMs = restartMsMin;
+  #restarts = 0;
   #restart: Timer | undefined;
   #lastId = 0;
 
@@ -175,10 +176,10 @@ export class ThreadLink {
     });
     died(error);
     requests.detach(error);
-    if (runtime.monotonicMs() - this.#startedAtMs >= stableMs) this.#restartMs = restartMsMin;
-    if (this.#mayRestart) this.#restart = runtime.after(this.#restartMs, () => this.start());
+    if (runtime.monotonicMs() - this.#startedAtMs >= stableMs) this.#restarts = 0;
+    if (this.#mayRestart) this.#restart = runtime.after(restartDelayMs(this.#restarts), () => this.start());
     else this.close();
-    this.#restartMs = Math.min(2 * this.#restartMs, restartMsMax);
+    this.#restarts++;
   }
 
   #fallBack(cause: unknown): void {
