@@ -16,7 +16,8 @@ import { StoreService } from "../../tests/support/store-service.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { type HttpApi, startHttp } from "../http/server.ts";
 import { silentLog } from "../telemetry/log.ts";
-import { commands } from "./args/options.ts";
+import { firstSentence } from "./args/help.ts";
+import { commands, options } from "./args/options.ts";
 import { run } from "./run.ts";
 import type { Terminal } from "./terminal/terminal.ts";
 
@@ -25,6 +26,29 @@ describe("without a cluster", () => {
     const { code, stdout, stderr } = await ask(["--help"]);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     for (const name of Object.keys(commands)) expect(stdout).toMatch(new RegExp(`^ {2}${name} `, "m"));
+  });
+
+  test("--help lists each command once, under the heading of its task", async () => {
+    const { stdout } = await ask(["--help"]);
+    const groups = [...stdout.matchAll(/^([\w ]+):\n((?: .*\n)+)/gm)].map(
+      ([, task, rows]) => [task, rows!.match(/(?<=^ {2})\w+/gm)!] as const,
+    );
+    expect(groups.flatMap(([, names]) => names).sort()).toEqual(Object.keys(commands).sort());
+    expect(groups[0]).toEqual(["Run nodes", ["start", "dev"]]);
+    for (const [, names] of groups) expect(names.length).toBeLessThanOrEqual(6);
+  });
+
+  test("--help shortens descriptions only at the end of a sentence", async () => {
+    const help = (await ask(["--help"])).stdout.replace(/\s+/g, " ");
+    expect(help).toContain("node ids (default: localhost)");
+    const summaries = Object.values(commands).map(({ summary }) => summary);
+    for (const summary of summaries) expect(help).toContain(firstSentence(summary));
+    for (const text of [...summaries, ...Object.values(options).map(({ description }) => description)]) {
+      const short = firstSentence(text);
+      expect(text.slice(short.length), text).toMatch(/^\.( |$)/);
+      expect(short.split("(").length, text).toBe(short.split(")").length);
+    }
+    expect(firstSentence("Sets it (e.g. to 1.5): now. More.")).toBe("Sets it (e.g. to 1.5): now");
   });
 
   test("without arguments on a terminal, prints a welcome text, unless a RINGCACHE_ variable is set", async () => {

@@ -9,23 +9,33 @@ const common: readonly OptionName[] = [
   ...(["backups", "max-memory", "data", "users"] as const),
 ];
 
-/** Omits the closing punctuation. */
+const commandsByTask: Readonly<Record<string, readonly CommandName[]>> = {
+  "Run nodes": ["start", "dev"],
+  "Monitor a cluster": ["status", "top", "dashboard"],
+  "Read and write keys": ["get", "set", "del", "keys", "owner"],
+  "Maintain a cluster": ["drain", "rebalance", "upgrade", "recover", "remove", "detach"],
+  "Back up and migrate": ["backup", "restore", "inspect", "import", "export"],
+  "Set up access and the shell": ["user", "cert", "completion"],
+};
+
+/** Omits the full stop. One inside parentheses doesn't end the sentence. */
 export function firstSentence(text: string): string {
-  return /^.*?[.:](?= |$)/.exec(text)?.[0].slice(0, -1) ?? text;
+  return /^(?:\([^)]*\)|[^(])*?(?=\.(?: |$))/.exec(text)?.[0] ?? text;
 }
 
 export function generalHelp(): string {
-  const list = Object.entries(commands).map(
-    ([name, { operands, summary }]) => [[name, ...operands].join(" "), firstSentence(summary)] as const,
-  );
+  const rowOf = (name: CommandName) =>
+    [[name, ...commands[name].operands].join(" "), firstSentence(commands[name].summary)] as const;
   return [
     "ringcache: a distributed cache for Node.js",
     "",
     "Usage: ringcache [COMMAND] [OPTIONS]",
     "",
-    "Commands:",
-    ...columns(list),
-    "",
+    ...Object.entries(commandsByTask).flatMap(([task, names]) => [
+      `${task}:`,
+      ...columns(names.map(rowOf), 22),
+      "",
+    ]),
     "The most common options of `start`:",
     ...columns(
       common.map((name) => [
@@ -77,12 +87,9 @@ function optionLines(command: CommandName): string[] {
 }
 
 /** Formats two columns and wraps the second. An overlong first cell gets its own line. */
-function columns(rows: readonly (readonly [string, string])[]): string[] {
-  const left =
-    Math.min(
-      28,
-      rows.reduce((most, [first]) => Math.max(most, first.length), 0),
-    ) + 4;
+function columns(rows: readonly (readonly [string, string])[], firstWidth?: number): string[] {
+  const longest = rows.reduce((most, [first]) => Math.max(most, first.length), 0);
+  const left = (firstWidth ?? Math.min(28, longest)) + 4;
   return rows.flatMap(([first, second]) => {
     const wrapped = wrap(second, widthMax - left).map((line) => " ".repeat(left) + line);
     const head = `  ${first}`;
