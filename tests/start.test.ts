@@ -147,3 +147,12 @@ test("a second start of the command accepts the bytecode that the first one save
   // Rejected bytecode would have been replaced by a new file.
   expect(await cachedFiles()).toEqual(first);
 });
+
+test.each([
+  "--heartbeat 10ms --request-deadline 1ms --drain-timeout 0ms",
+  "--heartbeat 10ms --lease 20ms --drain-timeout 0ms",
+])("a node starts and stops at the lower bounds %s", async (args) => {
+  const node = await start(...args.split(" "));
+  node.signal("SIGTERM");
+  expect(await node.exited).toEqual({ code: 0, signal: null });
+});

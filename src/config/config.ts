@@ -1,19 +1,19 @@
-/** Options of a node after validation; `src/cli/args/options.ts` holds the table of defaults, units and bounds. */
+/** Options of a node after validation; `bounds.ts` has their bounds. */
 export interface NodeConfig {
-  /** Unique in the cluster: 1 to 64 letters, digits, `-`, `_` or `.`. */
+  /** The node's ID, unique in the cluster. A data folder keeps its first ID. */
   readonly node: string;
-  /** See {@link roles}. */
+  /** A `"member"` stores entries. A `"client"` stores none, so no data moves when it starts or stops. */
   readonly role: Role;
-  /** The cluster name, which prefixes its buckets: 1 to 64 letters, digits, `-` or `_`. */
+  /** The cluster name. Give each application and environment its own. */
   readonly platform: string;
-  /** 1 to 16384, fixed when the cluster is created. */
+  /** The number of partitions, fixed when the cluster is created. */
   readonly partitions: number;
   /**
    * Bind address of the peer port. Empty: loopback if a loopback address is advertised, otherwise all
    * addresses.
    */
   readonly peerHost: string;
-  /** 0: any free port. */
+  /** Listen port for peer links. 0: any free port. */
   readonly peerPort: number;
   /**
    * The host at which other nodes reach this one. Empty: derived from the bind address and the coordination
@@ -31,15 +31,15 @@ export interface NodeConfig {
    */
   readonly advertiseRedisCluster: string;
   /**
-   * Synchronous replicas per partition, not counting the owner: 0 to {@link replicasMax}, limited by the
+   * Synchronous replicas per partition, not counting the owner, limited by the
    * available nodes. The coordinator's value wins.
    */
   readonly backups: number;
   /** Failure zone, or empty. A replica is never placed in its owner's zone. */
   readonly zone: string;
   /**
-   * Without zones, replicas are placed on a different machine than their owner if possible. Empty or absent:
-   * `advertiseHost` identifies the machine.
+   * Name of the host machine. Without zones, replicas are placed on a different machine than their owner if
+   * possible. Empty or absent: `advertiseHost` identifies the machine.
    */
   readonly machine?: string;
   /**
@@ -57,9 +57,9 @@ export interface NodeConfig {
   readonly noEvict?: readonly string[];
   /** How long an operation may wait before it fails. */
   readonly requestDeadlineMs: number;
-  /** How often a node renews its member record. */
+  /** How often a node renews its lease. */
   readonly heartbeatMs: number;
-  /** For how long a node may trust its last renewal; at least two heartbeats. */
+  /** How long a node may be unresponsive before it is declared dead. At least two heartbeats. */
   readonly leaseMs: number;
   /**
    * How long startup may take, from connecting to the coordination store until the node is admitted to the
@@ -110,18 +110,11 @@ export type EvictionPolicy = (typeof evictionPolicies)[number];
 /** The share of a node's memory that entries which are exempt from eviction may fill, replicas included. */
 export const exemptShare = 0.5;
 
-/** Bounded because the patterns are stored in member records. */
-export const noEvictPatternsMax = 32;
-export const noEvictPatternBytesMax = 128;
-
 /** 4 MiB. */
 export const maxMemoryBytesMin = 4 * 1024 * 1024;
 
 /** With more replicas, a map of 16,384 partitions would exceed the default NATS message limit of 1 MiB. */
 export const replicasMax = 3;
-
-/** As long as a DNS name, so that the name of any Kubernetes node fits. */
-export const machinePattern: RegExp = /^[A-Za-z0-9_.-]{0,253}$/;
 
 export const defaultNodeConfig: NodeConfig = {
   node: "node-1",

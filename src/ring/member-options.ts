@@ -5,26 +5,20 @@ import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { rewordFor } from "../base/option-names.ts";
 import { systemRuntime } from "../base/runtime.ts";
-import {
-  defaultNodeConfig,
-  evictionPolicies,
-  machinePattern,
-  type NodeConfig,
-  replicasMax,
-  roles,
-} from "../config/config.ts";
+import { bounds } from "../config/bounds.ts";
+import { defaultNodeConfig, evictionPolicies, type NodeConfig, roles } from "../config/config.ts";
 import {
   canHoldOptions,
   described,
   notOptions,
   pickOptions,
+  requireChoice,
   requireFunction,
   requireOptions,
   warnOnce,
 } from "../config/options.ts";
 import { parseStoreAddress, type StoreAddress } from "../coordination/address.ts";
 import { MemoryStore } from "../coordination/memory.ts";
-import { domainSyntax, inboxPrefixSyntax } from "../coordination/names.ts";
 import { type NatsFiles, natsFileNames } from "../coordination/nats/files.ts";
 import { parseBoolean, parseChoice } from "../input/choice.ts";
 import type { CertificateFiles } from "../net/tls/certificates.ts";
@@ -41,14 +35,14 @@ export class Embedded {
 brand(Embedded, "Embedded");
 
 /**
- * `docs/library.md` lists defaults and bounds. `advertiseHost` defaults to the
+ * `docs/api.md` lists defaults and bounds. `advertiseHost` defaults to the
  * address from which this machine reaches the coordination store. An address that doesn't belong to this node
  * is rejected.
  */
 export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageConfig>> {
   /**
    * Where the nodes agree on membership and ownership: a folder such as `"./.ringcache"` for the processes of one
-   * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: as `nats`.
+   * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: nats://localhost:4222.
    */
   readonly coordination?: string | Embedded | undefined;
   /** In place of `coordination`: a NATS URL, several separated by commas, or an embedded cluster. Default nats://localhost:4222. */
@@ -71,13 +65,13 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly tlsFiles?: CertificateFiles;
   /** A file with the peer link secret, which overrides the secret in the coordination store. */
   readonly secretFile?: string;
-  /** A pino-compatible logger. Default: nothing is logged. */
+  /** A pino-compatible logger. Default: only lasting faults are reported, as process warnings. */
   readonly log?: Log;
   /** @deprecated Use `advertiseRedisCluster`. */
   readonly advertiseRedis?: string;
-  /** @deprecated Use `maxMemory` of `createCache`. 0: half of the machine's memory. `joinRing` ignores it. */
+  /** @deprecated Use `maxMemory`. 0: half of the machine's memory. `joinRing` ignores it. */
   readonly maxMemoryBytes?: number;
-  /** The eviction policy of `createCache`. `joinRing` ignores it. */
+  /** The eviction policy of a cache. `joinRing` ignores it. */
   readonly eviction?: NodeConfig["eviction"];
 }
 
@@ -118,7 +112,7 @@ export const memberOptionNames: readonly string[] = [
   "eviction",
 ];
 
-/** The options of `createCache` or `joinRing`, from any form that 0.1.0 accepted. Throws OPTION_INVALID if `given` is no object. */
+/** The options of a cache or a ring, from any form that 0.1.0 accepted. Throws OPTION_INVALID if `given` is no object. */
 export function memberOptionsOf<T extends MemberOptions>(
   given: T | null,
   known: readonly string[],
@@ -154,24 +148,22 @@ export function memberOptionsOf<T extends MemberOptions>(
 
 /** Throws OPTION_INVALID. */
 export function configOf(options: MemberOptions, storage: Partial<StorageConfig>): NodeConfig {
-  const { natsFiles } = options;
+  const { natsFiles, natsTlsFirst = false } = options;
   if (natsFiles !== undefined) {
     checkFiles("natsFiles", natsFiles, natsFileNames, '{ creds: "/run/secrets/nats.creds" }');
   }
-  checkNatsSettings(options);
+  if (parseBoolean(natsTlsFirst) === undefined)
+    refuse(`natsTlsFirst must be true or false, not ${described(natsTlsFirst)}`);
   checkLinks(options);
   const set = configNames.filter((name) => options[name] !== undefined).map((name) => [name, options[name]]);
   const unnamed = options.role === "client" && options.node === undefined ? { node: generateNodeId() } : {};
   const config: NodeConfig = { ...defaultNodeConfig, ...Object.fromEntries(set), ...unnamed, ...storage };
-  checkConfig(config);
+  checkConfig({ ...options, ...config });
   return config;
 }
 
 /** Throws OPTION_INVALID. */
 export function storeOf({ coordination, nats }: MemberOptions): StoreAddress | Embedded {
-  const refuse = (why: string): never => {
-    throw new RingcacheError("OPTION_INVALID", why);
-  };
   if (coordination === undefined) {
     if (nats instanceof Embedded) return nats;
     if (nats === undefined || typeof nats === "string")
@@ -189,22 +181,8 @@ export function storeOf({ coordination, nats }: MemberOptions): StoreAddress | E
   );
 }
 
-function checkNatsSettings(options: MemberOptions): void {
-  for (const [name, { pattern, bound }] of [
-    ["natsDomain", domainSyntax],
-    ["natsInboxPrefix", inboxPrefixSyntax],
-  ] as const) {
-    const value = options[name] ?? "";
-    if (typeof value === "string" && pattern.test(value)) continue;
-    throw new RingcacheError("OPTION_INVALID", `${name} must be ${bound}, not ${described(value)}`);
-  }
-  const { natsTlsFirst = false } = options;
-  if (parseBoolean(natsTlsFirst) === undefined) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `natsTlsFirst must be true or false, not ${described(natsTlsFirst)}`,
-    );
-  }
+function refuse(why: string): never {
+  throw new RingcacheError("OPTION_INVALID", why);
 }
 
 function checkFiles(whose: string, files: object, names: readonly string[], example: string): void {
@@ -216,9 +194,6 @@ function checkFiles(whose: string, files: object, names: readonly string[], exam
 }
 
 function checkLinks({ peerTls = "secret", tlsFiles, secretFile = "" }: MemberOptions): void {
-  const refuse = (why: string): never => {
-    throw new RingcacheError("OPTION_INVALID", why);
-  };
   if (!peerTlsModes.includes(peerTls)) {
     refuse(`peerTls must be one of ${peerTlsModes.join(", ")}, not ${described(peerTls)}`);
   }
@@ -256,64 +231,21 @@ function checkedLog(log: Log): Log {
 const texts = configNames.filter((name) => typeof defaultNodeConfig[name] === "string");
 
 /** Rejects invalid settings now, because they would otherwise cause obscure failures much later. */
-function checkConfig(config: NodeConfig): void {
-  const bounded = (name: keyof NodeConfig, min: number, max: number): void => {
-    const value = config[name];
-    if (typeof value !== "number" || !Number.isInteger(value) || value < min || value > max) {
-      throw new RingcacheError(
-        "OPTION_INVALID",
-        `${name} must be a whole number from ${min} to ${max}, not ${described(value)}`,
-      );
-    }
-  };
+function checkConfig(config: NodeConfig & Record<string, unknown>): void {
   for (const name of texts) {
-    const value: unknown = config[name];
-    if (typeof value === "string") continue;
-    throw new RingcacheError("OPTION_INVALID", `${name} must be a string, not ${described(value)}`);
+    if (typeof config[name] !== "string") refuse(`${name} must be a string, not ${described(config[name])}`);
   }
-  if (!/^[A-Za-z0-9_.-]{1,64}$/.test(config.node) || /^\.|\.$|\.\./.test(config.node)) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `node must be 1 to 64 letters, digits, "-", "_" or single "." inside, not "${config.node}"`,
-    );
+  for (const [name, { pattern, bound }] of Object.entries(bounds.names)) {
+    const value = config[name] ?? "";
+    if (typeof value === "string" && pattern.test(value)) continue;
+    refuse(`${name} must be ${bound.replaceAll("`", '"')}, not ${described(value)}`);
   }
-  if (!roles.includes(config.role)) {
-    const message = `role must be one of ${roles.join(", ")}, not ${described(config.role)}`;
-    throw new RingcacheError("OPTION_INVALID", message);
+  requireChoice(config.role, roles, "role");
+  requireChoice(config.eviction, evictionPolicies, "eviction");
+  const leaseMs = { ...bounds.ranges.leaseMs, min: 2 * Number(config.heartbeatMs) };
+  for (const [name, { min, max }] of Object.entries({ ...bounds.ranges, leaseMs })) {
+    const value = config[name];
+    if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) continue;
+    refuse(`${name} must be a whole number from ${min} to ${max}, not ${described(value)}`);
   }
-  if (!/^[A-Za-z0-9_-]{1,64}$/.test(config.platform)) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `platform must be 1 to 64 letters, digits, "-" or "_", not "${config.platform}"`,
-    );
-  }
-  if (!/^[A-Za-z0-9_.-]{0,64}$/.test(config.zone)) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `zone must be empty, or 1 to 64 letters, digits, "-", "_" or ".", not "${config.zone}"`,
-    );
-  }
-  if (!machinePattern.test(config.machine ?? "")) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `machine must be empty, or 1 to 253 letters, digits, "-", "_" or ".", not ${described(config.machine)}`,
-    );
-  }
-  bounded("partitions", 1, 16_384);
-  bounded("backups", 0, replicasMax);
-  if (!evictionPolicies.includes(config.eviction)) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `eviction must be one of ${evictionPolicies.join(", ")}, not ${described(config.eviction)}`,
-    );
-  }
-  bounded("peerPort", 0, 65_535);
-  bounded("requestDeadlineMs", 1, 600_000);
-  bounded("heartbeatMs", 10, 60_000);
-  bounded("leaseMs", 2 * config.heartbeatMs, 600_000);
-  bounded("startTimeoutMs", 1, 3_600_000);
-  bounded("drainTimeoutMs", 0, 3_600_000);
-  bounded("recoveryWaitMs", 0, 3_600_000);
-  bounded("readyTimeoutMs", 0, 3_600_000);
-  if (config.slowLogThresholdMs !== undefined) bounded("slowLogThresholdMs", 0, 3_600_000);
 }

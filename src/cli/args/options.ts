@@ -2,14 +2,14 @@
  * Defines every command and option. The parser, validation, help and `docs/options.md` are all derived from
  * these definitions. A flag overrides its environment variable, which overrides the default.
  */
+
+import { bounds } from "../../config/bounds.ts";
 import {
   atticPolicies,
   defaultNodeConfig,
   evictionPolicies,
   membersLostPolicies,
-  replicasMax,
 } from "../../config/config.ts";
-import { domainSyntax, inboxPrefixSyntax } from "../../coordination/names.ts";
 import { fsyncPolicies } from "../../disk/journal-sync.ts";
 import { drainSources } from "../../http/handlers/control.ts";
 import { clientAuths } from "../../net/tls/secure-port.ts";
@@ -17,7 +17,6 @@ import { peerTlsModes } from "../../peers/links.ts";
 import {
   address,
   addressOrOff,
-  buffers,
   credentials,
   duration,
   eventLetters,
@@ -31,19 +30,17 @@ import {
   keyPatterns,
   matching,
   memory,
-  name,
   natsServers,
   oneOf,
   optional,
   optionalAddress,
   optionalHost,
-  optionalMachine,
-  optionalName,
   orUnset,
   patterns,
   redisCluster,
   seconds,
   secret,
+  sizeOrAuto,
   storeAddress,
   toggle,
 } from "./values.ts";
@@ -369,7 +366,7 @@ function option<T>(definition: Option<T>): Option<T> {
 
 export const options = {
   node: option({
-    kind: name("_.-", "`-`, `_` or `.`"),
+    kind: matching(bounds.names.node),
     default: "node-1",
     env: "RINGCACHE_NODE",
     commands: joining,
@@ -407,13 +404,13 @@ export const options = {
   ...natsFileOptions,
   "nats-domain": option({
     ...natsOptionDefaults,
-    kind: matching(domainSyntax),
+    kind: matching(bounds.names.natsDomain),
     env: "RINGCACHE_NATS_DOMAIN",
     description: "JetStream domain, if JetStream is behind a leaf node.",
   }),
   "nats-inbox-prefix": option({
     ...natsOptionDefaults,
-    kind: matching(inboxPrefixSyntax),
+    kind: matching(bounds.names.natsInboxPrefix),
     env: "RINGCACHE_NATS_INBOX_PREFIX",
     description: "Prefix of reply subjects. Default: `_INBOX`.",
   }),
@@ -498,7 +495,7 @@ export const options = {
     description: "Refuses Lua scripts, except those with a built-in implementation. Must match on all nodes.",
   }),
   "script-timeout": option({
-    kind: optional(duration("10ms", "10m")),
+    kind: optional(duration({ min: 10, max: 600_000 })),
     default: "",
     env: "RINGCACHE_SCRIPT_TIMEOUT",
     commands: nodes,
@@ -526,7 +523,7 @@ export const options = {
       "`always` and `auto` serve them on the `--redis` port instead; `never` is the same as `off`.",
   }),
   partitions: option({
-    kind: integer(1, 16_384),
+    kind: integer(bounds.ranges.partitions),
     default: "64",
     env: "RINGCACHE_PARTITIONS",
     commands: nodes,
@@ -535,7 +532,7 @@ export const options = {
       "would map keys differently.",
   }),
   platform: option({
-    kind: name("_-", "`-` or `_`"),
+    kind: matching(bounds.names.platform),
     default: "cache-platform",
     env: "RINGCACHE_PLATFORM",
     commands: [...usingStore, "dev"],
@@ -543,7 +540,7 @@ export const options = {
     refusedWith: 1,
   }),
   backups: option({
-    kind: integer(0, replicasMax),
+    kind: integer(bounds.ranges.backups),
     default: String(defaultNodeConfig.backups),
     env: "RINGCACHE_BACKUPS",
     commands: nodes,
@@ -552,7 +549,7 @@ export const options = {
       "Must match on all nodes; the coordinator's value wins. `ringcache status` warns of a mismatch.",
   }),
   nodes: option({
-    kind: integer(1, 16),
+    kind: integer({ min: 1, max: 16 }),
     default: "3",
     env: "RINGCACHE_NODES",
     commands: ["dev"],
@@ -577,7 +574,7 @@ export const options = {
       "only on loopback if the advertised address is loopback.",
   }),
   zone: option({
-    kind: optionalName,
+    kind: matching(bounds.names.zone),
     default: "",
     env: "RINGCACHE_ZONE",
     commands: node,
@@ -586,7 +583,7 @@ export const options = {
       "Set it on all nodes or none, because nodes without a zone are exempt. `ringcache status` warns of a mismatch.",
   }),
   machine: option({
-    kind: optionalMachine,
+    kind: matching(bounds.names.machine),
     default: "",
     env: "RINGCACHE_MACHINE",
     commands: node,
@@ -604,7 +601,7 @@ export const options = {
       "or cgroup. Nodes get partitions in proportion to it. `dev` divides it among its nodes.",
   }),
   "max-buffers": option({
-    kind: buffers,
+    kind: sizeOrAuto(bounds.bytesMin.maxBuffers),
     default: "auto",
     env: "RINGCACHE_MAX_BUFFERS",
     commands: nodes,
@@ -651,7 +648,7 @@ export const options = {
       "process crash loses no data in any mode.",
   }),
   "recovery-wait": option({
-    kind: duration("0ms", "60m"),
+    kind: duration(bounds.ranges.recoveryWaitMs),
     default: "1m",
     env: "RINGCACHE_RECOVERY_WAIT",
     commands: nodes,
@@ -668,7 +665,7 @@ export const options = {
       "`ringcache recover --accept-loss` (wait). One member with wait decides for all.",
   }),
   "attic-max": option({
-    kind: buffers,
+    kind: sizeOrAuto(bounds.bytesMin.atticMax),
     default: "auto",
     env: "RINGCACHE_ATTIC_MAX",
     commands: nodes,
@@ -691,7 +688,7 @@ export const options = {
       "Action on disk failure: hand over all partitions and exit with code 74 (stop), or keep serving from memory (go-on).",
   }),
   "disk-timeout": option({
-    kind: duration("2s", "60m"),
+    kind: duration({ min: 2_000, max: 3_600_000 }),
     default: "10s",
     env: "RINGCACHE_DISK_TIMEOUT",
     commands: node,
@@ -699,7 +696,7 @@ export const options = {
       "How long a journal write or sync may take before the disk counts as failed, provided that other nodes can take over.",
   }),
   "request-deadline": option({
-    kind: duration("10ms", "10m"),
+    kind: duration(bounds.ranges.requestDeadlineMs),
     default: "5s",
     env: "RINGCACHE_REQUEST_DEADLINE",
     commands: serving,
@@ -708,14 +705,14 @@ export const options = {
       "the node that receives the request applies.",
   }),
   heartbeat: option({
-    kind: duration("50ms", "1m"),
+    kind: duration(bounds.ranges.heartbeatMs),
     default: "1s",
     env: "RINGCACHE_HEARTBEAT",
     commands: nodes,
     description: "Interval between lease renewals.",
   }),
   lease: option({
-    kind: duration("100ms", "10m"),
+    kind: duration(bounds.ranges.leaseMs),
     default: "3s",
     env: "RINGCACHE_LEASE",
     commands: nodes,
@@ -724,7 +721,7 @@ export const options = {
       "May differ between nodes; each node is judged by its own value.",
   }),
   "start-timeout": option({
-    kind: duration("1s", "60m"),
+    kind: duration(bounds.ranges.startTimeoutMs),
     default: "1m",
     env: "RINGCACHE_START_TIMEOUT",
     commands: [...node, "dashboard"],
@@ -732,14 +729,14 @@ export const options = {
       "Timeout for connecting to the coordination store and joining the cluster. A permanent error aborts startup immediately.",
   }),
   "drain-timeout": option({
-    kind: duration("100ms", "60m"),
+    kind: duration(bounds.ranges.drainTimeoutMs),
     default: "1m",
     env: "RINGCACHE_DRAIN_TIMEOUT",
     commands: nodes,
     description: "Timeout for handing over partitions at shutdown.",
   }),
   "ready-timeout": option({
-    kind: duration("0ms", "60m"),
+    kind: duration(bounds.ranges.readyTimeoutMs),
     default: "5m",
     env: "RINGCACHE_READY_TIMEOUT",
     commands: nodes,
@@ -748,7 +745,7 @@ export const options = {
       "which make it safe to stop the next node. After the timeout, it waits only for partitions that have a single copy.",
   }),
   "slow-log-threshold": option({
-    kind: duration("0ms", "60m"),
+    kind: duration(bounds.ranges.slowLogThresholdMs),
     default: "10ms",
     env: "RINGCACHE_SLOW_LOG_THRESHOLD",
     commands: nodes,
@@ -801,7 +798,7 @@ export const options = {
     description: "User to authenticate as. On a terminal, prompts for the password if it is omitted.",
   }),
   timeout: option({
-    kind: duration("10ms", "60m"),
+    kind: duration({ min: 10, max: 3_600_000 }),
     default: "10s",
     defaultIn: { drain: "5m", rebalance: "5m", remove: "5m" },
     env: "RINGCACHE_TIMEOUT",
@@ -816,7 +813,7 @@ export const options = {
     description: "Time to live, in seconds or as a duration such as 10m; 0: no expiry.",
   }),
   db: option({
-    kind: integer(0, 15),
+    kind: integer({ min: 0, max: 15 }),
     default: "0",
     commands: ["keys"],
     description: "Redis database to search.",
@@ -856,7 +853,7 @@ export const options = {
     description: "Keeps the cluster's value where an attic's differs and neither is known to be newer.",
   }),
   cluster: option({
-    kind: optionalName,
+    kind: orUnset(matching(bounds.names.node)),
     default: "",
     commands: ["recover"],
     description:

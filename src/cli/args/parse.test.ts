@@ -149,7 +149,7 @@ describe("values", () => {
     expect(run(`--request-deadline ${text}`).values["request-deadline"]).toBe(ms);
   });
 
-  test.each(["500", "3 x", "s", "-1s", "1h", "9ms", "11m", "1e3ms", "NaNs", ""])(
+  test.each(["500", "3 x", "s", "-1s", "1h", "0ms", "11m", "1e3ms", "NaNs", ""])(
     "--request-deadline '%s' is refused",
     (text) => {
       expect(refusal([`--request-deadline=${text}`]).message).toMatch(

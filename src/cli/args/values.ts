@@ -1,19 +1,12 @@
 /** The value types of options: their syntax, parsing and bounds. */
 import { isIPv6 } from "node:net";
 import * as v from "valibot";
-import {
-  machinePattern,
-  maxMemoryBytesMin,
-  noEvictPatternBytesMax,
-  noEvictPatternsMax,
-} from "../../config/config.ts";
-import type { Syntax } from "../../coordination/names.ts";
+import { bounds, type Syntax } from "../../config/bounds.ts";
 import { parseBoolean, parseChoice } from "../../input/choice.ts";
 import { parseDurationMs, parseSeconds } from "../../input/duration.ts";
 import { parseSizeBytes } from "../../input/size.ts";
 import { withHost } from "../../input/url.ts";
 import type { Address } from "../../net/addresses.ts";
-import { buffersBytesMin } from "../../net/buffer-budget.ts";
 import { isPattern, patternsMax } from "../../users/user.ts";
 import { isUserName } from "../../users/user-lines.ts";
 
@@ -51,30 +44,7 @@ export function matching({ pattern, bound }: Syntax): Kind<string> {
   return { placeholder: "NAME", unit: "", bound, schema: v.pipe(v.string(), v.regex(pattern)) };
 }
 
-/** A name that is safe to use in a bucket name or key. `extra` lists the allowed punctuation. */
-export function name(extra: string, words: string): Kind<string> {
-  return {
-    placeholder: "NAME",
-    unit: "",
-    bound: `1 to 64 letters, digits, ${words}`,
-    schema: v.pipe(v.string(), v.regex(new RegExp(`^[A-Za-z0-9${extra}]{1,64}$`))),
-  };
-}
-
-export const optionalName: Kind<string> = {
-  placeholder: "NAME",
-  unit: "",
-  bound: "empty, or 1 to 64 letters, digits, `-`, `_` or `.`",
-  schema: v.pipe(v.string(), v.regex(/^[A-Za-z0-9_.-]{0,64}$/)),
-};
-
-export const optionalMachine: Kind<string> = {
-  ...optionalName,
-  bound: "empty, or 1 to 253 letters, digits, `-`, `_` or `.`",
-  schema: v.pipe(v.string(), v.regex(machinePattern)),
-};
-
-export function integer(min: number, max: number): Kind<number> {
+export function integer({ min, max }: { min: number; max: number }): Kind<number> {
   return {
     placeholder: "N",
     unit: "",
@@ -92,16 +62,18 @@ export const seconds: Kind<number> = {
 };
 
 /** Parses `500ms`, `1.5s` or `1m` into milliseconds. A number without a unit is rejected as ambiguous. */
-export function duration(min: string, max: string): Kind<number> {
+export function duration({ min, max }: { min: number; max: number }): Kind<number> {
+  const withUnit = (ms: number): string =>
+    ms >= 60_000 ? `${ms / 60_000}m` : ms >= 1_000 ? `${ms / 1_000}s` : `${ms}ms`;
   return {
     placeholder: "DURATION",
     unit: "ms, s, m or h",
-    bound: `a duration with a unit, such as 500ms, 3s or 1m, from ${min} to ${max}`,
+    bound: `a duration with a unit, such as 500ms, 3s or 1m, from ${withUnit(min)} to ${withUnit(max)}`,
     schema: v.pipe(
       v.string(),
       v.transform((text) => Math.round(parseDurationMs(text))),
-      v.minValue(parseDurationMs(min)),
-      v.maxValue(parseDurationMs(max)),
+      v.minValue(min),
+      v.maxValue(max),
     ),
   };
 }
@@ -112,23 +84,23 @@ export function duration(min: string, max: string): Kind<number> {
 export const memory: Kind<number> = {
   placeholder: "SIZE",
   unit: "mb, gb or %",
-  bound: "a size with a unit, such as 512mb or 2gb, at least 4mb, or a percentage from 1% to 90%",
-  schema: v.pipe(v.string(), v.transform(parseSizeBytes), v.minValue(maxMemoryBytesMin)),
+  bound: `a size with a unit, such as 512mb or 2gb, at least ${bounds.bytesMin.maxMemory / 1024 ** 2}mb, or a percentage from 1% to 90%`,
+  schema: v.pipe(v.string(), v.transform(parseSizeBytes), v.minValue(bounds.bytesMin.maxMemory)),
 };
 
-/** A size of at least {@link buffersBytesMin}, or 0 for `auto`. */
-export const buffers: Kind<number> = {
+/** A size of at least `bytesMin`, or 0 for `auto`. */
+export const sizeOrAuto = (bytesMin: number): Kind<number> => ({
   placeholder: "SIZE|auto",
   unit: "mb, gb or %",
-  bound: "a size with a unit, such as 512mb or 2gb, at least 32mb, or auto",
+  bound: `a size with a unit, such as 512mb or 2gb, at least ${bytesMin / 1024 ** 2}mb, or auto`,
   schema: v.union([
     v.pipe(
       oneOf("auto").schema,
       v.transform(() => 0),
     ),
-    v.pipe(memory.schema, v.minValue(buffersBytesMin)),
+    v.pipe(memory.schema, v.minValue(bytesMin)),
   ]),
-};
+});
 
 export function oneOf<const T extends string>(...words: readonly T[]): Kind<T> {
   return {
@@ -156,7 +128,7 @@ export const address: Kind<Address> = {
         v.string(),
         v.check((host) => host === "" || isHost(host)),
       ),
-      port: v.pipe(v.number(), v.integer(), v.maxValue(65_535)),
+      port: v.pipe(v.number(), v.integer(), v.maxValue(bounds.ranges.peerPort.max)),
     }),
   ),
 };
@@ -214,7 +186,7 @@ function listOf(text: string): string[] {
 function isHost(text: string): boolean {
   // A misplaced port, which the resolver would read as an IPv4 address.
   if (/^[1-9]\d{0,4}$/.test(text)) return false;
-  return /^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$/.test(text) || isIPv6(text);
+  return /^\w([\w.-]{0,251}\w)?\.?$/.test(text) || isIPv6(text);
 }
 
 /** A folder, created if missing. Empty if not set. */
@@ -350,15 +322,15 @@ export const keyPattern: Kind<string> = {
 export const keyPatterns: Kind<readonly string[]> = {
   placeholder: "PATTERN",
   unit: "",
-  bound: `up to ${noEvictPatternsMax} comma-separated glob patterns of up to ${noEvictPatternBytesMax} bytes each`,
+  bound: `up to ${bounds.noEvict.patternsMax} comma-separated glob patterns of up to ${bounds.noEvict.patternBytesMax} bytes each`,
   schema: v.pipe(
     v.string(),
     v.transform((text) => text.match(/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^,\n])+/g) ?? []),
     v.transform((list) => [...new Set(list.map((item) => item.trim()))].filter((item) => item !== "")),
     v.check(
       (list) =>
-        list.length <= noEvictPatternsMax &&
-        list.every((item) => Buffer.byteLength(item) <= noEvictPatternBytesMax),
+        list.length <= bounds.noEvict.patternsMax &&
+        list.every((item) => Buffer.byteLength(item) <= bounds.noEvict.patternBytesMax),
     ),
   ),
   isRepeatable: true,

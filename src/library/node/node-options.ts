@@ -3,24 +3,22 @@ import { resolve } from "node:path";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { machineMemoryBytes } from "../../base/machine.ts";
 import type { DataOptions } from "../../cache/persistence/persistence.ts";
+import { bounds } from "../../config/bounds.ts";
 import {
   type AtticPolicy,
   atticPolicies,
   type EvictionPolicy,
   type MembersLostPolicy,
-  maxMemoryBytesMin,
   membersLostPolicies,
   type NodeConfig,
-  noEvictPatternBytesMax,
-  noEvictPatternsMax,
   type Role,
 } from "../../config/config.ts";
 import { described, requireChoice, requireFunction, requireOptions } from "../../config/options.ts";
 import { type NearConsistency, nearConsistencies } from "../../config/release.ts";
 import { type Fsync, fsyncPolicies } from "../../disk/journal-sync.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
+import { parseChoice } from "../../input/choice.ts";
 import { parseSizeBytes } from "../../input/size.ts";
-import { buffersBytesMin } from "../../net/buffer-budget.ts";
 import {
   configOf,
   Embedded,
@@ -44,7 +42,7 @@ export interface CacheDataOptions {
    * decides.
    */
   readonly fsync?: Fsync;
-  /** Size at which the folder's attic is full, at least 32 MiB. Default: twice `maxMemory`, at least 1 GiB. */
+  /** Size at which the folder's attic is full, at least 32 MiB. Default: `"auto"`, twice `maxMemory`, at least 1 GiB. */
   readonly atticMax?: number | string;
   /**
    * When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas that would go there.
@@ -63,7 +61,7 @@ export interface NearOptions {
   readonly consistency?: NearConsistency;
 }
 
-/** The options that configure the node of `createCache`. `sharedCache` takes most of them. */
+/** The options that configure a cache's node. */
 export interface NodeOptions extends MemberOptions {
   /**
    * Memory limit for this node's entries, including replicas: bytes, a size such as `"512mb"`, or a percentage of
@@ -71,8 +69,8 @@ export interface NodeOptions extends MemberOptions {
    */
   readonly maxMemory?: number | string;
   /**
-   * Memory limit for queued operations and network buffers, in the format of `maxMemory`. At least 32 MiB. Default: a
-   * quarter of `maxMemory`, at least 64 MiB.
+   * Memory limit for queued operations and network buffers, in the format of `maxMemory`. At least 32 MiB. Default:
+   * `"auto"`, a quarter of `maxMemory`, at least 64 MiB.
    */
   readonly maxBuffers?: number | string;
   /**
@@ -82,7 +80,7 @@ export interface NodeOptions extends MemberOptions {
   readonly near?: false | NearOptions;
   /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Default: `"s3-fifo"`. */
   readonly eviction?: EvictionPolicy;
-  /** Like `--no-evict`, for a member of a cluster whose servers have that flag. Must match on all members. */
+  /** Glob patterns of keys that are never evicted, like `--no-evict` of a server. Must match on all members. */
   readonly noEvict?: readonly string[];
   /**
    * When all holders of a partition vanish and none has `data`: restart it empty within about two minutes (the default), or wait
@@ -127,6 +125,7 @@ export interface SharedNodeOptions extends NodeOptions {
 
 export const sharedNodeOptionNames: readonly string[] = [...nodeOptionNames, "redis"];
 
+const { bytesMin } = bounds;
 const embeddedShare = 1 / 10;
 const nearBytesMin = 1024 * 1024;
 /** The default memory limit is low, because the cache shares the process with the application. */
@@ -139,9 +138,9 @@ export function storageOf(options: NodeOptions): Partial<StorageConfig> {
   return {
     maxMemoryBytes:
       maxMemory === undefined
-        ? Math.max(Math.floor(preset), maxMemoryBytesMin)
-        : sizeOf("maxMemory", maxMemory, maxMemoryBytesMin),
-    ...(maxBuffers !== undefined && { maxBuffersBytes: sizeOf("maxBuffers", maxBuffers, buffersBytesMin) }),
+        ? Math.max(Math.floor(preset), bytesMin.maxMemory)
+        : sizeOf("maxMemory", maxMemory, bytesMin.maxMemory),
+    maxBuffersBytes: sizeOrAuto("maxBuffers", maxBuffers, bytesMin.maxBuffers),
     ...(membersLost !== undefined && {
       membersLost: requireChoice(membersLost, membersLostPolicies, "membersLost"),
     }),
@@ -151,13 +150,14 @@ export function storageOf(options: NodeOptions): Partial<StorageConfig> {
 }
 
 function patternsOf(given: readonly string[]): readonly string[] {
+  const { patternsMax, patternBytesMax } = bounds.noEvict;
   const isPattern = (item: unknown): boolean =>
-    typeof item === "string" && item !== "" && Buffer.byteLength(item) <= noEvictPatternBytesMax;
-  if (Array.isArray(given) && given.length <= noEvictPatternsMax && given.every(isPattern))
+    typeof item === "string" && item !== "" && Buffer.byteLength(item) <= patternBytesMax;
+  if (Array.isArray(given) && new Set(given).size <= patternsMax && given.every(isPattern))
     return [...new Set(given)];
   throw new RingcacheError(
     "OPTION_INVALID",
-    `noEvict must be an array of up to ${noEvictPatternsMax} glob patterns of 1 to ${noEvictPatternBytesMax} bytes, not ${described(given)}`,
+    `noEvict must be an array of up to ${patternsMax} glob patterns of 1 to ${patternBytesMax} bytes, not ${described(given)}`,
   );
 }
 
@@ -189,7 +189,7 @@ export function dataOf(
     const message = "the disk is no longer writable: this node keeps serving from memory";
     log.error({ event: "disk-failed", error: messageOf(error) }, message);
   };
-  const atticBytesMax = atticMax === undefined ? 0 : sizeOf("data.atticMax", atticMax, buffersBytesMin);
+  const atticBytesMax = sizeOrAuto("data.atticMax", atticMax, bytesMin.atticMax);
   return { disk: new NodeDisk(resolve(dir)), fsync, atticBytesMax, atticFull, failed };
 }
 
@@ -204,6 +204,11 @@ export function nearOf(
     sizeBytesMax: sizeOf("near.maxMemory", maxMemory, nearBytesMin),
     consistency: requireChoice(consistency, nearConsistencies, "near.consistency"),
   };
+}
+
+/** Returns 0 for a size that the node derives from `maxMemory`. */
+function sizeOrAuto(name: string, given: number | string | undefined, bytesMin: number): number {
+  return given === undefined || parseChoice(given, ["auto"]) === "auto" ? 0 : sizeOf(name, given, bytesMin);
 }
 
 function sizeOf(name: string, given: number | string, bytesMin: number): number {
