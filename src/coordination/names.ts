@@ -38,19 +38,3 @@ export function requireRevision(revision: number): void {
     throw new RingcacheError("INTERNAL", `A revision must be a positive integer, not ${revision}.`);
   }
 }
-
-export interface Syntax {
-  readonly pattern: RegExp;
-  /** Completes "the option must be …". */
-  readonly bound: string;
-}
-
-export const domainSyntax: Syntax = {
-  pattern: /^[^\s.*>]*$/,
-  bound: "a name without spaces, dots or wildcards",
-};
-
-export const inboxPrefixSyntax: Syntax = {
-  pattern: /^([^\s.*>]+(\.[^\s.*>]+)*)?$/,
-  bound: "a NATS subject without wildcards, such as `_INBOX_cache`",
-};

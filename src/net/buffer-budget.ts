@@ -28,8 +28,6 @@ export const unreportedBytesMax: number = 16 * 1024;
 const admittedBudgetBytesMax = 128 * 1024 * 1024;
 const logEveryMs = 10_000;
 
-/** Enough for the largest request and the largest reply. */
-export const buffersBytesMin: number = 32 * 1024 * 1024;
 /** Used when no limit is configured. */
 export const defaultBuffersBytesMax: number = 64 * 1024 * 1024;
 
