@@ -42,6 +42,7 @@ test.each<[unknown, RegExp]>([
     { near: { maxMemory: "1mb", consistency: "weak" } },
     /^near.consistency must be one of linearizable, .*"weak"$/,
   ],
+  [{ near: { maxMemory: "1mb", frozen: "no" } }, /^near.frozen must be true or false, not "no"$/],
   [{ data: "/tmp" }, /^the options of data must be an object such as { dir: .*, not "\/tmp"$/],
   [{ data: { dir: "" } }, /^data.dir must be the path of a folder, not ""$/],
   [

@@ -28,7 +28,7 @@ import { startThread } from "./thread/application/worker.ts";
 import { newRedisAddress, type RedisAddress } from "./thread/shared/redis-address.ts";
 import { scopeOptionsOf, type ValueOptions } from "./value-options.ts";
 
-const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, consistency: "linearizable" } as const;
+const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, frozen: false, consistency: "linearizable" } as const;
 
 /** Other copies of this package call it through the registry, so its public members must stay compatible. */
 export class SharedNode {
@@ -144,7 +144,7 @@ export class SharedNode {
       ...{ runtime, log, config, redis },
       near: near && {
         sizeBytesMax: near.sizeBytesMax,
-        sharesValues: nearOptions !== undefined,
+        sharesValues: near.frozen,
         isEventual: near.consistency === "eventual",
       },
       startThread: (listener, isFallback) => {

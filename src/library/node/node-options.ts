@@ -13,7 +13,13 @@ import {
   type NodeConfig,
   type Role,
 } from "../../config/config.ts";
-import { described, requireChoice, requireFunction, requireOptions } from "../../config/options.ts";
+import {
+  described,
+  requireBoolean,
+  requireChoice,
+  requireFunction,
+  requireOptions,
+} from "../../config/options.ts";
 import { type NearConsistency, nearConsistencies } from "../../config/release.ts";
 import { type Fsync, fsyncPolicies } from "../../disk/journal-sync.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
@@ -53,6 +59,11 @@ export interface CacheDataOptions {
 export interface NearOptions {
   /** Near-cache memory limit, in bytes or as a size such as `"64mb"`. At least 1 MiB. */
   readonly maxMemory: number | string;
+  /**
+   * With false, each caller gets its own object. With true, callers share one deeply frozen object, which saves
+   * decoding. Always set it: for compatibility, omitting it means true.
+   */
+  readonly frozen?: boolean;
   /**
    * With `"linearizable"` (the default), no read returns an old value once any caller has seen the new one. With
    * `"eventual"`, writes don't wait for invalidations, and a value may be outdated for one message delay, at most 500
@@ -196,11 +207,18 @@ export function dataOf(
 /** Throws OPTION_INVALID. */
 export function nearOf(
   near: false | NearOptions = false,
-): { sizeBytesMax: number; consistency: NearConsistency } | undefined {
+): { sizeBytesMax: number; frozen: boolean; consistency: NearConsistency } | undefined {
   if (near === false) return undefined;
-  requireOptions(near, ["maxMemory", "consistency"], "near", '{ maxMemory: "64mb" }');
-  const { maxMemory, consistency = "linearizable" } = near;
+  requireOptions(
+    near,
+    ["maxMemory", "frozen", "consistency"],
+    "near",
+    '{ maxMemory: "64mb", frozen: false }',
+  );
+  const { maxMemory, frozen = true, consistency = "linearizable" } = near;
+  requireBoolean(frozen, "near.frozen");
   return {
+    frozen,
     sizeBytesMax: sizeOf("near.maxMemory", maxMemory, nearBytesMin),
     consistency: requireChoice(consistency, nearConsistencies, "near.consistency"),
   };
