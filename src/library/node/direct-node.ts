@@ -41,6 +41,8 @@ export interface StartedNode {
   readonly nearBytesMax?: number | undefined;
   /** Whether that near cache has `consistency: "eventual"`. */
   readonly isNearEventual?: boolean;
+  /** The option `near.frozen`. Default: true. */
+  readonly isNearFrozen?: boolean | undefined;
   /** Replaces `CacheNode.standBy`. */
   standBy?(): Promise<void>;
   /** Called before the node drains or leaves, possibly more than once. */
@@ -258,7 +260,7 @@ export class DirectNode implements NodeHandle {
         admission: new NearAdmission(directAdmission, reuseCountsOf(node.near), runtime),
         runtime,
         sizeBytesMax: nearBytesMax,
-        sharesValues: true,
+        sharesValues: started.isNearFrozen ?? true,
         isEventual: started.isNearEventual === true,
       });
     }

@@ -107,6 +107,7 @@ export async function startOn(
     node,
     spans,
     nearBytesMax: near?.sizeBytesMax,
+    isNearFrozen: near?.frozen,
     isNearEventual: near?.consistency === "eventual",
     ...membership,
   };

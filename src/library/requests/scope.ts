@@ -33,7 +33,7 @@ export const separator = ":";
 
 /** How a namespace treats its entries and calls. Each setting is inherited unless it is set. */
 export interface NamespacePolicy {
-  /** Whether reads use the cache's near cache, whose values are frozen and shared between callers. Default: true. */
+  /** Whether reads use the cache's near cache. Default: true. */
   readonly near?: boolean;
   /**
    * With false, entries that are stored through this namespace are exempt from eviction. They still expire, and may
