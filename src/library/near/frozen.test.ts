@@ -1,0 +1,66 @@
+import { afterAll, describe, expect, onTestFinished, test } from "vitest";
+import { aliasedFolder } from "../../../tests/support/entry-points.ts";
+import { until } from "../../../tests/support/recorder.ts";
+import { LazyCache } from "../../adapters/shared/lazy-cache.ts";
+import { type Cache, createCache, Embedded, type NearOptions, sharedCache } from "../../index.ts";
+import { createTestCache } from "../../testing.ts";
+
+const folder = aliasedFolder();
+afterAll(folder.remove);
+
+const openers: Record<string, (near: NearOptions) => Promise<Cache>> = {
+  sharedCache: async (near) => sharedCache({ coordination: folder.next(), partitions: 4, near }),
+  "an embedded sharedCache": async (near) => sharedCache({ coordination: new Embedded(), near }),
+  createCache: (near) => createCache({ coordination: new Embedded(), near }),
+  createTestCache: (near) => createTestCache({ near }),
+  "an adapter": (near) => new LazyCache({ coordination: new Embedded(), near }).open(),
+};
+
+async function fill(cache: Cache): Promise<void> {
+  onTestFinished(() => cache.close());
+  await cache.whenJoined();
+  await cache.set("user", { roles: ["admin"] }, { ttl: "10m" });
+  await until(() => cache.get("user").then(() => cache.peek("user") !== undefined), "the key is near-cached");
+}
+
+describe.each(Object.entries(openers))("the near cache of %s", (_, open) => {
+  test("gives each caller its own object with frozen: false", async () => {
+    const cache = await open({ maxMemory: "2mb", frozen: false });
+    await fill(cache);
+    (await cache.get<{ roles: string[] }>("user"))!.roles.push("changed");
+    expect(await cache.get("user")).toEqual({ roles: ["admin"] });
+  });
+
+  test.each([{ frozen: true }, {}])("shares a deeply frozen object with %j", async (options) => {
+    const cache = await open({ maxMemory: "2mb", ...options });
+    await fill(cache);
+    await until(async () => (await cache.get("user")) === cache.peek("user"), "two reads share an object");
+    await expect
+      .poll(async () => Object.isFrozen((await cache.get<{ roles: string[] }>("user"))!.roles))
+      .toBe(true);
+  });
+
+  test.each(["false", 0, null])("rejects frozen: %j", async (frozen) => {
+    await expect(open({ maxMemory: "2mb", frozen: frozen as never })).rejects.toMatchObject({
+      code: "OPTION_INVALID",
+      message: `near.frozen must be true or false, not ${JSON.stringify(frozen)}`,
+    });
+  });
+});
+
+test("near-cache entries of a test cache expire when the test advances its clock", async () => {
+  const cache = await createTestCache({ near: { maxMemory: "2mb", frozen: true } });
+  await fill(cache);
+  cache.advance("9m");
+  expect(await cache.get("user")).toBeDefined();
+  cache.advance("1m");
+  expect([cache.peek("user"), await cache.get("user")]).toEqual([undefined, undefined]);
+});
+
+test("a test cache freezes a value from its first read, also after its clock has advanced", async () => {
+  await using cache = await createTestCache({ near: { maxMemory: "2mb", frozen: true } });
+  await cache.set("user", {});
+  expect(Object.isFrozen(await cache.get("user"))).toBe(true);
+  cache.advance("1h");
+  expect(Object.isFrozen(await cache.get("user"))).toBe(true);
+});
