@@ -5,6 +5,7 @@ import { parseAst } from "rolldown/parseAst";
 import { expect, test } from "vitest";
 import { errorTable } from "../src/base/errors.ts";
 import { type Option, optionNames, options } from "../src/cli/args/options.ts";
+import { sharedCacheOptionNames } from "../src/library/shared-cache.ts";
 import { commandDefinitions } from "../src/redis/commands/index.ts";
 import { type LogEventEntry, logEvents } from "../src/telemetry/log-events.ts";
 import { processMetrics } from "../src/telemetry/metrics/process.ts";
@@ -253,6 +254,24 @@ test("docs/api.md has one section for each export of the package, types included
   const sections = [...read("../docs/api.md").matchAll(/^## (.+)$/gm)].map(([, name]) => name);
   expect(exported).toContain("createCache");
   expect(sections.sort()).toEqual(exported.sort());
+});
+
+test("the API reference describes every option that sharedCache accepts, the common ones first", () => {
+  const page = apiPage(fileURLToPath(new URL("..", import.meta.url)));
+  const chapter = page.split(/^## /m).find((text) => text.startsWith("SharedCacheOptions\n"))!;
+  const namesIn = (text: string) => [...text.matchAll(/^- `(\w+)\??: [^`]+`: \S/gm)].map(([, name]) => name);
+  expect(namesIn(chapter).sort()).toEqual([...sharedCacheOptionNames].sort());
+  const common = chapter.split("### ")[1]!;
+  expect(common).toMatch(/^Common options/);
+  expect(namesIn(common)).toEqual(expect.arrayContaining(["coordination", "redis", "platform", "backups"]));
+  expect(chapter).toMatch(/`heartbeatMs\?: number`.* from 10 to 60000\. Default: `1000`/);
+});
+
+test("the API reference omits internal members, and gives the replacement for deprecated names", () => {
+  const page = apiPage(fileURLToPath(new URL("..", import.meta.url)));
+  expect(page).not.toMatch(/serveScripts|tryRead|`sign\b|@deprecated/);
+  expect(page).toContain("| `close` | Simulates a crash. Use `cache.close()`");
+  expect(page).toContain("## NodeSnapshot\n\n**Deprecated.**");
 });
 
 test("docs/api.md matches the library's type declarations", async () => {

@@ -1,4 +1,5 @@
 /** Selects the type declarations that the package ships and adapts them to TypeScript 5 projects. */
+import { rules, withDeprecations } from "./public-api.mjs";
 import { usedDeclarations } from "./used-declarations.mjs";
 
 const importPattern = /(^(?:import|export) [^"\n]*from |^import |\bimport\()"([^"]+)"/gm;
@@ -17,8 +18,11 @@ export function declarations(entries) {
   return {
     name: "declarations",
     generateBundle() {
-      for (const [name, used] of usedDeclarations(entries)) {
-        const text = used
+      const modules = usedDeclarations(entries);
+      const missing = Object.keys(rules).find((name) => !modules.has(name));
+      if (missing) this.error(`public-api.mjs names src/${missing}.ts, which has no public types.`);
+      for (const [name, used] of modules) {
+        const text = withDeprecations(name, used)
           .replace(importPattern, (statement, prefix, specifier) => {
             if (specifier.startsWith("node:")) return statement;
             if (!specifier.startsWith(".")) {

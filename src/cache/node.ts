@@ -53,11 +53,9 @@ import type { Watcher } from "./watches/watcher.ts";
 const commitWaitMs = 1_000;
 const reviewEveryMs = 60_000;
 
-/**
- * The node behind a cache, available as `cache.node`. Applications use its `ring`, its reports, such as `status`, `stats`
- * and `metrics`, and `whenReady`. The members that take requests or callbacks serve ringcache's own APIs.
- */
+/** The node behind a cache, available as `cache.node`. */
 export class CacheNode implements CacheService {
+  /** Membership, partition ownership and calls between nodes. */
   readonly ring: Ring;
   /** Slot locks for the Redis server. */
   readonly transactions: Transactions;
@@ -140,6 +138,7 @@ export class CacheNode implements CacheService {
     return this.#config.requestDeadlineMs;
   }
 
+  /** Whether `GET /ready` would succeed for this node. */
   get ready(): boolean {
     return this.#notReady() === undefined;
   }
@@ -238,6 +237,7 @@ export class CacheNode implements CacheService {
     return { partition, owner, is_local: owner === this.nodeId, this_node: this.nodeId };
   }
 
+  /** This node's entries, partitions and counters. */
   stats(): StatsReport {
     const { partitions, host, stores } = this.#parts;
     return statsReport({
@@ -341,7 +341,7 @@ export class CacheNode implements CacheService {
   /**
    * Gives up all partitions, but keeps routing operations to their new owners. A node with a disk performs no
    * handovers: replicas take over immediately, and partitions without a replica are served until
-   * {@link leave}.
+   * the cache closes.
    */
   async drain(): Promise<void> {
     const { persistence } = this.#parts;

@@ -17,9 +17,10 @@ import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 const aliases = ["nats", "maxMemoryBytes", "advertiseRedis"] as const;
 const hooks = ["onOwn", "onRelease"] as const;
 const excluded: readonly string[] = [...aliases, ...hooks];
-const optionNames = [...sharedNodeOptionNames, ...valueOptionNames].filter(
-  (name) => !excluded.includes(name),
-);
+export const sharedCacheOptionNames: readonly string[] = [
+  ...sharedNodeOptionNames,
+  ...valueOptionNames,
+].filter((name) => !excluded.includes(name));
 
 export interface SharedCacheOptions<V>
   extends Omit<SharedNodeOptions, (typeof aliases | typeof hooks)[number]>,
@@ -31,7 +32,7 @@ export interface SharedCacheOptions<V>
   readonly coordination: string | Embedded | undefined;
   /**
    * The near cache, which answers repeated reads without a message. By default it holds 32 MiB and gives each caller an
-   * object of its own. If it is configured here, callers share frozen values instead. `false` disables it.
+   * object of its own. Resize it with `{ maxMemory: "64mb", frozen: false }`, or disable it with `false`.
    */
   readonly near?: false | NearOptions;
   /** Hooks need `createCache`, because the node of `sharedCache` runs on another thread. */
@@ -41,7 +42,7 @@ export interface SharedCacheOptions<V>
 }
 
 export interface SharedCache<V = unknown> extends Cache<V> {
-  /** @deprecated The node runs on another thread. Use `status()` and `metrics()`, or `createCache`. */
+  /** @deprecated The node runs on another thread. Use `status()` and `metrics()`. */
   readonly node: never;
   namespace<W = V>(name: string, options?: NamespaceOptions<W>): SharedCache<W>;
 }
@@ -53,7 +54,7 @@ export interface SharedCache<V = unknown> extends Cache<V> {
  */
 export function sharedCache<V = unknown>(options: SharedCacheOptions<V>): SharedCache<V> {
   checkEssentials(options ?? {});
-  const { cache, node } = openShared(memberOptionsOf(options, optionNames, "sharedCache"));
+  const { cache, node } = openShared(memberOptionsOf(options, sharedCacheOptionNames, "sharedCache"));
   node.startWithServer();
   return cache as SharedCache<V>;
 }

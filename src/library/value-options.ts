@@ -6,7 +6,7 @@ import type { ErrorHandler } from "./options/hidden-errors.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
 import type { ScopeOptions } from "./requests/scope.ts";
 
-/** The options of `sharedCache` and `createCache` that concern values and calls. */
+/** The options of a cache that concern values and calls. */
 export interface ValueOptions<V> extends CodecOptions<V> {
   /** Defaults for options that a call omits. */
   readonly defaults?: DefaultOptions;

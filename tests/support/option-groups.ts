@@ -1,0 +1,30 @@
+/** The options of `sharedCache`, as the API reference groups and orders them. */
+export const optionGroups: Readonly<Record<string, readonly string[]>> = {
+  "Common options": [
+    "coordination",
+    "platform",
+    "maxMemory",
+    "defaults",
+    "near",
+    "redis",
+    "backups",
+    "data",
+    "role",
+  ],
+  Values: ["serializer", "compress"],
+  Memory: ["eviction", "noEvict", "maxBuffers"],
+  "Logging and errors": ["log", "onError", "slowLogThresholdMs"],
+  "Membership and placement": ["node", "partitions", "zone", "machine", "membersLost"],
+  Network: ["advertiseHost", "peerHost", "peerPort", "advertiseHttp", "advertiseRedisCluster"],
+  Security: ["peerTls", "tlsFiles", "secretFile"],
+  NATS: ["natsFiles", "natsDomain", "natsInboxPrefix", "natsTlsFirst"],
+  Timeouts: [
+    "requestDeadlineMs",
+    "heartbeatMs",
+    "leaseMs",
+    "startTimeoutMs",
+    "drainTimeoutMs",
+    "recoveryWaitMs",
+    "readyTimeoutMs",
+  ],
+};
