@@ -54,7 +54,7 @@ const upgrades = ["tests/upgrade/{node-kind,operations,rolling}.upgrade.ts"];
 /** The quick tier's files outside `src`. They need nothing but git and Node. Any other file there joins the full tier. */
 const standalone = [
   ...sampled,
-  "tests/{dev,fake-timers,package,recipe-coverage,reference-pages,site,test-*,tidy}.test.ts",
+  "tests/{dev,fake-timers,package,public-api,recipe-coverage,reference-pages,site,test-*,tidy}.test.ts",
   "tests/{compatibility,fuzz}/*.test.ts",
   "tests/{chaos/judge,contract/disk,contract/folder,folder/kill}.test.ts",
 ];
