@@ -79,7 +79,6 @@ export class Cache<V = unknown> implements AsyncDisposable {
     });
   }
 
-  /** Use `sharedCache` or `createCache` instead of calling this. */
   constructor(host: Host, options: ScopeOptions<V>, release?: () => Promise<void>) {
     this.#scope = new Scope(host, options);
     this.#release = release;
