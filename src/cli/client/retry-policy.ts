@@ -1,12 +1,13 @@
 /** Retries transient failures on any member that responds, so that long commands survive node restarts. */
+
+import { backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import { CommandError } from "../args/command-error.ts";
 import { exchange, parseJsonResponse, type RequestContext, UnreachableError } from "./client.ts";
 import { Members } from "./members.ts";
 
-const pauseMsMin = 50;
-const pauseMsMax = 1_000;
+const pauseMs = backoff({ firstMs: 50, maxMs: 1_000 });
 
 /** A failure that may not recur on a retry. */
 export class TransientError extends CommandError {}
@@ -28,7 +29,7 @@ export class RetryPolicy {
   async retry<T>(step: (url: string) => Promise<T>): Promise<T> {
     const { runtime, values } = this.#context;
     const endMs = runtime.monotonicMs() + values.timeout;
-    for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+    for (let retries = 0; ; retries++) {
       try {
         return await step(this.#members.url);
       } catch (error) {
@@ -36,7 +37,7 @@ export class RetryPolicy {
         const isRetryable =
           error instanceof TransientError || (error instanceof UnreachableError && this.#hasAnswered);
         if (!isRetryable || leftMs <= 0) throw error;
-        await sleep(runtime, Math.min(pauseMs, leftMs));
+        await sleep(runtime, Math.min(pauseMs(retries), leftMs));
         // Fail over to another member.
         if (error instanceof UnreachableError) await this.#members.status(leftMs).catch(() => undefined);
       }

@@ -3,7 +3,6 @@ import { aliasedFolder } from "../../../tests/support/entry-points.ts";
 import { until } from "../../../tests/support/recorder.ts";
 import { LazyCache } from "../../adapters/shared/lazy-cache.ts";
 import { type Cache, createCache, Embedded, type NearOptions, sharedCache } from "../../index.ts";
-import { createTestCache } from "../../testing.ts";
 
 const folder = aliasedFolder();
 afterAll(folder.remove);
@@ -12,7 +11,6 @@ const openers: Record<string, (near: NearOptions) => Promise<Cache>> = {
   sharedCache: async (near) => sharedCache({ coordination: folder.next(), partitions: 4, near }),
   "an embedded sharedCache": async (near) => sharedCache({ coordination: new Embedded(), near }),
   createCache: (near) => createCache({ coordination: new Embedded(), near }),
-  createTestCache: (near) => createTestCache({ near }),
   "an adapter": (near) => new LazyCache({ coordination: new Embedded(), near }).open(),
 };
 
@@ -46,21 +44,4 @@ describe.each(Object.entries(openers))("the near cache of %s", (_, open) => {
       message: `near.frozen must be true or false, not ${JSON.stringify(frozen)}`,
     });
   });
-});
-
-test("near-cache entries of a test cache expire when the test advances its clock", async () => {
-  const cache = await createTestCache({ near: { maxMemory: "2mb", frozen: true } });
-  await fill(cache);
-  cache.advance("9m");
-  expect(await cache.get("user")).toBeDefined();
-  cache.advance("1m");
-  expect([cache.peek("user"), await cache.get("user")]).toEqual([undefined, undefined]);
-});
-
-test("a test cache freezes a value from its first read, also after its clock has advanced", async () => {
-  await using cache = await createTestCache({ near: { maxMemory: "2mb", frozen: true } });
-  await cache.set("user", {});
-  expect(Object.isFrozen(await cache.get("user"))).toBe(true);
-  cache.advance("1h");
-  expect(Object.isFrozen(await cache.get("user"))).toBe(true);
 });

@@ -120,10 +120,6 @@ export class NearCache {
     else older.newer = newer;
   }
 
-  clear(): void {
-    while (this.#oldest !== undefined) this.remove(this.#oldest);
-  }
-
   #evict(): void {
     let entry = this.#hand ?? this.#oldest!;
     while (entry.isUsed) {
