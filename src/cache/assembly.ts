@@ -1,9 +1,9 @@
 /** Builds a cache node: creates its components and connects them to each other and to the ring. */
 
+import { Feature, supports } from "../config/features.ts";
 import { type NearConsistency, thisRelease } from "../config/release.ts";
 import { mediumBytesMax } from "../net/admission.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
-import { flowControlLevel } from "../peers/framing/flow-control.ts";
 import { Ring } from "../ring/ring.ts";
 import type { RingOptions } from "../ring/ring-options.ts";
 import { PeerKind } from "../ring/rpc/calls.ts";
@@ -274,7 +274,7 @@ function usageOf(partitions: Partitions, ring: Ring): ReadersOptions["usage"] {
 }
 
 function limitPeerLinks({ ring, room, extension }: Router, budget: BufferBudget): void {
-  const isEnabled = (): boolean => ring.featureLevel >= flowControlLevel;
+  const isEnabled = (): boolean => supports(ring.featureLevel, Feature.flowControl);
   const transitBytes = (): number => {
     const { queuedBytes, receivingBytes } = ring.peers.stats();
     return queuedBytes + receivingBytes;

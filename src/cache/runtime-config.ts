@@ -5,6 +5,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, raceTimeout, sleep } from "../base/runtime.ts";
+import { Feature, supports } from "../config/features.ts";
 import type { Overrides } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
 import type { StoreMemory } from "../storage/memory.ts";
@@ -12,7 +13,6 @@ import type { Log, LogControl, LogThreshold } from "../telemetry/log.ts";
 import { type SlowLog, slowEntriesMax } from "../telemetry/slow-log.ts";
 import { nodesOf, poll } from "./reports/poll.ts";
 
-const overridesLevel = 4;
 const confirmMethod = "cache.confirmOverrides";
 const retryMs = 50;
 
@@ -105,7 +105,7 @@ export class RuntimeConfig {
 
   async #publish(changes: ClusterSettings): Promise<void> {
     const { ring, runtime } = this.#options;
-    if (ring.featureLevel < overridesLevel) {
+    if (!supports(ring.featureLevel, Feature.configOverrides)) {
       const why = "older nodes may still be members and would ignore this setting: see `ringcache upgrade`";
       throw new RingcacheError("UPGRADE_INCOMPLETE", why);
     }

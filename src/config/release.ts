@@ -1,8 +1,4 @@
-/**
- * This release's version and capabilities. Nodes of two releases can form one cluster.
- * `docs/internals/protocols.md` explains how, and how to add a feature that the previous release doesn't
- * support.
- */
+/** This release's version and capabilities. Two releases can form one cluster: see `features.ts`. */
 
 /** The range of peer protocol versions that a node supports. */
 export type Protocols = readonly [lowest: number, highest: number];
@@ -52,7 +48,7 @@ export interface About {
    * period.
    */
   readonly returns?: boolean;
-  /** Present once the node's process has had a shutdown signal. Sent from {@link standbyLevel}. */
+  /** Present once the node's process has had a shutdown signal. Sent with `Feature.standby`. */
   readonly standby?: StandbyPhase;
   /**
    * The consistency of the node's near cache; absent if it has none. Writes don't wait for an `eventual`
@@ -61,7 +57,7 @@ export interface About {
   readonly near?: NearConsistency;
   /**
    * The node runs on a thread of its own, and its application may read the near cache for this long after that thread
-   * has died and its connections have closed. Understood from {@link threadLevel}.
+   * has died and its connections have closed. Understood with `Feature.nodeThread`.
    */
   readonly lingersMs?: number;
   /**
@@ -77,7 +73,7 @@ export interface About {
   readonly memory?: number;
   /** Partitions that it has recently refused for lack of memory; absent if none. Earlier releases ignore it. */
   readonly refused?: readonly number[];
-  /** Present if the member has `--members-lost wait`. Releases before {@link lostMembersLevel} always wait. */
+  /** Present if the member has `--members-lost wait`. Releases without `Feature.lostMembers` always wait. */
   readonly membersLost?: "wait";
   /** The member executes Lua scripts on its partitions. Absent before 0.5.0. Earlier releases ignore it. */
   readonly runsScripts?: true;
@@ -87,26 +83,6 @@ export interface About {
    */
   readonly outsider?: { readonly sinceMs: number; readonly foundedAtMs?: number } | undefined;
 }
-
-/** From this feature level, a crash is proven only after `About.lingersMs`, and a reader can release its lease. */
-export const threadLevel = 5;
-
-/** A node of this feature level serves only the peers that it knows from its own coordination store. */
-export const knownPeersLevel = 5;
-/** A member of this feature level obeys `ringcache remove`. */
-export const removalLevel = 5;
-/** Members of this feature level may be given up when they have vanished. */
-export const lostMembersLevel = 5;
-/** From this feature level, nodes serve lossless watches, and the `flush` and `loss` requests of pub/sub. */
-export const losslessLevel = 5;
-/** From this feature level, an assignment can have a summary. */
-export const handBackLevel = 6;
-/** From this feature level, an outsider may found a provisional cluster. Earlier releases couldn't take one over. */
-export const provisionalLevel = 6;
-/** From this feature level, a data folder has no `.json` files: see `disk/state-files.ts`. */
-export const stateFilesLevel = 6;
-/** From this feature level, a node can be on standby: see `ring/partition-map/standby.ts`. */
-export const standbyLevel = 7;
 
 export const thisRelease: About = { release: "0.7.0", protocols: [2, 4], level: 7 };
 
@@ -128,3 +104,7 @@ export function isAboutLike(value: unknown): value is About {
     Number.isSafeInteger(level)
   );
 }
+
+export const standbyLevel = 7;
+
+export const threadLevel = 5;

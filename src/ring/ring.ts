@@ -395,7 +395,7 @@ export class Ring extends RingEmitter {
 
   /**
    * The feature level that every member supports. Nothing from a higher level is sent or stored. See
-   * `config/release.ts`.
+   * `config/features.ts`.
    */
   get featureLevel(): number {
     return featureLevelOf(this.map);
@@ -519,7 +519,7 @@ export class Ring extends RingEmitter {
 
   /**
    * For a process that has had a shutdown signal: see `partition-map/standby.ts`. If it `handsOver`, this resolves like
-   * {@link drain}. Otherwise the node keeps its partitions. Needs `standbyLevel`.
+   * {@link drain}. Otherwise the node keeps its partitions. Needs `Feature.standby`.
    */
   standBy(handsOver: boolean): Promise<void> {
     return keptAlive(this.#runtime, this.#departure.standBy(handsOver));

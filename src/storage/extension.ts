@@ -28,11 +28,11 @@ export const Flag = {
   nothing: 0x2000_0000,
   /** A part of a large collection: scans and counts leave it out, and it is never evicted alone. */
   fragment: 0x4000_0000,
-  /** It is never evicted, and counts against the exempt share: see `exemptions.ts`. From feature level 4 on. */
+  /** It is never evicted, and counts against the exempt share: see `exemptions.ts`. Needs `Feature.exemptEntries`. */
   exempt: 0x8000_0000,
   /**
    * Both `pinned` and `exempt`, because no bit is free: a rate-limit counter, which is evicted only to enforce the
-   * counter share. From feature level 5 on. An earlier release that restores one from a backup keeps it until it expires.
+   * counter share. Needs `Feature.counterEntries`. An earlier release that restores one from a backup keeps it until it expires.
    */
   counter: 0x9000_0000,
 } as const;

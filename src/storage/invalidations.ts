@@ -20,7 +20,7 @@ export const Invalidation = {
   expireTag: 2,
   /** Removes entries with the key prefix, or all entries if it is empty. */
   clear: 3,
-  /** Removes the entries of one database, named by one byte. From feature level 3. */
+  /** Removes the entries of one database, named by one byte. Needs `Feature.databases`. */
   clearDatabase: 4,
   /** Like `clear` in database 0, but keeps exempt entries, counters and locks: see `cached-clear.ts`. */
   clearCached: 5,
@@ -34,9 +34,6 @@ export type Invalidation = (typeof Invalidation)[keyof typeof Invalidation];
 export const invalidationsMax = 16_384;
 /** About the most that the names of one kind take. Only those of `clearCached` can reach it. */
 const namesBytesMax = 256 * invalidationsMax;
-
-/** The feature level from which every member knows `Invalidation.clearCached`. */
-export const clearCachedLevel = 5;
 
 /** The kinds that select entries by key, and not by tag. */
 export const clearKinds: readonly number[] = [

@@ -5,6 +5,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
 import { type Assignment, type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
@@ -13,7 +14,6 @@ import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { patchLevel } from "../keyspace/effects.ts";
 import type { ScriptRunner } from "../keyspace/keyspace.ts";
 import { volatileTagBytes } from "../keyspace/volatile-tag.ts";
 import type { Readers } from "../near/readers.ts";
@@ -22,7 +22,6 @@ import { ancestryOf, discard } from "../partition/partition.ts";
 import { ownershipLostError, type Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
-import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import { ReplicaLink } from "../replication/replica-link.ts";
 import { ReplicaStream } from "../replication/replica-stream.ts";
 import { dataToOwn, formerOwnerReplicaOf, type Replica, retainedReplicaOf } from "../sync/replica.ts";
@@ -249,7 +248,7 @@ export class CacheHost implements PartitionHost {
   mapChanged(): void {
     const { partitions, ring } = this.#options;
     const { map, featureLevel } = ring;
-    for (const owned of partitions.all()) owned.mayPatch = featureLevel >= patchLevel;
+    for (const owned of partitions.all()) owned.mayPatch = supports(featureLevel, Feature.patches);
     partitions.reviewLoads(ring.departed());
     this.#retention.mapChanged();
     this.#summaries.mapChanged();
@@ -283,7 +282,7 @@ export class CacheHost implements PartitionHost {
       tail,
       readers.of(partition, data.store),
     );
-    owned.mayPatch = ring.featureLevel >= patchLevel;
+    owned.mayPatch = supports(ring.featureLevel, Feature.patches);
     partitions.open(owned);
     const follow = (): void => {
       if (partitions.find(partition) === owned) saver?.follow(owned, data.lsn === 0);
@@ -307,7 +306,7 @@ export class CacheHost implements PartitionHost {
       let stream = owned.streams.find((one) => one.leadsTo(member));
       if (stream === undefined) {
         stream = this.#stream(owned, member);
-        if (ring.featureLevel >= readLeaseLevel) stream.readLease.inherit(runtime.monotonicMs());
+        if (supports(ring.featureLevel, Feature.readLeases)) stream.readLease.inherit(runtime.monotonicMs());
         void resume(this.#transfer(owned, stream));
       }
       stream.becomeAssigned();

@@ -10,12 +10,12 @@
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { noBytes } from "../keyspace/limits.ts";
-import { counterLevel, exemptLevel } from "../operations/types/entries.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
@@ -107,7 +107,8 @@ export class MemoryPressure {
         owned: () => options.partitions.all(),
         replicas: options.replicas,
         askOwners: (quotaBytes) => {
-          if (options.featureLevel() >= counterLevel) this.#notifyOwners(Full.counters, quotaBytes);
+          if (supports(options.featureLevel(), Feature.counterEntries))
+            this.#notifyOwners(Full.counters, quotaBytes);
         },
         exceeded: () => options.warnings?.countersEvicted(),
       });
@@ -190,7 +191,7 @@ export class MemoryPressure {
   #reportLimits(): void {
     const { isDiskFull, featureLevel, runtime } = this.#options;
     if (isDiskFull()) this.#notifyOwners(Full.disk);
-    if (!this.#isExemptFull() || featureLevel() < exemptLevel) return;
+    if (!this.#isExemptFull() || !supports(featureLevel(), Feature.exemptEntries)) return;
     const nowMs = runtime.monotonicMs();
     if (nowMs < this.#exemptNoticeAtMs) return;
     this.#exemptNoticeAtMs = nowMs + exemptNoticeEveryMs;

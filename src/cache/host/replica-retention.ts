@@ -1,7 +1,8 @@
 /** Decides when this node may delete a replica that the partition map no longer assigns to it. */
 import { type Runtime, sleep } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { aboutOf, type Member, memberOf, namedIn } from "../../ring/partition-map/partition-map.ts";
-import { type Position, recoveryLevel } from "../../ring/partition-map/position.ts";
+import type { Position } from "../../ring/partition-map/position.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { noBytes } from "../keyspace/limits.ts";
@@ -99,7 +100,7 @@ export class ReplicaRetention {
   async #removeByAncestry(partition: number, replica: Replica, owner: Member): Promise<void> {
     // An owner of an earlier release can't report its ancestry, so the replica stays until the owner is
     // upgraded.
-    if (aboutOf(owner).level < recoveryLevel) return;
+    if (!supports(aboutOf(owner).level, Feature.recovery)) return;
     const answer = await this.#ask(owner, TransferStage.ancestry, partition, replica);
     if (answer === undefined || answer.equals(no)) return;
     const { replicas } = this.#options;

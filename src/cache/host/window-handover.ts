@@ -1,11 +1,12 @@
 /** Keeps removal windows open when a partition changes its owner: see `cache/keyspace/removal-windows.ts`. */
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { noBytes } from "../keyspace/limits.ts";
 import { RemovalWindows } from "../keyspace/removal-windows.ts";
-import { windowGraceMs, windowsLevel } from "../operations/windows.ts";
+import { windowGraceMs } from "../operations/windows.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 
 /** As long as a partition may stay sealed. */
@@ -51,7 +52,7 @@ export class WindowHandover {
   activated({ partition, since, data }: OwnedPartition): void {
     const { config, featureLevel, map } = this.#ring;
     const { came } = map.assignments[partition]!;
-    if (came === "handover" || featureLevel < windowsLevel) return;
+    if (came === "handover" || !supports(featureLevel, Feature.removalWindows)) return;
     // If the whole cluster is starting, no outdated entry is left, or no caller of an earlier removal.
     const isStart = came === "empty" || (data.isRetained === true && this.#ring.clients.length === 0);
     if (isStart && map.assignments.every((other) => other.since >= since)) return;

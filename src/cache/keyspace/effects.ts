@@ -19,7 +19,7 @@ export const EffectKind = {
   // 4: see `atomicBatchKind`.
   /**
    * Changes part of the value and keeps the expiry: see {@link patchOf}. Requires feature level
-   * {@link patchLevel}.
+   * `Feature.patches`.
    */
   patch: 5,
   /** Like `set`, for an entry with flags, which precede the value as a u32. Requires feature level 2. */
@@ -35,8 +35,6 @@ export const EffectKind = {
 
 export const alreadyChanged: Span = spanOf(Buffer.of(1));
 
-/** The lowest feature level at which followers may be sent a patch instead of the whole value. */
-export const patchLevel = 2;
 export const patchHeaderBytes = 8;
 
 /**

@@ -6,9 +6,6 @@ import { decodeExtension, Flag } from "../../storage/extension.ts";
  */
 export const volatileTag = "ringcache:volatile";
 
-/** The feature level from which every member drops such entries. */
-export const volatileTagLevel = 6;
-
 export const volatileTagBytes: Buffer = Buffer.from(volatileTag);
 
 /** `stored`: an entry's stored value, or at least the extension with which it starts. */
@@ -18,3 +15,5 @@ export function isVolatile(flags: number, stored: Buffer): boolean {
     length > 0 && decodeExtension(stored.subarray(0, length)).tags.some((tag) => tag.equals(volatileTagBytes))
   );
 }
+
+export const volatileTagLevel = 6;

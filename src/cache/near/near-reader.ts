@@ -7,7 +7,7 @@
  */
 
 import { microtask, type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
-import { threadLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
@@ -26,7 +26,6 @@ import {
 } from "./near-wire.ts";
 import type { LocalReader } from "./readers.ts";
 
-const nearLevel = 2;
 /** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
 const never = Number.NEGATIVE_INFINITY;
@@ -156,10 +155,10 @@ export class NearReader implements LocalReader {
     return this.#now;
   }
 
-  /** Whether all members support near caches: see `config/release.ts`. */
+  /** Whether all members support near caches. */
   get isOn(): boolean {
     const { isThread, ring } = this.#options;
-    return ring.featureLevel >= (isThread ? threadLevel : nearLevel);
+    return supports(ring.featureLevel, isThread ? Feature.nodeThread : Feature.nearCache);
   }
 
   partitionOf(key: Buffer): number {
@@ -286,7 +285,7 @@ export class NearReader implements LocalReader {
     const { ring } = this.#options;
     const sources = [...this.#sources.values()];
     this.close();
-    if (ring.featureLevel < threadLevel) return;
+    if (!supports(ring.featureLevel, Feature.nodeThread)) return;
     for (const { owner, session } of sources)
       ring.peers.requestPromise(owner!, PeerKind.near, encodeRelease(session), readLeaseMs).catch(() => {});
   }

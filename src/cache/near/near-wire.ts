@@ -9,8 +9,6 @@ export const bucketsPerPartition = 4_096;
 export const allBuckets: number = bucketsPerPartition;
 /** A reader invalidates buckets together whose IDs are equal modulo this number. */
 export const trackedBucketsMax = 65_536;
-/** From this feature level, owners tell readers the hashes of keys, and readers report their hits as hints. */
-export const nearHintsLevel = 6;
 
 export const NearMessage = { renew: 1, drop: 2, ownershipEpoch: 3, introduce: 4, release: 5 } as const;
 
@@ -75,7 +73,7 @@ export function decodeRenewRequest(bytes: Buffer, hintOf: (key: Buffer) => Hint)
   };
 }
 
-/** u8 {@link NearMessage}, f64 session: the reader has no usable entries left. Needs `threadLevel`. */
+/** u8 {@link NearMessage}, f64 session: the reader has no usable entries left. Needs `Feature.nodeThread`. */
 export function encodeRelease(session: number): Buffer {
   const bytes = Buffer.allocUnsafe(9);
   bytes.writeDoubleBE(session, bytes.writeUInt8(NearMessage.release));
@@ -107,7 +105,7 @@ export function bucketIdOf(partition: number, bucket: number): number {
 const firstHashedPlace = 2 ** 48;
 
 /**
- * The `Found.place` of an entry from {@link nearHintsLevel} on; below it, the place is the bucket ID. Both are equal modulo
+ * The `Found.place` of an entry with `Feature.nearHints`; without it, the place is the bucket ID. Both are equal modulo
  * {@link trackedBucketsMax}, which is all that a client of an earlier release uses.
  */
 export function placeOf(bucketId: number, hash: number): number {

@@ -8,6 +8,7 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest, PeerAddress } from "../../peers/messages.ts";
 import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
@@ -24,7 +25,6 @@ import {
   encodeDrops,
   encodeRenewal,
   NearMessage,
-  nearHintsLevel,
   placeOf,
   Renewal,
   type RenewRequest,
@@ -98,7 +98,7 @@ export class Readers {
         // This process's own hits are known at once, and are not sent.
         if (session === this.local) return placeOf(bucketId, hash);
         usage.cached(hash);
-        return ring.featureLevel < nearHintsLevel ? bucketId : placeOf(bucketId, hash);
+        return supports(ring.featureLevel, Feature.nearHints) ? placeOf(bucketId, hash) : bucketId;
       },
       waits: () => this.#waits++,
     });

@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { orphansIn } from "../../../tests/support/orphans.ts";
+import { Feature } from "../../config/features.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { clientKey, databaseCount, databaseOf, storedKey } from "../../storage/databases.ts";
 import { Type } from "../../storage/extension.ts";
@@ -15,7 +16,6 @@ import type { Result } from "../keyspace/result.ts";
 import { HotKeys } from "../partition/hot-keys.ts";
 import { clearAll, clearOf, sizeOf } from "./databases.ts";
 import { execute } from "./execute.ts";
-import { databasesLevel } from "./table.ts";
 
 const key = (database: number, name = "k"): Buffer => storedKey(database, Buffer.from(name));
 
@@ -90,7 +90,7 @@ test.each([
   const { fragments } = store;
   expect(fragments).toBeGreaterThan(1);
   run(operation(Code.setAdd, [key(flushed)], { values }));
-  run(clearOf(flushed, databasesLevel));
+  run(clearOf(flushed, Feature.databases));
   expect([run(sizeOf(flushed)), run(sizeOf(other))]).toEqual([0, 1]);
   freeInvalidated(store, 3, 1);
   expect([store.fragments, orphansIn(store)]).toEqual([fragments, 0]);

@@ -1,8 +1,8 @@
 /** Builds the operations that cover one database. For database 0 they have the form that older releases know. */
+import { Feature, supports } from "../../config/features.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import { noBytes } from "../keyspace/limits.ts";
 import { Code, type Operation, operation } from "../keyspace/operation.ts";
-import { databasesLevel } from "./table.ts";
 
 export const clearAll: Operation = operation(Code.invalidate, [], {
   flags: Invalidation.clear,
@@ -10,11 +10,11 @@ export const clearAll: Operation = operation(Code.invalidate, [], {
 });
 
 export function clearOf(database: number, featureLevel: number): Operation {
-  if (database === 0 && featureLevel < databasesLevel) return clearAll;
+  if (database === 0 && !supports(featureLevel, Feature.databases)) return clearAll;
   return operation(Code.invalidate, [], { flags: Invalidation.clearDatabase, values: [Buffer.of(database)] });
 }
 
-/** The same clear, which watchers see even if the partition is empty. Needs `losslessLevel`. */
+/** The same clear, which watchers see even if the partition is empty. Needs `Feature.losslessWatches`. */
 export function reported(clear: Operation): Operation {
   return { ...clear, values: [...clear.values, ...clearAll.values] };
 }
@@ -36,7 +36,7 @@ export function scanOf(
   return operation(Code.scan, [], { numbers: [cursor, count], values });
 }
 
-/** As {@link scanOf}, for entries in the given `State`s. Needs `statesLevel`. */
+/** As {@link scanOf}, for entries in the given `State`s. Needs `Feature.scanByState`. */
 export function scanOfStates(
   database: number,
   cursor: number,
@@ -48,7 +48,7 @@ export function scanOfStates(
   return operation(Code.scan, [], { numbers: [cursor, count], values });
 }
 
-/** Makes a scan leave out volatile entries. Needs `volatileTagLevel`. */
+/** Makes a scan leave out volatile entries. Needs `Feature.volatileTag`. */
 export function withoutVolatile({ numbers, values }: Operation): Operation {
   const padded = Array.from({ length: 5 }, (_, i) => values[i]?.buffer ?? noBytes);
   return operation(Code.scan, [], { numbers, values: padded });

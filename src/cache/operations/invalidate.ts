@@ -15,8 +15,6 @@ import type { Failure } from "../keyspace/result.ts";
 import type { Execute } from "./types/strings.ts";
 import { withoutWindow } from "./windows.ts";
 
-/** The feature level from which every member knows {@link invalidateTags}. */
-export const invalidateTagsLevel = 6;
 /** Once an operation has changed this much, its remaining tags get markers, which bounds its write. */
 const changesMax = 256;
 const changedBytesMax = 256 * 1024;
@@ -36,7 +34,7 @@ export function invalidationIn(given: Request): Operation | undefined {
 
 /**
  * Value: a tag, a database, or a key prefix (empty for all keys). Flags: an {@link Invalidation}. With a second value, which
- * needs `losslessLevel`, watchers are told of a clear even if the partition is empty.
+ * needs `Feature.losslessWatches`, watchers are told of a clear even if the partition is empty.
  */
 export const invalidate: Execute = (space, operation) => {
   const { values, flags } = operation;
@@ -96,3 +94,5 @@ function clearCached(space: Keyspace, prefix: Buffer): 1 {
   );
   return 1;
 }
+
+export const invalidateTagsLevel = 6;

@@ -14,7 +14,7 @@ import { decodeResult, type Result } from "../keyspace/result.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { decodeOperations, operationsSizeBytes, putOperations } from "./codec.ts";
 import { mayAdd, mayChange } from "./execute.ts";
-import { operationsLevelMax, operationTable } from "./table.ts";
+import { newestRedisFeature, operationTable } from "./table.ts";
 import { addDecimals } from "./types/decimal.ts";
 import { ExpireFlag } from "./types/keys.ts";
 import { deltaOf, SetFlag } from "./types/strings.ts";
@@ -299,7 +299,7 @@ test("an atomic batch with an operation from a later release is rejected entirel
 });
 
 test("operations that only the library uses don't stop the Redis server from batching beside 0.5.0", () => {
-  expect(operationsLevelMax).toBeLessThanOrEqual(5);
+  expect(newestRedisFeature).toBeLessThanOrEqual(5);
 });
 
 test.each([0, 3])("a find keeps the flags %i in a message of its own, as when it is relayed", (flags) => {

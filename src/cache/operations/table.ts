@@ -1,4 +1,5 @@
 /** The definitions of all operations. To add one, add an entry here and the function that executes it. */
+import { Feature } from "../../config/features.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import { Code } from "../keyspace/operation.ts";
 import { getBitFields, setBitFields } from "./bitmaps/bit-fields.ts";
@@ -6,7 +7,7 @@ import { combineBits } from "./bitmaps/bit-logic.ts";
 import { countBits, findBit } from "./bitmaps/bit-ranges.ts";
 import * as cost from "./cost.ts";
 import * as sketches from "./hyperloglog/sketches.ts";
-import { invalidate, invalidateTags, invalidateTagsLevel } from "./invalidate.ts";
+import { invalidate, invalidateTags } from "./invalidate.ts";
 import { evaluate, script } from "./scripts/scripts.ts";
 import * as collections from "./types/collections.ts";
 import * as combining from "./types/combining.ts";
@@ -21,15 +22,15 @@ import { label } from "./types/label.ts";
 import * as lists from "./types/lists.ts";
 import * as loads from "./types/loads.ts";
 import { randomMembers } from "./types/random-members.ts";
-import { countCalls, countCallsLevel } from "./types/rate-limits.ts";
-import { logRestore, restoreLogLevel } from "./types/restore-log.ts";
+import { countCalls } from "./types/rate-limits.ts";
+import { logRestore } from "./types/restore-log.ts";
 import * as scans from "./types/scan-members.ts";
 import * as sets from "./types/sets.ts";
 import * as sortedRanges from "./types/sorted-ranges.ts";
 import * as sortedSets from "./types/sorted-sets.ts";
 import * as staging from "./types/staging.ts";
 import * as strings from "./types/strings.ts";
-import { closeWindow, openWindow, windowsLevel } from "./windows.ts";
+import { closeWindow, openWindow } from "./windows.ts";
 
 /**
  * What an operation may do to entries: only `read` them, change them without needing memory (`free`), or
@@ -50,11 +51,8 @@ export interface Row {
   readonly kind: Kind;
   readonly cost: cost.Cost;
   readonly execute: strings.Execute;
-  /**
-   * The feature level needed to use it in an atomic batch; absent if every release supports it. See
-   * `config/release.ts`.
-   */
-  readonly level?: number;
+  /** What it needs in an atomic batch; absent if every release supports it. */
+  readonly feature?: Feature;
 }
 
 function row(
@@ -67,40 +65,29 @@ function row(
   return { may, form, kind, cost: of, execute };
 }
 
-/** Collections are unavailable until all members support them. */
-export const collectionsLevel = 2;
-
 function ofCollection(
   may: May,
   form: string,
   execute: strings.Execute,
   of: cost.Cost = may === "read" ? cost.ofMembers : cost.ofMemberChange,
 ): Omit<Row, "name"> {
-  return { ...row(may, form, execute, of), level: collectionsLevel };
+  return { ...row(may, form, execute, of), feature: Feature.collections };
 }
 
-/** Until all members know `invalidate`, entries are removed one by one. */
-export const invalidateLevel = 2;
-/** Until all members know `setEach`, each key of an MSET is an operation of its own. */
-export const setEachLevel = 2;
-/** Until all members know slot locks, commands across partitions are not isolated. */
-export const transactionsLevel = 3;
-/** Until all members know databases, there is only database 0, and no empty key. */
-export const databasesLevel = 3;
-
-/** Until all members know them, there are no bit commands, HyperLogLogs, HGETEX, HSETEX or HGETDEL. */
-export const bitmapsLevel = 4;
-
-function withBitmaps(may: May, form: string, execute: strings.Execute, of: cost.Cost): Omit<Row, "name"> {
-  return { ...row(may, form, execute, of), level: bitmapsLevel };
+function rowNeeding(feature: Feature): typeof row {
+  return (...args) => ({ ...row(...args), feature });
 }
+
+const ofBitmap = rowNeeding(Feature.bitmaps);
+const ofHyperLogLog = rowNeeding(Feature.hyperLogLogs);
+const ofFieldAccess = rowNeeding(Feature.hashFieldAccess);
 
 /**
  * An operation that does nothing itself. It comes first in an atomic batch, and the partition or the batch
  * executor acts on it.
  */
 function marker(form: string): Omit<Row, "name"> {
-  return { ...row("read", form, () => 1), level: transactionsLevel };
+  return { ...row("read", form, () => 1), feature: Feature.transactions };
 }
 
 const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
@@ -113,20 +100,20 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   getRange: row("read", "nn", strings.getRange, cost.ofGetRange),
   setRange: row("add", "nv", strings.setRange, cost.ofSetRange),
   add: row("add", "i", strings.add, cost.ofKeys),
-  countCalls: { ...row("add", "n", countCalls, cost.ofCount), level: countCallsLevel },
+  countCalls: { ...row("add", "n", countCalls, cost.ofCount), feature: Feature.countCalls },
   addFloat: row("add", "v", strings.addFloat, cost.ofAddFloat),
   delete: row("free", "", keys.remove, cost.ofKeys, Kind.delete),
   exists: row("read", "", keys.exists, cost.small, Kind.has),
   expire: row("free", "nf", keys.expire, cost.ofExpire),
   expiry: row("read", "f", keys.expiry),
   rename: row("add", "f", keys.rename, cost.ofRename),
-  move: { ...row("add", "", keys.move, cost.ofRename), level: databasesLevel },
+  move: { ...row("add", "", keys.move, cost.ofRename), feature: Feature.databases },
   copy: row("add", "f", keys.copy, cost.ofCopy),
   setAll: row("add", "v", keys.setAll, cost.ofSetAll),
   version: row("read", "", keys.version, cost.ofKeys),
   guard: row("read", "n", keys.guard),
   inspect: row("read", "", keys.inspect),
-  describe: { ...row("read", "n", describe, cost.ofDescription), level: 3 },
+  describe: { ...row("read", "n", describe, cost.ofDescription), feature: Feature.describe },
   scan: row("read", "nnv", keys.scan, cost.ofFound),
   flush: row("free", "nn", keys.flush, cost.ofFound),
   randomKey: row("read", "n", keys.randomKey, cost.ofFound),
@@ -136,52 +123,52 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   // Outside a batch, these two have their own, older wire formats.
   compareAndSet: {
     ...row("add", "nv", strings.compareAndSet, cost.ofCompareAndSet, Kind.compareAndSet),
-    level: 2,
+    feature: Feature.batchedVersions,
   },
-  entry: { ...row("read", "", strings.entry, cost.ofValue, Kind.get), level: 2 },
-  setEach: { ...row("add", "v", keys.setEach, cost.ofSetEach), level: setEachLevel },
-  put: { ...row("add", "fnnnnnnnv", entries.put, cost.ofPut, Kind.set), level: 2 },
-  find: { ...row("read", "o", entries.find, cost.ofFind, Kind.get), level: 2 },
-  invalidate: { ...row("free", "fv", invalidate), level: invalidateLevel },
-  invalidateTags: { ...row("free", "fv", invalidateTags), level: invalidateTagsLevel },
-  openWindow: { ...row("read", "n", openWindow), level: windowsLevel },
-  closeWindow: { ...row("read", "n", closeWindow), level: windowsLevel },
-  load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), level: 2 },
-  abandon: { ...row("read", "fnnnv", loads.abandon), level: 2 },
-  outdate: { ...row("free", "", entries.outdate, cost.ofKeys), level: 2 },
-  nearFind: { ...row("read", "no", entries.nearFind, cost.ofFind, Kind.get), level: 2 },
+  entry: { ...row("read", "", strings.entry, cost.ofValue, Kind.get), feature: Feature.batchedVersions },
+  setEach: { ...row("add", "v", keys.setEach, cost.ofSetEach), feature: Feature.setEach },
+  put: { ...row("add", "fnnnnnnnv", entries.put, cost.ofPut, Kind.set), feature: Feature.entryMetadata },
+  find: { ...row("read", "o", entries.find, cost.ofFind, Kind.get), feature: Feature.entryMetadata },
+  invalidate: { ...row("free", "fv", invalidate), feature: Feature.invalidation },
+  invalidateTags: { ...row("free", "fv", invalidateTags), feature: Feature.invalidateTags },
+  openWindow: { ...row("read", "n", openWindow), feature: Feature.removalWindows },
+  closeWindow: { ...row("read", "n", closeWindow), feature: Feature.removalWindows },
+  load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), feature: Feature.singleFlightLoads },
+  abandon: { ...row("read", "fnnnv", loads.abandon), feature: Feature.singleFlightLoads },
+  outdate: { ...row("free", "", entries.outdate, cost.ofKeys), feature: Feature.entryMetadata },
+  nearFind: { ...row("read", "no", entries.nearFind, cost.ofFind, Kind.get), feature: Feature.nearCache },
   dump: ofCollection("read", "", dumps.dump),
-  restore: { ...row("add", "fnv", dumps.restore, cost.ofRestore), level: collectionsLevel },
+  restore: { ...row("add", "fnv", dumps.restore, cost.ofRestore), feature: Feature.collections },
   members: ofCollection("read", "f", collections.members),
-  countMembers: { ...row("read", "f", collections.countMembers), level: collectionsLevel },
+  countMembers: { ...row("read", "f", collections.countMembers), feature: Feature.collections },
   hasMembers: ofCollection("read", "fv", collections.hasMembers),
   removeMembers: ofCollection("free", "fv", collections.removeMembers),
   randomMembers: {
     ...row("read", "fnn", randomMembers, cost.ofRandomMembers),
-    level: collectionsLevel,
+    feature: Feature.collections,
   },
-  scanMembers: { ...row("read", "fnnv", scans.scanMembers, cost.ofMemberPage), level: collectionsLevel },
-  encoding: { ...row("read", "", scans.encoding), level: collectionsLevel },
+  scanMembers: { ...row("read", "fnnv", scans.scanMembers, cost.ofMemberPage), feature: Feature.collections },
+  encoding: { ...row("read", "", scans.encoding), feature: Feature.collections },
   hashSet: ofCollection("add", "fv", hashes.hashSet),
   hashGet: ofCollection("read", "v", hashes.hashGet),
   hashGetEach: ofCollection("read", "v", hashes.hashGetEach),
   hashLength: ofCollection("read", "v", hashes.hashLength),
   hashAdd: ofCollection("add", "v", hashes.hashAdd),
   hashAddFloat: ofCollection("add", "v", hashes.hashAddFloat),
-  hashExpire: { ...row("add", "nfv", expiries.hashExpire, cost.ofFieldExpiry), level: collectionsLevel },
+  hashExpire: { ...row("add", "nfv", expiries.hashExpire, cost.ofFieldExpiry), feature: Feature.collections },
   hashExpiry: ofCollection("read", "fv", expiries.hashExpiry),
-  hashGetDelete: withBitmaps("free", "v", fieldAccess.hashGetDelete, cost.ofFieldsTaken),
-  hashGetExpire: withBitmaps("add", "nfv", fieldAccess.hashGetExpire, cost.ofFieldsRetimed),
-  hashSetExpire: withBitmaps("add", "nfv", fieldAccess.hashSetExpire, cost.ofFieldsSet),
-  getBitFields: withBitmaps("read", "v", getBitFields, cost.ofBitFieldsRead),
-  setBitFields: withBitmaps("add", "v", setBitFields, cost.ofBitFieldsWritten),
-  countBits: withBitmaps("read", "fn", countBits, cost.ofBitScan),
-  findBit: withBitmaps("read", "fn", findBit, cost.ofBitScan),
-  combineBits: withBitmaps("add", "f", combineBits, cost.ofBitLogic),
-  sketchAdd: withBitmaps("add", "v", sketches.sketchAdd, cost.ofSketchChange),
-  sketchCount: withBitmaps("free", "", sketches.sketchCount, cost.ofSketchCount),
-  sketchUnion: withBitmaps("read", "", sketches.sketchUnion, cost.ofSketchUnion),
-  sketchMerge: withBitmaps("add", "v", sketches.sketchMerge, cost.ofSketchMerge),
+  hashGetDelete: ofFieldAccess("free", "v", fieldAccess.hashGetDelete, cost.ofFieldsTaken),
+  hashGetExpire: ofFieldAccess("add", "nfv", fieldAccess.hashGetExpire, cost.ofFieldsRetimed),
+  hashSetExpire: ofFieldAccess("add", "nfv", fieldAccess.hashSetExpire, cost.ofFieldsSet),
+  getBitFields: ofBitmap("read", "v", getBitFields, cost.ofBitFieldsRead),
+  setBitFields: ofBitmap("add", "v", setBitFields, cost.ofBitFieldsWritten),
+  countBits: ofBitmap("read", "fn", countBits, cost.ofBitScan),
+  findBit: ofBitmap("read", "fn", findBit, cost.ofBitScan),
+  combineBits: ofBitmap("add", "f", combineBits, cost.ofBitLogic),
+  sketchAdd: ofHyperLogLog("add", "v", sketches.sketchAdd, cost.ofSketchChange),
+  sketchCount: ofHyperLogLog("free", "", sketches.sketchCount, cost.ofSketchCount),
+  sketchUnion: ofHyperLogLog("read", "", sketches.sketchUnion, cost.ofSketchUnion),
+  sketchMerge: ofHyperLogLog("add", "v", sketches.sketchMerge, cost.ofSketchMerge),
   setAdd: ofCollection("add", "v", sets.setAdd),
   setPop: ofCollection("free", "nn", sets.setPop),
   setMove: ofCollection("add", "v", sets.setMove),
@@ -203,18 +190,18 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   listRemove: ofCollection("free", "nv", lists.listRemove, cost.ofListCut),
   listFind: ofCollection("read", "nnnv", lists.listFind, cost.ofListFind),
   listMove: ofCollection("add", "f", lists.listMove, cost.ofListTake),
-  evaluate: { ...row("add", "fv", evaluate, cost.ofScript), level: transactionsLevel },
-  evaluateWithoutAdding: { ...row("free", "fv", evaluate, cost.ofScript), level: transactionsLevel },
-  label: { ...row("read", "v", label), level: transactionsLevel },
-  logRestore: { ...row("add", "nnv", logRestore, cost.ofGiven), level: restoreLogLevel },
-  stage: { ...row("add", "fnv", staging.stage, cost.ofGiven), level: staging.stagingLevel },
-  swap: { ...row("add", "nn", staging.swap, cost.ofExpire), level: staging.stagingLevel },
+  evaluate: { ...row("add", "fv", evaluate, cost.ofScript), feature: Feature.transactions },
+  evaluateWithoutAdding: { ...row("free", "fv", evaluate, cost.ofScript), feature: Feature.transactions },
+  label: { ...row("read", "v", label), feature: Feature.transactions },
+  logRestore: { ...row("add", "nnv", logRestore, cost.ofGiven), feature: Feature.restoreLog },
+  stage: { ...row("add", "fnv", staging.stage, cost.ofGiven), feature: Feature.staging },
+  swap: { ...row("add", "nn", staging.swap, cost.ofExpire), feature: Feature.staging },
   lock: marker("fnv"),
   unlock: marker("v"),
   token: marker("nv"),
   atomic: marker(""),
-  rollback: { ...row("free", "n", keys.rollback), level: transactionsLevel },
-  watch: { ...row("read", "", keys.watch, cost.ofKeys), level: transactionsLevel },
+  rollback: { ...row("free", "n", keys.rollback), feature: Feature.transactions },
+  watch: { ...row("read", "", keys.watch, cost.ofKeys), feature: Feature.transactions },
 };
 
 /** Indexed by code. A missing code belongs to a later release, and is rejected during decoding. */
@@ -234,8 +221,8 @@ const libraryCodes: readonly number[] = [
   Code.closeWindow,
 ];
 
-/** The feature level from which every operation of a Redis command is available. */
-export const operationsLevelMax: number = operationTable.reduce(
-  (max, row, code) => (libraryCodes.includes(code) ? max : Math.max(max, row?.level ?? 0)),
+/** A cluster with this feature has the operations of all Redis commands. */
+export const newestRedisFeature = operationTable.reduce(
+  (max, row, code) => (libraryCodes.includes(code) ? max : Math.max(max, row?.feature ?? 0)),
   0,
-);
+) as Feature;

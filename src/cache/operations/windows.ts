@@ -2,9 +2,6 @@
 import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 import type { Execute } from "./types/strings.ts";
 
-/** From this feature level, removals open windows, and a load tells the owner its `Basis`. */
-export const windowsLevel = 7;
-
 /** A window outlasts the deadline of its removal by this much, which allows for late replies and clock drift. */
 export const windowGraceMs = 1_000;
 
@@ -39,3 +36,5 @@ export function withoutWindow(request: Request): Request {
   if (request.code !== atomicBatchCode || request.parts[0]?.code !== Code.openWindow) return request;
   return { ...request, parts: request.parts.slice(1) };
 }
+
+export const windowsLevel = 7;

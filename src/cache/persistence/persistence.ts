@@ -7,7 +7,7 @@
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { AtticPolicy } from "../../config/config.ts";
-import { stateFilesLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { CheckpointContent, Chunk } from "../../disk/checkpoints.ts";
 import { DataFolder } from "../../disk/data-folder.ts";
 import { type Disk, isFullError } from "../../disk/disk.ts";
@@ -18,7 +18,6 @@ import type { Lock } from "../../disk/lock.ts";
 import type { RingDisk } from "../../ring/partition-map/disks.ts";
 import { encodeMap } from "../../ring/partition-map/map-wire.ts";
 import { featureLevelOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
-import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
@@ -361,7 +360,7 @@ export class Persistence implements Saver {
   }
 
   note(partition: number, found: LocalPartition): void {
-    if (!this.isOn || this.#featureLevel < recoveryLevel) return;
+    if (!this.isOn || !supports(this.#featureLevel, Feature.recovery)) return;
     this.#folder.journal.add(FrameKind.note, partition, encodeMetadata(found, this.#featureLevel));
   }
 
@@ -422,7 +421,7 @@ export class Persistence implements Saver {
   }
 
   #writeMap(map: PartitionMap): Promise<void> {
-    const naming = featureLevelOf(map) >= stateFilesLevel ? "current" : "legacy";
+    const naming = supports(featureLevelOf(map), Feature.stateFiles) ? "current" : "legacy";
     return this.#folder.saveMap(JSON.parse(Buffer.from(encodeMap(map)).toString("utf8")), naming);
   }
 

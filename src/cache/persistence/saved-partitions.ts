@@ -1,7 +1,7 @@
 /** Builds replicas from the checkpoints and the journal as they are read at startup. */
 
+import { Feature, supports } from "../../config/features.ts";
 import type { PartitionLoader, SalvageMode } from "../../disk/recovery.ts";
-import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { encodeSeed, seedOf } from "../../storage/hash.ts";
 import type { Ancestry } from "../partition/ancestry.ts";
 import { ancestorFromWire, ancestorToWire, type WireAncestor } from "../partition/ancestry-wire.ts";
@@ -26,9 +26,9 @@ interface PartitionMetadata {
   readonly seed: string;
   /** Its invalidations, in base64; absent: there are none. */
   readonly invalidations?: string;
-  /** From feature level 3. See `Position.epoch`. */
+  /** Needs `Feature.recovery`. See `Position.epoch`. */
   readonly epoch?: number;
-  /** From feature level 3. */
+  /** Needs `Feature.recovery`. */
   readonly ancestors?: readonly WireAncestor[];
 }
 
@@ -47,7 +47,7 @@ export function encodeMetadata({ data, committedLsn }: LocalPartition, featureLe
     settled: committedLsn,
     lineage: history?.replicationId ?? "",
     seed,
-    ...(featureLevel >= recoveryLevel && {
+    ...(supports(featureLevel, Feature.recovery) && {
       epoch: data.epoch,
       ancestors: history?.ancestors.map(ancestorToWire),
     }),

@@ -23,11 +23,10 @@ import { operationTable } from "../operations/table.ts";
 import { AnswerCode, type SentRequest } from "./wire.ts";
 
 /**
- * Frames require this link protocol on both nodes. From `frameLevel`, replicas accept writes that only record
+ * Frames require this link protocol on both nodes. With `Feature.frames`, replicas accept writes that only record
  * a result.
  */
 export const frameProtocol = 4;
-export const frameLevel = 2;
 
 export const frameHeaderBytes = 12;
 export const frameBytesMax: number = 64 * 1024;

@@ -43,9 +43,6 @@ export const Declined = {
   irreversible: 5,
 } as const;
 
-/** The feature level that brought {@link TokenOptions}. */
-export const tokenOptionsLevel = 4;
-
 export const TokenFlag = {
   /** The lock is extended to the request's slots if they are free. A write is declined if it might not be undone. */
   long: 1,

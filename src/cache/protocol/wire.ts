@@ -2,9 +2,10 @@
 
 import { ownsItsMemory } from "../../base/free-buffer.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
+import { Feature } from "../../config/features.ts";
 import { firstReleases } from "../../config/release.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
-import { clearCachedLevel, Invalidation } from "../../storage/invalidations.ts";
+import { Invalidation } from "../../storage/invalidations.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import {
@@ -19,7 +20,7 @@ import {
 import { decodeOperations, operationsSizeBytes, putOperations } from "../operations/codec.ts";
 import { partsOf } from "../operations/execute.ts";
 import { makesCollections } from "../operations/scripts/scripts.ts";
-import { collectionsLevel, operationTable } from "../operations/table.ts";
+import { operationTable } from "../operations/table.ts";
 
 /** Messages up to this size are encoded into one reused buffer. */
 const scratchBytes = 64 * 1024;
@@ -84,9 +85,6 @@ const fieldHeaderBytes = 2;
 
 /** Flags for the optional fields between the key and the value. */
 const Has = { expected: 1, trace: 2, origin: 4 } as const;
-
-/** The feature level from which every member honours {@link RequestHeader.origin}. */
-export const originLevel = 3;
 
 export interface RequestHeader {
   readonly partition: number;
@@ -182,9 +180,9 @@ export function levelOf(request: Request): number {
   if (formOf(request) !== Form.atomicBatch) return level;
   for (const { code, values, flags } of partsOf(request)) {
     if (code === Code.invalidate && flags === Invalidation.clearCached)
-      level = Math.max(level, clearCachedLevel);
+      level = Math.max(level, Feature.clearCached);
     const isOfCollections = code === Code.script && makesCollections(values[0]!.latin1);
-    level = Math.max(level, isOfCollections ? collectionsLevel : (operationTable[code]?.level ?? 0));
+    level = Math.max(level, isOfCollections ? Feature.collections : (operationTable[code]?.feature ?? 0));
   }
   return level;
 }
@@ -312,7 +310,7 @@ export const AnswerCode = {
    * message of its own.
    */
   alone: 14,
-  /** Not executed, because the share of entries that are exempt from eviction is full. From feature level 4 on. */
+  /** Not executed, because the share of entries that are exempt from eviction is full. Needs `Feature.exemptEntries`. */
   exemptFull: 15,
 } as const;
 

@@ -5,6 +5,7 @@
 
 import { invariant } from "../../base/invariant.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
@@ -12,7 +13,6 @@ import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { readHints } from "../protocol/hint-wire.ts";
 import { grantableMs } from "../protocol/leases.ts";
-import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import type { ReplicaStream } from "../replication/replica-stream.ts";
 import {
   decodeLeaseRequest,
@@ -52,7 +52,9 @@ export class LeaseGrantor {
 
   #grant(request: IncomingRequest): void {
     const ring = this.#ring;
-    const leaseMs = ring.featureLevel < readLeaseLevel ? 0 : Math.max(grantableMs(ring.leaseLeftMs), 0);
+    const leaseMs = supports(ring.featureLevel, Feature.readLeases)
+      ? Math.max(grantableMs(ring.leaseLeftMs), 0)
+      : 0;
     const leases: PartitionLease[] = [];
     for (const { partition, session } of leaseMs === 0 ? [] : decodeLeaseRequest(request.payload)) {
       const owned = ring.serves(partition) ? this.#partitions.get(partition) : undefined;

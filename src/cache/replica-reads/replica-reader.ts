@@ -3,6 +3,7 @@
  * reads.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
@@ -11,7 +12,6 @@ import type { NearReader } from "../near/near-reader.ts";
 import { readCodeOf } from "../operations/types/loads.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
-import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import type { Replicas } from "../sync/replicas.ts";
 import { decodeLeaseReply, decodeWatermarks, encodeLeaseRequest, type ReplicaRef } from "./lease-wire.ts";
 import { ReadHints } from "./read-hints.ts";
@@ -88,7 +88,9 @@ export class ReplicaReader {
     const { replicas, ring } = this.#options;
     const replica = replicas.get(partition);
     const isUsable = replica?.isComplete === true && replica.from !== "" && replica.born !== undefined;
-    return isUsable && !this.#isClosed && ring.featureLevel >= readLeaseLevel ? replica.from : undefined;
+    return isUsable && !this.#isClosed && supports(ring.featureLevel, Feature.readLeases)
+      ? replica.from
+      : undefined;
   }
 
   /** Ends all leases permanently. Must be called before other nodes may consider this node gone. */

@@ -4,8 +4,6 @@
  */
 import { driftFactor, readLeaseMs } from "../protocol/leases.ts";
 
-export const readLeaseLevel = 4;
-
 export class GrantedReadLease {
   /**
    * Set when the first lease is granted. Called when the replica has a key that only a watermark can clean.

@@ -5,6 +5,7 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -29,7 +30,6 @@ import { type Measures, Sampler, sampleEveryMs } from "./sampler.ts";
 
 const sampleMethod = "cache.sample";
 const eventsMethod = "cache.events";
-const statementsLevel = 7;
 /** A node that doesn't reply within this time is left out of the report. */
 const answerMsMax = 800;
 /** The limit on concurrent watchers. Each is cheap, but not free. */
@@ -63,7 +63,7 @@ interface SampleRequest {
   readonly history: boolean;
   /** Asks for the figures of all namespaces. Releases before 0.4.0 ignore it. */
   readonly usage?: boolean;
-  /** Asks for the statements of attached query caches. Sent from {@link statementsLevel}. */
+  /** Asks for the statements of attached query caches. Sent with `Feature.statementReports`. */
   readonly statements?: boolean;
   /** Asks for the current warnings. Releases before 0.4.0 ignore it. */
   readonly standing?: boolean;
@@ -168,7 +168,7 @@ export class ClusterView {
       since: Number.MAX_SAFE_INTEGER,
       history: false,
       usage: true,
-      ...(ring.featureLevel >= statementsLevel && { statements: true }),
+      ...(supports(ring.featureLevel, Feature.statementReports) && { statements: true }),
     };
     this.#summing ??= poll<SampleAnswer>(ring, { method: sampleMethod, payload }, nodesOf(ring)).then(
       (answers) => {

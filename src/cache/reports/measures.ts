@@ -4,6 +4,7 @@
  */
 
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
@@ -12,7 +13,6 @@ import type { CountedParts } from "./snapshot.ts";
 
 /** With `everysec` writes wait after two seconds without a sync. */
 const lagMsMax = 5_000;
-const executedLevel = 3;
 
 export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): Measures {
   const { partitions, host, stores, counters, namespaces, persistence } = parts;
@@ -27,7 +27,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     misses,
     namespaces: namespaces.read(),
     hotKeys: partitions.hotKeys.read(runtime.monotonicMs()),
-    ...(ring.featureLevel >= executedLevel && { executed: partitions.hotKeys.operations }),
+    ...(supports(ring.featureLevel, Feature.executedCounts) && { executed: partitions.hotKeys.operations }),
     replicaEntries: host.replicaStats().entries,
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,

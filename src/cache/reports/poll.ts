@@ -1,9 +1,9 @@
 /** Asks every member and client for a report. Clients have no links to each other, so a client asks them through a member. */
+import { Feature, supports } from "../../config/features.ts";
 import { aboutOf, livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 
 const relayMethod = "cache.pollClients";
-const relayLevel = 4;
 /** A second member is tried for the clients that the first one did not reach. */
 const relaysMax = 2;
 const answerMsMax = 800;
@@ -68,7 +68,9 @@ async function askThroughMembers<T>(
   nodes: readonly string[],
   question: Question,
 ): Promise<Answers<T>> {
-  const relays = livingMembers(ring.map).filter((member) => aboutOf(member).level >= relayLevel);
+  const relays = livingMembers(ring.map).filter((member) =>
+    supports(aboutOf(member).level, Feature.clientPolling),
+  );
   const answers = new Map<string, T>();
   for (const { id } of relays.slice(0, relaysMax)) {
     const clients = nodes.filter((node) => !answers.has(node));

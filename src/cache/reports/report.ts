@@ -14,9 +14,9 @@ export interface NodeSample {
    * Completed operations of the node's clients, whichever node executed them. Null if they are not counted.
    */
   readonly operations_per_second: number | null;
-  /** Operations that it executed as the owner, whichever node received them. Absent below feature level 3. */
+  /** Operations that it executed as the owner, whichever node received them. Absent without `Feature.executedCounts`. */
   readonly executed_per_second?: number | null;
-  /** Failed operations of its clients. Absent below feature level 3. */
+  /** Failed operations of its clients. Absent without `Feature.executedCounts`. */
   readonly errors_per_second?: number | null;
   /** The hit ratio of the reads that the node served, from 0 to 1. Null if there were none. */
   readonly hit_ratio: number | null;
@@ -90,7 +90,7 @@ export interface SampleHistory {
   readonly latency_p50_seconds: readonly (number | null)[];
   readonly latency_p99_seconds: readonly (number | null)[];
   readonly memory_bytes: readonly (number | null)[];
-  /** This column and the next two are absent below feature level 3. */
+  /** This column and the next two are absent without `Feature.executedCounts`. */
   readonly executed_per_second?: readonly (number | null)[];
   readonly errors_per_second?: readonly (number | null)[];
   readonly evicted_per_second?: readonly (number | null)[];

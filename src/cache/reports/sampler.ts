@@ -23,7 +23,7 @@ const idleIntervalSamples = 5;
 export interface Measures extends Counted {
   readonly namespaces: readonly NamespaceReading[];
   readonly hotKeys: readonly HotKey[];
-  /** Operations executed as the owner. Absent below feature level 3, where samples keep their older form. */
+  /** Operations executed as the owner. Absent without `Feature.executedCounts`, where samples keep their older form. */
   readonly executed?: number;
   readonly entries: number;
   readonly replicaEntries: number;

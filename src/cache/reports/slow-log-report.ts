@@ -1,11 +1,11 @@
 /** The slow logs of all members and clients, merged on request. */
+import { Feature, supports } from "../../config/features.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { type SlowLog, slowEntriesMax } from "../../telemetry/slow-log.ts";
 import { keyText } from "../keyspace/key-name.ts";
 import { nodesOf, poll } from "./poll.ts";
 
 const method = "cache.slowLog";
-const methodLevel = 3;
 
 export interface SlowOperationReport {
   readonly node: string;
@@ -51,7 +51,7 @@ export function serveSlowLog(ring: Ring, log: SlowLog): void {
 
 export async function collectSlowLogs(ring: Ring, { thresholdMs }: SlowLog): Promise<SlowLogReport> {
   const nodes = nodesOf(ring);
-  const asked = ring.featureLevel >= methodLevel ? nodes : [ring.nodeId];
+  const asked = supports(ring.featureLevel, Feature.clusterSlowLog) ? nodes : [ring.nodeId];
   const { answers } = await poll<SlowOperationReport[]>(ring, { method }, asked);
   const entries = [...answers.values()].flat().sort((a, b) => b.at_ms - a.at_ms);
   return {

@@ -7,9 +7,10 @@
  */
 
 import type { Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { aboutOf, type Member } from "../../ring/partition-map/partition-map.ts";
 import { isDeferrable } from "../operations/windows.ts";
-import { frameLevel, frameProtocol, recordBytesMax } from "../protocol/frame-wire.ts";
+import { frameProtocol, recordBytesMax } from "../protocol/frame-wire.ts";
 import { Frame, type FrameContext, type Sendable } from "./frame.ts";
 
 /** While a frame is unanswered the next one grows, for at most this long. An idle link adds no delay. */
@@ -55,7 +56,7 @@ export class Lane {
     const isShared =
       recordBytes <= recordBytesMax &&
       aboutOf(this.#owner).protocols[1] >= frameProtocol &&
-      ring.featureLevel >= frameLevel &&
+      supports(ring.featureLevel, Feature.frames) &&
       ring.relay.reaches(this.#owner);
     const frame = new Frame(this.#context, this.#owner, isShared, isShared ? this.#answered : undefined);
     this.#frames.push(frame);

@@ -1,5 +1,5 @@
 /**
- * Answers the `reads` and `writes` messages of releases before 0.4.0. Integers are big-endian, and keys and values have a
+ * For releases before 0.4.0: answers their `reads` and `writes` messages. Integers are big-endian, and keys and values have a
  * u16 length in front.
  *
  *     reads   u16 count, keys

@@ -3,6 +3,7 @@
  * `cache/keyspace/removal-windows.ts`.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import {
   type AtomicBatch,
@@ -14,7 +15,7 @@ import {
 } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { keySelectorOf, selectorOf } from "../keyspace/selectors.ts";
-import { deferrableFlag, windowsLevel } from "../operations/windows.ts";
+import { deferrableFlag } from "../operations/windows.ts";
 import type { Done } from "../protocol/answers.ts";
 import { everyPartition } from "./all-partitions.ts";
 import type { Router } from "./router.ts";
@@ -95,7 +96,7 @@ export function removedIn(results: Result): Result {
 /** Sends a request for which `isWindowUpdate` holds to one partition of each owner that it concerns. */
 export function sendWindowUpdate(router: Router, request: AtomicBatch, hasNestedLoads: boolean): void {
   const { config, featureLevel, isClient, map } = router.ring;
-  if (featureLevel < windowsLevel) return;
+  if (!supports(featureLevel, Feature.removalWindows)) return;
   // An open window costs nothing without nested loads. A client owns no keys, so it can't tell whether there are any.
   const parts =
     hasNestedLoads || isClient ? request.parts : [{ ...request.parts[0]!, flags: deferrableFlag }];

@@ -4,15 +4,16 @@
  */
 
 import { RingcacheError } from "../../base/errors.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { atomicBatchSizeBytesMax, mayChange } from "../operations/execute.ts";
-import { fromAbsoluteExpiry, relativeExpiryLevel, toAbsoluteExpiry } from "../protocol/absolute-expiry.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
+import { fromAbsoluteExpiry, toAbsoluteExpiry } from "../protocol/legacy-expiry.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
-import { AnswerCode, originLevel, requestSizeBytes, resultOf, type WriteAnswer } from "../protocol/wire.ts";
+import { AnswerCode, requestSizeBytes, resultOf, type WriteAnswer } from "../protocol/wire.ts";
 import type { ClientAnswer } from "./client-answer.ts";
 import { callGraceMs, type Frame, type Sendable } from "./frame.ts";
 import { type Ordered, type PartitionOrder, wake } from "./key-order.ts";
@@ -79,7 +80,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     hash: number | undefined,
     mayReadReplica: boolean,
   ) {
-    const isLegacy = router.ring.featureLevel < relativeExpiryLevel;
+    const isLegacy = !supports(router.ring.featureLevel, Feature.relativeExpiry);
     this.request = isLegacy ? toAbsoluteExpiry(request, router.runtime.wallMs()) : request;
     this.#original = isLegacy ? request : undefined;
     this.partition = partition;
@@ -133,7 +134,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     const isChained =
       isFirst || (previous?.chainIndex !== undefined && previous.frame === lane?.frameFor(recordBytes));
     // An older owner would look for the deduplication record under the new incarnation, and execute the write twice.
-    const mayDuplicate = this.origin !== undefined && ring.featureLevel < originLevel;
+    const mayDuplicate = this.origin !== undefined && !supports(ring.featureLevel, Feature.requestOrigin);
     if (!isChained && this.#order!.hasWrites(this)) this.#fallBehind();
     else if (ring.map.epoch < this.#epoch || mayDuplicate) this.#wait();
     else if (lane === undefined) this.#submit();

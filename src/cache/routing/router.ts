@@ -8,6 +8,7 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { thisRelease } from "../../config/release.ts";
 import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
@@ -16,11 +17,11 @@ import type { Key } from "../../storage/span.ts";
 import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
 import { mayChange } from "../operations/execute.ts";
-import { counterLevel, withPutsOfLevel } from "../operations/types/entries.ts";
 import { mayBlock } from "../operations/types/loads.ts";
-import { windowsLevel, withoutWindow } from "../operations/windows.ts";
+import { withoutWindow } from "../operations/windows.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
+import { withPutsOfLevel } from "../protocol/legacy-puts.ts";
 import { levelOf } from "../protocol/wire.ts";
 import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
 import { ClientAnswer } from "./client-answer.ts";
@@ -105,8 +106,8 @@ export class Router implements RoutingContext {
    */
   execute(given: Request, partition: number, client: ClientAnswer, number: number, caller: Caller): void {
     const { featureLevel } = this.ring;
-    let request = featureLevel < windowsLevel ? withoutWindow(given) : given;
-    if (featureLevel < counterLevel) request = withPutsOfLevel(request, featureLevel);
+    let request = supports(featureLevel, Feature.removalWindows) ? given : withoutWindow(given);
+    if (!supports(featureLevel, Feature.counterEntries)) request = withPutsOfLevel(request, featureLevel);
     // Refuse regardless of the current owner, because the key may move to an older node.
     if (this.#mayHaveOlderMembers && levelOf(request) > featureLevel) {
       client.failed(number, new RingcacheError("UPGRADE_INCOMPLETE", notYet));

@@ -3,6 +3,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
@@ -11,7 +12,6 @@ import { batchOperationsMax } from "../keyspace/limits.ts";
 import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { atomicBatchSizeBytesMax, costOf, kindOf, partsOf } from "../operations/execute.ts";
-import { exemptLevel } from "../operations/types/entries.ts";
 import { readCodeOf } from "../operations/types/loads.ts";
 import { isWindowUpdate } from "../operations/windows.ts";
 import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
@@ -152,7 +152,7 @@ class ServedRequests implements Listener {
 
   failed(i: number, error: RingcacheError): void {
     this.#isExecuted[i] = false;
-    const isExempt = isExemptFull(error) && this.#router.ring.featureLevel >= exemptLevel;
+    const isExempt = isExemptFull(error) && supports(this.#router.ring.featureLevel, Feature.exemptEntries);
     this.#refuse(i, isExempt ? AnswerCode.exemptFull : answerCodeOf(error));
   }
 

@@ -4,9 +4,9 @@
  */
 import { crc32 } from "node:zlib";
 import { messageOf } from "../../base/errors.ts";
+import { Feature } from "../../config/features.ts";
 import type { JournalWaiter } from "../../disk/journal.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
-import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import type { HashSeed } from "../../storage/hash.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
@@ -321,7 +321,7 @@ export class Replicas {
     if (step === TransferStage.needed) return this.#options.needs(partition, since, session) ? yes : no;
     if (step === TransferStage.ancestry) {
       const ancestry = this.#options.ancestry(partition);
-      return ancestry === undefined ? no : encodeAncestry(ancestry, recoveryLevel);
+      return ancestry === undefined ? no : encodeAncestry(ancestry, Feature.recovery);
     }
     const replica = this.#replicas.get(partition);
     const isOlder = since < Math.max(replica?.since ?? 0, this.#options.since(partition));

@@ -3,7 +3,7 @@
  * {@link file://../protocol/write-wire.ts}. All integers are big-endian.
  */
 
-import { recoveryLevel } from "../../ring/partition-map/position.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { StoredEntry } from "../../storage/access.ts";
 import { encodeSeed, type HashSeed, seedBytes, seedOf } from "../../storage/hash.ts";
 import { noBytes } from "../keyspace/limits.ts";
@@ -49,15 +49,13 @@ export const TransferStage = {
   offer: 10,
   /** Like `begin`, but starts a delta sync: the retained replica stays, and the changes follow as records. */
   beginDelta: 11,
-  /** Level 3. Asks the owner for {@link encodeAncestry}; it answers `no` unless it serves the partition. */
+  /** Needs `Feature.recovery`. Asks the owner for {@link encodeAncestry}; it answers `no` unless it serves the partition. */
   ancestry: 12,
-  /** Level 3. After `resume`: the replica equals the new owner's data, and adopts its epoch. */
+  /** Needs `Feature.recovery`. After `resume`: the replica equals the new owner's data, and adopts its epoch. */
   matched: 13,
-  /** Only to members that know level 4. Before `begin`: reserves memory, see {@link encodeSize}. Answers {@link noRoom} if there is none. */
+  /** Needs `Feature.syncReservation`. Before `begin`: reserves memory, see {@link encodeSize}. Answers {@link noRoom} if there is none. */
   reserve: 14,
 } as const;
-
-export const reserveLevel = 4;
 
 export const yes: Buffer = Buffer.from([1]);
 export const no: Buffer = Buffer.from([0]);
@@ -180,7 +178,7 @@ export function decodeBegin(body: Buffer): Begin {
 
 interface WireAncestry {
   readonly lineage: string;
-  /** Level 3. */
+  /** Needs `Feature.recovery`. */
   readonly ancestors?: readonly WireAncestor[];
   /** Level 2 knows only the parent, and not its position. */
   readonly before?: Pick<WireAncestor, "lineage" | "settled"> | undefined;
@@ -189,10 +187,9 @@ interface WireAncestry {
 /** `level` is the highest feature level that the receiver supports. */
 export function encodeAncestry({ replicationId, ancestors }: Ancestry, level: number): Buffer {
   const before = ancestors[0] && { lineage: ancestors[0].replicationId, settled: ancestors[0].committedLsn };
-  const wire: WireAncestry =
-    level >= recoveryLevel
-      ? { lineage: replicationId, ancestors: ancestors.map(ancestorToWire) }
-      : { lineage: replicationId, before };
+  const wire: WireAncestry = supports(level, Feature.recovery)
+    ? { lineage: replicationId, ancestors: ancestors.map(ancestorToWire) }
+    : { lineage: replicationId, before };
   return Buffer.from(JSON.stringify(wire));
 }
 
@@ -329,7 +326,7 @@ export class RecordBatch {
     this.#add(RecordKind.dedupRecords, noBytes, encoded, 0, 0, 0);
   }
 
-  /** All of the partition's invalidations, encoded. From feature level 2. */
+  /** All of the partition's invalidations, encoded. Needs `Feature.invalidation`. */
   invalidations(encoded: Buffer): void {
     this.#add(RecordKind.invalidations, noBytes, encoded, 0, 0, 0);
   }

@@ -6,10 +6,10 @@
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
 import { aboutOf } from "../../ring/partition-map/partition-map.ts";
-import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
@@ -32,7 +32,6 @@ import {
   noRoom,
   Position,
   RecordBatch,
-  reserveLevel,
   type TransferMessage,
   TransferStage,
   writeHeader,
@@ -83,7 +82,7 @@ export async function syncReplica(options: TransferOptions): Promise<void> {
 export async function reserve(options: TransferOptions): Promise<void> {
   const { peers, owned, stream } = options;
   const { to, session } = stream;
-  if (aboutOf(to).level < reserveLevel) return;
+  if (!supports(aboutOf(to).level, Feature.syncReservation)) return;
   const { partition, since } = owned;
   const { replicaBytes, exemptBytes } = owned.data.store;
   const body = encodeSize({ sizeBytes: replicaBytes, exemptBytes });
@@ -101,7 +100,7 @@ async function runSync(options: TransferOptions): Promise<void> {
   const { store, dedupRecords, clockOffsetMs, history } = owned.data;
   // A recently stopped node needs only a delta. The offer also gives a future owner the partition's
   // ancestors.
-  const takesOffer = hasDisk(stream.to) || aboutOf(stream.to).level >= recoveryLevel;
+  const takesOffer = hasDisk(stream.to) || supports(aboutOf(stream.to).level, Feature.recovery);
   const before = takesOffer && history !== undefined ? await offered(options, history) : "none";
   const found = typeof before === "object" ? before : undefined;
   const removed = found && history?.removals.after(found.lsn);
@@ -406,7 +405,7 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
     }
     const fixed = encodeFixed({ lsn: data.lsn, fixes: sent });
     if (!(await ask(TransferStage.fixed, fixed)).equals(yes)) return false;
-  } else if (hasDisk(to) && aboutOf(to).level >= recoveryLevel) {
+  } else if (hasDisk(to) && supports(aboutOf(to).level, Feature.recovery)) {
     // Not awaited, because the first write has the same effect on the replica.
     ask(TransferStage.matched, noBytes).catch(() => undefined);
   }

@@ -1,9 +1,9 @@
 /** Runs work on several partitions in isolation, by two-phase locking of slots: see `docs/internals/transactions.md`. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { AtomicBatch } from "../keyspace/operation.ts";
-import { tokenOptionsLevel } from "../protocol/lock-wire.ts";
 import type { DeadlineExtension } from "../routing/deadline-extension.ts";
 import type { Router } from "../routing/router.ts";
 import { type LockContext, LockSet } from "./lock-set.ts";
@@ -40,7 +40,7 @@ export class Transactions implements LockContext {
   }
 
   get hasTokenOptions(): boolean {
-    return this.#router.ring.featureLevel >= tokenOptionsLevel;
+    return supports(this.#router.ring.featureLevel, Feature.tokenOptions);
   }
 
   get isIdle(): boolean {

@@ -6,7 +6,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { Queue } from "../../base/queue.ts";
 import { type Runtime, settledWithin, sleep, type Timer } from "../../base/runtime.ts";
-import { losslessLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import {
   isDifferentCluster,
   livingMembers,
@@ -167,7 +167,7 @@ export class Watcher {
   }
 
   get #isLossless(): boolean {
-    return this.#sharedId !== undefined && this.#options.ring.featureLevel >= losslessLevel;
+    return this.#sharedId !== undefined && supports(this.#options.ring.featureLevel, Feature.losslessWatches);
   }
 
   #isWanted(source: Source): boolean {

@@ -1,6 +1,7 @@
 /** A node's watch support: the feeds that it serves as an owner, and its own watchers. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Partitions } from "../partition/partitions.ts";
@@ -8,9 +9,6 @@ import type { Filter } from "./change.ts";
 import { FeedHandover } from "./feed-handover.ts";
 import { Feeds, type FeedsOptions } from "./feeds.ts";
 import { Watcher } from "./watcher.ts";
-
-/** The feature level from which every owner supports watches. */
-const watchLevel = 2;
 
 export class Watches {
   readonly feeds: Feeds;
@@ -33,7 +31,7 @@ export class Watches {
 
   /** Throws UPGRADE_INCOMPLETE. */
   open(filter: Filter): Watcher {
-    if (this.#ring.featureLevel < watchLevel) {
+    if (!supports(this.#ring.featureLevel, Feature.watches)) {
       const message =
         "the cluster may have nodes of an older release that doesn't support watches: see `ringcache upgrade`";
       throw new RingcacheError("UPGRADE_INCOMPLETE", message);

@@ -157,7 +157,7 @@ function put(
   });
 }
 
-/** A plain set where that suffices, because a put needs feature level 2. */
+/** A plain set where that suffices, because a put needs `Feature.entryMetadata`. */
 function writeOf({ key, value, options }: SetRequest, condition?: "present"): Operation {
   if (condition === undefined && !hasMetadata(options)) return setOf(key, value, options.expiry ?? 0);
   return putOf(key, value, { ...options, if: condition });

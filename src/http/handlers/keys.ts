@@ -3,7 +3,8 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
 import { keySizeBytesMax, noBytes } from "../../cache/keyspace/limits.ts";
 import { Code, ofKey, operation } from "../../cache/keyspace/operation.ts";
-import { State, statesLevel } from "../../cache/operations/types/describe.ts";
+import { State } from "../../cache/operations/types/describe.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { patternSizeBytesMax } from "../../input/glob.ts";
 import { clientKey, databaseCount, hasPrefix, storedKey } from "../../storage/databases.ts";
@@ -92,11 +93,11 @@ function selectionOf(service: CacheService, query: string): { states: States; fr
   if (state === undefined)
     throw new RingcacheError("FIELD_INVALID", `"state" must be one of ${stateChoices.join(", ")}.`);
   if (state === "fresh") return { states: undefined };
-  if ((service.status().feature_level ?? 0) >= statesLevel)
+  if (supports(service.status().feature_level ?? 0, Feature.scanByState))
     return { states: state === "any" ? State.fresh | State.stale | State.negative : State[state] };
   if (state === "any") return { states: undefined, fresh_only: true };
   throw new RingcacheError(
     "UPGRADE_INCOMPLETE",
-    `Finding ${state} entries needs feature level ${statesLevel}. See \`ringcache upgrade\`.`,
+    `Finding ${state} entries needs feature level ${Feature.scanByState}. See \`ringcache upgrade\`.`,
   );
 }

@@ -16,9 +16,6 @@ export const FlowNotice = {
   delay: 255,
 } as const;
 
-/** The feature level from which nodes may send these notices. */
-export const flowControlLevel = 5;
-
 export interface FlowControl {
   isEnabled(): boolean;
   /**

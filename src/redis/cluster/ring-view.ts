@@ -13,7 +13,7 @@ export interface RingView {
   readonly map: PartitionMap;
   /** Nodes without partitions. */
   readonly clients?: PartitionMap["members"];
-  /** The feature level that all members support: see `config/release.ts`. */
+  /** The feature level that all members support: see `config/features.ts`. */
   readonly featureLevel: number;
   partitionFor(key: Buffer): number;
   nodeForPartition(partition: number): string;

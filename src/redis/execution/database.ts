@@ -2,7 +2,7 @@
  * Which databases a connection may use; `registry/stored-keys.ts` maps their keys. Some clients ignore a failed SELECT, and
  * their FLUSHDB would empty another application's database. Such a connection is refused until a SELECT succeeds.
  */
-import { databasesLevel } from "../../cache/operations/table.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { copyDatabases, parseDatabase } from "../registry/stored-keys.ts";
 import { notAnInteger } from "../resp/numbers.ts";
@@ -13,7 +13,7 @@ const noDatabaseSelected = "ERR no database is selected: SELECT or SWAPDB failed
 
 /** True until the node has joined: clients send SELECT only once, before they wait for LOADING to end. */
 export function hasDatabases({ ring }: RedisContext): boolean {
-  return ring === undefined || ring.featureLevel >= databasesLevel;
+  return ring === undefined || supports(ring.featureLevel, Feature.databases);
 }
 
 /** Returns an error message if the request names an unavailable database, or if an earlier one did. */

@@ -4,10 +4,10 @@
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { limitPrefix } from "../../cache/keyspace/result.ts";
-import { transactionsLevel } from "../../cache/operations/table.ts";
 import { LockScope } from "../../cache/transactions/lock-scope.ts";
 import type { Transaction } from "../../cache/transactions/transaction.ts";
 import type { Transactions } from "../../cache/transactions/transactions.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { keyPositions } from "../registry/key-positions.ts";
 import { ReplyWriter } from "../resp/writer.ts";
 import type { Attempt, Call, Handler } from "./call.ts";
@@ -41,7 +41,7 @@ export interface Isolated {
 
 /** Undefined until the node has joined and every member supports slot locks. */
 export function transactionsOf({ service, ring }: RedisContext): Transactions | undefined {
-  return (ring?.featureLevel ?? 0) >= transactionsLevel ? service.transactions : undefined;
+  return supports(ring?.featureLevel ?? 0, Feature.transactions) ? service.transactions : undefined;
 }
 
 /** The handler, under locks on its command's keys. */

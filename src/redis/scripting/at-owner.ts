@@ -18,6 +18,7 @@ import {
 import { mayOverflow, Savepoint } from "../../cache/keyspace/rollback.ts";
 import { headerBytes } from "../../cache/operations/cost.ts";
 import { execute, fits, mayChange } from "../../cache/operations/execute.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";
@@ -82,9 +83,6 @@ export function scriptOperation(
   };
 }
 
-/** Older nodes give up on a script that has exceeded its steps here, instead of running it themselves. */
-const threadsLevel = 4;
-
 export class OwnerRunner implements ScriptRunner {
   readonly #environment: Environment;
   /** The node may own partitions before the Redis server has its ring. */
@@ -101,7 +99,7 @@ export class OwnerRunner implements ScriptRunner {
   }
 
   get #allHaveThreads(): boolean {
-    return this.#ring.featureLevel >= threadsLevel;
+    return supports(this.#ring.featureLevel, Feature.scriptThreads);
   }
 
   run(space: Keyspace, operation: Operation): Result {

@@ -5,13 +5,13 @@
  * its first write. A script that only reads ends there, and runs at the client's node instead if the probe fails.
  */
 import { RingcacheError } from "../../base/errors.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import { everybody } from "../../users/user.ts";
 import type { Call } from "../execution/call.ts";
 import { type Evaluation, writeScriptReply } from "./evaluation.ts";
 import { encodeForwarded, forwardMethod } from "./forwarded-wire.ts";
 
-const forwardingLevel = 4;
 const forwardedBytesMax = 16 * 1024 * 1024;
 /** The owner enforces the script's timeout, and a call to a node that has failed ends with its link. */
 const callTimeoutMs = 3_600_000;
@@ -22,7 +22,7 @@ export function forwardingTarget(call: Call, { keys, args }: Evaluation): string
   // A transaction's locks, tracked keys and redirects belong to the client's connection.
   if (call.attempt !== undefined || call.session.tracking !== undefined || call.isClusterAware)
     return undefined;
-  if (ring === undefined || ring.featureLevel < forwardingLevel) return undefined;
+  if (ring === undefined || !supports(ring.featureLevel, Feature.scriptForwarding)) return undefined;
   if ([...keys, ...args].reduce((sum, { length }) => sum + 4 + length, 0) > forwardedBytesMax)
     return undefined;
   const owner = memberOf(ring.map, ring.nodeForPartition(ring.partitionFor(keys[0]!)));

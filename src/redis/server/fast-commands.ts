@@ -5,6 +5,7 @@ import { fromNow } from "../../cache/keyspace/expiry.ts";
 import { Code } from "../../cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../../cache/keyspace/result.ts";
 import { operationTable } from "../../cache/operations/table.ts";
+import type { Feature } from "../../config/features.ts";
 import { smallIntegerAt } from "../../storage/integer.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import type { FastDecoder, OperationDecoder } from "../execution/command-definition.ts";
@@ -19,8 +20,8 @@ export class FastCommand {
   readonly name: Buffer;
   readonly reply: Reply;
   readonly code: Code;
-  /** The feature level that its operation needs; 0: any. */
-  readonly level: number;
+  /** The feature that its operation needs, if any. */
+  readonly feature: Feature | undefined;
   readonly values: number;
   readonly sign: number;
   readonly hasAmount: boolean;
@@ -33,7 +34,7 @@ export class FastCommand {
     this.name = Buffer.from(name);
     this.reply = new PlainReply(name);
     this.code = code;
-    this.level = operationTable[code]!.level ?? 0;
+    this.feature = operationTable[code]!.feature;
     this.values = values ?? 0;
     this.sign = sign ?? 0;
     this.hasAmount = hasAmount === true;

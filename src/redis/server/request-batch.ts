@@ -11,9 +11,10 @@ import { batchOperationsMax, keySizeBytesMax, noBytes } from "../../cache/keyspa
 import { Code } from "../../cache/keyspace/operation.ts";
 import { ok, type Result } from "../../cache/keyspace/result.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
-import { operationsLevelMax } from "../../cache/operations/table.ts";
+import { newestRedisFeature } from "../../cache/operations/table.ts";
 import type { Listener } from "../../cache/protocol/answers.ts";
 import type { Batch } from "../../cache/routing/batch.ts";
+import { supports } from "../../config/features.ts";
 import { partitionOf } from "../../ring/partition-map/slots.ts";
 import { hasPrefix, storedKey } from "../../storage/databases.ts";
 import { Key } from "../../storage/span.ts";
@@ -445,10 +446,10 @@ function groupOf(connection: Requester): ReplyGroup | undefined {
 }
 
 function knowsAllOperations({ context }: Requester): boolean {
-  return (context.ring?.featureLevel ?? 0) >= operationsLevelMax;
+  return supports(context.ring?.featureLevel ?? 0, newestRedisFeature);
 }
 
 /** The router refuses a command's operation until all members support it. */
-function isEnabled({ level }: FastCommand, { context }: Requester): boolean {
-  return level === 0 || (context.ring?.featureLevel ?? 0) >= level;
+function isEnabled({ feature }: FastCommand, { context }: Requester): boolean {
+  return feature === undefined || supports(context.ring?.featureLevel ?? 0, feature);
 }

@@ -1,5 +1,6 @@
 /** Times the coordinator's waits for members that may return with data, and turns them into the planner's input. */
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { type Absence, allowsRestart, decideHolder, type Verdicts } from "../decisions/partitions.ts";
 import { type DiskReport, hasDisk, returnOf } from "../partition-map/disks.ts";
@@ -12,7 +13,6 @@ import {
   type Member,
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
-import { recoveryLevel } from "../partition-map/position.ts";
 import { isOnStandby } from "../partition-map/standby.ts";
 import { type MemberStates, memberStatesOf } from "../placement/member-states.ts";
 import { lacksReports } from "../placement/resumption.ts";
@@ -72,7 +72,9 @@ export class GracePeriods {
     }
     // The plan that admits a node also resumes its partitions, so restarted nodes wait together for the other disks.
     const isCollecting =
-      featureLevelOf(map) >= recoveryLevel && lacksReports(map, states) && this.#lasts("disks", leaseMs);
+      supports(featureLevelOf(map), Feature.recovery) &&
+      lacksReports(map, states) &&
+      this.#lasts("disks", leaseMs);
     const isRestarted = (id: string): boolean => folders.has(id) || returned.get(id)?.with === "disk";
     const members = expected.filter(({ id, dead }) => !isCollecting || dead !== "" || !isRestarted(id));
     const stopped = expected.filter((member) => member.dead !== "" && isExpectedBack(member));
@@ -90,7 +92,7 @@ export class GracePeriods {
     const { backups, log, recoveryWaitMs } = this.#options;
     const verdicts = { lost: new Set<string>(), paused: new Set<string>() };
     const missing = this.#options.missing?.();
-    if (missing === undefined || featureLevelOf(map) < recoveryLevel) return verdicts;
+    if (missing === undefined || !supports(featureLevelOf(map), Feature.recovery)) return verdicts;
     const living = new Set(survivors.keys());
     const unheld = map.assignments.filter((assignment) => !isHeldBy(assignment, living));
     for (const member of dead.values()) {

@@ -6,6 +6,7 @@
 
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { Bucket, Watch } from "../../coordination/coordination.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -15,8 +16,6 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import { featureLevelOf, type Member } from "../partition-map/partition-map.ts";
 
 export const coordinatorKey = "coordinator";
-/** Every renewal of the key is sent to all nodes, so from this feature level on it is renewed less often. */
-const longTermLevel = 2;
 const longTermLeases = 8;
 
 export interface LeaderElectionOptions {
@@ -76,7 +75,9 @@ export class LeaderElection {
    */
   get #termMs(): number {
     const { leaseMs, mapStore } = this.#options;
-    return featureLevelOf(mapStore.map) < longTermLevel ? leaseMs : longTermLeases * leaseMs;
+    return supports(featureLevelOf(mapStore.map), Feature.longCoordinatorTerm)
+      ? longTermLeases * leaseMs
+      : leaseMs;
   }
 
   /** Starts watching the key, and resolves once its current value is known. */

@@ -1,6 +1,7 @@
 /** Decides whether a node's release, link protection and kind allow it to join. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Role } from "../../config/config.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { NodeKind } from "../../config/release.ts";
 import {
   aboutOf,
@@ -9,9 +10,6 @@ import {
   type Member,
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
-
-/** The feature level from which members support client nodes. */
-const clientsLevel = 2;
 
 /**
  * Why the node's release is incompatible with the cluster, as a sentence without a final period; empty if it
@@ -65,7 +63,7 @@ export function requireCompatible(map: PartitionMap, self: Member, role: Role): 
   const linkMismatch = linkMismatchOf(map, self);
   if (linkMismatch !== "")
     throw new RingcacheError("JOIN_REFUSED", `${self.id} can't join the cluster: ${linkMismatch}.`);
-  if (role === "member" || featureLevelOf(map) >= clientsLevel) return;
+  if (role === "member" || supports(featureLevelOf(map), Feature.clientNodes)) return;
   throw new RingcacheError(
     "UPGRADE_INCOMPLETE",
     `${self.id} can't join as a client: the cluster may have nodes of an older release, which would treat it as a member. See \`ringcache upgrade\`.`,

@@ -4,7 +4,7 @@
  * take the cluster. A node that has seen running members, and failed to reach them, therefore needs more evidence.
  */
 
-import { provisionalLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { featureLevelOf, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { allowsRestart, vanishedMs } from "./partitions.ts";
@@ -50,7 +50,7 @@ export function decideEligibility(map: PartitionMap, self: Member, facts: Eligib
   if (facts.isInsider) return "candidate";
   // Yielding discards entries, which neither a disk nor `membersLost: "wait"` permits.
   const isExpendable = [self, ...map.members].every((node) => allowsRestart(node) && !hasDisk(node));
-  const mayYield = isExpendable && featureLevelOf(map) >= provisionalLevel;
+  const mayYield = isExpendable && supports(featureLevelOf(map), Feature.provisionalClusters);
   const isAsLarge = applicantMachines >= memberMachines;
   if (provisional && isAsLarge && !hasDisk(self))
     return provisional === "older" && mayYield ? "provisional" : "candidate";

@@ -1,5 +1,5 @@
 /** Decides whether a partition without a live holder waits for its dead ones, or restarts empty. */
-import { lostMembersLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { Presence } from "../../coordination/coordination.ts";
 import type { IdentifyResult } from "../../peers/peers.ts";
 import { hasDisk } from "../partition-map/disks.ts";
@@ -91,5 +91,5 @@ export function decidePartition(
 /** One member that wants to wait decides for all, so that a stray node with default options can't overrule it. */
 export function allowsRestart(member: Member): boolean {
   const { kind, level, membersLost } = aboutOf(member);
-  return kind === "cache" && level >= lostMembersLevel && membersLost !== "wait";
+  return kind === "cache" && supports(level, Feature.lostMembers) && membersLost !== "wait";
 }

@@ -4,6 +4,7 @@
  * sender, so a write that is retried over a different route is still deduplicated.
  */
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import type { CallHandler, IncomingRequest, PeerIdentity, RequestHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -27,9 +28,6 @@ export interface RelayOptions {
 const RelayStatus = { answered: 0, notSent: 1, unknown: 2, refused: 3 } as const;
 /** Extra time for the relay to report the request's outcome. */
 const relayGraceMs = 100;
-
-/** The feature level from which every member can relay. */
-const relayLevel = 2;
 
 interface RelayHeader {
   readonly peer: PeerIdentity;
@@ -77,7 +75,7 @@ export class Relay {
     this.callThrough(via, to, kind, payload, timeoutMs, handler);
   }
 
-  /** As {@link call}, through that member. From feature level 4, `to` may be a client. */
+  /** As {@link call}, through that member. With `Feature.mesh`, `to` may be a client. */
   callThrough(
     via: Member,
     to: PeerIdentity,
@@ -103,7 +101,7 @@ export class Relay {
    */
   #pickRelay(to: Member): Member | undefined {
     const { heartbeats, reports, self, map } = this.#options;
-    if (featureLevelOf(map()) < relayLevel) return undefined;
+    if (!supports(featureLevelOf(map()), Feature.relay)) return undefined;
     const known = new Map(reports().map((report) => [report.incarnation, report]));
     const cutFromTo = known.get(to.incarnation)?.unreachable ?? [];
     const cut = new Set([

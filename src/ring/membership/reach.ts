@@ -4,11 +4,10 @@
  * members, which keeps the record small.
  */
 import { crc32 } from "node:zlib";
+import { Feature, supports } from "../../config/features.ts";
 import { featureLevelOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { MemberRecord, Reach, ReachBits } from "./member-record.ts";
 
-/** The feature level from which every member understands bitmaps. Below it, all ids are listed. */
-const bitsLevel = 2;
 /** The maximum number of ids that a record lists instead of using bitmaps. */
 const namedMax = 3;
 /** The number of recent member lists kept, because nodes receive a new map at different times. */
@@ -22,7 +21,7 @@ export class ReachLists {
 
   /** Must be called with every new map, before encoding or decoding. */
   follow(map: PartitionMap): void {
-    this.#hasBits = featureLevelOf(map) >= bitsLevel;
+    this.#hasBits = supports(featureLevelOf(map), Feature.reachBitmaps);
     const ids = map.members.map(({ id }) => id);
     this.#name = crc32(JSON.stringify(ids)).toString(36);
     this.#memberLists.delete(this.#name);

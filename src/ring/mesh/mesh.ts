@@ -14,9 +14,6 @@ import { livingMembers, type Member, type PartitionMap } from "../partition-map/
 import { PeerKind } from "../rpc/calls.ts";
 import { Routes } from "./routes.ts";
 
-/** The feature level from which every node answers greetings and relays to clients. */
-export const meshLevel = 4;
-
 /** How long a participant is kept that has not appeared among the members or clients. */
 const unlistedMsMax = 30_000;
 const empty = Buffer.alloc(0);
@@ -102,7 +99,7 @@ export class Mesh {
     if (this.#participants.size > 0) this.start();
   }
 
-  /** Makes this node a participant. Requires a listener, and {@link meshLevel} if older releases can be in the cluster. */
+  /** Makes this node a participant. Requires a listener, and `Feature.mesh` if older releases can be in the cluster. */
   start(): void {
     const listener = this.#listener;
     if (this.#state !== "passive" || listener === undefined) return;

@@ -14,11 +14,11 @@ export interface DiskReport {
   readonly boots: readonly string[];
   /** The partitions that the node has completely, as a base64 bitmap. */
   readonly partitions: string;
-  /** Level 3: their positions, as written by `encodePositions`. */
+  /** With `Feature.recovery`: their positions, as written by `encodePositions`. */
   readonly positions?: string;
-  /** Level 3: the earlier incarnations of this process, whose memory it still has. */
+  /** With `Feature.recovery`: the earlier incarnations of this process, whose memory it still has. */
   readonly incarnations?: readonly string[];
-  /** Level 3: present if the node has just started on a folder of this cluster. */
+  /** With `Feature.recovery`: present if the node has just started on a folder of this cluster. */
   readonly folder?: FolderReport;
 }
 

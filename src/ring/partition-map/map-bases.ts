@@ -10,13 +10,12 @@
 
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { type Bucket, quietPrefix } from "../../coordination/coordination.ts";
 import { decodeMap, encodeMap, type MapName, parseMap, sameName } from "./map-wire.ts";
 import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
 
 export const mapKey = "table";
-/** The feature level from which every member understands deltas. Below it, each map is written in full. */
-const deltaLevel = 2;
 const keysMax = 16;
 /** The maximum number of attempts to store a base when other nodes write the same key. */
 const storeAttemptsMax = 3;
@@ -73,7 +72,8 @@ export class MapBases {
 
   /** Encodes `next`, the successor of the published map `present`, storing a new base first if necessary. */
   async encode(next: PartitionMap, present: PartitionMap): Promise<Uint8Array> {
-    if (featureLevelOf(next) < deltaLevel || !this.#recent.includes(present)) return encodeMap(next);
+    if (!supports(featureLevelOf(next), Feature.mapDeltas) || !this.#recent.includes(present))
+      return encodeMap(next);
     // A map that adds members gets a fresh base, so that newcomers are sure to find it.
     const isSame = next.members.length <= present.members.length;
     const base = this.#baseOf.get(present);

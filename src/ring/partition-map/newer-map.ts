@@ -2,9 +2,9 @@
  * The record that a starting node leaves in the ring bucket when its folder has a newer partition map than the coordination store. Without it, nodes
  * that had stopped earlier would agree with the old map and serve their stale disks.
  */
+import { Feature, supports } from "../../config/features.ts";
 import type { Bucket } from "../../coordination/coordination.ts";
 import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
-import { recoveryLevel } from "./position.ts";
 
 export const newerMapKey = "newer-map";
 
@@ -25,7 +25,7 @@ export function describeNewerMap({ node, cluster }: NewerMap, clusterName: strin
 
 /** One attempt, which may lose to another node's. Rejects with the errors of the store. */
 export async function announceNewerMap(bucket: Bucket, node: string, saved: PartitionMap): Promise<void> {
-  if (featureLevelOf(saved) < recoveryLevel) return;
+  if (!supports(featureLevelOf(saved), Feature.recovery)) return;
   const value = Buffer.from(JSON.stringify({ node, cluster: saved.history?.id, epoch: saved.epoch }));
   const before = await bucket.get(newerMapKey);
   await (before ? bucket.update(newerMapKey, value, before.revision) : bucket.create(newerMapKey, value));

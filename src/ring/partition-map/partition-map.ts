@@ -82,7 +82,7 @@ export interface PartitionMap {
   readonly history?: History;
   /** What members may send to each other and store: see {@link featureLevelOf}. Only the coordinator raises it. */
   readonly featureLevel?: number;
-  /** Settings that override each node's own options: see `cache/runtime-config.ts`. From feature level 4 on. */
+  /** Settings that override each node's own options: see `cache/runtime-config.ts`. Needs `Feature.configOverrides`. */
   readonly overrides?: Overrides;
   /** Fields that a later release adds; kept as they are. Absent: none. */
   readonly later?: Readonly<Record<string, unknown>>;

@@ -3,12 +3,6 @@
  * resumes after all its holders have stopped.
  */
 
-/**
- * From this feature level on, nodes persist and report positions, and offer the data in their memory after a
- * pause.
- */
-export const recoveryLevel = 3;
-
 export interface Position {
   /**
    * The latest ownership epoch (`Assignment.since`) whose owner this replica has matched. 0: unknown, stored below

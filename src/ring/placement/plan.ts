@@ -7,7 +7,7 @@
  * which has every acknowledged write, or, if none is left, by any member without data.
  */
 
-import { handBackLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { decidePartition, type Verdicts } from "../decisions/partitions.ts";
 import { type DiskReport, hasDisk, isStopping } from "../partition-map/disks.ts";
 import {
@@ -143,7 +143,8 @@ function separationOf(
     return (i, other) => separated.get(members[i]?.id ?? "")?.has(members[other]?.id ?? "") === true;
   const diskless = disklessOf(members);
   // Several replicas are spread over failure domains instead. Coordinators of two releases must agree on the placement.
-  if (diskless.size === 0 || replicaCount > 1 || featureLevelOf(map) < handBackLevel) return undefined;
+  if (diskless.size === 0 || replicaCount > 1 || !supports(featureLevelOf(map), Feature.handBack))
+    return undefined;
   return (i, other) => diskless.has(members[i]!) && diskless.has(members[other]!);
 }
 

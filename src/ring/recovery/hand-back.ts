@@ -3,7 +3,7 @@
  * disks are no longer in the assignments, and may have entries that were deleted since. The member therefore *hands back*
  * each partition to the disk that last held it, with a summary by which that disk's node finds its outdated entries.
  */
-import { handBackLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { hasDisk } from "../partition-map/disks.ts";
@@ -53,7 +53,8 @@ export class HandBack {
     const { map } = mapStore;
     const member = memberOf(map, self().id);
     if (!includes(map, self()) || member!.dead !== "" || hasDisk(member!)) return false;
-    if (featureLevelOf(map) < handBackLevel || map.assignments.length > partitionsMax) return false;
+    if (!supports(featureLevelOf(map), Feature.handBack) || map.assignments.length > partitionsMax)
+      return false;
     return [...this.#lastDisks.keys()].some((partition) => holds(map.assignments[partition]!, member!.id));
   }
 

@@ -1,7 +1,7 @@
 /** `ringcache remove`: makes members leave that can be reached only through the coordination store. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { removalLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
 import { isSameProcess } from "../membership/incarnation.ts";
@@ -34,7 +34,7 @@ export async function removeMembers(
   const cluster = await openStoredCluster(coordination, clusterName, runtime);
   const map = await cluster.readMap();
   const members = ids.map((id) => requireMember(map, id));
-  const older = members.filter((member) => aboutOf(member).level < removalLevel);
+  const older = members.filter((member) => !supports(aboutOf(member).level, Feature.memberRemoval));
   const [unable] = await runningAmong(older, cluster, runtime);
   if (unable !== undefined) {
     const message = `${unable.id} runs release ${aboutOf(unable).release}, which can't be removed through the store. Stop its process at ${formatAddress(unable)}.`;

@@ -2,9 +2,10 @@
  * Builds the report in a joining node's member record of the partition data that it retains from before a
  * restart or fencing.
  */
+import { Feature, supports } from "../../config/features.ts";
 import { type DiskReport, diskReport, type RingDisk } from "../partition-map/disks.ts";
 import { featureLevelOf, isDifferentCluster, type PartitionMap } from "../partition-map/partition-map.ts";
-import { encodePositions, type Position, recoveryLevel } from "../partition-map/position.ts";
+import { encodePositions, type Position } from "../partition-map/position.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
 
 const incarnationsMax = 16;
@@ -27,7 +28,7 @@ export class ReplicaOffer {
   /** Undefined: there is nothing to offer. */
   report(map: PartitionMap, request: RecoveryRequest | undefined): DiskReport | undefined {
     const replicas = this.#retained() ?? new Map<number, Position>();
-    const hasPositions = featureLevelOf(map) >= recoveryLevel && replicas.size > 0;
+    const hasPositions = supports(featureLevelOf(map), Feature.recovery) && replicas.size > 0;
     if (!hasPositions && this.#disk === undefined) return undefined;
     return {
       ...diskReport(this.#disk?.boots ?? [], replicas.keys(), map.assignments.length),
@@ -39,7 +40,7 @@ export class ReplicaOffer {
   #folder(map: PartitionMap, request: RecoveryRequest | undefined): Pick<DiskReport, "folder"> {
     const saved = this.#disk?.map;
     if (saved === undefined || isDifferentCluster(saved.history, map.history)) return {};
-    if (featureLevelOf(map) < recoveryLevel || this.#incarnations.length > 0) return {};
+    if (!supports(featureLevelOf(map), Feature.recovery) || this.#incarnations.length > 0) return {};
     const isRecovered = request !== undefined && request.replaces === request.cluster;
     return { folder: { recoveredEpoch: isRecovered ? request.epoch : 0 } };
   }

@@ -7,7 +7,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
-import { knownPeersLevel } from "../../config/release.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { clusterFlags } from "../../coordination/cluster-flags.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
@@ -102,7 +102,7 @@ export class StoreCopyCheck {
   /** Spares an ordinary start the wait for a renewal. False proves nothing. */
   async #sharesStore(member: Member, isRegistered: boolean): Promise<boolean> {
     const { config, coordination, peers } = this.#options;
-    if (isRegistered && aboutOf(member).level >= knownPeersLevel) {
+    if (isRegistered && supports(aboutOf(member).level, Feature.knownPeers)) {
       return await peers.requestPromise(member, PeerKind.recognize, noPayload, config.leaseMs).then(
         () => true,
         () => false,

@@ -10,8 +10,6 @@ import type { Execute } from "./strings.ts";
 
 /** Bits, so that a request can select several; the numbers are on the wire. Ordinary reads find only fresh entries. */
 export const State = { fresh: 1, stale: 2, negative: 4 } as const;
-/** Owners of a lower feature level ignore a selection of states, and find only fresh entries. */
-export const statesLevel = 4;
 
 export function stateOf({ flags, isStale }: Entry): number {
   if ((flags & Flag.nothing) !== 0) return State.negative;

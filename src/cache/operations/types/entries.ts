@@ -19,13 +19,11 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
 import {
   type AtomicBatch,
-  atomicBatchCode,
   atomicBatchOf,
   Code,
   type Operation,
   ofKey,
   operation,
-  type Request,
 } from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import type { Result } from "../../keyspace/result.ts";
@@ -65,19 +63,11 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly basis?: Basis;
   /** Records when the value was stored, so that readers can tell its age. */
   readonly isDated?: boolean;
-  /**
-   * The entry is never evicted, and counts against the exempt share. Ignored below feature level
-   * {@link exemptLevel}.
-   */
+  /** The entry is never evicted, and counts against the exempt share. Ignored without `Feature.exemptEntries`. */
   readonly isExempt?: boolean;
-  /** The entry is a rate-limit counter, which overrides `isExempt`. Ignored below feature level {@link counterLevel}. */
+  /** The entry is a rate-limit counter, which overrides `isExempt`. Ignored without `Feature.counterEntries`. */
   readonly isCounter?: boolean;
 }
-
-/** The feature level from which every member knows `Flag.exempt` and the messages about the exempt share. */
-export const exemptLevel = 4;
-/** The same for `Flag.counter` and the counter share. */
-export const counterLevel = 5;
 
 /** Whether the options need {@link put} rather than a plain set. */
 export function hasMetadata(put: Put): boolean {
@@ -85,7 +75,7 @@ export function hasMetadata(put: Put): boolean {
   return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt || isCounter;
 }
 
-const PutFlag = {
+export const PutFlag = {
   ifAbsent: 1,
   ifPresent: 2,
   ifVersion: 4,
@@ -97,9 +87,9 @@ const PutFlag = {
   exempt: 128,
 } as const;
 /** The index of the entry's flags among a put's numbers. */
-const givenAt = 4;
+export const givenAt = 4;
 /** {@link PutFlag} is full, so {@link Put.isCounter} travels in the entry's flags, outside `givenFlags`. */
-const givenCounter = 1;
+export const givenCounter = 1;
 /** {@link Put.basis} takes the next two bits. */
 const basisShift = 1;
 const basisMask = 3;
@@ -125,18 +115,6 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
 
 export function isExemptPut({ code, flags }: Operation): boolean {
   return code === Code.put && (flags & PutFlag.exempt) !== 0;
-}
-
-/** The same request for a cluster below {@link counterLevel}, without the options that its feature level lacks. */
-export function withPutsOfLevel(request: Request, level: number): Request {
-  const lower = (one: Operation): Operation => {
-    if (one.code !== Code.put) return one;
-    const flags = level < exemptLevel ? one.flags & ~PutFlag.exempt : one.flags;
-    return { ...one, flags, numbers: one.numbers.with(givenAt, one.numbers[givenAt]! & ~givenCounter) };
-  };
-  if (request.code !== atomicBatchCode) return lower(request);
-  const hasPut = request.parts.some(({ code }) => code === Code.put);
-  return hasPut ? { ...request, parts: request.parts.map(lower) } : request;
 }
 
 /** The options that store an entry with these flags again. */
@@ -312,9 +290,8 @@ export function isNegative({ flags }: Pick<Found, "flags">): boolean {
   return (flags & Flag.nothing) !== 0;
 }
 
-/** Options of {@link find} and {@link nearFind}. They need {@link findFlagsLevel}. */
+/** Options of {@link find} and {@link nearFind}. They need `Feature.findFlags`. */
 export const FindFlag = { withNegative: 1, withStale: 2, withoutValue: 4 } as const;
-export const findFlagsLevel = 6;
 
 /**
  * Returns the entry with all its metadata, or null. Includes stale and negative entries. {@link foundOf}
@@ -442,3 +419,5 @@ export const outdate: Execute = (space, { keys }) => {
   if (((space.peekAny(keys[0]!)?.flags ?? 0) & Flag.nothing) !== 0) space.remove(keys[0]!);
   return 0;
 };
+
+export const findFlagsLevel = 6;

@@ -13,7 +13,7 @@ import type { Execute } from "./strings.ts";
 
 /** Flag of {@link hashExpire} that removes the fields' expiry. */
 export const persists = 16;
-/** Flag of {@link hashExpiry} that selects {@link nearestExpiries}. Needs `losslessLevel`. */
+/** Flag of {@link hashExpiry} that selects {@link nearestExpiries}. Needs `Feature.fieldExpiryTracking`. */
 export const nearest = 2;
 
 /** Per-field result codes. */

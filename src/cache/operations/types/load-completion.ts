@@ -40,7 +40,7 @@ export const Status = {
 } as const;
 export type Status = (typeof Status)[keyof typeof Status];
 
-/** What a factory has read. The numbers are sent over the wire, from `windowsLevel`. */
+/** What a factory has read. The numbers are sent over the wire, with `Feature.removalWindows`. */
 export const Basis = {
   /** Nothing from the cache. */
   source: 0,

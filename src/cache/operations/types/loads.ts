@@ -41,7 +41,7 @@ export interface LoadRequest {
   readonly eager: number;
   /** Wait for the load even if there is a stale value. */
   readonly waitsForLoad: boolean;
-  /** The caller loads even if there is a fresh value, or a running load. Needs {@link forcedLoadLevel}. */
+  /** The caller loads even if there is a fresh value, or a running load. Needs `Feature.forcedLoads`. */
   readonly isForced?: boolean;
   /** The session of a reader that will keep the result in its near cache; absent otherwise. */
   readonly reader?: number | undefined;
@@ -75,8 +75,6 @@ export function loadOf(key: Uint8Array, load: LoadRequest): Operation {
 
 export type LoadTerms = Pick<LoadRequest, "call" | "lifeMs" | "eager">;
 
-/** The feature level of {@link readOrLoadOf}, and of the outcome `declined`. */
-export const readOrLoadLevel = 7;
 const noHolder = [spanOf(noBytes)];
 
 /**
@@ -154,8 +152,6 @@ const untilRemoved = 2;
 const forced = 3;
 const afterGet = 4;
 const afterFind = 5;
-/** Owners of a lower feature level would treat a forced load as an ordinary one. */
-export const forcedLoadLevel = 3;
 
 /**
  * Waits up to `waitMs` for the entry to be removed or to expire, without loading. A removal wakes only one
@@ -252,14 +248,11 @@ const statusOf = [Status.nothing, Status.failed, Status.full, Status.again] as c
 /** Added to the outcome if the factory has read the cache. */
 const nestedFlag = 4;
 
-/** From this feature level on, a failed load passes its cause to the waiters. */
-export const failureCauseLevel = 4;
-
 export interface Abandonment {
   readonly outcome: keyof typeof Outcome;
   readonly basis?: Basis;
   readonly message?: string;
-  /** See {@link Loaded.cause}. Needs {@link failureCauseLevel}. */
+  /** See {@link Loaded.cause}. Needs `Feature.failureCauses`. */
   readonly cause?: string | undefined;
   /** Backoff before the next load, which applies only while there is a stale value. */
   readonly backoffMs?: number;
@@ -296,3 +289,9 @@ export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   );
   return isExposed ? 0 : 1;
 };
+
+export const readOrLoadLevel = 7;
+
+export const forcedLoadLevel = 3;
+
+export const failureCauseLevel = 4;

@@ -10,11 +10,6 @@ import { put, putOf } from "./entries.ts";
 import { expire } from "./keys.ts";
 import { add, type Execute } from "./strings.ts";
 
-/** Until all members know {@link countCalls}, rate limits are exact, and each call is an atomic batch. */
-export const countCallsLevel = 6;
-/** Until all members know {@link EarlyReport}, a process's first call in each window goes to the owner. */
-export const earlyCallsLevel = 7;
-
 /** Calls that a process has answered without the owner. They count only in their own window. */
 export interface Report {
   readonly calls: number;
@@ -113,3 +108,7 @@ function step(space: Keyspace, execute: Execute, part: Operation): Result {
   space.by = part;
   return execute(space, part);
 }
+
+export const countCallsLevel = 6;
+
+export const earlyCallsLevel = 7;

@@ -9,7 +9,6 @@ import { Code, type Operation, operation } from "../../keyspace/operation.ts";
 import { flagged } from "../../keyspace/packed.ts";
 import type { Execute } from "./strings.ts";
 
-export const restoreLogLevel = 4;
 export const restoreLogKey: Key = keyOf(reservedKey("restored"));
 /** Counted from the last restore. Without the log, a later restore reports conflicts that it could have resolved. */
 const keptMs = 30 * 24 * 3_600_000;
@@ -28,3 +27,5 @@ export const logRestore: Execute = (space, { numbers: [version, born], values })
   space.setFlagged(restoreLogKey, flagged(Type.string, values[0]!.buffer, true), space.nowMs + keptMs);
   return space.version;
 };
+
+export const restoreLogLevel = 4;

@@ -21,7 +21,6 @@ import { setAdd } from "./sets.ts";
 import { sortedAdd } from "./sorted-sets.ts";
 import type { Execute } from "./strings.ts";
 
-export const stagingLevel = 4;
 /** Time stands still under a lock, so this counts only once the lock has ended. */
 const stagedMs = 1_000;
 const incomplete: Failure = { failure: "TRYAGAIN the result was lost before it was complete" };

@@ -2,7 +2,7 @@
 import type { Timer } from "../../../base/runtime.ts";
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
 import { nearest } from "../../../cache/operations/types/field-expiry.ts";
-import { losslessLevel } from "../../../config/release.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import type { RedisContext } from "../../execution/session.ts";
 
 /** Timers can't be much longer. A hash whose fields expire later is invalidated early. */
@@ -16,7 +16,7 @@ export function onFieldExpiry(context: RedisContext, key: Buffer, expired: () =>
   const askedAtMs = runtime.monotonicMs();
   let isCancelled = false;
   let timer: Timer | undefined;
-  if ((ring?.featureLevel ?? 0) >= losslessLevel) {
+  if (supports(ring?.featureLevel ?? 0, Feature.fieldExpiryTracking)) {
     service.execute(operation(Code.hashExpiry, [Buffer.from(key)], { flags: nearest }), (error, result) => {
       if (isCancelled) return;
       const [agoMs = 0, leftMs = 0] =

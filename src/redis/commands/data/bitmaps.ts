@@ -8,10 +8,10 @@ import {
 } from "../../../cache/operations/bitmaps/bit-fields.ts";
 import { Logic } from "../../../cache/operations/bitmaps/bit-logic.ts";
 import { BitFlag } from "../../../cache/operations/bitmaps/bit-ranges.ts";
-import { bitmapsLevel } from "../../../cache/operations/table.ts";
+import { Feature } from "../../../config/features.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { fromLevel } from "../../execution/feature-level.ts";
+import { requiring } from "../../execution/feature-level.ts";
 import type { Plan } from "../../execution/plan.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
@@ -147,7 +147,7 @@ function combination([, name, ...keys]: readonly Buffer[]): Plan | string {
 
 export const bitmapCommands = defineCommands(
   "bitmap",
-  fromLevel(bitmapsLevel, {
+  requiring(Feature.bitmaps, {
     setbit: {
       summary: "Writes one bit of a string and returns the old one",
       since: "2.2.0",

@@ -1,12 +1,12 @@
 /** HGETDEL, HGETEX and HSETEX, as in Redis 8. */
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
-import { bitmapsLevel } from "../../../cache/operations/table.ts";
 import { FieldFlag, meetsCondition } from "../../../cache/operations/types/field-access.ts";
 import { persists } from "../../../cache/operations/types/field-expiry.ts";
+import { Feature } from "../../../config/features.ts";
 import { Type } from "../../../storage/extension.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { fromLevel } from "../../execution/feature-level.ts";
+import { requiring } from "../../execution/feature-level.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import type { Steps } from "../../execution/steps.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
@@ -131,7 +131,7 @@ function* setInChunks(set: Operation): Steps<Result> {
 
 export const fieldAccessCommands = defineCommands(
   "hash",
-  fromLevel(bitmapsLevel, {
+  requiring(Feature.hashFieldAccess, {
     hgetdel: {
       summary: "Reads hash fields and removes them",
       since: "8.0.0",

@@ -8,11 +8,11 @@ import {
   updatesOf,
 } from "../../../cache/operations/hyperloglog/registers.ts";
 import { Union } from "../../../cache/operations/hyperloglog/sketches.ts";
-import { bitmapsLevel } from "../../../cache/operations/table.ts";
+import { Feature } from "../../../config/features.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { fromLevel } from "../../execution/feature-level.ts";
+import { requiring } from "../../execution/feature-level.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { ask, type Steps, stepwise } from "../../execution/steps.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
@@ -65,7 +65,7 @@ function* mergeAcrossPartitions(call: Call): Steps {
 
 export const hyperLogLogCommands = defineCommands(
   "hyperloglog",
-  fromLevel(bitmapsLevel, {
+  requiring(Feature.hyperLogLogs, {
     pfadd: {
       summary: "Records elements in a HyperLogLog",
       since: "2.8.9",

@@ -2,13 +2,12 @@
 
 import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
 import type { Result, Word } from "../../../cache/keyspace/result.ts";
-import { collectionsLevel } from "../../../cache/operations/table.ts";
 import { asTime, ExpireFlag } from "../../../cache/operations/types/keys.ts";
-import { encodingOfValue } from "../../../cache/operations/types/scan-members.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Type, typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
-import { type Key, keyOf, Span } from "../../../storage/span.ts";
+import { type Key, keyOf } from "../../../storage/span.ts";
 import type { Handler } from "../../execution/call.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
 import { executeOnKeys, fitsOneOperation } from "../../execution/multi-key.ts";
@@ -18,6 +17,7 @@ import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { expiryOf, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
+import { planStringEncoding } from "./legacy-commands.ts";
 
 /** The reply is a number of keys. */
 function counted(code: Code): Planner {
@@ -265,15 +265,10 @@ export const keyCommands = defineCommands("generic", {
     tips: "nondeterministic_output",
     keys: [keyAt(2, "RO")],
     plan: ([, , key], _nowMs, ring) => {
-      if (ring.featureLevel >= collectionsLevel) {
-        return planOfOne(ofKey(Code.encoding, key!), (out, result) => {
-          if (result === null) out.null();
-          else out.text((result as Word).word);
-        });
-      }
-      return planOfOne(ofKey(Code.get, key!), (out, result) => {
-        if (result instanceof Span) out.text(encodingOfValue(result));
-        else out.null();
+      if (!supports(ring.featureLevel, Feature.collections)) return planStringEncoding(key!);
+      return planOfOne(ofKey(Code.encoding, key!), (out, result) => {
+        if (result === null) out.null();
+        else out.text((result as Word).word);
       });
     },
   },

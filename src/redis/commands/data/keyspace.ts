@@ -1,9 +1,8 @@
 /** Commands on the whole keyspace. They visit every partition, local or remote. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
-import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
+import type { Operation } from "../../../cache/keyspace/operation.ts";
 import { detached, type Result } from "../../../cache/keyspace/result.ts";
-import { volatileTagLevel } from "../../../cache/keyspace/volatile-tag.ts";
 import {
   clearAll,
   clearOf,
@@ -12,8 +11,7 @@ import {
   sizeOf,
   withoutVolatile,
 } from "../../../cache/operations/databases.ts";
-import { collectionsLevel, databasesLevel, invalidateLevel } from "../../../cache/operations/table.ts";
-import { losslessLevel } from "../../../config/release.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";
@@ -28,6 +26,7 @@ import { isolated } from "../../execution/isolation.ts";
 import { type Ended, executeAtomicBatch } from "../../execution/multi-key.ts";
 import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
+import { flushByPages } from "./legacy-commands.ts";
 
 const concurrentPartitionsMax = 8;
 /** Entries that a partition scans in one tick. */
@@ -129,7 +128,7 @@ function visible(
 /** Leaves out volatile entries: a tool that copies the listed keys loses their tags, so nothing would invalidate the copies. */
 function pageOf(call: Call, cursor: number, count: number, pattern?: Buffer, type?: number): Operation {
   const page = scanOf(call.database, cursor, count, pattern, type);
-  return (call.context.ring?.featureLevel ?? 0) >= volatileTagLevel ? withoutVolatile(page) : page;
+  return supports(call.context.ring?.featureLevel ?? 0, Feature.volatileTag) ? withoutVolatile(page) : page;
 }
 
 function keys(call: Call): void {
@@ -218,7 +217,7 @@ function scan(call: Call): void {
     call.error("ERR invalid cursor");
     return;
   }
-  const options = scanOptions(call.args, (call.context.ring?.featureLevel ?? 0) >= collectionsLevel);
+  const options = scanOptions(call.args, supports(call.context.ring?.featureLevel ?? 0, Feature.collections));
   if (typeof options === "string") {
     call.error(options);
     return;
@@ -302,12 +301,12 @@ function flush(call: Call): void {
 }
 
 function flushPartitions(call: Call): void {
-  const level = call.context.ring?.featureLevel ?? databasesLevel;
+  const level = call.context.ring?.featureLevel ?? Feature.databases;
   const clear = call.spec!.name === "flushall" ? clearAll : clearOf(call.database, level);
   const partitions = partitionsOf(call);
   let wasEmpty = true;
   const end = (): void => {
-    if (!wasEmpty || level < losslessLevel || partitions.length === 0) {
+    if (!wasEmpty || !supports(level, Feature.losslessWatches) || partitions.length === 0) {
       call.ok();
       return;
     }
@@ -323,18 +322,12 @@ function flushPartitions(call: Call): void {
     call,
     partitions,
     (partition, ask, done) => {
-      if (level >= invalidateLevel) {
+      if (supports(level, Feature.invalidation)) {
         ask(partition, clear, (matched) => {
           wasEmpty &&= matched === 0;
           done();
         });
-        return;
-      }
-      const from = (cursor: number): void =>
-        ask(partition, operation(Code.flush, [], { numbers: [cursor, entriesPerPage] }), (next) =>
-          (next as number) < cursorEnd ? from(next as number) : done(),
-        );
-      from(0);
+      } else flushByPages((page, next) => ask(partition, page, next), entriesPerPage, done);
     },
     end,
   );

@@ -4,13 +4,11 @@
  */
 
 import { fromNow } from "../../../cache/keyspace/expiry.ts";
-import { Code, type Operation, ofKey, operation, setOf } from "../../../cache/keyspace/operation.ts";
+import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
-import { collectionsLevel } from "../../../cache/operations/table.ts";
 import { foundOf, putOf, storedOf } from "../../../cache/operations/types/entries.ts";
-import { SetFlag } from "../../../cache/operations/types/strings.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
-import type { Span } from "../../../storage/span.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { executeAtomicBatch } from "../../execution/multi-key.ts";
@@ -20,9 +18,10 @@ import { ask, labelled, runSteps, type Steps } from "../../execution/steps.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { syntaxError, wordOf } from "../../resp/numbers.ts";
-import { type Collection, countMembers, eachPage } from "./chunked/pages.ts";
-import { type Destination, replacementOf } from "./chunked/replacement.ts";
-import { LargeCopy } from "./large-copy.ts";
+import { type Collection, countMembers, type Destination, eachPage } from "./chunked/pages.ts";
+import { replacementOf } from "./chunked/replacement.ts";
+import { stringTransfer } from "./legacy-commands.ts";
+import { LargeCopy } from "./legacy-copy.ts";
 
 /** Undefined if the keys are in several partitions. */
 function planInOnePartition(
@@ -75,17 +74,6 @@ const anyTypeTransfer: Transfer = {
   wasWritten: (result) => storedOf(result).stored,
 };
 
-/** Used while some members may run a release that has only strings. */
-const stringTransfer: Transfer = {
-  read: [Code.get, Code.expiry],
-  write([value, ttlMs], to, onlyIfNew) {
-    if (value === null) return undefined;
-    const expiry = Number(ttlMs) > 0 ? fromNow(Number(ttlMs)) : 0;
-    return setOf(to, Buffer.from((value as Span).buffer), expiry, onlyIfNew ? SetFlag.ifAbsent : 0);
-  },
-  wasWritten: (result) => result !== null,
-};
-
 /** Under locks. Returns whether the destination was written. */
 function* copyPages(call: Call, source: Collection, to: Destination, onlyIfNew: boolean): Steps<boolean> {
   if (onlyIfNew && (yield* ask(ofKey(Code.exists, to.key))) === 1) return false;
@@ -99,8 +87,9 @@ function moveAcrossPartitions(keepsSource: boolean, onlyIfNew: (call: Call) => b
   return (call) => {
     const [, from, to] = call.args as [Buffer, Buffer, Buffer];
     const isNew = onlyIfNew(call);
-    const transfer =
-      (call.context.ring?.featureLevel ?? 0) >= collectionsLevel ? anyTypeTransfer : stringTransfer;
+    const transfer: Transfer = supports(call.context.ring?.featureLevel ?? 0, Feature.collections)
+      ? anyTypeTransfer
+      : stringTransfer;
     const end = (): void => (keepsSource || isNew ? call.integer(1) : call.ok());
     const notification = keepsSource ? "copy_to" : "rename_to";
     const read = [Code.version, ...transfer.read].map((code) => ofKey(code, from));

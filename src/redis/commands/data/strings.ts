@@ -3,16 +3,14 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { fromNow } from "../../../cache/keyspace/expiry.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../../../cache/keyspace/operation.ts";
-import { isFailure } from "../../../cache/keyspace/result.ts";
-import { setEachLevel } from "../../../cache/operations/table.ts";
 import { boundedNumber, deltaOf, SetFlag } from "../../../cache/operations/types/strings.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import { integerMin, integerOf, smallIntegerAt } from "../../../storage/integer.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { eachResult, executeOnKeys, fitsOneOperation, operationOnKeys } from "../../execution/multi-key.ts";
 import { forEachKey } from "../../execution/operation-list.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
-import { writeResult } from "../../execution/write-result.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import {
   expiryOf,
@@ -23,6 +21,7 @@ import {
   syntaxError,
   wordOf,
 } from "../../resp/numbers.ts";
+import { planSetPerKey } from "./legacy-commands.ts";
 import { mgetOr } from "./mget.ts";
 
 /** The unit of each expiry option, and whether its argument is a TTL rather than a timestamp. */
@@ -127,23 +126,14 @@ const add =
 
 const mset: Planner = (args, _nowMs, ring) => {
   if (args.length % 2 === 0) return "ERR wrong number of arguments for 'mset' command";
-  if (ring.featureLevel >= setEachLevel) {
-    return fitsOneOperation(args, 2) ? planOfOne(operationOnKeys(Code.setEach, args, 2)) : undefined;
-  }
-  return {
-    operations: forEachKey(args, setOf, 2),
-    reply: (out, results) => {
-      const failed = results.find(isFailure);
-      if (failed === undefined) out.ok();
-      else writeResult(out, failed);
-    },
-  };
+  if (!supports(ring.featureLevel, Feature.setEach)) return planSetPerKey(args);
+  return fitsOneOperation(args, 2) ? planOfOne(operationOnKeys(Code.setEach, args, 2)) : undefined;
 };
 
 /** Sets the keys of a request across partitions. */
 function setAcrossPartitions(call: Call, ended: (error: RingcacheError | undefined) => void): void {
   const { args, context } = call;
-  const isKnown = (context.ring?.featureLevel ?? setEachLevel) >= setEachLevel;
+  const isKnown = supports(context.ring?.featureLevel ?? Feature.setEach, Feature.setEach);
   if (!isKnown) eachResult(call, forEachKey(args, setOf, 2), () => {}, ended);
   else executeOnKeys(call, Code.setEach, 2, ended);
 }

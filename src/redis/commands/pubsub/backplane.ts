@@ -9,18 +9,17 @@
  * on the channel.
  */
 import type { Timer } from "../../../base/runtime.ts";
-import { losslessLevel } from "../../../config/release.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import type { IncomingRequest, PeerIdentity } from "../../../peers/messages.ts";
-import { meshLevel } from "../../../ring/mesh/mesh.ts";
 import type { RingView } from "../../cluster/ring-view.ts";
 import type { RedisContext } from "../../execution/session.ts";
 import type { Announcements } from "./announcements.ts";
 import { BatchReply, decodeBatch, RequestType } from "./batch.ts";
+import { StoreChannel } from "./legacy-channel.ts";
 import { type Loss, LostTopics } from "./lost-topics.ts";
 import { PeerOutbox, stallMs } from "./outbox.ts";
 import type { PatternMatcher } from "./pattern-matcher.ts";
 import { RemoteNode } from "./remote-node.ts";
-import { StoreChannel } from "./store-channel.ts";
 import { answerMsMax, type Counts, type Question } from "./subscribers.ts";
 import { decodePublication, encodePublication, type Publication } from "./topics.ts";
 
@@ -82,7 +81,7 @@ export class Backplane {
       received: (request) => this.#serve(request),
     });
     const startIfAllowed = (): void => {
-      if (this.#channel === undefined || ring.featureLevel >= meshLevel) ring.mesh.start();
+      if (this.#channel === undefined || supports(ring.featureLevel, Feature.mesh)) ring.mesh.start();
     };
     startIfAllowed();
     if (!ring.mesh.isStarted) ring.on("map", startIfAllowed);
@@ -146,7 +145,9 @@ export class Backplane {
 
   /** Calls `then` once this node has every message that the responding nodes have counted for it. */
   whenOthersFlushed(then: () => void): void {
-    const peers = this.#options.ring.featureLevel < losslessLevel ? [] : [...this.#peers.values()];
+    const peers = supports(this.#options.ring.featureLevel, Feature.pubsubFlushAndLoss)
+      ? [...this.#peers.values()]
+      : [];
     const responding = peers.filter(({ outbox }) => !outbox.isStalled);
     const request = Buffer.of(RequestType.flush);
     waitForAll(responding, ({ identity }, done) => this.#request(identity, request, stallMs, done), then);
@@ -181,7 +182,7 @@ export class Backplane {
   }
 
   #dropped(publication: Publication, outbox: PeerOutbox): void {
-    if (this.#options.ring.featureLevel < losslessLevel) return;
+    if (!supports(this.#options.ring.featureLevel, Feature.pubsubFlushAndLoss)) return;
     for (const peer of this.#peers.values()) if (peer.outbox === outbox) peer.lostTopics.add(publication);
   }
 

@@ -6,7 +6,7 @@
  *     messages: u32 length | encoded publication
  */
 
-/** The first byte of a request. `flush` and `loss` need `losslessLevel`. */
+/** The first byte of a request. `flush` and `loss` need `Feature.pubsubFlushAndLoss`. */
 export const RequestType = {
   batch: 0,
   /** A PUBSUB query. The rest is JSON. */

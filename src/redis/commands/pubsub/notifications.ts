@@ -6,7 +6,7 @@
 import { messageOf } from "../../../base/errors.ts";
 import { type Change, ChangeKind } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
-import { losslessLevel } from "../../../config/release.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import { clientKey, databaseCount, databaseOf } from "../../../storage/databases.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
 import { stallMs } from "./outbox.ts";
@@ -146,7 +146,8 @@ export class Notifications {
 
   /** Older owners report a gap for every partition that moves, which is no reason to disconnect. */
   #lost(): void {
-    if (this.#context.ring!.featureLevel >= losslessLevel) this.#hub.disconnect(mayCarryEvents);
+    if (supports(this.#context.ring!.featureLevel, Feature.losslessWatches))
+      this.#hub.disconnect(mayCarryEvents);
   }
 
   #notify(key: string, event: string): void {

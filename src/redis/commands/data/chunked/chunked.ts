@@ -3,8 +3,8 @@ import { Code, type Operation } from "../../../../cache/keyspace/operation.ts";
 import { storedBytesMax } from "../../../../cache/keyspace/packed.ts";
 import { type Result, resultSizeBytes } from "../../../../cache/keyspace/result.ts";
 import { mayChange } from "../../../../cache/operations/execute.ts";
-import { transactionsLevel } from "../../../../cache/operations/table.ts";
 import { touchedMax } from "../../../../cache/operations/types/large.ts";
+import { Feature, supports } from "../../../../config/features.ts";
 import type { Span } from "../../../../storage/span.ts";
 import type { Call, Handler } from "../../../execution/call.ts";
 import type { Isolation } from "../../../execution/isolation.ts";
@@ -33,7 +33,7 @@ export function chunked(planner: Planner, { isNeeded, execute }: Chunking): Chun
   return {
     plan: (args, nowMs, ring, runtime) => {
       const plan = planner(args, nowMs, ring, runtime);
-      if (typeof plan !== "object" || ring.featureLevel < transactionsLevel) return plan;
+      if (typeof plan !== "object" || !supports(ring.featureLevel, Feature.transactions)) return plan;
       const needed = isNeeded(plan.operations.at(0)!);
       if (needed === "maybe") return escalating(plan, ring);
       return needed ? undefined : plan;
@@ -44,7 +44,7 @@ export function chunked(planner: Planner, { isNeeded, execute }: Chunking): Chun
 
 /** Without locks, chunks would not be atomic. */
 export function escalating(plan: Plan, { featureLevel }: Parameters<Planner>[2]): Plan {
-  return featureLevel < transactionsLevel ? plan : { ...plan, mayEscalate: true };
+  return supports(featureLevel, Feature.transactions) ? { ...plan, mayEscalate: true } : plan;
 }
 
 /** Whether the keys are in one partition, and few enough for an operation that reads all of each. */
@@ -67,7 +67,7 @@ export function handlerOf(planner: Planner, execute: Chunking["execute"]): Handl
 export function variadic(planner: Planner, execute: Chunking["execute"] = byValues): Chunked {
   return {
     plan: (args, nowMs, ring, runtime) =>
-      isLong(args) && ring.featureLevel >= transactionsLevel
+      isLong(args) && supports(ring.featureLevel, Feature.transactions)
         ? undefined
         : planner(args, nowMs, ring, runtime),
     across: handlerOf(planner, execute),

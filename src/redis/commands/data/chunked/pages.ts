@@ -6,6 +6,7 @@ import { noBytes } from "../../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
 import { PackedCursor } from "../../../../cache/keyspace/packed.ts";
 import { isOverLimit, type Result } from "../../../../cache/keyspace/result.ts";
+import { putOf } from "../../../../cache/operations/types/entries.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
@@ -99,4 +100,21 @@ export function* eachPage(call: Call, source: Collection, count: number, visit: 
 
 export function joinPages(pages: readonly Span[]): Span {
   return spanOf(Buffer.concat(pages.map(({ buffer }) => buffer)));
+}
+
+export interface Destination extends Collection {
+  readonly notification: string;
+  /** See `cache/keyspace/expiry.ts`. */
+  readonly expiry?: number;
+}
+
+/** Under the destination's lock. No page is empty, and each stays valid until `finish`. */
+export interface Replacement {
+  add(page: Span): Steps;
+  /** Requires at least one page. */
+  finish(): Steps;
+}
+
+export function putOfPage({ key, type, expiry = 0 }: Destination, { buffer }: Span): Operation {
+  return putOf(key, buffer, { flags: type << 16, expiry });
 }

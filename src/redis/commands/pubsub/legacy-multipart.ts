@@ -1,14 +1,11 @@
 /**
- * Sends messages that exceed NATS's payload limit in parts. The parts are consecutive on the channel that carries all
- * other messages, so each publisher's order is kept. A message that loses a part is dropped.
+ * For release 0.3.0: sends messages that exceed NATS's payload limit in parts. The parts are consecutive on the channel
+ * that carries all other messages, so each publisher's order is kept. A message that loses a part is dropped.
  *
  * A part is: u32 {@link marker} | message ID | u32 offset | u32 size of the message | bytes. Integers are big-endian.
  */
 import type { Runtime } from "../../../base/runtime.ts";
 import { channelMessageBytesMax } from "../../../coordination/coordination.ts";
-
-/** The feature level from which all nodes reassemble parts. */
-export const multipartLevel = 3;
 
 /** A whole message begins with the length of its channel name, which is never this. */
 const marker = 0x4000_0000;

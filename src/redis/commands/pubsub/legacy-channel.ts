@@ -1,11 +1,12 @@
 /**
- * Pub/sub over the coordination store's channel, where every node with subscribers receives every message.
- * Releases before feature level 4 support nothing else.
+ * For releases before 0.4.0, which have no mesh: pub/sub over the coordination store's channel, where every node
+ * with subscribers receives every message.
  */
 import type { Runtime } from "../../../base/runtime.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import { type Channel, channelMessageBytesMax } from "../../../coordination/coordination.ts";
 import type { RingView } from "../../cluster/ring-view.ts";
-import { multipartLevel, partsOf, Reassembler } from "./multipart.ts";
+import { partsOf, Reassembler } from "./legacy-multipart.ts";
 import { decodePublication, encodePublication, type Publication, publicationHeaderBytes } from "./topics.ts";
 
 /** How long the first subscription waits for the store. Messages then arrive once the store is back. */
@@ -61,7 +62,10 @@ export class StoreChannel {
   /** The error for a message that older nodes could not receive. */
   refusalOf({ channel, message }: Publication): string | undefined {
     const bytesMax = channelMessageBytesMax - publicationHeaderBytes;
-    if (this.#ring.featureLevel >= multipartLevel || channel.length + message.length <= bytesMax)
+    if (
+      supports(this.#ring.featureLevel, Feature.multipartMessages) ||
+      channel.length + message.length <= bytesMax
+    )
       return undefined;
     return `ERR a message and its channel name must total at most ${bytesMax} bytes`;
   }

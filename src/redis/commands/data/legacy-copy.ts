@@ -1,5 +1,5 @@
 /**
- * Copies a large collection page by page below feature level 3, where the cluster has no slot locks. The
+ * For releases before 0.3.0, which have no slot locks: copies a large collection page by page. The
  * pages are written to a temporary key in the destination's partition, which atomically replaces the
  * destination when it is complete.
  */

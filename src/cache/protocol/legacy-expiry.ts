@@ -1,5 +1,5 @@
 /**
- * 0.1.0 exchanges expiries as timestamps; later releases exchange TTLs (see `../keyspace/expiry.ts`). While a
+ * For release 0.1.0, which exchanges expiry timestamps instead of TTLs (see `../keyspace/expiry.ts`). While a
  * 0.1.0 node may be a member, requests are rewritten into forms that mean the same to every release. The
  * choice doesn't depend on the receiver: a retry may reach another owner, which answers from the
  * deduplication record of the first attempt.
@@ -8,9 +8,6 @@ import { expiryAt, ttlMsAt } from "../keyspace/expiry.ts";
 import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { isFailure, type Result } from "../keyspace/result.ts";
 import { asTime } from "../operations/types/keys.ts";
-
-/** The feature level from which every member understands TTLs. */
-export const relativeExpiryLevel = 2;
 
 /** An equivalent request that sends and asks for timestamps only. */
 export function toAbsoluteExpiry(request: Request, nowMs: number): Request {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../../base/runtime.ts";
-import { partsOf, Reassembler } from "./multipart.ts";
+import { partsOf, Reassembler } from "./legacy-multipart.ts";
 
 test.each([0, 1, 2])("a message that loses part %i is dropped, and an interleaved one arrives", (lost) => {
   const whole = Buffer.alloc(3_000_000, "whole");
