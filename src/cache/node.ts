@@ -1,7 +1,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin, type Timer } from "../base/runtime.ts";
 import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts";
-import { standbyLevel } from "../config/release.ts";
+import { Feature, supports } from "../config/features.ts";
 import type { Ring } from "../ring/ring.ts";
 import { expositionOf } from "../telemetry/metrics/exposition.ts";
 import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
@@ -359,7 +359,7 @@ export class CacheNode implements CacheService {
 
   /** Called by the library on a shutdown signal. Hands over what other nodes can take; with a disk, only if it `evacuates`. */
   standBy(evacuates = false): Promise<void> {
-    if (this.ring.featureLevel < standbyLevel) return evacuates ? this.evacuate() : this.drain();
+    if (!supports(this.ring.featureLevel, Feature.standby)) return evacuates ? this.evacuate() : this.drain();
     return this.ring.standBy(evacuates || this.#parts.persistence?.isOn !== true);
   }
 

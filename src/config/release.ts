@@ -104,7 +104,3 @@ export function isAboutLike(value: unknown): value is About {
     Number.isSafeInteger(level)
   );
 }
-
-export const standbyLevel = 7;
-
-export const threadLevel = 5;

@@ -4,10 +4,10 @@ import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../cache/
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
 import { hasMetadata, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
 import { ExpireFlag } from "../cache/operations/types/keys.ts";
-import { countCallsLevel, countOf, windowCountOf } from "../cache/operations/types/rate-limits.ts";
+import { countOf, windowCountOf } from "../cache/operations/types/rate-limits.ts";
 import { deltaOf } from "../cache/operations/types/strings.ts";
+import { Feature, supports } from "../config/features.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
-import { firstReleases } from "../config/release.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
@@ -132,7 +132,7 @@ function localCounterOf(
 }
 
 function hasCountCalls({ host: { handle } }: Scope<unknown>): boolean {
-  return handle.joining === undefined && handle.facts.featureLevel >= countCallsLevel;
+  return handle.joining === undefined && supports(handle.facts.featureLevel, Feature.countCalls);
 }
 
 function countOnOwner(
@@ -157,7 +157,8 @@ function countOnOwner(
 function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOptions): Promise<Counted> {
   const { handle, runtime } = scope.host;
   // The first feature level has no put. The router adapts the request to the others.
-  const isCounter = handle.joining !== undefined || handle.facts.featureLevel > firstReleases.level;
+  const isCounter =
+    handle.joining !== undefined || supports(handle.facts.featureLevel, Feature.entryMetadata);
   const put = scope.put({ ...exactly(options.window), tags: [] }, "rateLimit");
   const one = addition(key, 1, { ...put, isCounter });
   const counted = (result: Result): Counted => {

@@ -3,10 +3,10 @@
 import { RingcacheError } from "../base/errors.ts";
 import { Code, type Operation, operation } from "../cache/keyspace/operation.ts";
 import { selectorOf } from "../cache/keyspace/selectors.ts";
-import { invalidateTagsLevel } from "../cache/operations/invalidate.ts";
 import { everyPartition } from "../cache/routing/all-partitions.ts";
 import type { Removal } from "../cache/routing/removal.ts";
 import { defaultNodeConfig } from "../config/config.ts";
+import { Feature, supports } from "../config/features.ts";
 import { described, requireOptions } from "../config/options.ts";
 import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
@@ -57,7 +57,7 @@ export async function invalidateTag(
   await scope.host.removing(call, (removal) => {
     const invalidate = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
       inAll(scope, removal, operation(code, [], { flags, values }), call);
-    if (featureLevel >= invalidateTagsLevel) {
+    if (supports(featureLevel, Feature.invalidateTags)) {
       const size = Math.min(Math.ceil(lookupsAtOnce / partitionCount), tagsPerOperationMax);
       return inChunks(names, { size, unsent }, (chunk) => invalidate(Code.invalidateTags, chunk));
     }

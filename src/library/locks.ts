@@ -14,6 +14,7 @@ import {
   wasRemoved,
 } from "../cache/operations/types/entries.ts";
 import { waitUntilRemoved } from "../cache/operations/types/loads.ts";
+import { Feature, supports } from "../config/features.ts";
 import { requireOptions } from "../config/options.ts";
 import { Flag } from "../storage/extension.ts";
 import { versionText } from "./encoding/versions.ts";
@@ -32,8 +33,6 @@ export interface LockOptions extends CallOptions {
 const names = ["ttl", "wait", ...callOptionNames];
 /** Locks are entries with this key prefix. */
 const lockPrefix = "lock:";
-/** The feature level that introduced locks. */
-const locksLevel = 2;
 const holderBytes = 16;
 /**
  * The key's owner notifies waiters when the lock is released. That owner may fail, so a waiter retries at
@@ -76,7 +75,7 @@ export async function withoutLocks(
   keys: readonly Buffer[],
   call: CallOptions,
 ): Promise<readonly Buffer[]> {
-  if (scope.host.handle.facts.featureLevel < locksLevel) return keys;
+  if (!supports(scope.host.handle.facts.featureLevel, Feature.locks)) return keys;
   const entries: Buffer[] = [];
   for (const key of keys) {
     if (key.indexOf(lockPrefix) === 0 || key.includes(separator + lockPrefix)) {

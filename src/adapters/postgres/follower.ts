@@ -1,6 +1,7 @@
 /** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Any process may do that at any time. */
 import { RingcacheError } from "../../base/errors.ts";
-import { volatileTag, volatileTagLevel } from "../../cache/keyspace/volatile-tag.ts";
+import { volatileTag } from "../../cache/keyspace/volatile-tag.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
 import type { ChangeLog, LogReading } from "./change-log.ts";
@@ -61,10 +62,10 @@ export class Follower {
     await this.#store(next, reading);
     // After a failure, a later catch-up or the triggers prune instead.
     if (reading.head.is_prunable) this.#log.prune().catch(() => {});
-    if (host.handle.facts.featureLevel >= volatileTagLevel) return this.#stateOf(reading, tags);
+    if (supports(host.handle.facts.featureLevel, Feature.volatileTag)) return this.#stateOf(reading, tags);
     return new RingcacheError(
       "UPGRADE_INCOMPLETE",
-      `cached queries need feature level ${volatileTagLevel}: see \`ringcache upgrade\``,
+      `cached queries need feature level ${Feature.volatileTag}: see \`ringcache upgrade\``,
     );
   }
 

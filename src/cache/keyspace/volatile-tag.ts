@@ -15,5 +15,3 @@ export function isVolatile(flags: number, stored: Buffer): boolean {
     length > 0 && decodeExtension(stored.subarray(0, length)).tags.some((tag) => tag.equals(volatileTagBytes))
   );
 }
-
-export const volatileTagLevel = 6;

@@ -94,5 +94,3 @@ function clearCached(space: Keyspace, prefix: Buffer): 1 {
   );
   return 1;
 }
-
-export const invalidateTagsLevel = 6;

@@ -36,5 +36,3 @@ export function withoutWindow(request: Request): Request {
   if (request.code !== atomicBatchCode || request.parts[0]?.code !== Code.openWindow) return request;
   return { ...request, parts: request.parts.slice(1) };
 }
-
-export const windowsLevel = 7;

@@ -14,7 +14,7 @@ import { Precedence } from "../../cache/exports/precedence.ts";
 import { Progress, RestoreLog } from "../../cache/exports/restore-log.ts";
 import { isExpired, SplitCollection } from "../../cache/exports/split-collection.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
-import { restoreLogLevel } from "../../cache/operations/types/restore-log.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { partitionOf, slotOf, slotRange } from "../../ring/partition-map/slots.ts";
 import { imageWith } from "../../storage/image.ts";
 import { StoreMemory } from "../../storage/memory.ts";
@@ -94,7 +94,7 @@ export class AtticMerge {
     const precedence = new Precedence({ replica, live: origin, log, reopens: policy === "replace" });
     const nowMs = clockOf(runtime, clockOffsetMs);
     const plan = planMerge({ entries, nowMs: nowMs(), live, precedence, policy });
-    const isLogged = replica !== undefined && (begin.featureLevel ?? 0) >= restoreLogLevel;
+    const isLogged = replica !== undefined && supports(begin.featureLevel ?? 0, Feature.restoreLog);
     const send = async (batch: readonly PlannedWrite[], progress: Progress): Promise<boolean> => {
       const logging = isLogged && { log: { text: log.encode(replica, progress), version: log.version } };
       const content = await this.#contentOf(batch, nowMs);

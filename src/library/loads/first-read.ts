@@ -1,13 +1,8 @@
 /** The read with which `getOrSet` begins. If it misses at the owner, it also serves as the first load request. */
 import type { Operation } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
-import {
-  isLoaded,
-  type Loaded,
-  type LoadTerms,
-  readOrLoadLevel,
-  readOrLoadOf,
-} from "../../cache/operations/types/loads.ts";
+import { isLoaded, type Loaded, type LoadTerms, readOrLoadOf } from "../../cache/operations/types/loads.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { timeoutMsOf } from "../options/calls.ts";
 import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type ReadRules } from "../requests/reading.ts";
@@ -43,7 +38,8 @@ export class FirstRead implements ReadRules<Negative> {
     const { timeout, hardTimeout = scope.defaults?.hardTimeout } = this.#options;
     const attemptMs =
       timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
-    if (handle.facts.featureLevel < readOrLoadLevel) return scope.execute(read, decode, undefined, attemptMs);
+    if (!supports(handle.facts.featureLevel, Feature.readOrLoad))
+      return scope.execute(read, decode, undefined, attemptMs);
     const terms = {
       call: this.#loads.nextCall(),
       lifeMs: hardTimeoutMsOf(hardTimeout),

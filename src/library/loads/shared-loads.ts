@@ -19,16 +19,13 @@ import { Basis, Status, type Token } from "../../cache/operations/types/load-com
 import {
   type Abandonment,
   abandonOf,
-  failureCauseLevel,
-  forcedLoadLevel,
   type Loaded,
   type LoadRequest,
   type LoadTerms,
   loadedOf,
   loadOf,
-  readOrLoadLevel,
 } from "../../cache/operations/types/loads.ts";
-import { windowsLevel } from "../../cache/operations/windows.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { decodeThrown, encodeThrown } from "../encoding/thrown.ts";
 import { type CallOptions, isOne } from "../options/calls.ts";
 import type { Host } from "../requests/host.ts";
@@ -119,10 +116,10 @@ export class SharedLoads {
   /** Asks for the right to load the value, whatever is stored or being loaded. Throws UPGRADE_INCOMPLETE. */
   async force(key: Buffer, lifeMs: number): Promise<Loaded> {
     if (this.#host.handle.joining !== undefined) await this.#joined(key);
-    if (this.#host.handle.facts.featureLevel < forcedLoadLevel) {
+    if (!supports(this.#host.handle.facts.featureLevel, Feature.forcedLoads)) {
       throw new RingcacheError(
         "UPGRADE_INCOMPLETE",
-        `forceFresh needs feature level ${forcedLoadLevel}: see \`ringcache upgrade\``,
+        `forceFresh needs feature level ${Feature.forcedLoads}: see \`ringcache upgrade\``,
       );
     }
     return await this.#load(key, {
@@ -143,7 +140,9 @@ export class SharedLoads {
     answer
       .then(({ status, token }) => {
         if (status !== Status.granted) return undefined;
-        const outcome = this.#host.handle.facts.featureLevel < readOrLoadLevel ? "refused" : "declined";
+        const outcome = supports(this.#host.handle.facts.featureLevel, Feature.readOrLoad)
+          ? "declined"
+          : "refused";
         return this.abandon(key, token, { outcome });
       })
       .catch(() => {});
@@ -187,7 +186,7 @@ export class SharedLoads {
 
   /** What the owner can be told of a load's basis at the cluster's feature level. */
   supported(basis: Basis): Basis {
-    return basis === Basis.source || this.#host.handle.facts.featureLevel >= windowsLevel
+    return basis === Basis.source || supports(this.#host.handle.facts.featureLevel, Feature.removalWindows)
       ? basis
       : Basis.source;
   }
@@ -216,7 +215,7 @@ export class SharedLoads {
   /** Reports the factory's failure to the owner. For `backoffMs`, see {@link Abandonment}. */
   fail(key: Buffer, token: Token, error: RingcacheError, backoffMs: number, basis: Basis): Promise<boolean> {
     const mayPassCause =
-      error.cause !== undefined && this.#host.handle.facts.featureLevel >= failureCauseLevel;
+      error.cause !== undefined && supports(this.#host.handle.facts.featureLevel, Feature.failureCauses);
     const cause = mayPassCause ? encodeThrown(error.cause) : undefined;
     return this.abandon(key, token, { outcome: "failed", message: error.message, cause, backoffMs, basis });
   }

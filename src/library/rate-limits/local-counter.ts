@@ -2,12 +2,8 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
-import {
-  countOf,
-  earlyCallsLevel,
-  type WindowCount,
-  windowCountOf,
-} from "../../cache/operations/types/rate-limits.ts";
+import { countOf, type WindowCount, windowCountOf } from "../../cache/operations/types/rate-limits.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";
@@ -53,7 +49,7 @@ export class LocalCounter {
   }
 
   get #hasEarlyCalls(): boolean {
-    return this.#node.facts.featureLevel >= earlyCallsLevel;
+    return supports(this.#node.facts.featureLevel, Feature.earlyCalls);
   }
 
   /** Drops what belongs to windows that have ended, and returns whether nothing is left. */

@@ -9,11 +9,11 @@ import {
   copyOfFound,
   FindFlag,
   type Found,
-  findFlagsLevel,
   foundOf,
   isNegative,
 } from "../../cache/operations/types/entries.ts";
 import { notLocal } from "../../cache/routing/local-reads.ts";
+import { Feature, supports } from "../../config/features.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Span } from "../../storage/span.ts";
 import { isPacked } from "../encoding/codec.ts";
@@ -163,7 +163,7 @@ function findOf(
 }
 
 function hasFindFlags({ host }: Scope<unknown>): boolean {
-  return host.handle.facts.featureLevel >= findFlagsLevel;
+  return supports(host.handle.facts.featureLevel, Feature.findFlags);
 }
 
 /** Whether a refresh may be due. The owner decides, by the same rule. */

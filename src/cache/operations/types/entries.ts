@@ -419,5 +419,3 @@ export const outdate: Execute = (space, { keys }) => {
   if (((space.peekAny(keys[0]!)?.flags ?? 0) & Flag.nothing) !== 0) space.remove(keys[0]!);
   return 0;
 };
-
-export const findFlagsLevel = 6;

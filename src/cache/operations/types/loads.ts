@@ -289,9 +289,3 @@ export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   );
   return isExposed ? 0 : 1;
 };
-
-export const readOrLoadLevel = 7;
-
-export const forcedLoadLevel = 3;
-
-export const failureCauseLevel = 4;

@@ -108,7 +108,3 @@ function step(space: Keyspace, execute: Execute, part: Operation): Result {
   space.by = part;
   return execute(space, part);
 }
-
-export const countCallsLevel = 6;
-
-export const earlyCallsLevel = 7;

@@ -27,5 +27,3 @@ export const logRestore: Execute = (space, { numbers: [version, born], values })
   space.setFlagged(restoreLogKey, flagged(Type.string, values[0]!.buffer, true), space.nowMs + keptMs);
   return space.version;
 };
-
-export const restoreLogLevel = 4;

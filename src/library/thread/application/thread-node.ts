@@ -9,7 +9,7 @@ import type { StatusReport } from "../../../cache/reports/report.ts";
 import { OperationTraces } from "../../../cache/routing/traces.ts";
 import type { Filter } from "../../../cache/watches/change.ts";
 import type { NodeConfig } from "../../../config/config.ts";
-import { threadLevel } from "../../../config/release.ts";
+import { Feature, supports } from "../../../config/features.ts";
 import { partitionOf, slotOf } from "../../../ring/partition-map/slots.ts";
 import type { Log } from "../../../telemetry/log.ts";
 import { Namespaces } from "../../../telemetry/metrics/namespaces.ts";
@@ -264,7 +264,7 @@ export class ThreadNode implements NodeHandle {
     this.facts = facts;
     this.nodeCount = nodeCount;
     this.#traces = undefined;
-    this.#tracker.table = facts.featureLevel >= threadLevel ? this.#table : undefined;
+    this.#tracker.table = supports(facts.featureLevel, Feature.nodeThread) ? this.#table : undefined;
   }
 
   #died(cause: RingcacheError): void {
