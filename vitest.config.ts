@@ -1,13 +1,17 @@
-/** The projects of the test tiers. `scripts/test-tiers.mjs` says which tier runs which, and in what order. */
+/** The projects of the test tiers. `scripts/test/tiers.mjs` says which tier runs which, and in what order. */
 import { dirname, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { configDefaults, defineConfig, type Plugin, type TestUserConfig } from "vitest/config";
 import { bundleSimulator } from "./scripts/bundle-simulator.mjs";
 
 /** Split between the tiers by `casesOfTier`. */
-const sampled = ["tests/simulation/{cluster,transaction-world}.test.ts"];
+const sampled = ["tests/simulation/worlds/{cluster,transaction-world}.test.ts"];
 const longSimulations = [
-  "tests/simulation/{deployment-world,disk-world,large,memory-limits,mutants,outage}.test.ts",
+  "tests/simulation/worlds/{deployment-world,disk-world}.test.ts",
+  "tests/cluster/membership/large.sim.test.ts",
+  "tests/cluster/limits/memory-limits.sim.test.ts",
+  "tests/simulation/mutants/mutants.test.ts",
+  "tests/coordination/outage.sim.test.ts",
 ];
 /** Run in both tiers: `npm test` skips those whose program is missing. */
 const withOptionalPrograms = [
@@ -15,9 +19,9 @@ const withOptionalPrograms = [
 ];
 /** Run one at a time: PM2 keeps its default timeouts of about a second, and fifty nodes or an overload need the cores. */
 const exclusive = [
-  "tests/integration/overload.test.ts",
-  "tests/applications/deployments.test.ts",
-  "tests/browser/many-nodes.test.ts",
+  "tests/cluster/limits/overload.test.ts",
+  "tests/library/lifecycle/deployments.test.ts",
+  "tests/http/dashboard/many-nodes.test.ts",
 ];
 /** Unit tests that take over three seconds of CPU time or wait for long, and are left to the full tier. */
 const slowUnits = [
@@ -45,18 +49,28 @@ const warningObservers = [
 ];
 /** For the extended tier. They run one at a time, because frameworks keep their default timeouts too. */
 const otherEcosystems = [
-  "tests/redis/{frameworks,go,java,python,rust}.test.ts",
-  "tests/next/next-15.test.ts",
-  "tests/applications/bun-deno.test.ts",
+  "tests/redis/clients/{frameworks,go,java,python,rust}.test.ts",
+  "tests/adapters/next/next-15.test.ts",
+  "tests/library/bun-deno.test.ts",
 ];
 /** Split between the full and the extended tier by `releasesOfTier`. */
-const upgrades = ["tests/upgrade/{node-kind,operations,rolling}.upgrade.ts"];
+const upgrades = ["tests/releases/{node-kind,operations,rolling}.upgrade.ts"];
 /** The quick tier's files outside `src`. They need nothing but git and Node. Any other file there joins the full tier. */
 const standalone = [
   ...sampled,
-  "tests/{dev,fake-timers,package,public-api,recipe-coverage,reference-pages,site,test-*,tidy}.test.ts",
-  "tests/{compatibility,fuzz}/*.test.ts",
-  "tests/{chaos/judge,contract/disk,contract/folder,folder/kill}.test.ts",
+  "tests/cli/dev.test.ts",
+  "tests/library/fake-timers.test.ts",
+  "tests/package/{package,public-api}.test.ts",
+  "tests/simulation/mutants/edits.test.ts",
+  "tests/docs/recipes/recipe-coverage.test.ts",
+  "tests/docs/{reference-pages,site}.test.ts",
+  "tests/repository/{test-*,tidy}.test.ts",
+  "tests/releases/compatibility/*.test.ts",
+  "tests/persistence/disk-files.test.ts",
+  "tests/redis/redis-requests.test.ts",
+  "tests/support/chaos/judge.test.ts",
+  "tests/persistence/disk-contract.test.ts",
+  "tests/coordination/folder/{contract,kill}.test.ts",
 ];
 
 function nativeSimulator(): Plugin {
@@ -65,7 +79,7 @@ function nativeSimulator(): Plugin {
     name: "native-simulator",
     enforce: "pre",
     resolveId(id) {
-      if (id !== "./simulator.ts") return undefined;
+      if (!id.endsWith("/simulator.ts")) return undefined;
       bundle ??= bundleSimulator("simulator");
       return bundle;
     },
@@ -74,7 +88,7 @@ function nativeSimulator(): Plugin {
 
 /**
  * Replaces the sources with the modules in `build`, which Node runs natively. Vitest's module runner would transform each
- * one, and turn every use of an import into a getter call. Only `scripts/test.mjs` enables this, because it builds first.
+ * one, and turn every use of an import into a getter call. Only `scripts/test/main.mjs` enables this, because it builds first.
  */
 function compiledSources(): Plugin {
   const [sources, modules] = ["src/", "build/"].map((name) => fileURLToPath(new URL(name, import.meta.url)));
@@ -127,8 +141,8 @@ export default defineConfig({
         ],
       }),
       project("exclusive", exclusive),
-      project("scenarios", ["tests/chaos/*.chaos.ts", "tests/upgrade/*.upgrade.ts"]),
-      project("edges", ["tests/edges/*.edges.ts"]),
+      project("scenarios", ["tests/**/*.{chaos,upgrade}.ts"]),
+      project("edges", ["tests/**/*.edges.ts"]),
       project("ecosystems", otherEcosystems),
       project("earlier-releases", upgrades, { env: { TEST_EARLIER_RELEASES: "1" } }),
     ],

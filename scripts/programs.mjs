@@ -97,7 +97,7 @@ export const programs = {
   cargo: { isExtended: true, apt: ["cargo"], brew: ["rust"] },
   php: {
     isExtended: true,
-    probe: [fileURLToPath(new URL("../tests/redis/frameworks/autoload.php", import.meta.url))],
+    probe: [fileURLToPath(new URL("../tests/redis/clients/frameworks/autoload.php", import.meta.url))],
     apt: [
       "php-cli",
       "php-redis",

@@ -56,4 +56,4 @@ jobs:
       - run: npm test
       - run: npm run setup:tools -- nats-server redis-server postgres pgbouncer prometheus promtool
       # Tests that need root on Linux are skipped here; the job above runs them.
-      - run: CI=false npm run test:full -- src tests/folder tests/start tests/storage tests/integration
+      - run: CI=false npm run test:portable

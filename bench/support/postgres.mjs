@@ -8,11 +8,11 @@ import { sum } from "./compare.mjs";
 import { cpuMicrosOf, threadMicrosOf } from "./cpu.mjs";
 import { importTestSupport } from "./test-support.mjs";
 
-/** @typedef {import("../../tests/support/postgres-server.ts").PostgresServer} PostgresServer */
+/** @typedef {import("../../tests/support/servers/postgres.ts").PostgresServer} PostgresServer */
 
 /** @type {(settings?: string[]) => Promise<PostgresServer>} `settings` are lines of postgresql.conf. */
 export async function startPostgres(settings = []) {
-  const { PostgresServer } = await importTestSupport("postgres-server");
+  const { PostgresServer } = await importTestSupport("servers/postgres");
   return PostgresServer.start({ settings: ["fsync = on", ...settings] });
 }
 

@@ -1,7 +1,7 @@
 /**
  * The coordination store: a small key-value store through which nodes agree on membership and partition
  * ownership. The NATS JetStream KV, PostgreSQL, folder and in-memory backends all pass one contract suite
- * (`tests/contract/coordination.ts`).
+ * (`tests/coordination/contract.ts`).
  *
  * Callers may rely on these guarantees only:
  * - A compare-and-set (`create`, `update`, `remove`) that returns `written: true` was applied exactly once,

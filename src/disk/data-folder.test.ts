@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
+import { calmDisk, SimDisk } from "../../tests/simulation/fakes/sim-disk.ts";
 import { Random } from "../../tests/simulation/random.ts";
-import { calmDisk, SimDisk } from "../../tests/simulation/sim-disk.ts";
-import { DiskNode } from "../../tests/support/disk-node.ts";
+import { DiskNode } from "../../tests/support/cache/disk-node.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import type { DataFolderOptions } from "./data-folder.ts";
 import { readMapFile } from "./data-folder.ts";

@@ -1,7 +1,7 @@
 /**
  * The file operations that persistence needs, within one folder. `node-disk.ts` is the real implementation;
  * the simulator has one that loses unsynced data. Both pass the same contract suite
- * (`tests/contract/disk.ts`).
+ * (`tests/persistence/disk-contract.ts`).
  *
  * Callers may rely only on the following:
  * - Written data is visible to this process and the next, but survives a power loss only once it is synced.

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { SimDisk } from "../../tests/simulation/fakes/sim-disk.ts";
 import { Random } from "../../tests/simulation/random.ts";
-import { SimDisk } from "../../tests/simulation/sim-disk.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { sleep } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";

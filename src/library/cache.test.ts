@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { ask } from "../../tests/support/ask.ts";
+import { ask } from "../../tests/support/cache/ask.ts";
 import { systemRuntime as runtime } from "../base/runtime.ts";
 import { Code, ofKey } from "../cache/keyspace/operation.ts";
 import { CacheNode } from "../cache/node.ts";

@@ -1,6 +1,6 @@
 import { beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import { entryPoints } from "../../tests/support/entry-points.ts";
-import { MemoryCluster } from "../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../tests/support/redis/memory-cluster.ts";
 import { thisRelease } from "../config/release.ts";
 import type { Cache } from "../index.ts";
 

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../tests/support/redis/memory-cluster.ts";
 import type { RateLimitOptions } from "../index.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
 

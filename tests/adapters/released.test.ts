@@ -9,16 +9,8 @@ import { RingcacheSessionStore } from "../../src/adapters/session.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
-import {
-  addToCart,
-  cacheWithClock,
-  call,
-  libraries,
-  logIn,
-  startSite,
-  userOf,
-} from "../support/session-site.ts";
-import { folderOf, releases } from "../upgrade/releases.ts";
+import { folderOf, releases } from "../releases/releases.ts";
+import { addToCart, cacheWithClock, call, libraries, logIn, startSite, userOf } from "./session-site.ts";
 
 describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version", ({ version, commit }) => {
   /** 0.2.0 ignored a Keyv namespace without a key prefix, and the `base` of unstorage. */

@@ -7,8 +7,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { type QueryCache, queryCache } from "../../src/adapters/postgres.ts";
 import { type Cache, createCache } from "../../src/index.ts";
 import { ask } from "../support/command.ts";
-import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
-import { PostgresServer } from "../support/postgres-server.ts";
+import { Cluster, type NodeProcess, settled } from "../support/processes/node-process.ts";
+import { PostgresServer } from "../support/servers/postgres.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "ringcache-rollback-"));
 const coordination = join(folder, "store");

@@ -1,7 +1,7 @@
 /** Changes that leave no trace in the log. */
 import { expect, onTestFinished, test } from "vitest";
-import { PostgresServer, startPgBouncer } from "../support/postgres-server.ts";
 import { needsPrograms } from "../support/requirements.ts";
+import { PostgresServer, startPgBouncer } from "../support/servers/postgres.ts";
 import {
   expectBypassed,
   expectCached,

@@ -7,7 +7,7 @@ import { describe, expect, expectTypeOf, onTestFinished, test } from "vitest";
 import { queryCache } from "../../src/adapters/postgres.ts";
 import { sharedCache } from "../../src/index.ts";
 import { aliasedFolder, entryPoints } from "../support/entry-points.ts";
-import { startNatsServer } from "../support/nats-server.ts";
+import { startNatsServer } from "../support/servers/nats.ts";
 import { expectCached, invalidatedBy, loads, seven, tables, useServer } from "./shop.ts";
 
 const { empty, installed } = useServer();

@@ -1,7 +1,7 @@
 /** Replication by an extension, which fires no statement triggers. */
 import { expect, onTestFinished, test } from "vitest";
-import { PostgresServer } from "../support/postgres-server.ts";
 import { needsPrograms } from "../support/requirements.ts";
+import { PostgresServer } from "../support/servers/postgres.ts";
 import { expectBypassed, expectCached, invalidatedBy, openShop, seven } from "./shop.ts";
 
 test("a pglogical subscriber is refused until its subscription is dropped, and its provider is cached", async (context) => {

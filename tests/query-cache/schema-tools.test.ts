@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { installDevelopmentTools, projectWith } from "../applications/development-project.ts";
+import { installDevelopmentTools, projectWith } from "../support/processes/development-project.ts";
 import { filesOf, recipe } from "../support/recipes.ts";
 import { beforeAllWith } from "../support/requirements.ts";
 import { invalidatedBy, seven, useServer } from "./shop.ts";

@@ -8,8 +8,8 @@ import {
   type Reads,
 } from "../../src/adapters/postgres.ts";
 import { createTestCache } from "../../src/testing.ts";
-import { PostgresServer, type PostgresServerOptions, password, urlOf } from "../support/postgres-server.ts";
 import { beforeAllWith } from "../support/requirements.ts";
+import { PostgresServer, type PostgresServerOptions, password, urlOf } from "../support/servers/postgres.ts";
 
 export const tables = { products: ["id", "category_id"], categories: [] };
 export const log = "ringcache.ringcache_changes";

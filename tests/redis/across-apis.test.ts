@@ -9,9 +9,9 @@ import { Redis as Valkey } from "iovalkey";
 import { RateLimiterValkey } from "rate-limiter-flexible";
 import { createClient } from "redis";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { settled } from "../support/node-process.ts";
-import { encode, RespConnection } from "../support/redis-resp.ts";
-import { type RedisNodes, startRedisNodes } from "../support/redis-subject.ts";
+import { settled } from "../support/processes/node-process.ts";
+import { encode, RespConnection } from "../support/redis/resp.ts";
+import { type RedisNodes, startRedisNodes } from "../support/redis/subject.ts";
 
 let subject: RedisNodes;
 const open: { disconnect(): void }[] = [];

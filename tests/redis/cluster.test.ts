@@ -5,8 +5,8 @@ import { Redis } from "ioredis";
 import { createCluster } from "redis";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { slotOf } from "../../src/ring/partition-map/slots.ts";
-import { type Argument, decode, encode, type Node, RespConnection } from "../support/redis-resp.ts";
-import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
+import { type Argument, decode, encode, type Node, RespConnection } from "../support/redis/resp.ts";
+import { type RedisSubject, startRedisSubject } from "../support/redis/subject.ts";
 
 let subject: RedisSubject;
 let connections: RespConnection[];

@@ -7,11 +7,11 @@ import { createCache } from "../../src/index.ts";
 import { TestAuthority } from "../support/certificates.ts";
 import { ask } from "../support/command.ts";
 import { freePort } from "../support/free-port.ts";
-import { startNatsServer } from "../support/nats-server.ts";
-import { NodeProcess, Program } from "../support/node-process.ts";
-import { decode, encode } from "../support/redis-resp.ts";
-import { startRedisCluster, startRedisServer } from "../support/redis-server.ts";
+import { NodeProcess, Program } from "../support/processes/node-process.ts";
+import { decode, encode } from "../support/redis/resp.ts";
 import { beforeAllWith, needsPrograms } from "../support/requirements.ts";
+import { startNatsServer } from "../support/servers/nats.ts";
+import { startRedisCluster, startRedisServer } from "../support/servers/redis.ts";
 
 const cleanUps: (() => unknown)[] = [];
 const binary = Buffer.from([0xff, 0, 0xfe, 13, 10]);

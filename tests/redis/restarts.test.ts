@@ -4,9 +4,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { startNatsServer } from "../support/nats-server.ts";
-import { Cluster, type NodeProcess } from "../support/node-process.ts";
-import { redisPort, startRedisNodes } from "../support/redis-subject.ts";
+import { Cluster, type NodeProcess } from "../support/processes/node-process.ts";
+import { redisPort, startRedisNodes } from "../support/redis/subject.ts";
+import { startNatsServer } from "../support/servers/nats.ts";
 
 const pollOptions = { timeout: 30_000 };
 

@@ -2,7 +2,7 @@
 import { crc32 } from "node:zlib";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type RedisNodes, startRedisNodes } from "../support/redis-subject.ts";
+import { type RedisNodes, startRedisNodes } from "../support/redis/subject.ts";
 
 /** Summarizes a buffer, because some are large. */
 function shown(reply: unknown): unknown {

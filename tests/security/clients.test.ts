@@ -12,7 +12,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { hashOf } from "../../src/users/password.ts";
 import { userLine } from "../../src/users/user-lines.ts";
 import { contentsOf, TestAuthority } from "../support/certificates.ts";
-import { Program } from "../support/node-process.ts";
+import { Program } from "../support/processes/node-process.ts";
 
 const run = promisify(execFile);
 const ports = { http: 8061, redis: 6361, cluster: 16361 };

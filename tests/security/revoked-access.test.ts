@@ -3,7 +3,7 @@
  * old permissions. Also covers malformed commands from restricted users.
  */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { RespConnection } from "../support/redis-resp.ts";
+import { RespConnection } from "../support/redis/resp.ts";
 import { GuardedNode, userOf } from "./guarded-node.ts";
 
 const all = { keys: ["*"], channels: ["*"] };

@@ -6,8 +6,8 @@ import { operationTable } from "../../src/cache/operations/table.ts";
 import { commandDefinitions } from "../../src/redis/commands/index.ts";
 import { CommandTable } from "../../src/redis/registry/command-table.ts";
 import { includes, type Role, roles } from "../../src/users/role.ts";
-import { sequenceOfOne } from "../redis/random-commands.ts";
-import { encode, RespConnection } from "../support/redis-resp.ts";
+import { sequenceOfOne } from "../redis/commands/random-commands.ts";
+import { encode, RespConnection } from "../support/redis/resp.ts";
 import { GuardedNode, userOf } from "./guarded-node.ts";
 import { requests } from "./requests.ts";
 

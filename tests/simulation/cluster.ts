@@ -25,15 +25,15 @@ import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { StoreMemory } from "../../src/storage/memory.ts";
 import type { Log } from "../../src/telemetry/log.ts";
 import { Via } from "../../src/telemetry/metrics/operations.ts";
+import type { Hooks } from "./checks/hooks.ts";
+import { latin1 } from "./clients/library.ts";
 import { Disks } from "./disks.ts";
-import type { Hooks } from "./hooks.ts";
-import { latin1 } from "./library.ts";
-import { SimCoordination } from "./sim-coordination.ts";
-import type { SimNode, Simulation } from "./sim-runtime.ts";
-import { simServer } from "./sim-socket.ts";
-import { SimStore } from "./sim-store.ts";
-import { behindThread } from "./sim-thread.ts";
-import { SimNetwork } from "./sim-transport.ts";
+import { SimCoordination } from "./fakes/sim-coordination.ts";
+import type { SimNode, Simulation } from "./fakes/sim-runtime.ts";
+import { simServer } from "./fakes/sim-socket.ts";
+import { SimStore } from "./fakes/sim-store.ts";
+import { behindThread } from "./fakes/sim-thread.ts";
+import { SimNetwork } from "./fakes/sim-transport.ts";
 
 /** Lower the thresholds so that a few members already make a large, fragmented collection. */
 Object.assign(fragmentation, { packedBytesMax: 30, fragmentBytes: 16 });

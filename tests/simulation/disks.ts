@@ -1,9 +1,9 @@
 /** The disks of a cluster's hosts: each outlives the processes that use it. */
 import type { DataOptions } from "../../src/cache/persistence/persistence.ts";
 import type { Fsync } from "../../src/disk/journal-sync.ts";
+import { calmDisk, SimDisk } from "./fakes/sim-disk.ts";
+import type { SimNode, Simulation } from "./fakes/sim-runtime.ts";
 import type { Random } from "./random.ts";
-import { calmDisk, SimDisk } from "./sim-disk.ts";
-import type { SimNode, Simulation } from "./sim-runtime.ts";
 
 /** Small enough that journals rotate and checkpoints are written within a run of a few seconds. */
 const journalBytesMin = [4_096, 16_384, 65_536] as const;

@@ -9,12 +9,12 @@ import { Codec } from "../../src/library/encoding/codec.ts";
 import { DirectNode } from "../../src/library/node/direct-node.ts";
 import { Host } from "../../src/library/requests/host.ts";
 import { isAtRest, livingMembers } from "../../src/ring/partition-map/partition-map.ts";
+import { latin1 } from "./clients/library.ts";
 import { Disks } from "./disks.ts";
-import { latin1 } from "./library.ts";
-import { SimCoordination } from "./sim-coordination.ts";
-import { type SimNode, Simulation } from "./sim-runtime.ts";
-import { SimStore } from "./sim-store.ts";
-import { SimNetwork } from "./sim-transport.ts";
+import { SimCoordination } from "./fakes/sim-coordination.ts";
+import { type SimNode, Simulation } from "./fakes/sim-runtime.ts";
+import { SimStore } from "./fakes/sim-store.ts";
+import { SimNetwork } from "./fakes/sim-transport.ts";
 
 const keys = Array.from({ length: 40 }, (_, i) => `key:${i}`);
 

@@ -12,21 +12,21 @@
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { AppWorld } from "./app-world.ts";
-import { DeploymentWorld } from "./deployment-world.ts";
-import { describeOperation } from "./linearizability.ts";
+import { describeOperation } from "./checks/linearizability.ts";
+import { type ProfileName, profiles } from "./faults/profiles.ts";
+import { type Fault, formatSchedule, parseSchedule } from "./faults/schedule.ts";
+import { shrink } from "./faults/shrink.ts";
 import { activeMutant } from "./mutants/active.ts";
 import { mutants } from "./mutants/catalogue.mjs";
-import { NestedWorld } from "./nested-world.ts";
-import { OperatorWorld } from "./operator-world.ts";
 import { disableDiagnostics, runPool, serveAsWorker } from "./pool.ts";
-import { type ProfileName, profiles } from "./profiles.ts";
 import { Progress } from "./progress.ts";
-import { type Report, runScenario, type ScenarioOptions } from "./scenario.ts";
-import { type Fault, formatSchedule, parseSchedule } from "./schedule.ts";
-import { shrink } from "./shrink.ts";
-import { TransactionWorld } from "./transaction-world.ts";
-import { WatchWorld } from "./watch-world.ts";
+import { AppWorld } from "./worlds/app-world.ts";
+import { DeploymentWorld } from "./worlds/deployment-world.ts";
+import { NestedWorld } from "./worlds/nested-world.ts";
+import { OperatorWorld } from "./worlds/operator-world.ts";
+import { type Report, runScenario, type ScenarioOptions } from "./worlds/scenario.ts";
+import { TransactionWorld } from "./worlds/transaction-world.ts";
+import { WatchWorld } from "./worlds/watch-world.ts";
 
 const linesAtFailure = 80;
 const shrinkRunsMax = 300;

@@ -1,6 +1,6 @@
 /** Runs many seeds, in this process or shared among several. */
 import { type ChildProcess, fork } from "node:child_process";
-import { type Report, runScenario, type ScenarioOptions, type Violation } from "./scenario.ts";
+import { type Report, runScenario, type ScenarioOptions, type Violation } from "./worlds/scenario.ts";
 
 /** Seeds that a process is given at a time. */
 const seedsAtATime = 8;

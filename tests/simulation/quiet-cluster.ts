@@ -3,7 +3,7 @@ import { expect } from "vitest";
 import type { Cache } from "../../src/library/cache.ts";
 import { isAtRest, livingMembers } from "../../src/ring/partition-map/partition-map.ts";
 import { Cluster, type ClusterOptions } from "./cluster.ts";
-import { Simulation } from "./sim-runtime.ts";
+import { Simulation } from "./fakes/sim-runtime.ts";
 
 export const placements = [
   { name: "on the application's thread", threads: false },

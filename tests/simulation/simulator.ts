@@ -4,17 +4,17 @@
  */
 
 export { PeerHeartbeats } from "../../src/ring/health/peer-heartbeats.ts";
-export { Owner } from "../support/owner.ts";
-export { AppWorld } from "./app-world.ts";
-export { DeploymentWorld } from "./deployment-world.ts";
-export { DiskWorld } from "./disk-world.ts";
+export { Owner } from "../support/ring/owner.ts";
+export { everything, type ProfileName, profiles } from "./faults/profiles.ts";
 export { activeMutant } from "./mutants/active.ts";
-export { NestedWorld } from "./nested-world.ts";
-export { OperatorWorld } from "./operator-world.ts";
 export { disableDiagnostics } from "./pool.ts";
-export { everything, type ProfileName, profiles } from "./profiles.ts";
-export { slowJournalCleanup, unreportedDiskFailure } from "./races.ts";
-export { runScenario } from "./scenario.ts";
-export { tagRaces } from "./tag-races.ts";
-export { TransactionWorld } from "./transaction-world.ts";
-export { WatchWorld } from "./watch-world.ts";
+export { AppWorld } from "./worlds/app-world.ts";
+export { DeploymentWorld } from "./worlds/deployment-world.ts";
+export { DiskWorld } from "./worlds/disk-world.ts";
+export { NestedWorld } from "./worlds/nested-world.ts";
+export { OperatorWorld } from "./worlds/operator-world.ts";
+export { slowJournalCleanup, unreportedDiskFailure } from "./worlds/races.ts";
+export { runScenario } from "./worlds/scenario.ts";
+export { tagRaces } from "./worlds/tag-races.ts";
+export { TransactionWorld } from "./worlds/transaction-world.ts";
+export { WatchWorld } from "./worlds/watch-world.ts";

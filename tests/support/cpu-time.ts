@@ -1,4 +1,4 @@
-/** Appends each test file's CPU time to the file named by TEST_CPU_TIMES. `scripts/test-costs.mjs` uses them. */
+/** Appends each test file's CPU time to the file named by TEST_CPU_TIMES. `scripts/test/costs.mjs` uses them. */
 import { appendFileSync, existsSync, readFileSync } from "node:fs";
 import { relative } from "node:path";
 import { afterAll, expect } from "vitest";

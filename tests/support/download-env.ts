@@ -1,6 +1,6 @@
 /**
  * The environment for a command that downloads packages. It restores the extra CA certificates that
- * `scripts/test.mjs` withholds from all other processes.
+ * `scripts/test/main.mjs` withholds from all other processes.
  */
 export const downloadEnv: NodeJS.ProcessEnv = {
   NODE_EXTRA_CA_CERTS: process.env.TEST_DOWNLOAD_CA_CERTS,

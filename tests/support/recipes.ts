@@ -30,7 +30,7 @@ export const recipes: readonly Recipe[] = [
   ...["query-cache.md", "query-results.md"].map((name) => read(name).replace(/.*?^(?=## Recipes$)/ms, "")),
 ].flatMap(parse);
 
-/** Call it with literals: `tests/recipe-coverage.test.ts` searches for them. */
+/** Call it with literals: `tests/docs/recipes/recipe-coverage.test.ts` searches for them. */
 export function recipe(heading: string, index = 0): string {
   const found = recipes.find((block) => block.heading === heading && block.index === index);
   if (found === undefined) throw new Error(`The recipes have no block ${index} under "${heading}"`);

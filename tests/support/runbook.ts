@@ -4,7 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { programPath } from "../../scripts/programs.mjs";
-import { type NodeOptions, NodeProcess } from "./node-process.ts";
+import { type NodeOptions, NodeProcess } from "./processes/node-process.ts";
 
 const root = join(import.meta.dirname, "../..");
 

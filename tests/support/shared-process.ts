@@ -1,8 +1,8 @@
 /** Starts `shared-child.mjs` and has it execute code. */
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { ChildError } from "./library-process.ts";
-import { Program } from "./node-process.ts";
+import { ChildError } from "./processes/library-process.ts";
+import { Program } from "./processes/node-process.ts";
 
 const checkout = fileURLToPath(new URL("../..", import.meta.url));
 const answerMsMax = 90_000;
@@ -10,7 +10,7 @@ const answerMsMax = 90_000;
 export class SharedProcess extends Program {
   #calls = 0;
 
-  /** `folder`: this checkout or the build of a release. */
+  /** `folder`: this checkout or the build of a release, so the child must keep its path. */
   constructor(
     options: Readonly<Record<string, unknown>>,
     launcher?: readonly string[],

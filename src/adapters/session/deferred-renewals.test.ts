@@ -1,6 +1,5 @@
 /** The tests decide when the timers of one worker run. Sessions last an hour, plus the default slack of 36 s. */
 import { describe, expect, test } from "vitest";
-import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import {
   addToCart,
   cacheWithClock,
@@ -10,7 +9,8 @@ import {
   logIn,
   startSite,
   userOf,
-} from "../../../tests/support/session-site.ts";
+} from "../../../tests/adapters/session-site.ts";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";

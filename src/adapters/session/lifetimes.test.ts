@@ -11,7 +11,7 @@ import {
   type SiteOptions,
   startSite,
   userOf,
-} from "../../../tests/support/session-site.ts";
+} from "../../../tests/adapters/session-site.ts";
 import { RingcacheSessionStore } from "../session.ts";
 
 const minute = 60_000;

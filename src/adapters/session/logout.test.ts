@@ -12,7 +12,7 @@ import {
   saveEnded,
   startSite,
   userOf,
-} from "../../../tests/support/session-site.ts";
+} from "../../../tests/adapters/session-site.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { RingcacheSessionStore } from "../session.ts";
 import { generationOf } from "./data.ts";

@@ -9,7 +9,7 @@ import {
   saveEnded,
   startSite,
   userOf,
-} from "../../../tests/support/session-site.ts";
+} from "../../../tests/adapters/session-site.ts";
 import { MemoryPressure } from "../../cache/host/pressure.ts";
 import { createCache, Embedded } from "../../index.ts";
 import { RingcacheSessionStore } from "../session.ts";

@@ -1,7 +1,5 @@
 /** Counts the requests that sessions cost, with two workers that each have a node and a near cache. */
 import { beforeAll, describe, expect, test } from "vitest";
-import { entryPoints } from "../../../tests/support/entry-points.ts";
-import { requestsDuring, untilSilent } from "../../../tests/support/library-requests.ts";
 import {
   addToCart,
   call,
@@ -12,7 +10,9 @@ import {
   saveEnded,
   startSite,
   userOf,
-} from "../../../tests/support/session-site.ts";
+} from "../../../tests/adapters/session-site.ts";
+import { entryPoints } from "../../../tests/support/entry-points.ts";
+import { requestsDuring, untilSilent } from "../../../tests/support/library-requests.ts";
 import type { Cache } from "../../library/cache.ts";
 import { RingcacheSessionStore } from "../session.ts";
 

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Random } from "../../../tests/simulation/random.ts";
-import { testHost } from "../../../tests/support/owner-host.ts";
-import { contentsOf, testStores } from "../../../tests/support/stores.ts";
+import { contentsOf, testStores } from "../../../tests/support/cache/stores.ts";
+import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";

@@ -1,8 +1,8 @@
 /** Tests what happens to a partition's data when this node stops owning it. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { member } from "../../../tests/support/owner.ts";
-import { testStores } from "../../../tests/support/stores.ts";
+import { member } from "../../../tests/support/ring/owner.ts";
 import { type Assignment, emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { silentLog } from "../../telemetry/log.ts";

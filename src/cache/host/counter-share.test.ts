@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { thisRelease } from "../../config/release.ts";
 import { type Cache, type CreateCacheOptions, createCache, Embedded } from "../../index.ts";

@@ -3,10 +3,10 @@
  * eviction is off.
  */
 import { afterEach, describe, expect, test } from "vitest";
-import { plain } from "../../../tests/support/ask.ts";
+import { plain } from "../../../tests/support/cache/ask.ts";
+import { orphansIn } from "../../../tests/support/cache/orphans.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { orphansIn } from "../../../tests/support/orphans.ts";
-import { testHost } from "../../../tests/support/owner-host.ts";
+import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { type EvictionPolicy, evictionPolicies } from "../../config/config.ts";
 import { thisRelease } from "../../config/release.ts";
 import type { IncomingRequest, RequestHandler } from "../../peers/messages.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { orphansIn } from "../../../tests/support/orphans.ts";
+import { orphansIn } from "../../../tests/support/cache/orphans.ts";
 import { Feature } from "../../config/features.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { clientKey, databaseCount, databaseOf, storedKey } from "../../storage/databases.ts";

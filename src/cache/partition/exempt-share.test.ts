@@ -1,7 +1,7 @@
 /** Entries that are exempt from eviction, and their share of memory, on in-process clusters. */
 import type { Redis } from "ioredis";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { type About, thisRelease } from "../../config/release.ts";
 import { decodeChunk } from "../exports/chunk.ts";

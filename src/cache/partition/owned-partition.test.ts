@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ServedPartition } from "../../../tests/support/served-partition.ts";
+import { ServedPartition } from "../../../tests/support/cache/served-partition.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { setOf } from "../keyspace/operation.ts";
 

@@ -3,8 +3,8 @@
  * were already waiting.
  */
 import { beforeEach, expect, test } from "vitest";
-import { testHost } from "../../../tests/support/owner-host.ts";
-import { testStores } from "../../../tests/support/stores.ts";
+import { testStores } from "../../../tests/support/cache/stores.ts";
+import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import { fromNow } from "../keyspace/expiry.ts";

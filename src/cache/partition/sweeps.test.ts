@@ -1,8 +1,8 @@
 /** Tests that expired entries are removed promptly, and that idle partitions rarely wake the node. */
 import { beforeEach, expect, test, vi } from "vitest";
+import { testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { testHost } from "../../../tests/support/owner-host.ts";
-import { testStores } from "../../../tests/support/stores.ts";
+import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { type Request, setOf } from "../keyspace/operation.ts";
 import { loadOf } from "../operations/types/loads.ts";
 import { DedupRecords } from "./deduplication.ts";

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
+import { SimDisk } from "../../../tests/simulation/fakes/sim-disk.ts";
 import { Random } from "../../../tests/simulation/random.ts";
-import { SimDisk } from "../../../tests/simulation/sim-disk.ts";
+import { contentsOf, testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { testHost } from "../../../tests/support/owner-host.ts";
-import { contentsOf, testStores } from "../../../tests/support/stores.ts";
+import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { BackupReader } from "../../disk/backup-file.ts";
 import { keyOf, type Span, spanOf } from "../../storage/span.ts";
 import { silentLog } from "../../telemetry/log.ts";

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Plain, plain } from "../../../tests/support/ask.ts";
+import { type Plain, plain } from "../../../tests/support/cache/ask.ts";
 import { Span } from "../../storage/span.ts";
 import {
   atomicBatchCode,

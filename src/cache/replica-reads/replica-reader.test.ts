@@ -1,6 +1,6 @@
 /** Reads at replicas between real nodes. The simulator checks that they are linearizable under faults. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
 import type { Cache } from "../../library/cache.ts";

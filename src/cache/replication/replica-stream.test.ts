@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { b } from "../../../tests/support/owner.ts";
+import { b } from "../../../tests/support/ring/owner.ts";
 import type { OneWrite } from "../protocol/write-wire.ts";
 import type { ReplicaLink } from "./replica-link.ts";
 import { ReplicaStream } from "./replica-stream.ts";

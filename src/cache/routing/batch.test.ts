@@ -1,8 +1,8 @@
 /** Tests that batched requests have the same guarantees as single ones. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { plain } from "../../../tests/support/ask.ts";
-import { a, b } from "../../../tests/support/owner.ts";
-import { ServedPartition } from "../../../tests/support/served-partition.ts";
+import { plain } from "../../../tests/support/cache/ask.ts";
+import { ServedPartition } from "../../../tests/support/cache/served-partition.ts";
+import { a, b } from "../../../tests/support/ring/owner.ts";
 import { emptyMap } from "../../ring/partition-map/partition-map.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import { Code, ofKey } from "../keyspace/operation.ts";

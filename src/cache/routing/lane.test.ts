@@ -2,9 +2,9 @@
 import { getEventListeners, once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { ask } from "../../../tests/support/ask.ts";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { ask } from "../../../tests/support/cache/ask.ts";
 import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";

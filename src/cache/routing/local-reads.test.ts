@@ -1,7 +1,7 @@
 /** Tests that synchronous local reads reveal nothing that routed reads wouldn't. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { a } from "../../../tests/support/owner.ts";
-import { ServedPartition } from "../../../tests/support/served-partition.ts";
+import { ServedPartition } from "../../../tests/support/cache/served-partition.ts";
+import { a } from "../../../tests/support/ring/owner.ts";
 import type { Span } from "../../storage/span.ts";
 import { setOf } from "../keyspace/operation.ts";
 import { LocalReads, notLocal } from "./local-reads.ts";

@@ -1,7 +1,7 @@
 /** Tests a router's behaviour when links fail, with a fake ring and fake links. */
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { a, b } from "../../../tests/support/owner.ts";
+import { a, b } from "../../../tests/support/ring/owner.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
 import type { CallHandler } from "../../peers/messages.ts";

@@ -3,9 +3,9 @@
  */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { plain } from "../../../tests/support/ask.ts";
-import { testHost } from "../../../tests/support/owner-host.ts";
-import { contentsOf, testStores } from "../../../tests/support/stores.ts";
+import { plain } from "../../../tests/support/cache/ask.ts";
+import { contentsOf, testStores } from "../../../tests/support/cache/stores.ts";
+import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";

@@ -1,9 +1,9 @@
 /** Tests the changes that an owner reports to watchers, including when polls are lost or late. */
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { b } from "../../../tests/support/owner.ts";
-import { testHost } from "../../../tests/support/owner-host.ts";
-import { testStores } from "../../../tests/support/stores.ts";
+import { b } from "../../../tests/support/ring/owner.ts";
+import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import type { Relay } from "../../ring/health/relay.ts";
 import { Code, ofKey, setOf } from "../keyspace/operation.ts";
 import { DedupRecords } from "../partition/deduplication.ts";

@@ -1,5 +1,5 @@
 /**
- * Tests which state of a key wins a merge. `tests/integration/recovery-runbooks.test.ts` restores the attics
+ * Tests which state of a key wins a merge. `tests/docs/recovery-runbooks.test.ts` restores the attics
  * of real nodes.
  */
 import { mkdtemp, rm } from "node:fs/promises";
@@ -7,8 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Random } from "../../../tests/simulation/random.ts";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { ask } from "../../../tests/support/command.ts";
-import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";
 import { Keyspace } from "../../cache/keyspace/keyspace.ts";

@@ -1,13 +1,13 @@
 /**
- * Tests restoring folders, and interrupted restores. `tests/integration/restore.test.ts` covers types and
+ * Tests restoring folders, and interrupted restores. `tests/persistence/restore.test.ts` covers types and
  * sizes on a cluster.
  */
 import { mkdir, mkdtemp, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { ask } from "../../../tests/support/command.ts";
-import { StoreService } from "../../../tests/support/store-service.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";

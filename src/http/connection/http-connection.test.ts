@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { RawClient } from "../../../tests/support/raw-http.ts";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
+import { RawClient } from "../../../tests/support/clients/raw-http.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { setOf } from "../../cache/keyspace/operation.ts";
 import { silentLog } from "../../telemetry/log.ts";

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { RawClient, rawRequest } from "../../../tests/support/raw-http.ts";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
+import { RawClient, rawRequest } from "../../../tests/support/clients/raw-http.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { StoreService } from "../../../tests/support/store-service.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { watchersMax } from "../../cache/reports/cluster-view.ts";

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/store-service.ts";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { decodeChunk } from "../../cache/exports/chunk.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { startFolderStore } from "../../../tests/support/test-store.ts";
+import { startFolderStore } from "../../../tests/support/servers/test-store.ts";
 import { Persistence } from "../../cache/persistence/persistence.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import { Embedded } from "../../ring/member-options.ts";

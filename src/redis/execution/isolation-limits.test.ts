@@ -4,9 +4,9 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { holdLocks } from "../../../tests/support/held-locks.ts";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
-import { encode } from "../../../tests/support/redis-resp.ts";
+import { holdLocks } from "../../../tests/support/redis/held-locks.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
+import { encode } from "../../../tests/support/redis/resp.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { Code, ofKey, setOf } from "../../cache/keyspace/operation.ts";
 import type { CacheNode } from "../../cache/node.ts";

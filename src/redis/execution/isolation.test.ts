@@ -1,6 +1,6 @@
 import type { ChainableCommander, Redis } from "ioredis";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 
 let cluster: MemoryCluster;
 let clients: Redis[];

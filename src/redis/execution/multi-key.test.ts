@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { askRedis as ask, startRedisNode } from "../../../tests/support/redis-node.ts";
+import { askRedis as ask, startRedisNode } from "../../../tests/support/redis/node.ts";
 
 const count = 10_000;
 const keys = Array.from({ length: count }, (_, i) => `key:${i}`);

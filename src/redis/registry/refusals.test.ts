@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { askRedis, startMemoryNode } from "../../../tests/support/redis-node.ts";
+import { askRedis, startMemoryNode } from "../../../tests/support/redis/node.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";

@@ -1,6 +1,6 @@
 /**
  * Splits an inline command into arguments. An argument is unquoted text, a quoted string, or the first followed by the
- * second, and ends at whitespace. `tests/redis/replies.test.ts` compares this grammar with a real server.
+ * second, and ends at whitespace. `tests/redis/commands/replies.test.ts` compares this grammar with a real server.
  */
 
 /** Not `\s`, which would match the byte 0xa0 inside UTF-8 text. */

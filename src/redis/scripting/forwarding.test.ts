@@ -1,7 +1,7 @@
 /** A long script on the keys of one partition runs at their owner, with the client's identity. */
 import { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";

@@ -1,7 +1,7 @@
 /** A script that has to be rerun succeeds although it, or its transaction, makes changes that can't be rolled back. */
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { Transaction } from "../../cache/transactions/transaction.ts";
 
 const keys = Array.from({ length: 500 }, (_, i) => `k${i}`);

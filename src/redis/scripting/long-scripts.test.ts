@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import { lockOperationOf, optionsIn, TokenFlag } from "../../cache/protocol/lock-wire.ts";
 import { Transaction } from "../../cache/transactions/transaction.ts";

@@ -1,7 +1,7 @@
 /** A script that has changed many keys of one partition is rolled back in pages. */
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { Code } from "../../cache/keyspace/operation.ts";
 import { Compensated } from "../../cache/keyspace/rollback.ts";
 import { thisRelease } from "../../config/release.ts";

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { Redlock } from "@sesamecare-oss/redlock";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
 import { silentLog } from "../../telemetry/log.ts";

@@ -1,7 +1,7 @@
 /** TIME is one clock for the scripts that use a key, wherever they run. */
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { Environment } from "./environment.ts";
 
 const now = `local time = redis.call("time") local now = time[1] .. string.format("%06d", time[2])`;

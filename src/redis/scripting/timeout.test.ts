@@ -11,8 +11,8 @@ import {
   test,
   vi,
 } from "vitest";
-import { Simulation } from "../../../tests/simulation/sim-runtime.ts";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { Simulation } from "../../../tests/simulation/fakes/sim-runtime.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { Transaction } from "../../cache/transactions/transaction.ts";
 import { ThreadRunner } from "./runners/thread-runner.ts";
 import { ScriptTimeout } from "./timeout.ts";

@@ -2,8 +2,8 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { BufferBudget } from "../../net/buffer-budget.ts";
 import { silentLog } from "../../telemetry/log.ts";

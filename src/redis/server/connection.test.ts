@@ -1,8 +1,8 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
-import { startHoldableNode } from "../../../tests/support/holdable-node.ts";
-import { StoreService } from "../../../tests/support/store-service.ts";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
+import { startHoldableNode } from "../../../tests/support/redis/holdable-node.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";
 import { batchOperationsMax } from "../../cache/keyspace/limits.ts";
 import { BufferBudget } from "../../net/buffer-budget.ts";

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test } from "vitest";
+import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { encode, RespConnection } from "../../../tests/support/redis-resp.ts";
-import { StoreService } from "../../../tests/support/store-service.ts";
+import { encode, RespConnection } from "../../../tests/support/redis/resp.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
 import { NodeSlot } from "../../cache/node-slot.ts";

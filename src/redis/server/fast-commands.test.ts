@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
-import { encode, RespConnection } from "../../../tests/support/redis-resp.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
+import { encode, RespConnection } from "../../../tests/support/redis/resp.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { askRedis, startRedisNode } from "../../../tests/support/redis-node.ts";
+import { askRedis, startRedisNode } from "../../../tests/support/redis/node.ts";
 
 /** Several times more than one tick processes, and than one reply buffer holds. */
 const count = 20_000;

@@ -1,6 +1,6 @@
 /** A pipelined PUBLISH waits for the requests before it, without holding up those after it. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 
 let cluster: MemoryCluster;

@@ -1,6 +1,6 @@
 /** Tests batched execution of common requests on a real node's Redis server. */
 import { expect, test } from "vitest";
-import { askRedis as ask, startRedisNode as start } from "../../../tests/support/redis-node.ts";
+import { askRedis as ask, startRedisNode as start } from "../../../tests/support/redis/node.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 
 test("an MSET that fails with OOM stores nothing, and one that replies OK stores everything", async () => {

@@ -1,7 +1,7 @@
 /** Tests of membership when the coordination store loses its data. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import type { Member } from "../partition-map/partition-map.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { member } from "../../../tests/support/owner.ts";
+import { member } from "../../../tests/support/ring/owner.ts";
 import { emptyMap, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { MemberRecord, Reach } from "./member-record.ts";
 import { ReachLists } from "./reach.ts";

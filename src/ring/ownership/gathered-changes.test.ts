@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { a, b, c, d, member, Owner } from "../../../tests/support/owner.ts";
+import { a, b, c, d, member, Owner } from "../../../tests/support/ring/owner.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { GatheredChanges, type OwnersChanges } from "./gathered-changes.ts";
 

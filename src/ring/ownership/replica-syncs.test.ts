@@ -1,7 +1,7 @@
 /** Tests of how an owner maintains its partitions' replicas. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { a, b, c, d, member, Owner } from "../../../tests/support/owner.ts";
 import { until } from "../../../tests/support/recorder.ts";
+import { a, b, c, d, member, Owner } from "../../../tests/support/ring/owner.ts";
 
 let node: Owner;
 

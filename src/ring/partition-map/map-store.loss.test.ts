@@ -1,8 +1,8 @@
 /** Tests of the partition map when the coordination store loses its data. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { bytes } from "../../../tests/support/recorder.ts";
+import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { MapStore } from "./map-store.ts";

@@ -1,7 +1,7 @@
 /** Planning for nodes that keep their partitions on disks. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { settle } from "../../../tests/support/planned-maps.ts";
+import { settle } from "../../../tests/support/ring/planned-maps.ts";
 import { thisRelease } from "../../config/release.ts";
 import { type DiskReport, diskReport, withoutDisk } from "../partition-map/disks.ts";
 import {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { sameContent } from "../../../tests/support/partition-maps.ts";
+import { sameContent } from "../../../tests/support/ring/partition-maps.ts";
 import { type Change, reconfigure } from "../ownership/reconfigure.ts";
 import {
   type Assignment,

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { copiesByMember, memberWith, settle } from "../../../tests/support/planned-maps.ts";
+import { copiesByMember, memberWith, settle } from "../../../tests/support/ring/planned-maps.ts";
 import { emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { plan } from "./plan.ts";
 

@@ -1,7 +1,7 @@
 /** Tests of the direct exchange of maps while a node can't reach the store. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import type { CallHandler, PeerAddress, RequestHandler } from "../../peers/messages.ts";

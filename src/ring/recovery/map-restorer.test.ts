@@ -3,8 +3,8 @@
  * unreachable.
  */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
 import type { Bucket, Coordination } from "../../coordination/coordination.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";

@@ -5,8 +5,8 @@ import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { expect, test } from "vitest";
-import { installDevelopmentTools, projectWith } from "../../applications/development-project.ts";
 import { downloadEnv } from "../../support/download-env.ts";
+import { installDevelopmentTools, projectWith } from "../../support/processes/development-project.ts";
 import { beforeAllWith } from "../../support/requirements.ts";
 import { useServer } from "../shop.ts";
 

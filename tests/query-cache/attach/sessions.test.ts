@@ -1,7 +1,7 @@
 /** No session gets rows that its transaction, role or settings wouldn't give it. */
 import { expect, onTestFinished, test, vi } from "vitest";
-import { PostgresServer, startPgBouncer } from "../../support/postgres-server.ts";
 import { needsPrograms } from "../../support/requirements.ts";
+import { PostgresServer, startPgBouncer } from "../../support/servers/postgres.ts";
 import { openShop, seven, useServer } from "../shop.ts";
 import { attach, bySeven, copyOfPg } from "./application.ts";
 

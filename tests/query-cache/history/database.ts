@@ -1,7 +1,7 @@
 /** The database of a history. Every change goes through it, one at a time, and it records the state that follows. */
 import { Client } from "pg";
 import { onTestFinished } from "vitest";
-import { PostgresServer } from "../../support/postgres-server.ts";
+import { PostgresServer } from "../../support/servers/postgres.ts";
 import type { State } from "./judge.ts";
 import { cachedQueries, nowMs } from "./queries.mjs";
 

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import type { Random } from "../../simulation/random.ts";
-import { type PostgresServer, startPgBouncer } from "../../support/postgres-server.ts";
+import { type PostgresServer, startPgBouncer } from "../../support/servers/postgres.ts";
 import { SharedProcess } from "../../support/shared-process.ts";
 import type { Interval, Read } from "./judge.ts";
 

@@ -1,6 +1,6 @@
 import { deflateRawSync } from "node:zlib";
 import { beforeEach, expect, test } from "vitest";
-import { testStores } from "../../../../tests/support/stores.ts";
+import { testStores } from "../../../../tests/support/cache/stores.ts";
 import { Flag } from "../../../storage/extension.ts";
 import { decodeEffects, encodeEffects } from "../../keyspace/effects.ts";
 import { Compression } from "../../keyspace/entry.ts";

@@ -1,6 +1,6 @@
 import type { Redis } from "ioredis";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts";
 import { thisRelease } from "../../../config/release.ts";
 import { aboutOf } from "../../../ring/partition-map/partition-map.ts";
 

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { askRedis, startRedisNode } from "../../../../tests/support/redis-node.ts";
+import { askRedis, startRedisNode } from "../../../../tests/support/redis/node.ts";
 import { systemRuntime as runtime } from "../../../base/runtime.ts";
 import { createCache, Embedded } from "../../../index.ts";
 import { silentLog as log } from "../../../telemetry/log.ts";

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts";
 import { systemRuntime } from "../../../base/runtime.ts";
 import { setOf } from "../../../cache/keyspace/operation.ts";
 import { createCache, Embedded } from "../../../index.ts";

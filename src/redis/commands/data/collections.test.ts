@@ -1,7 +1,7 @@
 /** Tests which parts of a collection count against reply limits, and the order of integer sets. */
 import type { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { MemoryCluster } from "../../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts";
 
 type Request = [name: string, ...args: (string | number)[]];
 

@@ -3,7 +3,7 @@
  * levels.
  */
 import { expect, onTestFinished, test } from "vitest";
-import { MemoryCluster } from "../../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts";
 import { thisRelease } from "../../../config/release.ts";
 
 async function start(size: number): Promise<MemoryCluster> {

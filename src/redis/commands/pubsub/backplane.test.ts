@@ -1,6 +1,6 @@
 /** Pub/sub between nodes in this process, whose links and store channel can be manipulated. */
 import { afterEach, expect, test, vi } from "vitest";
-import { expectReceived, numbered, PubSubClients } from "../../../../tests/support/pubsub.ts";
+import { expectReceived, numbered, PubSubClients } from "../../../../tests/support/redis/pubsub.ts";
 import { systemRuntime as runtime, sleep } from "../../../base/runtime.ts";
 import { CacheNode } from "../../../cache/node.ts";
 import { ServiceSlot } from "../../../cache/service-slot.ts";

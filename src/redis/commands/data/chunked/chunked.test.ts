@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../../../tests/support/redis/memory-cluster.ts";
 
 test("below feature level 3, small commands work across slots and large writes are refused", async () => {
   const cluster = await MemoryCluster.start({}, 1);

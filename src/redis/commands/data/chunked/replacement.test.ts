@@ -1,7 +1,7 @@
 /** Whatever happens while a large result is stored, its key has the old value or the new one. */
 import type { Redis } from "ioredis";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { MemoryCluster } from "../../../../../tests/support/memory-cluster.ts";
+import { MemoryCluster } from "../../../../../tests/support/redis/memory-cluster.ts";
 import { imagesOf } from "../../../../cache/exports/exported-partition.ts";
 import { Code } from "../../../../cache/keyspace/operation.ts";
 import type { CacheNode } from "../../../../cache/node.ts";

@@ -1,0 +1,207 @@
+/** Generates `docs/api.md` from the library's built type declarations and their doc comments. */
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { withDeprecations } from "../../scripts/bundle/public-api.mjs";
+import { bounds } from "../../src/config/bounds.ts";
+import { defaultNodeConfig, evictionPolicies } from "../../src/config/config.ts";
+import { optionGroups } from "./option-groups.ts";
+
+const comment = String.raw`(?:/\*\*((?:(?!\*/)[\s\S])*)\*/\n *)?`;
+
+/** Converts a doc comment to a line of Markdown. */
+function textOf(commented: string | undefined): string {
+  return (commented ?? "")
+    .replace(/^\s*\* ?/gm, "")
+    .replace(/\{@link\s+(?:[^\s}]+ )?([^}]+)\}/g, "`$1`")
+    .replace(/```[\s\S]*?```/g, "")
+    .replace(/\s+/g, " ")
+    .trim();
+}
+
+function onOneLine(declaration: string): string {
+  return declaration
+    .replace(/\/\*\*(?:(?!\*\/)[\s\S])*\*\//g, "")
+    .replace(/\s+/g, " ")
+    .replace(/;?$/, "")
+    .trim();
+}
+
+function code(text: string): string {
+  return text.includes("`") ? `\`\` ${text.trim()} \`\`` : `\`${text.trim()}\``;
+}
+
+interface Member {
+  readonly name: string;
+  readonly declaration: string;
+  readonly text: string;
+}
+
+/** The text of a comment's `@deprecated` tag. */
+function adviceOf(text: string): string | undefined {
+  return text.split("@deprecated ")[1];
+}
+
+function* membersOf(body: string): Generator<Member> {
+  const pattern = new RegExp(String.raw`^ {4}${comment}(\S.*(?:\n {5,}.*|\n {4}\}.*)*)`, "gm");
+  for (const [, commented, declaration] of body.matchAll(pattern)) {
+    if (/^(#|(private )?constructor\b)/.test(declaration!)) continue;
+    const name = /^(?:(?:readonly|static|get) )*(\w*)/.exec(declaration!)![1]!;
+    yield { name, declaration: onOneLine(declaration!), text: textOf(commented) };
+  }
+}
+
+function itemOf({ declaration, text }: Member): string {
+  return `- ${code(declaration)}${text === "" ? "" : `: ${text}`}`;
+}
+
+/** Lists the public members. Deprecated ones follow by name, and internal ones are omitted. */
+function memberLines(members: readonly Member[]): string[] {
+  const items = members.filter(({ text }) => adviceOf(text) === undefined).map(itemOf);
+  const rows = members.flatMap(({ name, text }) => {
+    const advice = adviceOf(text);
+    return advice === undefined || advice.startsWith("Internal.") ? [] : [`| \`${name}\` | ${advice} |`];
+  });
+  return [
+    ...(items.length === 0 ? [] : [...items, ""]),
+    ...(rows.length === 0 ? [] : ["| Deprecated | Advice |", "|---|---|", ...rows, ""]),
+  ];
+}
+
+/** Replaces declarations that are too long to show, or that only refer to a constant which isn't exported. */
+const summaries: Readonly<Record<string, string>> = {
+  errorTable: ": Record<ErrorCode, { readonly status: number; readonly meaning: string }>",
+  EvictionPolicy: `= ${evictionPolicies.map((policy) => `"${policy}"`).join(" | ")}`,
+};
+
+/** Reference material that is too long for a doc comment. */
+const details: Readonly<Record<string, string>> = {
+  createCache: `See [when to use it](library.md#when-to-use-createcache). It has the methods and [lenient arguments](library.md#lenient-arguments) of \`sharedCache\`, with these differences:
+
+- Each call starts a node, and an open cache keeps the process alive.
+- A join that times out has the store's last error as its \`cause\`.
+- \`near\` is off by default, and there is no Redis server for \`redisUrl()\`.
+- \`coordination\` defaults to \`"nats://localhost:4222"\`.
+- An unnamed member, also of \`joinRing\`, takes the ID \`node-1\` if that is free and the cluster has no \`ringcache start\` servers.
+- It opens only \`data.dir\` itself, not the subfolders of a [pool](persistence.md#a-pool-of-workers).
+- It still accepts \`nats\`, \`maxMemoryBytes\` and \`advertiseRedis\`, the deprecated names of \`coordination\`, \`maxMemory\` and \`advertiseRedisCluster\`.`,
+};
+
+function declarationOf(name: string, source: string): Member & { readonly members: Member[] } {
+  const start = String.raw`^${comment}export (?:declare )?(class|interface|type|function|const) ${name}\b`;
+  // A declaration ends before the next unindented line or at the end of the file.
+  const found = new RegExp(`${start}([\\s\\S]*?)(?=\\n(?:/|export|declare|$(?![\\s\\S])))`, "m").exec(source);
+  if (found === null) throw new Error(`${name} isn't declared where it is exported from`);
+  const [, commented, kind, rest] = found as unknown as [string, string | undefined, string, string];
+  const isOpen = kind === "class" || kind === "interface";
+  const whole = isOpen ? source.slice(found.index).match(/^export[^{]*\{\n([\s\S]*?)^\}/m) : null;
+  const head = isOpen ? rest.slice(0, rest.indexOf("{")) : (summaries[name] ?? rest);
+  return {
+    name,
+    declaration: `${kind} ${name}${/^[<(:]/.test(head) ? "" : " "}${onOneLine(head)}`,
+    text: textOf(commented),
+    members: whole === null ? [] : [...membersOf(whole[1]!)],
+  };
+}
+
+function chapterOf({ name, declaration, text, members }: ReturnType<typeof declarationOf>): string[] {
+  const advice = adviceOf(text);
+  if (advice !== undefined) return [`## ${name}`, "", `**Deprecated.** ${advice}`, ""];
+  return [
+    `## ${name}`,
+    "",
+    code(declaration),
+    "",
+    ...[text, details[name]].flatMap((paragraph) => (paragraph ? [paragraph, ""] : [])),
+    ...memberLines(members),
+  ];
+}
+
+/** The interfaces that make up `SharedCacheOptions`, with their modules. An earlier one overrides the later ones. */
+const optionSources = {
+  SharedCacheOptions: "library/shared-cache",
+  SharedNodeOptions: "library/node/node-options",
+  NodeOptions: "library/node/node-options",
+  MemberOptions: "ring/member-options",
+  NodeConfig: "config/config",
+  ValueOptions: "library/value-options",
+  CodecOptions: "library/encoding/codec",
+};
+
+/** Adds an option's bounds and default from the tables that the code uses. */
+function optionItemOf({ name, declaration, text }: Member): string {
+  const rowOf = <T>(table: Readonly<Record<string, T>>): T | undefined => table[name];
+  const range = rowOf(bounds.ranges);
+  const bound = range ? `a whole number from ${range.min} to ${range.max}` : rowOf(bounds.names)?.bound;
+  const value = rowOf({ ...defaultNodeConfig }) ?? "";
+  const preset = name === "node" ? "the host name and a unique suffix" : code(JSON.stringify(value));
+  const notes = [
+    bound && `Must be ${bound}.`,
+    value !== "" && !/default/i.test(text) && `Default: ${preset}.`,
+  ];
+  return itemOf({
+    name,
+    declaration: declaration.replace(/^readonly \w+\??/, name === "coordination" ? name : `${name}?`),
+    text: [text, ...notes].filter(Boolean).join(" "),
+  });
+}
+
+function optionsChapter(read: (module: string) => string): string[] {
+  const members = Object.entries(optionSources).flatMap(
+    ([name, module]) => declarationOf(name, read(module)).members,
+  );
+  const groups = Object.entries(optionGroups).flatMap(([heading, names]) => [
+    `### ${heading}`,
+    "",
+    ...names.map((name) => optionItemOf(members.find((member) => member.name === name)!)),
+    "",
+  ]);
+  const introduction = "All options of `sharedCache`. Only `coordination` is required.";
+  return ["## SharedCacheOptions", "", "`interface SharedCacheOptions<V>`", "", introduction, "", ...groups];
+}
+
+/** These open the page; the other declarations follow alphabetically. */
+const leading = [
+  "sharedCache",
+  "SharedCacheOptions",
+  "SharedCache",
+  "CacheDataOptions",
+  "NearOptions",
+  "Cache",
+  "CallOptions",
+  "EntryOptions",
+  "SetOptions",
+  "DefaultOptions",
+  "LoadOptions",
+];
+
+/** `root` is the project folder, which must be built. */
+export function apiPage(root: string): string {
+  const read = (module: string): string =>
+    withDeprecations(module, readFileSync(join(root, "build", `${module}.d.ts`), "utf8"));
+  const exported = [...read("index").matchAll(/^export (?:type )?\{([^}]*)\} from "\.\/([^"]+)"/gm)];
+  const declarations = exported.flatMap(([, names, path]) => {
+    const source = read(path!.replace(/\.(ts|js)$/, ""));
+    return names!
+      .split(",")
+      .map((name) => name.replace(/\btype\b/, "").trim())
+      .filter((name) => name !== "")
+      .map((name) => declarationOf(name, source));
+  });
+  const rank = ({ name, text }: Member): number =>
+    leading.includes(name) ? leading.indexOf(name) : leading.length + (adviceOf(text) ? 1 : 0);
+  const chapters = declarations
+    .sort((a, b) => rank(a) - rank(b) || a.name.localeCompare(b.name, "en"))
+    .flatMap((one) => (one.name === "SharedCacheOptions" ? optionsChapter(read) : chapterOf(one)));
+  return [
+    "# API reference",
+    "",
+    "Import these declarations from `ringcache`. `sharedCache`, `Cache` and their main options come first; the rest is in",
+    "alphabetical order. See the [library guide](library.md) for concepts and the [recipes](recipes.md) for examples.",
+    "",
+    "Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",
+    "",
+    "This page is generated from the type declarations by `npm run build && npx vitest run tests/docs/reference-pages.test.ts -u`.",
+    "",
+    ...chapters,
+  ].join("\n");
+}

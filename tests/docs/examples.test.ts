@@ -1,0 +1,132 @@
+/** Compiles and runs the code blocks of the documentation as written. */
+import { spawnSync } from "node:child_process";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { freePort } from "../support/free-port.ts";
+import { Cluster, Program, settled } from "../support/processes/node-process.ts";
+import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
+
+const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
+// Inside the package, so that importing `ringcache` resolves to the build.
+const folder = join(root, ".artefacts", "documentation");
+const pages = ["README.md", "docs/library.md", "docs/recipes.md", "docs/ring.md"];
+
+interface Block {
+  readonly name: string;
+  readonly text: string;
+}
+
+const blocks = pages.flatMap((page) => {
+  const text = readFileSync(join(root, page), "utf8");
+  return [...text.matchAll(/^```ts\n(.*?)^```$/gms)].map((match): Block => {
+    const line = text.slice(0, match.index).split("\n").length;
+    return { name: `${page.replace(/\W+/g, "-")}-${line}`, text: match[1]! };
+  });
+});
+
+let nats: NatsServer;
+beforeAll(async () => {
+  nats = await startNatsServer();
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(folder, { recursive: true });
+});
+afterAll(() => nats.stop());
+
+function run(...args: string[]): { status: number | null; output: string } {
+  const options = { cwd: root, encoding: "utf8", timeout: 120_000 } as const;
+  const { status, stdout, stderr } = spawnSync(process.execPath, args, options);
+  return { status, output: `${stdout}${stderr}` };
+}
+
+test.each(["NATS", "a folder"])(
+  "every block of TypeScript in the documentation compiles and runs to its end, with %s",
+  {
+    timeout: 300_000,
+  },
+  (store) => {
+    const coordination = store === "NATS" ? nats.url : join(folder, ".ringcache");
+    for (const { name, text } of blocks) {
+      // Give each block its own cluster name.
+      const own = `coordination: ${JSON.stringify(coordination)}, platform: ${JSON.stringify(name)}, `;
+      const here = text
+        .replace(/(coordination|platform): "[^"]*"(, ?)?/g, "")
+        .replace(/((?:shared|create)Cache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
+      writeFileSync(join(folder, `${name}.ts`), here);
+    }
+    expect(runBlocks(blocks)).toMatch(/^5 from /m);
+  },
+);
+
+const firstExample = /^```[jt]s\n(.*?)^```$/ms.exec(readFileSync(join(root, "README.md"), "utf8"))![1]!;
+
+async function serve(script: string) {
+  const port = await freePort();
+  const program = new Program([], script, ["env", `PORT=${port}`]);
+  onTestFinished(async () => void (await program.kill()));
+  await program.until(() => /ready/.exec(program.stdout)?.[0], "it listens", 60_000);
+  const url = `http://localhost:${port}/`;
+  return { program, url, user: async () => (await fetch(url)).json() };
+}
+
+test("the README's first example survives a failed query", async () => {
+  const script = join(folder, "failing.mjs");
+  const failing = firstExample.replace("process.pid", 'await Promise.reject(new Error("down"))');
+  writeFileSync(script, failing.replace("./.ringcache", join(folder, "failing")));
+  const { url } = await serve(script);
+  expect([(await fetch(url)).status, (await fetch(url)).status]).toEqual([500, 500]);
+});
+
+test("the README's first example runs as two processes that share a value", async () => {
+  const script = join(folder, "app.mjs");
+  writeFileSync(script, firstExample.replace("./.ringcache", join(folder, "first")));
+  const [first, second] = await Promise.all([serve(script), serve(script)]);
+  const user = { name: "Alice", loadedBy: first.program.pid };
+  expect([await first.user(), await second.user()]).toEqual([user, user]);
+  first.program.signal("SIGINT");
+  expect(await first.program.exited).toEqual({ code: null, signal: "SIGINT" });
+  expect(await second.user()).toEqual(user);
+  expect(first.program.stderr + second.program.stderr).toBe("");
+});
+
+test("the README's examples run in order, on the cluster that it starts", { timeout: 300_000 }, async () => {
+  const server = await startNatsServer();
+  const cluster = new Cluster(server.url);
+  onTestFinished(() => cluster.end().then(() => server.stop()));
+  const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((node) => cluster.start(node)));
+  await settled(nodes);
+  const cli = (...args: string[]) =>
+    run("dist/cli/main.js", ...args, "--url", `http://127.0.0.1:${nodes[0]!.httpPort}`);
+  expect(cli("set", "user:1", "Alice", "--ttl", "60").status).toBe(0);
+  const examples = blocks.filter(({ name }) => name.startsWith("README"));
+  for (const { name, text } of examples) {
+    // Only the server's address and the folder's place differ from the page.
+    const here = text
+      .replace("nats://localhost:4222", server.url)
+      .replace("./.ringcache", join(folder, "readme"));
+    writeFileSync(join(folder, `${name}.ts`), here);
+  }
+  expect(runBlocks(examples)).toBe("{ name: 'Alice' }\n{ name: 'Bob' }\n");
+  await settled(nodes);
+  expect(cli("get", "user:1").output).toContain('{"name":"Bob"}');
+});
+
+/** Compiles the files of these blocks, runs them in order as processes, and returns their output. */
+function runBlocks(selected: readonly Block[]): string {
+  const include = selected.map(({ name }) => `${name}.ts`);
+  const compilerOptions = {
+    ...{ target: "es2023", lib: ["es2023", "esnext.disposable"], module: "nodenext", types: ["node"] },
+    ...{ strict: true, skipLibCheck: true, outDir: "out", rootDir: "." },
+  };
+  writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include }));
+  const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
+  expect(run(compiler, "-p", folder)).toEqual({ status: 0, output: "" });
+  const outputs = selected.map(({ name }) => {
+    // Whatever a block leaves open keeps its process alive.
+    const { status, output } = run(join(folder, "out", `${name}.js`));
+    expect(status, `${name}: ${output}`).toBe(0);
+    return output;
+  });
+  return outputs.join("");
+}

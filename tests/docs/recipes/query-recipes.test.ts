@@ -1,0 +1,156 @@
+/** The recipes of docs/query-cache.md and docs/query-results.md, as printed, in two processes. */
+import { execFile } from "node:child_process";
+import { symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { build } from "esbuild";
+import { beforeEach, expect, test } from "vitest";
+import { installDevelopmentTools, projectWith } from "../../support/processes/development-project.ts";
+import { filesOf, recipe } from "../../support/recipes.ts";
+import { beforeAllWith } from "../../support/requirements.ts";
+import { PostgresServer } from "../../support/servers/postgres.ts";
+import { driver, twoProcessesIn } from "./recipe-process.ts";
+
+const createTable = `SET ROLE app;
+  CREATE TABLE products (id int PRIMARY KEY, category_id int, name text, updated_at timestamptz)`;
+
+const drizzleSchema = (moreColumns = ""): string => `
+  import { integer, pgTable, text, timestamp } from "drizzle-orm/pg-core";
+  export const products = pgTable("products", {
+    id: integer().primaryKey(), categoryId: integer("category_id"), name: text(), updatedAt: timestamp("updated_at"),
+    ${moreColumns}
+  });`;
+
+const prismaSchema = `
+  generator client {
+    provider = "prisma-client"
+    output   = "generated/prisma"
+  }
+  datasource db {
+    provider = "postgresql"
+  }
+  model Product {
+    id         Int      @id
+    categoryId Int      @map("category_id")
+    name       String
+    updatedAt  DateTime @map("updated_at") @db.Timestamptz
+    @@map("products")
+  }`;
+
+let tools: string;
+let postgres: PostgresServer;
+
+beforeAllWith(["postgres"], () => {
+  // Prisma's install script downloads its migration engine from outside the registry.
+  tools = installDevelopmentTools("query-recipes", ["--ignore-scripts"]);
+});
+
+beforeEach(async () => {
+  postgres = await PostgresServer.start();
+  return () => postgres.stop();
+});
+
+function projectFor(text: string, files: Record<string, string> = {}): string {
+  const project = projectWith(tools, {
+    "package.json": '{ "type": "module" }',
+    "app.mjs": `${text}import { cache } from "./queries.mjs";${driver}`,
+    ...filesOf(recipe("Recipes")),
+    ...files,
+  });
+  symlinkSync(join(tools, ".bin"), join(project, "node_modules", ".bin"));
+  return project;
+}
+
+async function shell(cwd: string, script: string): Promise<string> {
+  const env = { ...process.env, DATABASE_URL: postgres.url };
+  return (await promisify(execFile)("sh", ["-ec", script], { cwd, env })).stdout;
+}
+
+/** Results are cached, a hit equals a miss, and both processes see their own writes and those of others. */
+async function expectToFollowDatabase(project: string): Promise<void> {
+  await postgres.sql("INSERT INTO products VALUES (1, 7, 'Kettle', now())");
+  const [one, other] = await twoProcessesIn(project, [`DATABASE_URL=${postgres.url}`]);
+  await one.evaluate("queries.sync()");
+  await other.evaluate("queries.sync()");
+  const inspected = "(await import('node:util')).inspect(await productsIn(7))";
+  const miss = await one.evaluate(inspected);
+  // `inspect` prints a Date without quotes.
+  expect(miss).toMatch(/name: 'Kettle',\s+updated\w+: \d{4}-/);
+  const withoutQuery = `(await import('node:util')).inspect(
+    await queries.getOrSet("products:7", () => undefined, { ttl: "1h", reads: { products: { category_id: 7 } } }))`;
+  for (const app of [one, other])
+    await expect.poll(() => app.evaluate(`[${inspected}, ${withoutQuery}]`)).toEqual([miss, miss]);
+
+  await one.evaluate("rename(1, 'Teapot')");
+  for (const app of [other, one])
+    expect(await app.evaluate("productsIn(7)")).toMatchObject([{ name: "Teapot" }]);
+
+  await postgres.sql("UPDATE products SET category_id = 8");
+  for (const app of [one, other]) {
+    await expect.poll(() => app.evaluate("productsIn(7)")).toEqual([]);
+    await expect.poll(() => app.evaluate("queries.status()")).toMatchObject({ warnings: [] });
+  }
+
+  // A pool without an error listener ends the process when it loses an idle connection.
+  await one.evaluate("rename(1, 'Cup')");
+  await postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'");
+  await expect.poll(() => one.evaluate("rename(1, 'Mug').catch(String)")).toBeUndefined();
+}
+
+test("a preloaded file caches the queries of an unchanged application", async () => {
+  await postgres.sql(`${createTable}; INSERT INTO products VALUES (1, 7, 'Kettle')`);
+  const project = projectFor("", {
+    ...filesOf(recipe("Without changing the application")),
+    "app.mjs": `import pg from "pg"; import { cache, queries } from "./cache.mjs";
+      const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL }).on("error", () => {});${driver}`,
+  });
+  const [one, other] = await twoProcessesIn(project, [
+    `DATABASE_URL=${postgres.url}`,
+    "NODE_OPTIONS=--import ./cache.mjs",
+  ]);
+  const read = "(await pool.query('SELECT name FROM products')).rows";
+  await expect.poll(() => other.evaluate(`${read}, queries.status().attached.hits`)).toBeGreaterThan(0);
+  await one.evaluate(`void await pool.query("UPDATE products SET name = 'Teapot'")`);
+  expect(await other.evaluate(read)).toEqual([{ name: "Teapot" }]);
+});
+
+test("queries through pg follow the database", async () => {
+  await postgres.sql(createTable);
+  await expectToFollowDatabase(projectFor(recipe("pg")));
+});
+
+test("queries through Drizzle follow the database after a migration with installSql() and a later push", async () => {
+  const project = projectFor(recipe("Drizzle"), {
+    "schema.js": drizzleSchema(),
+    "drizzle.config.json": JSON.stringify({
+      dialect: "postgresql",
+      schema: "schema.js",
+      out: "drizzle",
+      dbCredentials: { url: postgres.url },
+    }),
+  });
+  await shell(project, "npx drizzle-kit generate");
+  await shell(project, recipe("Drizzle", 1));
+  writeFileSync(join(project, "schema.js"), drizzleSchema("stock: integer()"));
+  const pushed = await shell(project, "npx drizzle-kit push --verbose");
+  expect(pushed.match(/(ALTER|CREATE|DROP) .*;/g)).toEqual([
+    'ALTER TABLE "products" ADD COLUMN "stock" integer;',
+  ]);
+  await expectToFollowDatabase(project);
+});
+
+test("queries through Prisma follow the database", async () => {
+  await postgres.sql(createTable);
+  const project = projectFor(recipe("Prisma"), { "schema.prisma": prismaSchema });
+  // The variables turn off the update check and the download of the migration engine, which `generate` doesn't use.
+  await shell(project, "CHECKPOINT_DISABLE=1 PRISMA_SCHEMA_ENGINE_BINARY=/usr/bin/true npx prisma generate");
+  const outdir = join(project, "generated/prisma");
+  await build({
+    entryPoints: [join(outdir, "client.ts")],
+    outdir,
+    bundle: true,
+    format: "esm",
+    packages: "external",
+  });
+  await expectToFollowDatabase(project);
+});

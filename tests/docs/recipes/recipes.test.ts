@@ -1,0 +1,232 @@
+/** The behaviour of the blocks in docs/recipes.md. Those of Next.js and Nitro run in the tests that build such servers. */
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { type AddressInfo, connect } from "node:net";
+import { expect, onTestFinished, test } from "vitest";
+import { recipe } from "../../support/recipes.ts";
+import { projectOf, RecipeProcess, twoProcesses } from "./recipe-process.ts";
+
+async function send(method: string, url: string, cookie = "") {
+  const response = await fetch(url, { method, headers: { cookie } });
+  const { status, headers } = response;
+  return { status, headers, body: await response.text(), cookie: headers.getSetCookie()[0]?.split(";")[0] };
+}
+
+/** Checks the TTL that `write` gives the key. The bounds widen with the time that the calls take. */
+async function expectTtl(app: RecipeProcess, write: string, key: string, minMs: number, maxMs = minMs) {
+  const beforeMs = Date.now();
+  await app.evaluate(write);
+  const { expiresAt } = await app.evaluate<{ expiresAt: number }>(`cache.entry("${key}")`);
+  const elapsedMs = Date.now() - beforeMs;
+  expect(expiresAt - beforeMs).toBeGreaterThan(minMs - elapsedMs - 1_000);
+  expect(expiresAt - beforeMs).toBeLessThan(maxMs + 2 * elapsedMs + 1_000);
+}
+
+test("the query recipe shares loaded values, serves stale ones and invalidates everywhere", async () => {
+  const [one, other] = await twoProcesses(recipe("Caching queries and API calls"));
+  expect(await one.output()).toMatch(/^user 1\n.*'2' => 'user 2'.*'3' => 'user 3'/s);
+  expect(await one.evaluate('Promise.all([names.has("1"), names.has("2")])')).toEqual([false, false]);
+  await expectTtl(
+    one,
+    'names.getOrSet("4", () => selectName("4"), { tags: ["org:7"] })',
+    "names:4",
+    600_000,
+    660_000,
+  );
+  expect(await other.evaluate('names.getOrSet("4", () => "loaded again")')).toBe("user 4");
+  for (const [id, query] of [
+    ["5", 'Promise.reject(new Error("down"))'],
+    ["6", "new Promise(() => {})"],
+  ]) {
+    await one.evaluate(`names.set("${id}", "stale").then(() => names.expire("${id}"))`);
+    expect(await other.evaluate(`names.getOrSet("${id}", () => ${query})`)).toBe("stale");
+  }
+  await one.evaluate('names.invalidateTag("org:7")');
+  expect(await other.evaluate('names.get("4")')).toBeUndefined();
+});
+
+test.each([
+  ["express-session", recipe("Express")],
+  ["@fastify/session 11.1", recipe("Fastify")],
+  ["@fastify/session 11.2", recipe("Fastify").replace("@fastify/session", "fastify-session-11.2")],
+])(
+  "the recipe for %s stores only logins, shares them over plain HTTP, and keeps a logout",
+  async (_, text) => {
+    const [one, other] = await twoProcesses(text);
+    await one.evaluate(`void app.get("/slow", (request, response) => {
+    globalThis.finish = () => { request.session.seen = true; response.send(request.session.user); };
+  })`);
+    const [first, second] = [await one.listen(), await other.listen()];
+    expect(await send("GET", first)).toMatchObject({ status: 200, body: "{}", cookie: undefined });
+    expect(await send("POST", `${first}/logout`)).toMatchObject({ status: 200, cookie: undefined });
+    expect(await one.keys()).toEqual([]);
+
+    for (const [route, sessionsLeft] of [
+      ["logout", 0],
+      ["login", 1],
+    ] as const) {
+      const { cookie, headers } = await send("POST", `${first}/login`);
+      expect(headers.get("set-cookie")).not.toMatch(/; Secure/);
+      expect((await send("GET", second, cookie)).body).toBe('{"user":"alice"}');
+      const slow = send("GET", `${first}/slow`, cookie);
+      await expect.poll(() => one.evaluate("typeof finish")).toBe("function");
+      expect((await send("POST", `${second}/${route}`, cookie)).status).toBe(200);
+      await one.evaluate("finish(), delete globalThis.finish");
+      expect(await slow).toMatchObject({ status: 200, body: "alice" });
+      for (const origin of [first, second]) expect((await send("GET", origin, cookie)).body).toBe("{}");
+      expect(await one.keys()).toHaveLength(sessionsLeft);
+    }
+  },
+);
+
+test("the recipe without a session library keeps concurrent changes and a logout", async () => {
+  const [one, other] = await twoProcesses(recipe("Without a session library"));
+  const id = await one.evaluate('logIn("alice")');
+  const add = `addToCart("${id}", "book")`;
+  await Promise.all([one, other, one, other].map((app) => app.evaluate(add)));
+  expect(await other.evaluate(`sessions.get("${id}")`)).toEqual({
+    user: "alice",
+    cart: Array(4).fill("book"),
+  });
+  // Reading the entry renews it with a slack of an eighth, unless that is within the millisecond of the write.
+  await expectTtl(one, add, `sessions:${id}`, 1_800_000, 2_025_000);
+  // The logout is sent between the change's read and its write.
+  await one.evaluate(`Promise.all([${add}, logOut("${id}")])`);
+  expect([await other.evaluate(add), await other.keys()]).toEqual([undefined, []]);
+});
+
+test("the rate limit recipe counts each limit separately, over all processes", async () => {
+  const origins = await Promise.all(
+    (await twoProcesses(recipe("Rate limits and feature flags"))).map((app) => app.listen()),
+  );
+  const allowed = async (count: number, method: string, path: string): Promise<number> => {
+    const responses = await Promise.all(
+      Array.from({ length: count }, (_, i) => send(method, origins[i % 2] + path)),
+    );
+    return responses.filter(({ status }) => status === 200).length;
+  };
+  expect([await allowed(20, "GET", "/"), await allowed(10, "POST", "/login")]).toEqual([20, 5]);
+  for (let i = 0; i < 10; i++) expect(await allowed(97, "GET", "/")).toBe(97);
+  // The general limit of 1,000 has a tolerance of 10%.
+  expect(await allowed(120, "GET", "/")).toBeLessThanOrEqual(100);
+  const { status, headers } = await send("GET", origins[0]!);
+  expect([status, headers.get("retry-after")]).toEqual([429, expect.stringMatching(/^\d{1,3}$/)]);
+});
+
+const rateLimitRecipes = [
+  ["Express 4", recipe("Rate limits and feature flags").replace('from "express"', 'from "express4"')],
+  ["Express 5", recipe("Rate limits and feature flags")],
+  ["Fastify", recipe("Rate limits in Fastify")],
+];
+
+test.each(rateLimitRecipes)(
+  "the rate limit recipe on %s survives a reset connection and a failing cache",
+  async (_, text) => {
+    const app = new RecipeProcess(projectOf(text));
+    const origin = await app.listen();
+    await app.evaluate("cache.whenJoined()");
+    await app.evaluate(`(await import("node:diagnostics_channel")).subscribe("http.server.request.start",
+    ({ socket }) => (globalThis.hadNoAddress ||= socket.remoteAddress === undefined))`);
+    // The reset must arrive before the server reads the request.
+    while (!(await app.evaluate("globalThis.hadNoAddress"))) {
+      const socket = connect(Number(new URL(origin).port), "127.0.0.1");
+      socket.write("GET / HTTP/1.1\r\nHost: shop\r\n\r\n", () => socket.resetAndDestroy());
+      await once(socket, "close");
+    }
+    expect((await send("POST", `${origin}/login`)).status).toBe(200);
+    await app.evaluate("cache.close()");
+    expect((await send("POST", `${origin}/login`)).status).toBe(503);
+  },
+);
+
+test.each(rateLimitRecipes)(
+  "the rate limit recipe on %s allows five logins per IPv6 network",
+  async (_, text) => {
+    const behindProxy = text
+      .replace("express()", 'express().set("trust proxy", "loopback")')
+      .replace("fastify()", 'fastify({ trustProxy: "loopback" })');
+    const origins = await Promise.all((await twoProcesses(behindProxy)).map((app) => app.listen()));
+    for (const network of ["2001:db8:1::", "2001:db8:2::"]) {
+      const responses = await Promise.all(
+        Array.from({ length: 50 }, (_, i) =>
+          fetch(`${origins[i % 2]}/login`, {
+            method: "POST",
+            headers: { "x-forwarded-for": network + (i + 1) },
+          }),
+        ),
+      );
+      expect(responses.filter(({ ok }) => ok).length).toBe(5);
+    }
+  },
+);
+
+test("the feature flag recipe keeps concurrent changes", async () => {
+  const apps = await twoProcesses(recipe("Rate limits and feature flags", 1));
+  await Promise.all([..."abcd"].map((flag, i) => apps[i % 2]!.evaluate(`enable("${flag}")`)));
+  expect(await apps[0].evaluate('flags.get("shop")')).toEqual({
+    newCheckout: true,
+    a: true,
+    b: true,
+    c: true,
+    d: true,
+  });
+});
+
+test("the lock recipe releases its lock, gets rising tokens, and skips the work while another process holds it", async () => {
+  const project = projectOf(recipe("Locks"));
+  const holder = new RecipeProcess(project);
+  const token = /^UPDATE .* (\S+)\n$/.exec(await holder.output())![1];
+  expect(await holder.evaluate("String(lock.token)")).toBe(token);
+  expect(await holder.evaluate('(await cache.lock("invoices", { ttl: "1h" })).token > lock.token')).toBe(
+    true,
+  );
+  expect(await new RecipeProcess(project).output()).toBe("");
+});
+
+test("the test recipe expires its entry without waiting", async () => {
+  expect(await new RecipeProcess(projectOf(recipe("Testing expiry"))).output()).toBe("undefined\n");
+});
+
+test.each([
+  ["cache-manager", recipe("Keyv, cache-manager and NestJS"), "manager"],
+  ["NestJS", recipe("Keyv, cache-manager and NestJS", 1), "app.get(Cache)"],
+])("the %s recipe shares values and removals", async (_, text, manager) => {
+  const [one, other] = await twoProcesses(text);
+  expect(await one.output()).toMatch(/12\n$/);
+  await expectTtl(one, `${manager}.wrap("tax", () => 1)`, "keyv:shop:tax", 60_000);
+  expect(await other.evaluate(`${manager}.wrap("tax", () => 2)`)).toBe(1);
+  await one.evaluate(`${manager}.del("tax")`);
+  expect(await other.evaluate(`${manager}.wrap("tax", () => 3)`)).toBe(3);
+});
+
+test("the unstorage recipe shares items under its base, with its default TTL", async () => {
+  const [one, other] = await twoProcesses(recipe("Nuxt, Nitro and unstorage"));
+  expect(await one.output()).toBe("{ text: 'Hello' }\n");
+  await expectTtl(one, 'storage.setItem("item", [1])', "unstorage:app:item", 3_600_000);
+  expect(await other.evaluate('storage.getItem("item")')).toEqual([1]);
+});
+
+test("the Nuxt recipe gives Nitro the configuration that the Nitro server is tested with", () => {
+  const configOf = (text: string): unknown => new Function(text.replace("export default", "return"))();
+  expect(configOf(recipe("Nuxt, Nitro and unstorage", 2))).toEqual({
+    nitro: configOf(recipe("Nuxt, Nitro and unstorage", 1)),
+  });
+});
+
+test("the undici recipe shares the responses of fetch and request until a POST", async () => {
+  let served = 0;
+  const server = createServer((_, response) =>
+    response.setHeader("cache-control", "max-age=3600").end(`${++served}`),
+  );
+  onTestFinished(() => server.close().closeAllConnections());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
+  const [one, other] = await twoProcesses(recipe("Responses to HTTP requests"));
+  const fetched = (method = "GET") => `(await fetch("${url}", { method: "${method}" })).text()`;
+  expect(await one.evaluate(fetched())).toBe("1");
+  await expect.poll(() => other.keys()).toHaveLength(1);
+  expect(await other.evaluate(fetched())).toBe("1");
+  expect(await other.evaluate(`(await (await import("undici")).request("${url}")).body.text()`)).toBe("1");
+  await one.evaluate(fetched("POST"));
+  await expect.poll(() => other.evaluate(fetched())).toBe("3");
+});

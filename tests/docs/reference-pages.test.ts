@@ -1,0 +1,281 @@
+/** Keeps the generated pages equal to their sources. Regenerate them with `npx vitest run tests/docs/reference-pages.test.ts -u`. */
+import { readFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { parseAst } from "rolldown/parseAst";
+import { expect, test } from "vitest";
+import { errorTable } from "../../src/base/errors.ts";
+import { type Option, optionNames, options } from "../../src/cli/args/options.ts";
+import { sharedCacheOptionNames } from "../../src/library/shared-cache.ts";
+import { commandDefinitions } from "../../src/redis/commands/index.ts";
+import { type LogEventEntry, logEvents } from "../../src/telemetry/log-events.ts";
+import { processMetrics } from "../../src/telemetry/metrics/process.ts";
+import { queryMetrics } from "../../src/telemetry/metrics/query-metrics.ts";
+import { metricTable } from "../../src/telemetry/metrics/table.ts";
+import { apiPage } from "./api-page.ts";
+
+const generatedFrom = (source: string): string =>
+  `This page is generated from \`${source}\` by \`npx vitest run tests/docs/reference-pages.test.ts -u\`.`;
+
+/** The heading of each command group, in the page's order. */
+const commandGroups: Readonly<Record<string, string>> = {
+  generic: "Keys",
+  string: "Strings",
+  hash: "Hashes",
+  list: "Lists",
+  set: "Sets",
+  "sorted-set": "Sorted sets",
+  bitmap: "Bitmaps",
+  hyperloglog: "HyperLogLogs",
+  transactions: "Transactions",
+  scripting: "Scripts",
+  pubsub: "Pub/sub",
+  connection: "Connections",
+  server: "Server",
+  cluster: "Cluster",
+};
+
+test("docs/redis-commands.md lists every command of the Redis server", async () => {
+  // A container such as CLIENT has no handler; its subcommands are listed instead.
+  const commands = Object.entries(commandDefinitions)
+    .filter(([, { handle }]) => handle !== undefined)
+    .map(([name, { group, summary }]) => ({ name: name.replace("|", " ").toUpperCase(), group, summary }))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
+  expect(new Set(commands.map(({ group }) => group))).toEqual(new Set(Object.keys(commandGroups)));
+  const sections = Object.entries(commandGroups).flatMap(([group, heading]) => [
+    `## ${heading}`,
+    "",
+    "| Command | Description |",
+    "|---|---|",
+    ...commands
+      .filter((command) => command.group === group)
+      .map(({ name, summary }) => `| \`${name}\` | ${summary} |`),
+    "",
+  ]);
+  const page = [
+    "# Redis commands",
+    "",
+    "The Redis port accepts these commands, with the same syntax as Redis. See also the",
+    "[differences from Redis](redis.md#how-it-differs-from-redis), the [size limits](redis.md#limits) and the",
+    "[unsupported commands](redis.md#unsupported-commands).",
+    "",
+    generatedFrom("src/redis/commands/"),
+    "",
+    ...sections,
+  ].join("\n");
+  await expect(page).toMatchFileSnapshot("../../docs/redis-commands.md");
+});
+
+test("docs/errors.md is the table of errors", async () => {
+  const rows = Object.entries(errorTable).map(
+    ([code, { status, meaning }]) => `| \`${code}\` | ${status} | ${meaning} |`,
+  );
+  const page = [
+    "# Errors",
+    "",
+    "Every error has a stable `code`. In the library it is a `RingcacheError` with `code`, `message`, `outcome` and,",
+    'where there is one, `cause`. Over HTTP it is `{"error":{"code","message"}}` with the status below.',
+    "`outcome` is `none` if the operation did not take effect and never will, `unknown` if it may have or still may.",
+    "",
+    generatedFrom("src/base/errors.ts"),
+    "",
+    "| code | HTTP status | meaning |",
+    "|---|---|---|",
+    ...rows,
+    "",
+  ].join("\n");
+  await expect(page).toMatchFileSnapshot("../../docs/errors.md");
+});
+
+test("docs/logs.md is the table of log events", async () => {
+  const rows = Object.entries(logEvents).map(([event, entry]) => {
+    const { level, fields, meaning }: LogEventEntry = entry;
+    const described = Object.entries(fields).map(([name, what]) => `\`${name.replace("?", "")}\`: ${what}`);
+    return `| \`${event}\` | ${level} | ${described.join("; ")} | ${meaning} |`.replaceAll("|  |", "| |");
+  });
+  const page = [
+    "# Logs",
+    "",
+    "A node writes one line per event to stdout, as JSON or, on a terminal or with `--log-format human`, as text. Normal",
+    "requests and connections are not logged. `--log-level` sets the minimum level; `silent` disables logging.",
+    "",
+    "```json",
+    '{"level":"warn","time":"2026-11-27T20:15:04.482Z","node":"node-1","event":"node-died","member":"node-3","proof":"process","msg":"node-3 is dead: its process is gone"}',
+    "```",
+    "",
+    "Every line has `level`, `time` (UTC, with milliseconds), `event` and `msg`. All but process-wide events also have `node`.",
+    "Event names and fields are stable, although more may be added. The text in `msg` may change. Logs never contain keys,",
+    "values or passwords. A field named `error` holds a message; `err` holds `type`, `message` and `stack`.",
+    "",
+    "Logging never blocks a node. If output cannot be written (a full disk, a stalled reader), up to 256 KiB is buffered.",
+    "Further lines are dropped and counted in `ringcache_log_dropped_total`, and `log-dropped` is logged when output resumes.",
+    "",
+    "The library sends the same events to the logger in its `log` option.",
+    "",
+    "## Process warnings",
+    "",
+    "Without a `log`, the library emits one process warning for each kind of lasting fault, such as a failed disk, an expiring",
+    "certificate, or a loaded value that can't be stored. An outage counts after 30 s, and a failure that is retried counts if it keeps recurring.",
+    "A failed join, a dead thread and unconfirmed writes at exit warn even with a `log`. The warnings' `name` is `RingcacheWarning`.",
+    'Node prints them to stderr, and passes them to `process.on("warning")`.',
+    "",
+    "## Events",
+    "",
+    "Alert on `partitions-lost`, `partitions-orphaned` and `copy-missing`, which mean that data is lost or unavailable, and on",
+    "`drain-incomplete`, `isolated`, `fenced`, `nats-closed`, `defect` and `defect-survived`. An occasional `…-retry` or",
+    "`…-unanswered` event is harmless; investigate if they repeat.",
+    "",
+    generatedFrom("src/telemetry/log-events.ts"),
+    "",
+    "| event | level | fields | meaning |",
+    "|---|---|---|---|",
+    ...rows,
+    "",
+  ].join("\n");
+  await expect(page).toMatchFileSnapshot("../../docs/logs.md");
+});
+
+/** One row of the options page. */
+function optionRow(name: string, option: Option<unknown>): string {
+  const { kind, env, commands, description, defaultIn = {} } = option;
+  const preset = (text: string): string => (text === "" || kind.placeholder === "" ? "" : `\`${text}\``);
+  const presets = [
+    preset(option.default),
+    ...Object.entries(defaultIn).map(([command, text]) => `${preset(text)} in \`${command}\``),
+  ].join(", ");
+  const cells = [
+    `\`--${name}\``,
+    description,
+    presets,
+    kind.bound,
+    kind.unit,
+    env === undefined ? "" : `\`${env}\``,
+    commands.map((command) => `\`${command}\``).join(" "),
+  ];
+  return `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`.replaceAll("|  |", "| |");
+}
+
+test("docs/options.md is the table of options", async () => {
+  const page = [
+    "# Options",
+    "",
+    "Write an option as `--name VALUE` or `--name=VALUE`, with one dash or two. If an option is repeated, the last value wins.",
+    "The command line overrides environment variables, and an empty variable counts as unset. Everything after `--` is a",
+    "positional argument.",
+    "",
+    "| value | examples | notes |",
+    "|---|---|---|",
+    "| size | `512mb`, `512M`, `512Mi`, `1 GiB`, `1.5g`, `1073741824`, `50%` | Every unit is a power of 1024. A plain number is bytes. |",
+    "| duration | `500ms`, `1.5s`, `5 min`, `1m30s`, `1h`, `7 days` | Needs a unit, except in `--ttl`, where a plain number is seconds. `1M` is refused as ambiguous. |",
+    "| boolean | `true`, `1`, `yes`, `on`; `false`, `0`, `no`, `off` | On the command line: `--insecure` or `--insecure=false`. |",
+    "| choice | `info`, `INFO` | Redis's `allkeys-lru`, `noeviction` and, for `--fsync`, `no` are accepted too. |",
+    "",
+    "**A flag that has no effect**, such as `--fsync` without `--data`, causes a warning on stderr. One that leaves the target",
+    "or the permissions in doubt, such as `--url` with `--coordination`, is a usage error, although `recover` only warns. See",
+    "[Connecting a command](monitoring.md#connecting-a-command).",
+    "",
+    "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",
+    "trailing line break is removed. An unknown `RINGCACHE_` variable causes a warning on stderr.",
+    "",
+    "**Files of `node --env-file`** are read a second time, to restore settings that Node's parser drops. A line that is not",
+    "`NAME=VALUE`, or a value that a quote or an unquoted `#` cuts short, causes a warning.",
+    "",
+    "**Text files** may be UTF-8 or, with a byte order mark, UTF-16, and may have CRLF line endings. An empty password file",
+    "is rejected.",
+    "",
+    "**Passwords** belong in environment variables or files, because the process list shows the command line until the",
+    "program has started. To use a file, such as a Docker or Kubernetes secret, append `_FILE` to the variable name:",
+    "`RINGCACHE_NATS_FILE` names a file that contains the value of `RINGCACHE_NATS`. Errors, logs and reports never show",
+    "passwords.",
+    "",
+    "**Exit codes** are 2 for a usage error and 1 if the command fails, for example because a port is in use or the store is",
+    "unreachable. The reason is printed on stderr.",
+    "",
+    generatedFrom("src/cli/args/options.ts"),
+    "",
+    "| option | description | default | valid values | unit | environment | commands |",
+    "|---|---|---|---|---|---|---|",
+    ...optionNames.map((name) => optionRow(name, options[name])),
+    "",
+  ].join("\n");
+  await expect(page).toMatchFileSnapshot("../../docs/options.md");
+});
+
+test("docs/metrics.md is the table of metrics", async () => {
+  const cell = (words: string): string => words.replaceAll("|", "\\|");
+  const head = ["| metric | labels | description | advice |", "|---|---|---|---|"];
+  const chapters = Object.entries({ ...metricTable, "Cached queries": queryMetrics }).flatMap(
+    ([chapter, rows]) => [
+      `## ${chapter}`,
+      "",
+      ...head,
+      ...rows.map(({ name, type, labels, help, advice }) => {
+        const names = labels.map((label) => `\`${label}\``).join(" ");
+        return `| \`${name}\` (${type}) | ${names} | ${cell(help)} | ${cell(advice)} |`.replace(
+          "|  |",
+          "| |",
+        );
+      }),
+      "",
+    ],
+  );
+  const ofProcess = Object.entries(processMetrics).map(([name, { help, advice }]) =>
+    `| \`${name}\` | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |"),
+  );
+  const page = [
+    "# Metrics",
+    "",
+    "Every node serves these metrics in the Prometheus text format at `GET /metrics`. Labels never contain keys or client",
+    "addresses. For alerts and dashboards, see [Monitoring](monitoring.md). The metrics of cached queries appear only in",
+    "`cache.metrics()` of a process that has a [query cache](query-cache.md).",
+    "",
+    generatedFrom("src/telemetry/metrics/"),
+    "",
+    ...chapters,
+    "## Process",
+    "",
+    "These metrics come from prom-client. There is one set per process, even if it runs several nodes, as `ringcache dev`",
+    "does. Event loop lag and garbage collection are measured from the first scrape. Some metrics exist only on Linux.",
+    "",
+    "| metric | description | advice |",
+    "|---|---|---|",
+    ...ofProcess,
+    "",
+  ].join("\n");
+  await expect(page).toMatchFileSnapshot("../../docs/metrics.md");
+});
+
+test("docs/api.md has one section for each export of the package, types included", () => {
+  const read = (path: string): string => readFileSync(new URL(path, import.meta.url), "utf8");
+  const exported = parseAst(read("../../src/index.ts"), { lang: "ts" }).body.flatMap((statement) => {
+    if (statement.type !== "ExportNamedDeclaration" || statement.declaration !== null)
+      throw new Error("src/index.ts must list its exports by name");
+    return statement.specifiers.map(({ exported }) => ("name" in exported ? exported.name : exported.value));
+  });
+  const sections = [...read("../../docs/api.md").matchAll(/^## (.+)$/gm)].map(([, name]) => name);
+  expect(exported).toContain("createCache");
+  expect(sections.sort()).toEqual(exported.sort());
+});
+
+test("the API reference describes every option that sharedCache accepts, the common ones first", () => {
+  const page = apiPage(fileURLToPath(new URL("../..", import.meta.url)));
+  const chapter = page.split(/^## /m).find((text) => text.startsWith("SharedCacheOptions\n"))!;
+  const namesIn = (text: string) => [...text.matchAll(/^- `(\w+)\??: [^`]+`: \S/gm)].map(([, name]) => name);
+  expect(namesIn(chapter).sort()).toEqual([...sharedCacheOptionNames].sort());
+  const common = chapter.split("### ")[1]!;
+  expect(common).toMatch(/^Common options/);
+  expect(namesIn(common)).toEqual(expect.arrayContaining(["coordination", "redis", "platform", "backups"]));
+  expect(chapter).toMatch(/`heartbeatMs\?: number`.* from 10 to 60000\. Default: `1000`/);
+});
+
+test("the API reference omits internal members, and gives the replacement for deprecated names", () => {
+  const page = apiPage(fileURLToPath(new URL("../..", import.meta.url)));
+  expect(page).not.toMatch(/serveScripts|tryRead|`sign\b|@deprecated/);
+  expect(page).toContain("| `close` | Simulates a crash. Use `cache.close()`");
+  expect(page).toContain("## NodeSnapshot\n\n**Deprecated.**");
+});
+
+test("docs/api.md matches the library's type declarations", async () => {
+  await expect(apiPage(fileURLToPath(new URL("../..", import.meta.url)))).toMatchFileSnapshot(
+    "../../docs/api.md",
+  );
+});

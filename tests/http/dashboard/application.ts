@@ -1,0 +1,43 @@
+/** Application processes that embed the library, and `ringcache dashboard` beside them. */
+import { fileURLToPath } from "node:url";
+import type { Cache } from "../../../src/index.ts";
+import { Program } from "../../support/processes/node-process.ts";
+
+const script = fileURLToPath(new URL("application-child.mjs", import.meta.url));
+const waitMs = 60_000;
+
+export class Application extends Program {
+  #runs = 0;
+
+  /** `library`: the entry point of another release. */
+  constructor(options: Readonly<Record<string, unknown>>, library = "ringcache") {
+    super([library, JSON.stringify(options)], script);
+  }
+
+  /** Runs `work` in the application. It is sent as source text, so it can't use variables from outside. */
+  async run(work: (cache: Cache<unknown>) => unknown = () => {}): Promise<this> {
+    const id = ++this.#runs;
+    this.send(JSON.stringify([id, String(work)]));
+    await this.until(
+      () => this.stdout.includes(`done ${id}.`) || undefined,
+      "the application is done",
+      waitMs,
+    );
+    return this;
+  }
+}
+
+export class Dashboard extends Program {
+  constructor(nats: string, args: readonly string[] = []) {
+    super(["dashboard", "--nats", nats, "--http", "127.0.0.1:0", ...args]);
+  }
+
+  /** Resolves with the dashboard's URL once the process has printed it. */
+  url(): Promise<string> {
+    return this.until(
+      () => /^The dashboard .*: (http\S+)\n/m.exec(this.stdout)?.[1],
+      "it prints its URL",
+      waitMs,
+    );
+  }
+}

@@ -1,0 +1,192 @@
+/** Tests in virtual time which operations wait for slot locks, and for how long. */
+import { beforeEach, expect, test } from "vitest";
+import { Code, ofKey, operation } from "../../src/cache/keyspace/operation.ts";
+import { RedisClient } from "../simulation/clients/redis-client.ts";
+import { Cluster, type ClusterNode, leaseMs, redisPort } from "../simulation/cluster.ts";
+import { Simulation } from "../simulation/fakes/sim-runtime.ts";
+import { type HeldLocks, holdLocks } from "../support/redis/held-locks.ts";
+
+const memoryBytes = 1024 ** 2;
+const soonMs = leaseMs / 4;
+
+let sim: Simulation;
+let cluster: Cluster;
+let n1: ClusterNode;
+let n2: ClusterNode;
+let n3: ClusterNode;
+/** A key of each node. */
+let [k1, k2, k3] = ["", "", ""];
+
+async function start(fsync?: "everysec"): Promise<void> {
+  sim = new Simulation(1);
+  const violation = (_kind: string, what: string): void => expect.fail(what);
+  cluster = new Cluster(sim, {
+    partitions: 6,
+    backups: 1,
+    zones: [],
+    memoryBytes,
+    eviction: "lru",
+    fsync,
+    violation,
+  });
+  [n1, n2, n3] = [cluster.start("n1"), cluster.start("n2"), cluster.start("n3")];
+  await wait(2_000);
+  [k1, k2, k3] = [keyOf(n1), keyOf(n2), keyOf(n3)];
+}
+
+beforeEach(() => start());
+
+function keyOf({ cache }: ClusterNode): string {
+  return [..."abcdefghijklmnopqrstuvwxyz"].find((key) => cache!.ring.serves(cache!.ring.partitionFor(key)))!;
+}
+
+const wait = (ms: number): Promise<void> => sim.run(sim.nowMs + ms);
+const soon = <T>(promise: Promise<T>): Promise<T> => sim.settle(promise, soonMs);
+const hold = (node: ClusterNode, ...keys: string[]): Promise<HeldLocks> =>
+  soon(holdLocks(node.cache!, ...keys));
+const read = (held: HeldLocks, key: string) => soon(held.execute(ofKey(Code.get, Buffer.from(key))));
+
+/** Sends the commands on a new connection, and resolves with the text of the last reply. */
+function send({ id }: ClusterNode, ...commands: string[]): Promise<string | undefined> {
+  const client = new RedisClient(cluster.clientNetwork.transportOf(sim.node("client")), id, redisPort);
+  const replies = commands.map(
+    (command) =>
+      new Promise<string | undefined>((resolve) =>
+        client.send(
+          [command.split(" ")],
+          [{ replied: ({ text }) => resolve(text), lost: () => resolve("lost") }],
+        ),
+      ),
+  );
+  return replies.at(-1)!;
+}
+
+test("a locked key doesn't expire", async () => {
+  await soon(send(n1, `SET ${k1} value PX 100`));
+  const held = await hold(n2, k1);
+  await wait(2_000);
+  expect(await read(held, k1)).toBe("value");
+  held.release();
+  expect(await soon(send(n1, `EXISTS ${k1}`))).toBe("0");
+});
+
+test("a locked key is not evicted, and others are, even if it fills the largest partition", async () => {
+  const value = "v".repeat(memoryBytes / 3);
+  await soon(send(n1, `SET ${k1} ${value}`));
+  const held = await hold(n2, k1);
+  for (let i = 0; i < 600; i++)
+    expect(await soon(send(n1, `SET filler:${i} ${"x".repeat(8_000)}`))).toBe("OK");
+  const oldest = Array.from({ length: 100 }, (_, i) => `filler:${i}`);
+  expect(await soon(send(n1, `EXISTS ${oldest.join(" ")}`))).toBe("0");
+  expect(await read(held, k1)).toHaveLength(value.length);
+});
+
+test.each<[string, (node: ClusterNode) => Promise<unknown>]>([
+  ["GET", (node) => send(node, `GET ${k1}`)],
+  ["MGET", (node) => send(node, `MGET ${k1} ${k2}`)],
+  ["MSET", (node) => send(node, `MSET ${k1} new`)],
+  ["DEL", (node) => send(node, `DEL ${k1} ${k2}`)],
+  ["KEYS", (node) => send(node, "KEYS *")],
+  ["FLUSHALL", (node) => send(node, "FLUSHALL")],
+  ["the library's get", ({ library }) => library!.get(k1)],
+  ["the library's getMany", ({ library }) => library!.getMany([k1, k2])],
+  ["the library's getOrSet", ({ library }) => library!.getOrSet(k1, () => "new")],
+  ["the library's set", ({ library }) => library!.set(k1, "new")],
+  ["the library's clear", ({ library }) => library!.clear()],
+  ["the library's invalidateTag", ({ library }) => library!.invalidateTag("tag")],
+])("%s waits for a lock, on the owner and on another node", async (_name, run) => {
+  await soon(n1.library!.set(k1, "old", { tags: ["tag"] }));
+  const held = await hold(n3, k1);
+  const results: unknown[] = [];
+  const running = [n1, n2].map(async (node) => results.push(await run(node)));
+  await wait(soonMs);
+  expect([results, await read(held, k1)]).toEqual([[], "old"]);
+  held.release();
+  await soon(Promise.all(running));
+  expect(results.join()).not.toMatch(/ERR|TRYAGAIN/);
+});
+
+test("commands and transactions get a slot in arrival order", async () => {
+  const { ring } = n1.cache!;
+  // With the other lock held, a transaction would queue there instead.
+  const [first, second] = [k1, k2].sort((a, b) => ring.partitionFor(a) - ring.partitionFor(b));
+  const held = await hold(n3, first!);
+  for (let i = 0; i < 10; i++) {
+    const append = `APPEND ${first} ${i}`;
+    void send(cluster.up[i % 3]!, ...(i % 2 === 0 ? [append] : ["MULTI", append, `INCR ${second}`, "EXEC"]));
+    await wait(50);
+  }
+  held.release();
+  expect(await soon(send(n1, `GET ${first}`))).toBe("0123456789");
+});
+
+test("a lock lasts while its holder makes progress, and ends a lease period after it stalls", async () => {
+  const held = await hold(n3, k1, k2);
+  let reply: string | undefined;
+  void send(n1, `SET ${k1} x`).then((text) => {
+    reply = text;
+  });
+  for (let i = 0; i < 8; i++) {
+    await read(held, k2);
+    await wait(leaseMs / 4);
+  }
+  expect(reply).toBeUndefined();
+  await wait(1.5 * leaseMs);
+  expect(reply).toBe("OK");
+  await expect(read(held, k1)).rejects.toMatchObject({ code: "LINK_LOST" });
+});
+
+test("neither the locks of a dead node nor its queued requests last a lease period", async () => {
+  await hold(n3, k1);
+  for (let i = 0; i < 20; i++) void holdLocks(n3.cache!, k1);
+  await wait(10);
+  cluster.kill(n3);
+  expect(await soon(send(n2, `MSET ${k1} x ${k2} x`))).toBe("OK");
+});
+
+test("a transaction that waits for an unavailable partition doesn't block its other keys", async () => {
+  n3.process.pause();
+  const blocked = send(n2, `MSET ${k1} late ${k3} late`);
+  await wait(10);
+  expect(await soon(send(n1, `MSET ${k1} early ${k2} early`))).toBe("OK");
+  expect(await sim.settle(blocked, 3 * leaseMs)).toBe("OK");
+  expect(await soon(send(n1, `GET ${k1}`))).toBe("late");
+});
+
+test("a stopping node with a disk waits for a lock that was granted during its announcement", async () => {
+  await start("everysec");
+  const left = cluster.leave(n1, false);
+  const held = await hold(n2, k1);
+  await wait(500);
+  expect(await read(held, k1)).toBeNull();
+  held.release();
+  await soon(left);
+});
+
+test("a node that has withdrawn keeps its locks while it finishes its commands", async () => {
+  await start("everysec");
+  const held = await hold(n1, k2);
+  await soon(n1.cache!.drain());
+  await wait(soonMs);
+  expect(await read(held, k2)).toBeNull();
+});
+
+test("a batched write doesn't wait for a locked key in the same batch, and each executes once, in order", async () => {
+  const cache = n1.cache!;
+  const free = Array.from({ length: 100 }, (_, i) => `free:${i}`).find(
+    (key) => cache.ring.nodeFor(key) === "n2",
+  )!;
+  const held = await hold(n3, k2);
+  const increment = (key: string) =>
+    new Promise((resolve) =>
+      cache.execute(operation(Code.add, [Buffer.from(key)], { numbers: [1] }), (error, sum) =>
+        resolve(error ?? sum),
+      ),
+    );
+  const blocked = Promise.all([increment(k2), increment(k2)]);
+  expect(await soon(increment(free))).toBe(1);
+  await wait(50);
+  held.release();
+  expect(await soon(blocked)).toEqual([1, 2]);
+  expect(await soon(increment(k2))).toBe(3);
+});

@@ -1,0 +1,72 @@
+/** Files written by each release that has persistence. `tests/releases/fixtures.upgrade.ts` explains how to record them. */
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { releases } from "../releases.ts";
+import { checkout, connect, ringcache, startDev } from "./dev-cluster.ts";
+import { expectClusters, extract, temporaryFolder } from "./stored-cluster.ts";
+import { decompressData, expectEntries, password } from "./stored-files.ts";
+import { expectPool } from "./stored-pool.ts";
+
+describe.each(releases.filter(({ level }) => level >= 2))("files of $version", ({ version }) => {
+  let files: string;
+  beforeAll(() => {
+    files = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
+    cpSync(new URL(`fixtures/${version}`, import.meta.url), files, { recursive: true });
+    decompressData(files);
+  });
+  afterAll(() => rmSync(files, { recursive: true, force: true }));
+
+  test("a data folder opens with all entries", async () => {
+    await expectEntries(await startDev(checkout, ["--data", join(files, "data")]));
+  });
+
+  test("a backup restores all entries", async () => {
+    const dev = await startDev(checkout, ["--partitions", "5"]);
+    await ringcache(checkout, ["restore", join(files, "backup"), "--url", dev.url]);
+    await expectEntries(dev);
+  });
+
+  test("a backup keeps or replaces a large hash whole", async () => {
+    const dev = await startDev(checkout);
+    const redis = connect(dev);
+    const restore = ["restore", join(files, "backup"), "--url", dev.url];
+    await redis.hset("stopped:large", { other: "field" });
+    await redis.set("killed:large", "another type");
+    await ringcache(checkout, restore);
+    expect(await redis.hgetall("stopped:large")).toEqual({ other: "field" });
+    expect(await redis.get("killed:large")).toBe("another type");
+    await ringcache(checkout, [...restore, "--replace"]);
+    await expectEntries(dev);
+  });
+
+  test("a users file keeps its passwords, roles and key patterns", async () => {
+    const redis = connect(await startDev(checkout, ["--users", join(files, "users.txt")]));
+    await redis.auth("ops", password);
+    await redis.set("shop:1", "v");
+    await redis.auth("reader", password);
+    expect(await redis.get("shop:1")).toBe("v");
+    await expect(redis.get("other")).rejects.toThrow(/^NOPERM/);
+    await expect(redis.set("shop:1", "w")).rejects.toThrow(/^NOPERM/);
+    await expect(redis.auth("ops", "wrong")).rejects.toThrow(/^WRONGPASS/);
+  });
+});
+
+test.each(releases.filter(({ level }) => level >= 4))(
+  "clusters resume from a coordination folder of $version",
+  async ({ version, level }) => {
+    const files = temporaryFolder();
+    extract(new URL(`fixtures/${version}/clusters.json.gz`, import.meta.url), files);
+    await expectClusters(level, join(files, "coordination"), files);
+  },
+);
+
+test.each(releases.filter(({ level }) => level >= 5))(
+  "one worker opens the data folder of a pool of $version",
+  async ({ version, level }) => {
+    const home = temporaryFolder();
+    extract(new URL(`fixtures/${version}/pool.json.gz`, import.meta.url), home);
+    await expectPool(level, home, 1);
+  },
+);

@@ -1,6 +1,0 @@
-import { expect, test } from "vitest";
-import { tagRaces } from "./tag-races.ts";
-
-test("an invalidated entry is gone everywhere, although a slow node had not seen its removal", async () => {
-  for (let seed = 1; seed <= 20; seed++) expect(await tagRaces(seed), `seed ${seed}`).toEqual([]);
-});

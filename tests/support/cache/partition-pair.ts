@@ -1,0 +1,88 @@
+/**
+ * Executes operations on an owner's store and replicates their effects, asserting that owner and replica stay
+ * identical.
+ */
+import { expect } from "vitest";
+import { decodeEffects, encodeEffects } from "../../../src/cache/keyspace/effects.ts";
+import { Keyspace } from "../../../src/cache/keyspace/keyspace.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Operation,
+  type OperationArguments,
+  operation,
+} from "../../../src/cache/keyspace/operation.ts";
+import { decodeResult, putResult, type Result, resultSizeBytes } from "../../../src/cache/keyspace/result.ts";
+import { decodeOperations, operationsSizeBytes, putOperations } from "../../../src/cache/operations/codec.ts";
+import { execute } from "../../../src/cache/operations/execute.ts";
+import type { Partition } from "../../../src/cache/partition/partition.ts";
+import { applyEffects, isApplicable } from "../../../src/cache/sync/apply.ts";
+import { Span } from "../../../src/storage/span.ts";
+import { type Plain, plain } from "./ask.ts";
+import { testStores } from "./stores.ts";
+
+const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
+
+export function encodedOperations(operations: readonly Operation[]): Buffer {
+  const buffer = Buffer.alloc(operationsSizeBytes(operations));
+  expect(putOperations(buffer, 0, operations)).toBe(buffer.length);
+  return buffer;
+}
+
+export function encodedResult(result: Result): Buffer {
+  const buffer = Buffer.alloc(resultSizeBytes(result));
+  expect(putResult(buffer, 0, result)).toBe(buffer.length);
+  return buffer;
+}
+
+/** Embeds the bytes in a larger buffer, as in a client's request, to catch reads outside the span. */
+function embedded({ buffer }: Span): Span {
+  const around = bytes("\n");
+  return new Span().of(Buffer.concat([around, buffer, around]), 1, 1 + buffer.length);
+}
+
+/** An owner's store, and a replica's store that receives the effects of each atomic batch. */
+export class PartitionPair {
+  readonly owner = testStores().create({ low: 1, high: 2 });
+  readonly replica = testStores().create({ low: 3, high: 4 });
+  readonly #space = new Keyspace(this.owner);
+  nowMs = 1_000;
+  /** Whether the replica supports patch effects. */
+  mayPatch = true;
+  /** The size of the values that the last batch sent to the replica. */
+  effectBytes = 0;
+  #lsn = 0;
+
+  run(...parts: Operation[]): Plain[] {
+    const space = this.#space;
+    space.begin(this.nowMs, ++this.#lsn, true, this.mayPatch);
+    const sent = decodeOperations(encodedOperations(parts));
+    const results = execute(
+      space,
+      atomicBatchOf(sent.map((part) => ({ ...part, values: part.values.map(embedded) }))),
+    );
+    const { answer, effects } = decodeEffects(encodeEffects(encodedResult(results), space.effects));
+    expect(effects).toHaveLength(space.changes);
+    const replica = { store: this.replica } as Partition;
+    for (const effect of effects) expect(isApplicable(replica, effect, true)).toBe(true);
+    applyEffects(replica, effects, this.#lsn);
+    expect(this.replica.digest()).toBe(this.owner.digest());
+    // Apply the effects again, as on a syncing replica whose snapshot already includes them.
+    applyEffects(replica, effects, this.#lsn);
+    expect(this.replica.digest()).toBe(this.owner.digest());
+    this.effectBytes = effects.reduce((sum, { value }) => sum + value.length, 0);
+    return plain(decodeResult(answer)) as Plain[];
+  }
+
+  one(code: Code, keys: string[], given: OperationArguments = {}): Plain {
+    return this.run(operation(code, keys.map(bytes), given))[0]!;
+  }
+
+  set(key: string, value: string, flags = 0, expiresAtMs = 0): Plain {
+    return this.one(Code.set, [key], { values: [bytes(value)], numbers: [expiresAtMs], flags });
+  }
+
+  get(key: string): Plain {
+    return this.one(Code.get, [key]);
+  }
+}
