@@ -29,7 +29,7 @@ export type { ClearOptions, InvalidateOptions } from "./library/invalidating.ts"
 export type { IterationOptions } from "./library/iteration.ts";
 export type { BindOptions } from "./library/lifecycle/process-binding.ts";
 export type { FactoryContext } from "./library/loads/factory-call.ts";
-export type { Factory } from "./library/loads/loading.ts";
+export type { Factory } from "./library/loads/key-load.ts";
 export type { ManyContext, ManyFactory, Pairs } from "./library/loads/loading-many.ts";
 export type { Lease, LockOptions } from "./library/locks.ts";
 export type { NamespaceOptions } from "./library/namespaces.ts";

@@ -5,7 +5,7 @@ import { described, requireFunction, requireOptions } from "../config/options.ts
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import type { Cache } from "../library/cache.ts";
 import type { FactoryContext } from "../library/loads/factory-call.ts";
-import type { Factory } from "../library/loads/loading.ts";
+import type { Factory } from "../library/loads/key-load.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
 import { checkLoad, type LoadOptions, loadOptionNames } from "../library/options/load-options.ts";
 import { type QueryBackend, queryBackendMethod } from "../library/query-backend.ts";

@@ -12,7 +12,7 @@ const released = {
     readLeases restoreLog scanByState scriptForwarding scriptThreads staging syncReservation tokenOptions`,
   5: `clearCached counterEntries fieldExpiryTracking flowControl knownPeers losslessWatches lostMembers
     memberRemoval nodeThread pubsubFlushAndLoss`,
-  6: `countCalls findFlags handBack invalidateTags nearHints provisionalClusters stateFiles volatileTag`,
+  6: `countCalls findFlags handBack invalidateTags nearHints provisionalClusters stateFiles unrestorableTag`,
 };
 
 test("released features keep their levels, and all others have the level of this release", () => {

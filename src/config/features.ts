@@ -71,7 +71,7 @@ const levels = {
   nearHints: 6, // Owners tell near caches the hashes of keys, by which those report their hits.
   provisionalClusters: 6, // A node that reaches no member can found a cluster that later nodes take over.
   stateFiles: 6, // A data folder has `.state` files instead of `.json` files.
-  volatileTag: 6, // Recovery drops entries with the tag `ringcache:volatile`, and a scan can omit them.
+  unrestorableTag: 6, // Recovery drops entries with the tag `ringcache:volatile`, and a scan can omit them.
 
   // Release 0.7.0
   earlyCalls: 7, // A process can allow rate-limited calls before it has the window from the owner.

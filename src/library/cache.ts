@@ -26,7 +26,7 @@ import { type BindOptions, bindToProcess } from "./lifecycle/process-binding.ts"
 import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
 import type { FactoryContext } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
-import type { Factory } from "./loads/loading.ts";
+import type { Factory } from "./loads/key-load.ts";
 import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loads/loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { type NamespaceOptions, namespaceOf } from "./namespaces.ts";

@@ -4,7 +4,7 @@ import { keptAlive } from "../base/runtime.ts";
 import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
-import { type Factory, load } from "./loads/loading.ts";
+import { type Factory, load } from "./loads/key-load.ts";
 import { type Lookup, lookUp } from "./loads/unshared-loads.ts";
 import type { EntryOptions } from "./options/entry-options.ts";
 import type { LoadOptions } from "./options/load-options.ts";

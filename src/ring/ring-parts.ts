@@ -34,7 +34,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const { leaseMs } = config;
   const members = await open(`${clusterName}-members`, { leaseMs, isRenewal: isRenewalOf });
   const bucket = await open(`${clusterName}-ring`, {
-    volatileKeys: [coordinatorKey],
+    unsyncedKeys: [coordinatorKey],
     isRenewal: isRenewalOf,
   });
   const isClient = config.role === "client";

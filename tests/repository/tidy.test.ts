@@ -338,6 +338,28 @@ test("no call spreads an unbounded array into its arguments", () => {
   expect(linesThatMatch(shipped, spread).filter((line) => !few.test(line))).toEqual([]);
 });
 
+test("no two classes in src have the same name", () => {
+  const classes = [...shipped, ...sourcesUnder("src", /\.js$/)].flatMap(({ path, text }) =>
+    [...codeOf(text).matchAll(/\bclass ([A-Z]\w*)/g)].map(([, name]) => ({ name, path })),
+  );
+  expect(classes).toContainEqual({ name: "Cache", path: "src/library/cache.ts" });
+  expect(classes.filter((one) => classes.some((other) => other !== one && other.name === one.name))).toEqual(
+    [],
+  );
+});
+
+test("src has no mutants, which are edits in tests/simulation/mutants", () => {
+  expect(everySource.filter(({ text }) => /mutant/i.test(text)).map(({ path }) => path)).toEqual([]);
+});
+
+test("only backoff.ts computes an exponential delay", () => {
+  // The stall limit of admission.ts is no retry delay: it doubles and halves with the clients' speed.
+  const elsewhere = shipped.filter(({ path }) => !/^src\/(base\/backoff|net\/admission)\.ts/.test(path));
+  const growth = /Ms\w* \* [\d.]+ \*\* |\*\* .*MsMax|Ms \*= |(\b\w+Ms) = .*(\d \* [\w.#]*\1\b|\1 \* 2\b)/;
+  expect("delayMs = Math.min(2 * delayMs, delayMsMax)").toMatch(growth);
+  expect(linesThatMatch(elsewhere, growth)).toEqual([]);
+});
+
 test("there are no default exports", () => {
   // unstorage drivers are default exports by convention.
   const sources = everySource.filter(({ path }) => path !== "src/adapters/unstorage.ts");

@@ -1,6 +1,6 @@
 /** Matches the option `tables` with the catalog: which reads can be cached, and with which tags. */
 import { RingcacheError } from "../../base/errors.ts";
-import { volatileTag } from "../../cache/keyspace/volatile-tag.ts";
+import { unrestorableTag } from "../../cache/keyspace/unrestorable-tag.ts";
 import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
 import { hashesOf, type Normalize, normalizerOf } from "./column-values.ts";
 import type { Read } from "./reads.ts";
@@ -73,7 +73,7 @@ export class Coverage {
 
   /** A result's tags. `reads` must have no gap. A table with unrecognized or too many values is tagged as read whole. */
   tagsOf(reads: readonly Read[], tags: Tags, ownTagCount: number): string[] {
-    const all = [volatileTag, tags.everything];
+    const all = [unrestorableTag, tags.everything];
     const keys = new Set(reads.map(({ table }) => table));
     let reserved = ownTagCount + keys.size;
     for (const key of keys) {

@@ -1,6 +1,6 @@
 /** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Any process may do that at any time. */
 import { RingcacheError } from "../../base/errors.ts";
-import { volatileTag } from "../../cache/keyspace/volatile-tag.ts";
+import { unrestorableTag } from "../../cache/keyspace/unrestorable-tag.ts";
 import { Feature, supports } from "../../config/features.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
@@ -62,10 +62,11 @@ export class Follower {
     await this.#store(next, reading);
     // After a failure, a later catch-up or the triggers prune instead.
     if (reading.head.is_prunable) this.#log.prune().catch(() => {});
-    if (supports(host.handle.facts.featureLevel, Feature.volatileTag)) return this.#stateOf(reading, tags);
+    if (supports(host.handle.facts.featureLevel, Feature.unrestorableTag))
+      return this.#stateOf(reading, tags);
     return new RingcacheError(
       "UPGRADE_INCOMPLETE",
-      `cached queries need feature level ${Feature.volatileTag}: see \`ringcache upgrade\``,
+      `cached queries need feature level ${Feature.unrestorableTag}: see \`ringcache upgrade\``,
     );
   }
 
@@ -94,7 +95,7 @@ export class Follower {
     if (next !== undefined)
       await this.#backend.cursors.set(this.#cursorKey(head.generation), next, {
         ttl: cursorTtl,
-        tags: [volatileTag],
+        tags: [unrestorableTag],
       });
   }
 

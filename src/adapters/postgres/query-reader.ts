@@ -2,7 +2,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 import type { FactoryContext } from "../../library/loads/factory-call.ts";
-import type { Factory } from "../../library/loads/loading.ts";
+import type { Factory } from "../../library/loads/key-load.ts";
 import { timeoutMsOf, unlessAborted } from "../../library/options/calls.ts";
 import type { LoadOptions } from "../../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";

@@ -3,7 +3,7 @@ import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { imageWith } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
 import { countOf, PackedCursor, storedBytesMax } from "../keyspace/packed.ts";
-import { isVolatile } from "../keyspace/volatile-tag.ts";
+import { isUnrestorable } from "../keyspace/unrestorable-tag.ts";
 
 /** A batch is one operation, which must not stall its node. */
 const batchMembersMax = 2_048;
@@ -11,10 +11,10 @@ const batchBytesMax = 256 * 1024;
 
 export type BackupEntry = Parameters<typeof imageWith>[0][0];
 
-/** The copy of a volatile entry expires as soon as it is made, because no invalidation reaches a file. */
+/** The copy of an unrestorable entry expires as soon as it is made, because no invalidation reaches a file. */
 export function isExpired(entry: BackupEntry | SplitCollection, nowMs: number): boolean {
   if (entry.expiresAtMs !== 0 && entry.expiresAtMs <= nowMs) return true;
-  return !(entry instanceof SplitCollection) && isVolatile(entry.flags, entry.value);
+  return !(entry instanceof SplitCollection) && isUnrestorable(entry.flags, entry.value);
 }
 
 export class SplitCollection {

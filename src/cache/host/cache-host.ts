@@ -15,7 +15,7 @@ import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { ScriptRunner } from "../keyspace/keyspace.ts";
-import { volatileTagBytes } from "../keyspace/volatile-tag.ts";
+import { unrestorableTagBytes } from "../keyspace/unrestorable-tag.ts";
 import type { Readers } from "../near/readers.ts";
 import { OwnedPartition, type OwnerHost } from "../partition/owned-partition.ts";
 import { ancestryOf, discard } from "../partition/partition.ts";
@@ -333,7 +333,7 @@ export class CacheHost implements PartitionHost {
     const owned = this.#options.partitions.get(partition);
     // Retained data may lack acknowledged invalidations. This write can't come earlier: the disk must already follow the
     // partition, and a summary must have been compared with the unchanged entries.
-    if (owned.data.isRetained === true) owned.removeTagged(volatileTagBytes);
+    if (owned.data.isRetained === true) owned.removeTagged(unrestorableTagBytes);
     this.#windowHandover.activated(owned);
     owned.serving = true;
     owned.tail = [];

@@ -48,8 +48,8 @@ export function scanOfStates(
   return operation(Code.scan, [], { numbers: [cursor, count], values });
 }
 
-/** Makes a scan leave out volatile entries. Needs `Feature.volatileTag`. */
-export function withoutVolatile({ numbers, values }: Operation): Operation {
+/** Makes a scan leave out unrestorable entries. Needs `Feature.unrestorableTag`. */
+export function withoutUnrestorable({ numbers, values }: Operation): Operation {
   const padded = Array.from({ length: 5 }, (_, i) => values[i]?.buffer ?? noBytes);
   return operation(Code.scan, [], { numbers, values: padded });
 }

@@ -15,7 +15,7 @@ import { Keyspace } from "../../cache/keyspace/keyspace.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../../cache/keyspace/operation.ts";
 import { PackedCursor } from "../../cache/keyspace/packed.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
-import { volatileTagBytes } from "../../cache/keyspace/volatile-tag.ts";
+import { unrestorableTagBytes } from "../../cache/keyspace/unrestorable-tag.ts";
 import { execute, partsOf } from "../../cache/operations/execute.ts";
 import { putOf } from "../../cache/operations/types/entries.ts";
 import type { WireAncestor } from "../../cache/partition/ancestry-wire.ts";
@@ -155,10 +155,10 @@ async function restoreAll(seed: number, files: readonly string[], ...flags: stri
   return [...new Set(results.map(({ code }) => code))];
 }
 
-test("a volatile entry in a newer attic file removes the key's older value", async () => {
+test("an unrestorable entry in a newer attic file removes the key's older value", async () => {
   const history = new History().write(set("key", "older"));
   await restore(await history.save("a"));
-  history.write(putOf(Buffer.from("key"), Buffer.from("newer"), { tags: [volatileTagBytes] }));
+  history.write(putOf(Buffer.from("key"), Buffer.from("newer"), { tags: [unrestorableTagBytes] }));
   expect(await restore(await history.save("b"))).toMatchObject({ code: 0 });
   expect(await liveValues("key")).toEqual([undefined]);
 });

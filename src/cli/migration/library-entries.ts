@@ -4,7 +4,7 @@
  */
 import { decodeChunk } from "../../cache/exports/chunk.ts";
 import { Entry } from "../../cache/keyspace/entry.ts";
-import { isVolatile } from "../../cache/keyspace/volatile-tag.ts";
+import { isUnrestorable } from "../../cache/keyspace/unrestorable-tag.ts";
 import { Flag, isCounter, serializerOf } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
@@ -62,8 +62,8 @@ function entriesOf(store: PartitionStore): LibraryEntry[] {
 /** How an entry is evicted or compressed is a matter of the server, and no loss. */
 function lossOf(entry: Entry): string | undefined {
   if ((entry.flags & Flag.collection) !== 0) return undefined;
-  // SCAN doesn't list volatile entries, so they weren't copied.
-  if (isVolatile(entry.flags, entry.raw)) return undefined;
+  // SCAN doesn't list unrestorable entries, so they weren't copied.
+  if (isUnrestorable(entry.flags, entry.raw)) return undefined;
   if ((entry.flags & Flag.pinned) !== 0 && !isCounter(entry.flags))
     return "a library lock becomes a plain string";
   if (serializerOf(entry.flags) !== 0) return "a serialized value becomes plain bytes";

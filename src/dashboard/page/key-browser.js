@@ -5,7 +5,7 @@ import { request } from "./api.js";
 import { html } from "./html.js";
 import { LocationFacts } from "./key-location.js";
 import { KeyFacts, KeyTable, MemberTable, StateMark, StateNote, StringValue } from "./key-views.js";
-import { PageButtons, PagedList } from "./pager.js";
+import { PageButtons, PagedList } from "./paged-list.js";
 import { visible } from "./value-text.js";
 
 /** @typedef {import("../../http/keys/browse.ts").KeySummary} KeySummary */

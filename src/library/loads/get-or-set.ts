@@ -6,7 +6,7 @@ import type { LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type Read, read } from "../requests/reading.ts";
 import type { Scope } from "../requests/scope.ts";
 import { FirstRead } from "./first-read.ts";
-import { type Factory, load } from "./loading.ts";
+import { type Factory, load } from "./key-load.ts";
 
 const noOptions: LoadOptions = {};
 

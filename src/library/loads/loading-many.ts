@@ -14,7 +14,7 @@ import {
 import type { Scope } from "../requests/scope.ts";
 import type { FactoryContext } from "./factory-call.ts";
 import { FirstRead } from "./first-read.ts";
-import { KeyLoad } from "./loading.ts";
+import { KeyLoad } from "./key-load.ts";
 
 export interface ManyContext<V> {
   /** The missing keys that no other caller in the cluster is loading. */

@@ -8,6 +8,7 @@
  * older than {@link ageMax} epochs.
  */
 
+import { backoff } from "../../base/backoff.ts";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
@@ -32,8 +33,7 @@ const rebaseChance = 0.3;
 const recentMax = 8;
 /** The maximum number of stale reads while fetching a base. */
 const fetchesMax = 12;
-const fetchDelayMs = 50;
-const fetchDelayMsMax = 500;
+const fetchDelayMs = backoff({ firstMs: 50, maxMs: 500 });
 
 export const baseKeys: readonly string[] = Array.from({ length: keysMax }, (_, epoch) => keyFor({ epoch }));
 
@@ -143,7 +143,7 @@ export class MapBases {
   }
 
   async #fetch(name: MapName, revision: number): Promise<PartitionMap | undefined> {
-    let delayMs = fetchDelayMs;
+    let retries = 0;
     for (let fetches = 0; fetches < fetchesMax && !this.#closed; ) {
       try {
         const entry = await this.#bucket.get(keyFor(name));
@@ -155,8 +155,7 @@ export class MapBases {
       } catch {
         // A failed read doesn't show that the base is missing, so it doesn't count.
       }
-      await sleep(this.#runtime, delayMs);
-      delayMs = Math.min(2 * delayMs, fetchDelayMsMax);
+      await sleep(this.#runtime, fetchDelayMs(retries++));
     }
     throw new Error(`its base, partition map ${name.epoch}, is missing from the coordination store`);
   }

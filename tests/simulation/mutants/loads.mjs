@@ -54,7 +54,7 @@ export const loads = {
     { file: "cache/operations/types/load-completion.ts", code: "windows.length === 0", becomes: "true" },
   ],
   /** A nested load that began in a removal window is shared with callers that arrived after it began. */
-  shareFromWindow: [{ file: "library/loads/loading.ts", within: "isValidAfter", becomes: "return true;" }],
+  shareFromWindow: [{ file: "library/loads/key-load.ts", within: "isValidAfter", becomes: "return true;" }],
   /** A partition is handed over without its owner's removal windows. */
   handWithoutWindows: [{ file: "cache/host/window-handover.ts", code: "sent.length === 0", becomes: "true" }],
   /** A promoted replica assumes that no removal is in progress. */

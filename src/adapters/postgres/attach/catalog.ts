@@ -5,7 +5,7 @@
  */
 import { RingcacheError } from "../../../base/errors.ts";
 import type { Runtime } from "../../../base/runtime.ts";
-import { volatileTag } from "../../../cache/keyspace/volatile-tag.ts";
+import { unrestorableTag } from "../../../cache/keyspace/unrestorable-tag.ts";
 import { Definitions } from "../analysis/definitions.ts";
 import { definitionsSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
@@ -59,7 +59,7 @@ export class AttachedCatalog {
 
   async #renewPermit({ results, tags }: CatchUpState): Promise<CatchUpState | RingcacheError> {
     const key = this.#runtime.randomBytes(12).toString("hex");
-    await results.texts.set(key, "permit", { ttl: "1h", tags: [volatileTag, tags.permits] });
+    await results.texts.set(key, "permit", { ttl: "1h", tags: [unrestorableTag, tags.permits] });
     this.#permit = key;
     return await this.#parts.follower.catchUp(false);
   }

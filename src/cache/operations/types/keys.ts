@@ -12,7 +12,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { ok, type Result } from "../../keyspace/result.ts";
 import { Compensated, compensate } from "../../keyspace/rollback.ts";
-import { isVolatile, volatileTagBytes } from "../../keyspace/volatile-tag.ts";
+import { isUnrestorable, unrestorableTagBytes } from "../../keyspace/unrestorable-tag.ts";
 import { stateOf } from "./describe.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -198,7 +198,7 @@ export const inspect: Execute = (space, { keys }) => {
  * - one byte for the `Type`; absent or empty matches any
  * - one byte for the database; default 0
  * - one byte for the `State`s; default fresh
- * - an empty value, to leave out volatile entries
+ * - an empty value, to leave out unrestorable entries
  *
  * Returns the next cursor ({@link cursorEnd} at the end) and the keys without their database prefix. There
  * may be fewer than requested, because the pattern filters them and long keys or patterns end the page early.
@@ -210,9 +210,9 @@ export const scan: Execute = (space, { numbers, values }) => {
   const database = values[2]?.buffer[0] ?? 0;
   if (space.store.sizeOf(database).keys === 0) return [cursorEnd, []];
   const states = values[3]?.buffer[0];
-  const mayHide = values.length > 4 && space.store.keysWithTag(volatileTagBytes)?.length !== 0;
+  const mayHide = values.length > 4 && space.store.keysWithTag(unrestorableTagBytes)?.length !== 0;
   const isSelected = (stored: Buffer, placed: PlacedEntry): boolean => {
-    if (mayHide && isVolatile(placed.flags, placed.first(placed.flags & Flag.length))) return false;
+    if (mayHide && isUnrestorable(placed.flags, placed.first(placed.flags & Flag.length))) return false;
     if (states === undefined) return true;
     const entry = space.peekAny(keyOf(stored));
     return entry !== undefined && (stateOf(entry) & states) !== 0;

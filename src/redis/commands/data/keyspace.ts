@@ -9,7 +9,7 @@ import {
   reported,
   scanOf,
   sizeOf,
-  withoutVolatile,
+  withoutUnrestorable,
 } from "../../../cache/operations/databases.ts";
 import { Feature, supports } from "../../../config/features.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
@@ -125,10 +125,12 @@ function visible(
   return user!.hasAllKeys ? matching : matching.filter(({ buffer }) => user!.mayUse(buffer));
 }
 
-/** Leaves out volatile entries: a tool that copies the listed keys loses their tags, so nothing would invalidate the copies. */
+/** Leaves out unrestorable entries: a tool that copies the listed keys loses their tags, so nothing would invalidate the copies. */
 function pageOf(call: Call, cursor: number, count: number, pattern?: Buffer, type?: number): Operation {
   const page = scanOf(call.database, cursor, count, pattern, type);
-  return supports(call.context.ring?.featureLevel ?? 0, Feature.volatileTag) ? withoutVolatile(page) : page;
+  return supports(call.context.ring?.featureLevel ?? 0, Feature.unrestorableTag)
+    ? withoutUnrestorable(page)
+    : page;
 }
 
 function keys(call: Call): void {

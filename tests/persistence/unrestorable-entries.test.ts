@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
-import { volatileTag } from "../../src/cache/keyspace/volatile-tag.ts";
+import { unrestorableTag } from "../../src/cache/keyspace/unrestorable-tag.ts";
 import { ask } from "../support/command.ts";
 import { Cluster } from "../support/processes/node-process.ts";
 import { startRedisServer } from "../support/servers/redis.ts";
@@ -13,15 +13,15 @@ import { SharedProcess } from "../support/shared-process.ts";
 /** More per partition than the tag index lists. */
 const count = 200;
 const keys = JSON.stringify(Array.from({ length: count }, (_, i) => `key:${i}`));
-const all = { ordinary: count, volatile: count, exempt: 1 };
-const onlyOrdinary = { ordinary: count, volatile: 0, exempt: 0 };
+const all = { ordinary: count, unrestorable: count, exempt: 1 };
+const onlyOrdinary = { ordinary: count, unrestorable: 0, exempt: 0 };
 
 let folder: string;
 let coordination: string;
 let cluster: Cluster;
 
 beforeEach(() => {
-  folder = mkdtempSync(join(tmpdir(), "ringcache-volatile-"));
+  folder = mkdtempSync(join(tmpdir(), "ringcache-unrestorable-"));
   coordination = join(folder, "store");
   cluster = new Cluster(coordination);
 });
@@ -56,8 +56,8 @@ function settled(...ids: string[]): Promise<void> {
 async function fill(app: SharedProcess, value = "old"): Promise<void> {
   await app.fill(count);
   await app.run(`
-    const options = { tags: ["products", "${volatileTag}"] };
-    await Promise.all(${keys}.map((key) => cache.namespace("volatile").set(key, "${value}", options)));
+    const options = { tags: ["products", "${unrestorableTag}"] };
+    await Promise.all(${keys}.map((key) => cache.namespace("unrestorable").set(key, "${value}", options)));
     await cache.namespace("exempt", { evict: false }).set("key:0", "${value}", options);`);
 }
 
@@ -66,12 +66,12 @@ async function found(app: SharedProcess): Promise<typeof all> {
     app.run(`return (await cache.namespace("${name}").getMany(${keys})).size`);
   return {
     ordinary: await app.count(count),
-    volatile: await within("volatile"),
+    unrestorable: await within("unrestorable"),
     exempt: await within("exempt"),
   };
 }
 
-test("a restore counts volatile entries as expired, and doesn't replace live ones", async () => {
+test("a restore counts unrestorable entries as expired, and doesn't replace live ones", async () => {
   const [app, file] = [await start(), join(folder, "cache.bak")];
   const counts = { stored: count, kept: 0, expired: count + 1 };
   await fill(app);
@@ -81,10 +81,10 @@ test("a restore counts volatile entries as expired, and doesn't replace live one
   expect(await found(app)).toEqual(onlyOrdinary);
   await fill(app, "new");
   expect(await ringcache("restore", file, "--replace")).toEqual(counts);
-  expect(await app.run(`return cache.namespace("volatile").get("key:0")`)).toBe("new");
+  expect(await app.run(`return cache.namespace("unrestorable").get("key:0")`)).toBe("new");
 });
 
-test("volatile entries in an attic neither return nor conflict with live ones", async () => {
+test("unrestorable entries in an attic neither return nor conflict with live ones", async () => {
   const lost = await startWithDisk("a");
   await fill(lost);
   await stop(lost);
@@ -94,7 +94,9 @@ test("volatile entries in an attic neither return nor conflict with live ones", 
     .toContain("--accept-loss");
   expect(await ask(["recover", "--accept-loss", "--coordination", coordination])).toMatchObject({ code: 0 });
   const app = await starting;
-  await app.run(`await cache.namespace("volatile").set("key:0", "new", { tags: ["${volatileTag}"] })`);
+  await app.run(
+    `await cache.namespace("unrestorable").set("key:0", "new", { tags: ["${unrestorableTag}"] })`,
+  );
   await startWithDisk("a");
   await settled("a", "b");
   expect(await ringcache("restore", join(folder, "a/attic"))).toEqual({
@@ -102,10 +104,10 @@ test("volatile entries in an attic neither return nor conflict with live ones", 
     kept: 0,
     expired: count + 1,
   });
-  expect(await found(app)).toEqual({ ...onlyOrdinary, volatile: 1 });
+  expect(await found(app)).toEqual({ ...onlyOrdinary, unrestorable: 1 });
 });
 
-test("an export leaves out volatile entries, which would return from Redis without their tags", async () => {
+test("an export leaves out unrestorable entries, which would return from Redis without their tags", async () => {
   const [app, server] = await Promise.all([start({ redis: true }), startRedisServer()]);
   onTestFinished(() => server.stop());
   const url = `redis://127.0.0.1:${server.port}`;
@@ -119,7 +121,7 @@ test("an export leaves out volatile entries, which would return from Redis witho
   expect(await found(app)).toEqual(onlyOrdinary);
 });
 
-test("a disk that has lost an invalidation gives no volatile entry to its node or a later replica", async () => {
+test("a disk that has lost an invalidation gives no unrestorable entry to its node or a later replica", async () => {
   const [dir, snapshot] = [join(folder, "a"), join(folder, "snapshot")];
   const first = await startWithDisk("a");
   await fill(first);
@@ -140,7 +142,7 @@ test("a disk that has lost an invalidation gives no volatile entry to its node o
   expect(await found(replica)).toEqual(all);
 });
 
-test("no worker of a restarted pool serves the volatile entries of its folder", async () => {
+test("no worker of a restarted pool serves the unrestorable entries of its folder", async () => {
   const startPool = () => Promise.all([1, 2].map(() => start({ data: { dir: join(folder, "pool") } })));
   const workers = await startPool();
   await settled();
@@ -151,7 +153,7 @@ test("no worker of a restarted pool serves the volatile entries of its folder", 
   for (const worker of restarted) expect(await found(worker)).toEqual(onlyOrdinary);
 });
 
-test("a partition that is handed back to a disk loses only its volatile entries", async () => {
+test("a partition that is handed back to a disk loses only its unrestorable entries", async () => {
   const [saving, diskless] = [await startWithDisk("a"), await start({ node: "b" })];
   await settled("a", "b");
   await fill(saving);
@@ -160,7 +162,7 @@ test("a partition that is handed back to a disk loses only its volatile entries"
   expect(await found(await startWithDisk("a"))).toEqual(onlyOrdinary);
 });
 
-test("handovers, failovers and a sync from a live owner keep volatile entries", async () => {
+test("handovers, failovers and a sync from a live owner keep unrestorable entries", async () => {
   await stop(await startWithDisk("a"));
   const a = await startWithDisk("a");
   await fill(a);
