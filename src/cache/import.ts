@@ -20,9 +20,10 @@ import {
 } from "./keyspace/operation.ts";
 import { PackedCursor, scoreBytes } from "./keyspace/packed.ts";
 import { isFailure, type Result } from "./keyspace/result.ts";
+import { legacyMergeOf } from "./legacy-import.ts";
 import { optionsOfFlags, putOf } from "./operations/types/entries.ts";
 import { onlyIfNewField } from "./operations/types/hashes.ts";
-import { ExpireFlag, onlyIfNew } from "./operations/types/keys.ts";
+import { onlyIfNew } from "./operations/types/keys.ts";
 import { AddFlag } from "./operations/types/sorted-sets.ts";
 import { SetFlag } from "./operations/types/strings.ts";
 
@@ -70,8 +71,10 @@ export async function importImage(
     const { partition } = service.owner(entry.key);
     const writes = byPartition.get(partition) ?? [];
     byPartition.set(partition, writes);
-    if (isPart(entry)) for (const write of legacyMergeOf(entry, options)) writes.push(write);
-    else writes.push(writeOf(entry, options));
+    const expiry = expiryOf(entry.expiresAtMs, options);
+    if (!isPart(entry)) writes.push(writeOf(entry, options));
+    else
+      for (const write of legacyMergeOf(addOf(entry.key, entry, options.replace), expiry)) writes.push(write);
   }
   const write = async (writes: readonly Operation[]): Promise<void> => {
     for (const [i, result] of (await executeAll(service, writes)).entries()) {
@@ -197,16 +200,6 @@ export function writeOf(
     ...optionsOfFlags(flags),
     ...(!replace && { if: "absent" }),
   });
-}
-
-/** The `restore` command of 0.2.0 sends parts in any order and marks no end, so they can only be merged. */
-function legacyMergeOf(part: BackupEntry, options: ImportOptions): Operation[] {
-  const { key, expiresAtMs } = part;
-  const expire = operation(Code.expire, [key], {
-    numbers: [expiryOf(expiresAtMs, options)],
-    flags: ExpireFlag.ifNone,
-  });
-  return [ofKey(Code.exists, key), addOf(key, part, options.replace), expire];
 }
 
 function addOf(key: Buffer, part: BackupEntry, overwrite: boolean): Operation {

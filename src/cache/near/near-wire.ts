@@ -2,6 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import { type Hint, hintBytes, putHint, readHints } from "../protocol/hint-wire.ts";
+import { legacyKeysIn } from "./legacy-renewal.ts";
 
 /** The number of hash buckets in which a partition's reads are tracked. */
 export const bucketsPerPartition = 4_096;
@@ -48,23 +49,13 @@ export function encodeRenewRequest({ session, isNew, isEventual, hints }: RenewR
   return bytes;
 }
 
-/**
- * Releases before 0.6.0 send keys instead of hints, each as a u16 length and bytes, which `hintOf` converts. Throws a
- * RangeError if the message is truncated.
- */
+/** `hintOf` converts the keys that earlier releases send instead of hints. Throws a RangeError if truncated. */
 export function decodeRenewRequest(bytes: Buffer, hintOf: (key: Buffer) => Hint): RenewRequest {
   const flags = bytes.readUInt8(9);
   const hints: Hint[] = [];
   if ((flags & RenewFlag.hasHints) !== 0)
     readHints(bytes.subarray(renewHeadBytes), (partition, hash) => hints.push({ partition, hash }));
-  else {
-    for (let at = renewHeadBytes; at < bytes.length; ) {
-      const from = at + 2;
-      at = from + bytes.readUInt16BE(at);
-      if (at > bytes.length) throw new RangeError("truncated key in a message");
-      hints.push(hintOf(bytes.subarray(from, at)));
-    }
-  }
+  else for (const key of legacyKeysIn(bytes.subarray(renewHeadBytes))) hints.push(hintOf(key));
   return {
     session: bytes.readDoubleBE(1),
     isNew: (flags & RenewFlag.isNew) !== 0,

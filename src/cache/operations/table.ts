@@ -8,6 +8,7 @@ import { countBits, findBit } from "./bitmaps/bit-ranges.ts";
 import * as cost from "./cost.ts";
 import * as sketches from "./hyperloglog/sketches.ts";
 import { invalidate, invalidateTags } from "./invalidate.ts";
+import { randomKey } from "./legacy-random-key.ts";
 import { evaluate, script } from "./scripts/scripts.ts";
 import * as collections from "./types/collections.ts";
 import * as combining from "./types/combining.ts";
@@ -116,7 +117,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   describe: { ...row("read", "n", describe, cost.ofDescription), feature: Feature.describe },
   scan: row("read", "nnv", keys.scan, cost.ofFound),
   flush: row("free", "nn", keys.flush, cost.ofFound),
-  randomKey: row("read", "n", keys.randomKey, cost.ofFound),
+  randomKey: row("read", "n", randomKey, cost.ofFound),
   size: row("read", "v", keys.size),
   script: row("add", "v", script, cost.ofScript),
   limit: row("read", "n", () => null),

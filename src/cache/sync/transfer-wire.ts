@@ -154,13 +154,6 @@ export function encodeBegin({
   return Buffer.concat([numbers, encodeSeed(seed), more, Buffer.from(replicationId, "latin1")]);
 }
 
-/** The form of 0.1.0, which {@link decodeBegin} recognises by its length. */
-export function encodeLegacyBegin({ lsn, seed }: Begin): Buffer {
-  const number = Buffer.allocUnsafe(numberBytes);
-  number.writeUIntBE(lsn, 0, numberBytes);
-  return Buffer.concat([number, encodeSeed(seed)]);
-}
-
 /** Throws a RangeError if it is too short. */
 export function decodeBegin(body: Buffer): Begin {
   const lsn = body.readUIntBE(0, numberBytes);

@@ -17,6 +17,7 @@ import { noBytes } from "../keyspace/limits.ts";
 import type { History } from "../partition/history.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { ReplicaStream } from "../replication/replica-stream.ts";
+import { encodeLegacyBegin } from "./legacy-begin.ts";
 import type { SyncScheduler } from "./sync-scheduler.ts";
 import {
   decodePosition,
@@ -25,7 +26,6 @@ import {
   encodeBorn,
   encodeFinal,
   encodeFixed,
-  encodeLegacyBegin,
   encodeMessage,
   encodeSize,
   headerBytes,

@@ -31,13 +31,11 @@ export const asTime = 1;
 const foundBytesMax = 1024 * 1024;
 /** Limits the entries that one operation visits. */
 const entriesMax = 1_000;
-const randomPageEntries = 64;
-const randomPagesMax = 16;
 /**
  * Limits the pages that a scan skips because they hold only fragments or other databases. This many take a
  * few milliseconds.
  */
-const fragmentPagesMax = 64;
+export const fragmentPagesMax = 64;
 /** Overhead per fragment: its key, header and index slot. */
 const fragmentBytes = 50;
 /** The {@link globWork} budget, about a millisecond. */
@@ -256,26 +254,6 @@ export const flush: Execute = (space, { numbers }) => {
   );
   for (const key of found) space.delete(keyOf(key));
   return next;
-};
-
-/**
- * Number: a position in hash order, from 0 to 1. Returns a key near it. Returns null if there are no keys, or
- * if very many consecutive ones have expired and await removal. Only releases before 0.3.0 send it.
- */
-export const randomKey: Execute = (space, { numbers }) => {
-  const start = Math.floor(numbers[0]! * cursorEnd);
-  let found: Span | null = null;
-  const pagesMax = space.store.fragments === 0 ? randomPagesMax : randomPagesMax * fragmentPagesMax;
-  for (const from of [start, 0]) {
-    let cursor = from;
-    for (let page = 0; page < pagesMax && cursor < cursorEnd && found === null; page++) {
-      cursor = space.store.scan(cursor, randomPageEntries, space.nowMs, (key) => {
-        found ??= spanOf(Buffer.from(key));
-        return false;
-      });
-    }
-  }
-  return found;
 };
 
 /**
