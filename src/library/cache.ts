@@ -12,16 +12,16 @@ import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./c
 import { requireKey } from "./encoding/keys.ts";
 import {
   compareAndSet,
+  conditionalResultOf,
   conditionOf,
   type Entry,
-  entryOf,
   pull,
+  readEntry,
   type Stored,
-  storedAs,
   update,
 } from "./entries.ts";
 import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
-import { entriesOf, type IterationOptions, keysOf } from "./iteration.ts";
+import { type IterationOptions, iterateEntries, iterateKeys } from "./iteration.ts";
 import { type BindOptions, bindToProcess } from "./lifecycle/process-binding.ts";
 import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
 import type { FactoryContext } from "./loads/factory-call.ts";
@@ -29,7 +29,7 @@ import { getOrSet } from "./loads/get-or-set.ts";
 import type { Factory } from "./loads/key-load.ts";
 import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loads/loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
-import { type NamespaceOptions, namespaceOf } from "./namespaces.ts";
+import { type NamespaceOptions, namespaceScopeOf } from "./namespaces.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { Duration } from "./options/durations.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
@@ -43,18 +43,19 @@ import { Scope, type ScopeOptions } from "./requests/scope.ts";
 import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
-/** A cache of type `V` returns that type, and an untyped one the type `T` of the factory's result. */
+/** The result type of a load: `V` for a typed cache, and the factory's result type `T` for an untyped one. */
 export type Inferred<V, T> = V & (unknown extends V ? T : unknown);
 
-// Generic methods are overloaded, with equal type parameters, so that a mock or wrapper that isn't generic still matches them.
-// They infer `Own` from `this`, because a condition on `V` would stop a typed cache from being passed as a `Cache`.
+// Generic methods are overloaded, with equal type parameters, so that a mock or wrapper that isn't generic still
+// matches them. They infer `Own` from `this`, because a condition on `V` would stop a typed cache from being passed as
+// a `Cache`.
 export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
-  /** Replaces closing a host that other caches share. */
+  /** Called by `close` instead of closing the host, if other caches share the host. */
   readonly #release: (() => Promise<void>) | undefined;
 
   static {
-    // The session store of 0.6.0 calls this, if an application has both releases.
+    // The session store of 0.6.0 calls this method in an application that has both releases installed.
     Object.defineProperty(Cache.prototype, Symbol.for("ringcache.readRecord"), {
       value(this: Cache, key: string): unknown {
         return readRecord(this.#scope, key);
@@ -108,30 +109,31 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Resolves once the node has joined, which takes time with `sharedCache` and `join: "background"`. Rejects with CLOSED, and with
-   * every error that needs an operator, such as COORDINATION_REFUSED or JOIN_REFUSED. An ID, port or data folder that is in use
-   * counts after `startTimeoutMs`. The node keeps trying, so a later call may resolve.
+   * Resolves once the node has joined, which takes time with `sharedCache` and `join: "background"`. Rejects with
+   * CLOSED, and with every error that needs an operator, such as COORDINATION_REFUSED or JOIN_REFUSED. An ID, port or
+   * data folder that is in use counts after `startTimeoutMs`. The node keeps trying, so a later call may resolve.
    */
   async whenJoined(): Promise<void> {
-    await this.#scope.host.handle.joining?.joinedUnaided();
+    await this.#scope.host.handle.joining?.joinedUnlessBlocked();
   }
 
   /**
    * Ties the cache to its process. On SIGTERM and SIGINT it hands its entries over before the application's own
    * listeners run, or before the process exits if there are none; `sharedCache` does that anyway. Resolves when another
    * process can be stopped safely, and reports that to PM2 and `node:cluster`. Await it before the application listens.
-   * In an outage it resolves when an attempt to join has failed, after 3 s without the coordination store, or after 10 s
-   * without a connection to running members. It waits
-   * for an unresponsive member with the only copy of a partition, up to the longer of `readyTimeoutMs` and `recoveryWaitMs`.
+   * In an outage it resolves when an attempt to join has failed, after 3 s without the coordination store, or after 10
+   * s without a connection to running members. It waits for an unresponsive member with the only copy of a partition,
+   * up to the longer of `readyTimeoutMs` and `recoveryWaitMs`.
    */
   bindToProcess(options: BindOptions = {}): Promise<void> {
     return this.#keptAlive(bindToProcess(this.#scope.host, options));
   }
 
   /**
-   * The URL at which this process's Redis clients reach the cluster. It needs `sharedCache({ redis: true })`, contains a
-   * password, and is valid until the cache closes. Resolves when the node has joined, or in an outage when
-   * `bindToProcess` would. Throws OPTION_INVALID, PORT_UNUSABLE, and permanent join errors such as COORDINATION_REFUSED.
+   * The URL at which this process's Redis clients reach the cluster. It needs `sharedCache({ redis: true })`, contains
+   * a password, and is valid until the cache closes. Resolves when the node has joined, or in an outage when
+   * `bindToProcess` would. Throws OPTION_INVALID, PORT_UNUSABLE, and permanent join errors such as
+   * COORDINATION_REFUSED.
    */
   redisUrl(): Promise<string> {
     return this.#keptAlive(this.#scope.host.redisUrl());
@@ -222,9 +224,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Invalidates all entries with any of the tags, at a cost that depends on the matching entries. Tags are global: it affects
-   * all namespaces. Once it resolves, no read returns those entries again. Rejects if a partition is unreachable;
-   * retrying is safe.
+   * Invalidates all entries with any of the tags, at a cost that depends on the matching entries. Tags are global: it
+   * affects all namespaces. Once it resolves, no read returns those entries again. Rejects if a partition is
+   * unreachable; retrying is safe.
    */
   invalidateTag(tag: string | readonly string[], options?: InvalidateOptions): Promise<void> {
     return this.#keptAlive(invalidateTag(this.#scope, tag, options));
@@ -233,7 +235,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Removes all entries of the cache or namespace, with the same guarantees as `invalidateTag`. That includes sessions,
    * rate-limit counters and locks, so on the cache itself it logs everyone out. `{ only: "cached" }` keeps those; below
-   * feature level 5 it throws UPGRADE_INCOMPLETE and removes nothing. Throws OPTION_INVALID if the namespace's full name exceeds 254 bytes.
+   * feature level 5 it throws UPGRADE_INCOMPLETE and removes nothing. Throws OPTION_INVALID if the namespace's full
+   * name exceeds 254 bytes.
    */
   clear(options?: ClearOptions): Promise<void> {
     return this.#keptAlive(clear(this.#scope, options));
@@ -241,7 +244,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /** Returns the value and its metadata, even if it is stale, or undefined if the key doesn't exist. */
   entry(key: string, call?: CallOptions): Promise<Entry<V> | undefined> {
-    return entryOf(this.#scope, key, call);
+    return readEntry(this.#scope, key, call);
   }
 
   /**
@@ -258,7 +261,13 @@ export class Cache<V = unknown> implements AsyncDisposable {
     const bytes = scope.key(key);
     const condition = options?.if;
     if (condition === undefined) return await scope.store(bytes, encoded, put, nothing, options);
-    return await scope.store(bytes, encoded, { ...put, if: conditionOf(condition) }, storedAs, options);
+    return await scope.store(
+      bytes,
+      encoded,
+      { ...put, if: conditionOf(condition) },
+      conditionalResultOf,
+      options,
+    );
   }
 
   /**
@@ -362,12 +371,12 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * appear.
    */
   keys(options: IterationOptions = {}): AsyncGenerator<string, void> {
-    return keysOf(this.#scope, options);
+    return iterateKeys(this.#scope, options);
   }
 
   /** Like `keys`, but yields key-value pairs. Holds one page in memory at a time. */
   entries(options: IterationOptions = {}): AsyncGenerator<[string, V], void> {
-    return entriesOf(this.#scope, options);
+    return iterateEntries(this.#scope, options);
   }
 
   /**
@@ -389,7 +398,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /** Returns a lightweight view of the keys prefixed with `name:`, with its own options. Throws OPTION_INVALID. */
   namespace<W = V>(name: string, options: NamespaceOptions<W> = {}): Cache<W> {
-    return new Cache(this.#scope.host, namespaceOf(this.#scope, name, options));
+    return new Cache(this.#scope.host, namespaceScopeOf(this.#scope, name, options));
   }
 
   /**
@@ -404,10 +413,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     return this.close();
   }
 
-  /**
-   * Needed by calls that wait for anything other than {@link Scope.execute}, which already keeps the process
-   * alive.
-   */
+  /** Keeps the process alive during a call. Not needed if the call awaits only {@link Scope.execute}. */
   #keptAlive<T>(call: Promise<T>): Promise<T> {
     return keptAlive(this.#scope.host.runtime, call);
   }

@@ -15,7 +15,7 @@ import { find, preservedOptionsOf, tooManyConflicts, updateAttemptsMax } from ".
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
 import { exactly, putFrom, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
-import type { Counted, LocalCounter } from "./rate-limits/local-counter.ts";
+import type { CountedCall, LocalCounter } from "./rate-limits/local-counter.ts";
 import type { Scope } from "./requests/scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
@@ -58,13 +58,13 @@ export async function increment(
   // Defaults that suit cached values would lengthen or shorten the counter's window.
   const overrides = options?.ttl === undefined ? { jitter: 0 } : exactly(options.ttl);
   const put = scope.put(withDefaults<SetOptions>(overrides, options), "increment");
-  const { parts, at } = addition(scope.key(key), by, put);
-  const isAlone = parts.length === 1;
+  const { parts, at } = incrementOperationsOf(scope.key(key), by, put);
+  const isSingleOperation = parts.length === 1;
   const sum = (results: Result): number =>
-    sumOf(key, isAlone ? results : (results as readonly Result[])[at]!);
+    sumOf(key, isSingleOperation ? results : (results as readonly Result[])[at]!);
   for (let round = 1; round <= updateAttemptsMax; round++) {
     try {
-      return await scope.execute(isAlone ? parts[0]! : atomicBatchOf(parts), sum, options);
+      return await scope.execute(isSingleOperation ? parts[0]! : atomicBatchOf(parts), sum, options);
     } catch (error) {
       if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
     }
@@ -102,7 +102,7 @@ export function countCall(
   key: string,
   windowMs: number,
   options: RateLimitOptions,
-): Counted | Promise<Counted> {
+): CountedCall | Promise<CountedCall> {
   const { limit, tolerance = 0 } = options;
   const local = tolerance === 0 ? undefined : localCounterOf(scope, key, windowMs, options);
   return local?.take({ limit, tolerance }) ?? countOnOwner(scope, key, options, local);
@@ -117,7 +117,7 @@ export function requireTolerance(tolerance: number): void {
   }
 }
 
-/** Undefined if the call must be exact. Checks the call's options as a request would. */
+/** Returns the key's local counter, or undefined if the owner must count. Validates `signal` and `timeout`. */
 function localCounterOf(
   scope: Scope<unknown>,
   key: string,
@@ -126,12 +126,12 @@ function localCounterOf(
 ): LocalCounter | undefined {
   if (timeout !== undefined) timeoutMsOf(timeout);
   throwIfAborted(signal);
-  if (!hasCountCalls(scope)) return undefined;
+  if (!supportsCountCalls(scope)) return undefined;
   const { counters } = scope.host;
   return counters.find(scope.prefix + key) ?? counters.create(scope.key(key), windowMs);
 }
 
-function hasCountCalls({ host: { handle } }: Scope<unknown>): boolean {
+function supportsCountCalls({ host: { handle } }: Scope<unknown>): boolean {
   return handle.joining === undefined && supports(handle.facts.featureLevel, Feature.countCalls);
 }
 
@@ -140,28 +140,28 @@ function countOnOwner(
   name: string,
   options: RateLimitOptions,
   local: LocalCounter | undefined,
-): Promise<Counted> {
-  if (!hasCountCalls(scope)) return countInBatch(scope, scope.key(name), options);
+): Promise<CountedCall> {
+  if (!supportsCountCalls(scope)) return countInBatch(scope, scope.key(name), options);
   const { runtime } = scope.host;
   const expiry = putFrom({ ttl: options.window }, runtime).expiry!;
   if (local !== undefined)
     return local.add(expiry, (request) => scope.execute(request, windowCountOf, options));
-  const counted = (result: Result): Counted => {
+  const counted = (result: Result): CountedCall => {
     const { sum, ttlMs } = windowCountOf(result);
     return { sum, resetAt: Math.round(runtime.wallMs() + ttlMs) };
   };
   return scope.execute(countOf(scope.key(name), expiry), counted, options);
 }
 
-/** For a cluster that has members of earlier releases, or that this process hasn't joined yet. */
-function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOptions): Promise<Counted> {
+/** Counts a call with basic operations, for use before the join or if the cluster lacks `Feature.countCalls`. */
+function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOptions): Promise<CountedCall> {
   const { handle, runtime } = scope.host;
-  // The first feature level has no put. The router adapts the request to the others.
+  // The counter flag needs `Feature.entryMetadata`. The router adapts the request to higher feature levels.
   const isCounter =
     handle.joining !== undefined || supports(handle.facts.featureLevel, Feature.entryMetadata);
   const put = scope.put({ ...exactly(options.window), tags: [] }, "rateLimit");
-  const one = addition(key, 1, { ...put, isCounter });
-  const counted = (result: Result): Counted => {
+  const one = incrementOperationsOf(key, 1, { ...put, isCounter });
+  const counted = (result: Result): CountedCall => {
     const results = result as readonly Result[];
     return { sum: results[one.at]!, resetAt: Math.round(runtime.wallMs() + (results.at(-1) as number)) };
   };
@@ -169,8 +169,8 @@ function countInBatch(scope: Scope<unknown>, key: Buffer, options: RateLimitOpti
 }
 
 /**
- * Includes the window, because a burst limit and a sustained limit often have the same subject. Encoding the name
- * removes colons, which would let keys collide, and hash tags.
+ * The key prefix of a limit's counters. Includes the window, because a burst limit and a sustained limit often have the
+ * same subject. URL-encoding the name removes hash tags, and colons that would let keys collide.
  */
 export function counterNamespaceOf(windowMs: number, name: string | undefined): string {
   return `rate-limit:${windowMs}${name === undefined ? "" : `/${encodeURIComponent(requireName(name))}`}`;
@@ -184,8 +184,12 @@ export function requireName(name: string): string {
   );
 }
 
-/** The operations that add to a counter, and create it with `put` if need be. The sum is the result at index `at`. */
-function addition(key: Buffer, by: number, put: Put): { parts: readonly Operation[]; at: number } {
+/** Builds the operations that add to a counter, creating it with `put` if needed. Result `at` is the sum. */
+function incrementOperationsOf(
+  key: Buffer,
+  by: number,
+  put: Put,
+): { parts: readonly Operation[]; at: number } {
   const { expiry = 0 } = put;
   const create = hasMetadata(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
   const add = operation(Code.add, [key], deltaOf(BigInt(by)));
@@ -194,9 +198,9 @@ function addition(key: Buffer, by: number, put: Put): { parts: readonly Operatio
 }
 
 export function sumOf(key: string, sum: Result): number {
-  if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnInteger(key);
-  if (typeof sum === "number" && !Number.isInteger(sum)) throw notAnInteger(key);
-  if (typeof sum === "bigint" && BigInt(Number(sum)) !== sum) throw inexactSum(key, sum);
+  if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnIntegerError(key);
+  if (typeof sum === "number" && !Number.isInteger(sum)) throw notAnIntegerError(key);
+  if (typeof sum === "bigint" && BigInt(Number(sum)) !== sum) throw inexactSumError(key, sum);
   return Number(sum);
 }
 
@@ -213,19 +217,19 @@ async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: Call
   try {
     value = structuredSerializer.decode(bytes);
   } catch {
-    throw notAnInteger(name);
+    throw notAnIntegerError(name);
   }
-  if (!Number.isSafeInteger(value)) throw notAnInteger(name);
+  if (!Number.isSafeInteger(value)) throw notAnIntegerError(name);
   const put = { ...preservedOptionsOf(found, {}), if: found.version };
   await scope.execute(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
 }
 
-function notAnInteger(key: string): RingcacheError {
+function notAnIntegerError(key: string): RingcacheError {
   return new RingcacheError("FIELD_INVALID", `the value of ${described(key)} isn't a whole number`);
 }
 
-/** Counters have 64 bits, as in Redis. The outcome is `unknown` so that callers don't retry. */
-function inexactSum(key: string, sum: bigint): RingcacheError {
+/** The error for a 64-bit sum that a number can't hold. Its outcome is `unknown` so that callers don't retry. */
+function inexactSumError(key: string, sum: bigint): RingcacheError {
   const message = `${described(key)} was incremented to ${sum}, which a number can't represent exactly`;
   return new RingcacheError("FIELD_INVALID", message, { outcome: "unknown" });
 }

@@ -1,6 +1,4 @@
-/**
- * Reads of an entry with its metadata, and conditional writes: `entry`, `compareAndSet`, `pull` and `update`.
- */
+/** Reads of an entry with its metadata, and conditional writes: `entry`, `compareAndSet`, `pull` and `update`. */
 
 import { backoff } from "../base/backoff.ts";
 import { RingcacheError } from "../base/errors.ts";
@@ -45,7 +43,7 @@ export interface Stored {
 }
 
 export const updateAttemptsMax = 50;
-/** The longest pause after a conflict. The actual one is random, so that concurrent callers rarely collide again. */
+/** The longest pause after a conflict. The actual pause is random, so that callers rarely collide again. */
 export const conflictPauseMsMax = backoff({ firstMs: 1, maxMs: 250 });
 
 /** Reads the raw entry, even if it is stale. Its bytes are copied, so the caller may keep them. */
@@ -62,7 +60,7 @@ export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Pr
 }
 
 /** See `Cache.entry`. The caller may change the result, so it shares nothing with the near cache. */
-export async function entryOf<V>(
+export async function readEntry<V>(
   scope: Scope<V>,
   key: string,
   call?: CallOptions,
@@ -90,7 +88,7 @@ export function conditionOf(condition: Condition): NonNullable<Put["if"]> {
   );
 }
 
-export function storedAs(result: Result): Stored {
+export function conditionalResultOf(result: Result): Stored {
   const { stored, ...version } = storedOf(result);
   return version.lsn === 0 ? { stored } : { stored, version: versionText(version) };
 }

@@ -24,15 +24,15 @@ export interface InvalidateOptions extends CallOptions {
 
 export interface ClearOptions extends CallOptions {
   /**
-   * `"cached"` keeps rate-limit counters, locks and entries that are exempt from eviction, such as sessions. Default: all
-   * entries are removed.
+   * `"cached"` keeps rate-limit counters, locks and entries that are exempt from eviction, such as sessions. Default:
+   * all entries are removed.
    */
   readonly only?: "cached";
 }
 
 /** Limits on one chunk of tags, summed over all partitions. */
-const requestsAtOnce = 1_024;
-const lookupsAtOnce = 8_192;
+const requestsPerChunkMax = 1_024;
+const lookupsPerChunkMax = 8_192;
 /** A larger operation wouldn't fit in a frame. */
 const tagsPerOperationMax = 100;
 
@@ -56,12 +56,12 @@ export async function invalidateTag(
       : { partitionCount: defaultNodeConfig.partitions, featureLevel: 0 };
   await scope.host.removing(call, (removal) => {
     const invalidate = (code: Code, values: readonly Uint8Array[]): Promise<void> =>
-      inAll(scope, removal, operation(code, [], { flags, values }), call);
+      invalidateAllPartitions(scope, removal, operation(code, [], { flags, values }), call);
     if (supports(featureLevel, Feature.invalidateTags)) {
-      const size = Math.min(Math.ceil(lookupsAtOnce / partitionCount), tagsPerOperationMax);
+      const size = Math.min(Math.ceil(lookupsPerChunkMax / partitionCount), tagsPerOperationMax);
       return inChunks(names, { size, unsent }, (chunk) => invalidate(Code.invalidateTags, chunk));
     }
-    const size = Math.ceil(requestsAtOnce / partitionCount);
+    const size = Math.ceil(requestsPerChunkMax / partitionCount);
     return inChunks(names, { size, unsent }, (chunk) =>
       Promise.all(chunk.map((name) => invalidate(Code.invalidate, [name]))),
     );
@@ -77,7 +77,7 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
   }
   if (only === undefined) scope.host.counters.clear(scope.prefix);
   const invalidate = (part: Operation): Promise<void> =>
-    scope.host.removing(options, (removal) => inAll(scope, removal, part, options));
+    scope.host.removing(options, (removal) => invalidateAllPartitions(scope, removal, part, options));
   if (only === undefined && scope.prefix === "") return invalidate(clearEverything);
   const flags = only === undefined ? Invalidation.clear : Invalidation.clearCached;
   const prefix = Buffer.from(scope.prefix);
@@ -88,8 +88,8 @@ export function clear(scope: Scope<unknown>, options: ClearOptions = {}): Promis
   return invalidate(operation(Code.invalidate, [], { flags, values: [prefix] }));
 }
 
-/** The request is sent even if a circuit is open, so that it reaches the partitions that are available. */
-async function inAll(
+/** Sends the invalidation even if a circuit is open, so that it reaches the available partitions. */
+async function invalidateAllPartitions(
   { host, policy }: Scope<unknown>,
   removal: Removal,
   part: Operation,

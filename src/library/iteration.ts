@@ -19,29 +19,29 @@ export interface IterationOptions extends CallOptions {
   readonly prefix?: string;
 }
 
-const names = ["prefix", ...callOptionNames];
+const iterationOptionNames = ["prefix", ...callOptionNames];
 /** Limits on the keys and value bytes held in memory at a time. A larger value is read on its own. */
 const pageEntries = 256;
 const pageBytes = 1024 * 1024;
 
 /** See `Cache.keys`. */
-export async function* keysOf(
+export async function* iterateKeys(
   scope: Scope<unknown>,
   options: IterationOptions,
 ): AsyncGenerator<string, void> {
-  for await (const { keys } of pagesOf(scope, options, "keys")) {
+  for await (const { keys } of scanPages(scope, options, "keys")) {
     for (const key of keys) yield key.toString("utf8").slice(scope.prefix.length);
   }
 }
 
 /** See `Cache.entries`. */
-export async function* entriesOf<V>(
+export async function* iterateEntries<V>(
   scope: Scope<V>,
   options: IterationOptions,
 ): AsyncGenerator<[string, V], void> {
-  for await (const { partition, keys } of pagesOf(scope, options, "entries")) {
+  for await (const { partition, keys } of scanPages(scope, options, "entries")) {
     for (let next = 0; next < keys.length; ) {
-      const values = await valuesOf(scope, partition, keys.slice(next), options);
+      const values = await readValues(scope, partition, keys.slice(next), options);
       for (const value of values) {
         const name = keys[next++]!.toString("utf8").slice(scope.prefix.length);
         if (value !== undefined) yield [name, value];
@@ -55,17 +55,17 @@ interface Page {
   readonly keys: readonly Buffer[];
 }
 
-async function* pagesOf(
+async function* scanPages(
   scope: Scope<unknown>,
   options: IterationOptions,
   method: string,
 ): AsyncGenerator<Page, void> {
-  requireOptions(options, names, method, '{ prefix: "user:" }');
+  requireOptions(options, iterationOptionNames, method, '{ prefix: "user:" }');
   const { prefix = "" } = options;
   if (typeof prefix !== "string") {
     throw new RingcacheError("OPTION_INVALID", `prefix must be a string, not ${described(prefix)}`);
   }
-  const pattern = patternOf(scope.prefix + prefix);
+  const pattern = prefixPatternOf(scope.prefix + prefix);
   if (scope.host.handle.joining !== undefined) await scope.joined(options);
   const partitions = scope.host.handle.facts.partitionCount;
   for (let partition = 0; partition < partitions; partition++) {
@@ -86,11 +86,8 @@ async function* pagesOf(
   }
 }
 
-/**
- * Reads the values of as many leading keys as fit in a page, but at least one. A value is undefined if its
- * key has been removed meanwhile.
- */
-async function valuesOf<V>(
+/** Reads the values of the first keys that fit in a page, at least one. A removed key's value is undefined. */
+async function readValues<V>(
   scope: Scope<V>,
   partition: number,
   keys: readonly Buffer[],
@@ -110,6 +107,6 @@ async function valuesOf<V>(
 }
 
 /** A glob pattern for the keys that start with `prefix`. See `input/glob.ts`. */
-function patternOf(prefix: string): Buffer {
+function prefixPatternOf(prefix: string): Buffer {
   return Buffer.from(`${prefix.replace(/[*?[\]\\^-]/g, "\\$&")}*`);
 }

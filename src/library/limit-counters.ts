@@ -1,4 +1,4 @@
-/** What `ringcache/rate-limit` needs of a cache beyond its public API. */
+/** The internal counter operations that a cache provides to `ringcache/rate-limit`. */
 import { fromNow } from "../cache/keyspace/expiry.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../cache/keyspace/result.ts";
@@ -8,7 +8,7 @@ import { countCall, counterNamespaceOf, sumOf } from "./counters.ts";
 import type { Rule } from "./rate-limits/local-window.ts";
 import { Scope, separator } from "./requests/scope.ts";
 
-/** The name of the `Cache` method that returns {@link LimitCounters}, also on a cache of the package's other build. */
+/** Names the `Cache` method that returns {@link LimitCounters}. Shared by all copies of this package. */
 export const limitCountersMethod: unique symbol = Symbol.for("ringcache.limitCounters");
 
 export interface Count {
@@ -18,7 +18,7 @@ export interface Count {
 }
 
 const minusOne = Buffer.from("-1");
-/** A timestamp in 1970. */
+/** An expiry time in 1970, which removes the entry. */
 const expired = 1;
 
 /** The counters of one limit, by subject. All methods fail fast. */
@@ -55,7 +55,7 @@ export class LimitCounters {
     };
   }
 
-  /** The owner's count, which lacks unreported calls. Undefined outside a window. */
+  /** Reads the owner's count, which excludes unreported calls. Undefined if no window is open. */
   read(subject: string): Promise<Count | undefined> {
     const key = this.#scope.key(subject);
     return this.#scope.execute(atomicBatchOf([ofKey(Code.get, key), ofKey(Code.expiry, key)]), (results) => {
@@ -66,7 +66,7 @@ export class LimitCounters {
     });
   }
 
-  /** A counter that was missing or 0 is removed in the same atomic batch. A conditional write would starve on a busy key. */
+  /** Subtracts 1, and atomically removes a counter that was missing or 0. A retry loop would starve on a busy key. */
   async decrement(subject: string): Promise<void> {
     const key = this.#scope.key(subject);
     const request = atomicBatchOf([
@@ -76,7 +76,7 @@ export class LimitCounters {
     await this.#scope.execute(request, (results) => sumOf(subject, (results as readonly Result[])[0]!));
   }
 
-  /** Never shortens the window, because concurrent extensions arrive in any order. */
+  /** Extends the window to `ttlMs` from now. Never shortens it, because concurrent extensions arrive in any order. */
   extend(subject: string, ttlMs: number): Promise<void> {
     const expiry = { numbers: [fromNow(ttlMs)], flags: ExpireFlag.ifLater };
     return this.#scope.execute(operation(Code.expire, [this.#scope.key(subject)], expiry), () => {});

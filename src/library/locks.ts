@@ -1,7 +1,4 @@
-/**
- * Distributed locks with a TTL and a fencing token, by which the protected resource can reject a former
- * holder.
- */
+/** Distributed locks with a TTL and a fencing token, by which the protected resource can reject a former holder. */
 
 import { sleep } from "../base/runtime.ts";
 import { fromNow } from "../cache/keyspace/expiry.ts";
@@ -30,14 +27,11 @@ export interface LockOptions extends CallOptions {
   readonly wait?: Duration;
 }
 
-const names = ["ttl", "wait", ...callOptionNames];
+const lockOptionNames = ["ttl", "wait", ...callOptionNames];
 /** Locks are entries with this key prefix. */
 const lockPrefix = "lock:";
 const holderBytes = 16;
-/**
- * The key's owner notifies waiters when the lock is released. That owner may fail, so a waiter retries at
- * least this often.
- */
+/** A waiter retries at least this often, because the owner that would notify it of a release may fail. */
 const waitMsMax = 2_000;
 /** The delay before the next attempt if waiting at the owner fails. */
 const pauseMs = 100;
@@ -48,7 +42,7 @@ export async function lock(
   name: string,
   options: LockOptions,
 ): Promise<Lease | undefined> {
-  requireOptions(options, names, "lock", '{ ttl: "30s" }');
+  requireOptions(options, lockOptionNames, "lock", '{ ttl: "30s" }');
   const ttlMs = requireDuration(options.ttl, "ttl", { minMs: 1 });
   const waitMs = options.wait === undefined ? 0 : requireDuration(options.wait, "wait");
   const { runtime } = scope.host;
@@ -58,18 +52,15 @@ export async function lock(
   const untilMs = runtime.monotonicMs() + waitMs;
   while (true) {
     throwIfAborted(options.signal);
-    const taken = await scope.execute(putOf(key, holder, held(ttlMs, "absent")), storedOf, options);
+    const taken = await scope.execute(putOf(key, holder, lockPutOf(ttlMs, "absent")), storedOf, options);
     if (taken.stored) return new Lease(scope, key, holder, taken, ttlMs);
     const leftMs = untilMs - runtime.monotonicMs();
     if (leftMs <= 0) return undefined;
-    await whileHeld(scope, key, Math.min(leftMs, waitMsMax), options);
+    await waitForRelease(scope, key, Math.min(leftMs, waitMsMax), options);
   }
 }
 
-/**
- * Filters out locks. They are recognized by their flag, because applications may use the same prefix for
- * entries.
- */
+/** Filters out locks. They are recognized by their flag, because applications may use the same prefix for entries. */
 export async function withoutLocks(
   scope: Scope<unknown>,
   keys: readonly Buffer[],
@@ -87,7 +78,7 @@ export async function withoutLocks(
   return entries;
 }
 
-async function whileHeld(
+async function waitForRelease(
   scope: Scope<unknown>,
   key: Buffer,
   waitMs: number,
@@ -103,7 +94,7 @@ async function whileHeld(
 }
 
 /** The write options of a lock, which is pinned so that it is never evicted. */
-function held(ttlMs: number, condition: Put["if"]): Put {
+function lockPutOf(ttlMs: number, condition: Put["if"]): Put {
   return { expiry: fromNow(ttlMs), flags: Flag.pinned, ...(condition && { if: condition }) };
 }
 
@@ -135,9 +126,9 @@ export class Lease implements AsyncDisposable {
    */
   async renew(ttl?: Duration): Promise<boolean> {
     const ttlMs = ttl === undefined ? this.#ttlMs : requireDuration(ttl, "ttl", { minMs: 1 });
-    return await this.#ifMine(async () => {
+    return await this.#attemptAsHolder(async () => {
       const { since, lsn } = this.#version;
-      const request = putOf(this.#key, this.#holder, held(ttlMs, { since, lsn }));
+      const request = putOf(this.#key, this.#holder, lockPutOf(ttlMs, { since, lsn }));
       const renewed = await this.#scope.execute(request, storedOf);
       if (renewed.stored) this.#version = renewed;
       return renewed.stored;
@@ -146,7 +137,9 @@ export class Lease implements AsyncDisposable {
 
   /** Releases the lock. Returns false if it was no longer held. */
   async release(): Promise<boolean> {
-    return await this.#ifMine(() => this.#scope.execute(removalOf(this.#key, this.#version), wasRemoved));
+    return await this.#attemptAsHolder(() =>
+      this.#scope.execute(removalOf(this.#key, this.#version), wasRemoved),
+    );
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -157,7 +150,7 @@ export class Lease implements AsyncDisposable {
    * Runs `attempt`, and retries it with the current version if this holder still has the lock. The version
    * differs after a renewal whose response was lost.
    */
-  async #ifMine(attempt: () => Promise<boolean>): Promise<boolean> {
+  async #attemptAsHolder(attempt: () => Promise<boolean>): Promise<boolean> {
     if (await attempt()) return true;
     const found = await find(this.#scope, this.#key);
     if (found === undefined || found.isStale || !found.value.equals(this.#holder)) return false;

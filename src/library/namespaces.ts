@@ -31,7 +31,7 @@ export function policyOf(options: NamespacePolicy): NamespacePolicy {
 }
 
 /** Throws OPTION_INVALID. */
-export function namespaceOf<V>(
+export function namespaceScopeOf<V>(
   scope: Scope<unknown>,
   name: string,
   options: NamespaceOptions<V>,

@@ -19,8 +19,8 @@ import {
 import { SharedNode } from "./shared-node.ts";
 import type { ValueOptions } from "./value-options.ts";
 
-interface Registered {
-  /** Compared element by element. */
+interface RegisteredNode {
+  /** Identifies the node's cluster and hooks. Compared element by element. */
   readonly key: readonly unknown[];
   readonly node: SharedNode;
 }
@@ -29,7 +29,7 @@ const registryName = Symbol.for("ringcache.shared-nodes");
 
 /**
  * Opens a cache on the process's node for this cluster, which joins at its first use or at `start`. With
- * `keepsIdentity`, a node with another ID, role or data folder doesn't count. Throws OPTION_INVALID.
+ * `keepsIdentity`, a node with another ID, role or data folder isn't reused. Throws OPTION_INVALID.
  */
 export function openShared<V>(
   given: SharedNodeOptions & ValueOptions<V>,
@@ -49,10 +49,10 @@ export function openShared<V>(
   if (options.coordination !== undefined && !(options.coordination instanceof Embedded))
     Object.assign(options, { coordination: String(options.coordination) });
   checkedConfigOf(options);
-  const holder = globalThis as { [registryName]?: Set<Registered> };
+  const holder = globalThis as { [registryName]?: Set<RegisteredNode> };
   holder[registryName] ??= new Set();
   const registry = holder[registryName];
-  const key = keyOf(options);
+  const key = registryKeyOf(options);
   const found = [...registry].find(
     (other) =>
       !other.node.isClosing &&
@@ -75,7 +75,7 @@ export function openShared<V>(
  * Credentials are part of the key, because they can select a tenant. So are hooks, which only adapters can pass: a node
  * calls just one pair.
  */
-function keyOf(options: NodeOptions): readonly unknown[] {
+function registryKeyOf(options: NodeOptions): readonly unknown[] {
   const { platform = defaultNodeConfig.platform, natsDomain, natsFiles, onOwn, onRelease } = options;
   const store = storeOf(options);
   const address = store instanceof Embedded ? store : JSON.stringify([store, natsDomain, natsFiles]);

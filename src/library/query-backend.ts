@@ -1,4 +1,4 @@
-/** What `ringcache/postgres` needs of a cache beyond its public API. */
+/** The internal operations that a cache provides to `ringcache/postgres`. */
 import type { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { Codec } from "./encoding/codec.ts";
@@ -13,12 +13,12 @@ import { read } from "./requests/reading.ts";
 import { enclosingFactories, runWithinFactories } from "./requests/running-factories.ts";
 import { Scope, type ScopeOptions, separator } from "./requests/scope.ts";
 
-/** The name of the `Cache` method that returns a {@link QueryBackend}, also on a cache of the package's other build. */
+/** Names the `Cache` method that returns a {@link QueryBackend}. Shared by all copies of this package. */
 export const queryBackendMethod: unique symbol = Symbol.for("ringcache.queryBackend");
 
 export interface QueryBackend<Cursors> {
   readonly host: Host;
-  /** A cache with the options {@link cursorScope}. */
+  /** The cache for change-log cursors, configured by {@link cursorScope}. */
   readonly cursors: Cursors;
   resultsOf(sourceId: string): QueryResults;
 }
@@ -52,12 +52,12 @@ export class QueryResults {
     this.texts = new TextResults(this.#scope, sourceId);
   }
 
-  /** When the factory started from which this is called, if any. */
+  /** The monotonic start time of the innermost factory that encloses the current call, if any. */
   get enclosingLoadAtMs(): number | undefined {
     return enclosingFactories().at(-1)?.startedAtMs;
   }
 
-  /** Makes `callback` run inside the factories from which this is called. */
+  /** Binds `callback` to the factories that enclose the current call. */
   bindToLoads<Args extends unknown[]>(callback: (...args: Args) => void): (...args: Args) => void {
     const factories = enclosingFactories();
     if (factories.length === 0) return callback;
@@ -82,7 +82,7 @@ export class QueryResults {
   }
 }
 
-/** The entries of an attached driver. They inherit no `defaults`, and can always be evicted. */
+/** The cached query results of an attached database driver. They inherit no `defaults`, and can always be evicted. */
 export class TextResults {
   readonly #scope: Scope<unknown>;
 

@@ -1,4 +1,4 @@
-/** What the session store needs from a cache beyond its public API. */
+/** The internal operations that a cache provides to the session store. */
 import { fromNow } from "../cache/keyspace/expiry.ts";
 import { atomicBatchOf, Code, operation } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
@@ -8,7 +8,7 @@ import { versionOf } from "./encoding/versions.ts";
 import { type Read, readRecord } from "./requests/reading.ts";
 import type { Scope } from "./requests/scope.ts";
 
-/** The name of the method that returns a cache's backend, also on a cache of the package's other build. */
+/** Names the `Cache` method that returns a {@link SessionBackend}. Shared by all copies of this package. */
 export const sessionBackendMethod: unique symbol = Symbol.for("ringcache.sessionBackend");
 
 /** Every `Cache` has this method, which is not part of the public API. */
@@ -22,7 +22,7 @@ export interface Renewal {
   readonly version: string;
   /** The new expiry, in Unix milliseconds. */
   readonly untilMs: number;
-  /** Whether to extend an entry that has been written since. */
+  /** Whether to extend the entry even though it has been rewritten since `version`. */
   appliesTo(record: EntryRecord): boolean;
 }
 
@@ -36,7 +36,6 @@ export class SessionBackend {
     this.#scope = scope;
   }
 
-  /** See {@link readRecord}. */
   read(key: string): Read<EntryRecord> {
     return readRecord(this.#scope, key);
   }

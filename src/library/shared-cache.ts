@@ -1,4 +1,4 @@
-/** The entry point for applications: a cache whose node runs on its own thread and follows the life of the process. */
+/** The entry point for applications: a cache whose node has its own thread and stops with the process. */
 import { RingcacheError } from "../base/errors.ts";
 import { canHoldOptions, notOptions } from "../config/options.ts";
 import { type Embedded, memberOptionsOf } from "../ring/member-options.ts";
@@ -13,7 +13,7 @@ import {
 import { openShared } from "./node-registry.ts";
 import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 
-/** Older spellings, which only `createCache` has to keep. */
+/** Legacy option names, which `createCache` accepts and `sharedCache` doesn't. */
 const aliases = ["nats", "maxMemoryBytes", "advertiseRedis"] as const;
 const hooks = ["onOwn", "onRelease"] as const;
 const excluded: readonly string[] = [...aliases, ...hooks];
@@ -64,7 +64,7 @@ function checkEssentials(options: NodeOptions): void {
     throw new RingcacheError("OPTION_INVALID", why);
   };
   const example = "{ coordination: process.env.DATABASE_URL }";
-  // Not its value, which may be a URL with a password.
+  // The message omits the string, which may be a URL with a password.
   if (typeof options === "string") refuse(`sharedCache takes an object such as ${example}, not a string`);
   if (!canHoldOptions(options)) refuse(notOptions(options, "sharedCache", example));
   const { coordination } = options;

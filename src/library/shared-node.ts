@@ -1,4 +1,4 @@
-/** A node that several caches of one process share. It starts when it is first needed, and follows the process's life. */
+/** A node that several caches of one process share. It starts on first use, and leaves when the process ends. */
 import { isDeepStrictEqual } from "node:util";
 import { isMainThread } from "node:worker_threads";
 import { machineName } from "../base/machine.ts";
@@ -17,7 +17,7 @@ import { DirectNode } from "./node/direct-node.ts";
 import {
   checkedConfigOf,
   type NodeOptions,
-  nearOf,
+  nearConfigOf,
   outlivesProcess,
   type SharedNodeOptions,
 } from "./node/node-options.ts";
@@ -30,7 +30,7 @@ import { scopeOptionsOf, type ValueOptions } from "./value-options.ts";
 
 const defaultNear = { sizeBytesMax: 32 * 1024 * 1024, frozen: false, consistency: "linearizable" } as const;
 
-/** Other copies of this package call it through the registry, so its public members must stay compatible. */
+/** Other copies of this package use this class through the registry, so its public members must stay compatible. */
 export class SharedNode {
   readonly #options: SharedNodeOptions;
   readonly #host: Host;
@@ -44,14 +44,18 @@ export class SharedNode {
     this.#redis = options.redis === true ? newRedisAddress(systemRuntime) : undefined;
     const { onOwn, onRelease } = options;
     // Neither an in-memory store nor a function can be passed to another thread.
-    const staysHere = storeOf(options) instanceof Embedded || onOwn !== undefined || onRelease !== undefined;
+    const needsThisThread =
+      storeOf(options) instanceof Embedded || onOwn !== undefined || onRelease !== undefined;
     // Only the thread's program has a Redis server, but it can run on this thread too.
-    const isDirect = staysHere && options.redis !== true;
+    const isDirect = needsThisThread && options.redis !== true;
     const activity = isInTestContext() ? new TestFileActivity() : undefined;
     const runtime = activity?.runtime ?? systemRuntime;
-    this.#host = new Host(isDirect ? this.#directNode(runtime) : this.#threadNode(runtime, staysHere), true);
+    this.#host = new Host(
+      isDirect ? this.#directNode(runtime) : this.#threadNode(runtime, needsThisThread),
+      true,
+    );
     if (activity !== undefined) this.#followTestFile(activity);
-    // Even the first call may come from an `exit` listener.
+    // Register before the node starts, because even the cache's first call may come from an `exit` listener.
     if (outlivesProcess(options)) this.#host.followExit();
   }
 
@@ -63,7 +67,7 @@ export class SharedNode {
     return this.#host.closed;
   }
 
-  /** Whether it has the role of `options`, and the ID and data folder if they name one. */
+  /** Whether this node has the given role, and the given ID and data folder if those are set. */
   hasIdentityOf({ role = "member", node, data }: NodeOptions): boolean {
     const own = this.#options;
     const isNamed =
@@ -123,20 +127,20 @@ export class SharedNode {
   }
 
   #directNode(runtime: Runtime): DirectNode {
-    // The links are all that an embedded node has open, so a script or test needs no `close` either.
+    // Only peer links would keep an embedded node's process alive. Unreferenced, they let it exit without `close`.
     const setup = storeOf(this.#options) instanceof Embedded ? { transport: unreferencedTcpTransport } : {};
     return new DirectNode({
-      ...unstartedNode(named(this.#options), setup),
+      ...unstartedNode(withNodeId(this.#options), setup),
       runtime,
       starting: () => this.#followProcess(),
     });
   }
 
-  #threadNode(runtime: Runtime, staysHere: boolean): ThreadNode {
+  #threadNode(runtime: Runtime, needsThisThread: boolean): ThreadNode {
     const { log: _, near: nearOptions, redis: __, ...options } = this.#options;
-    const config = checkedConfigOf(named(this.#options));
+    const config = checkedConfigOf(withNodeId(this.#options));
     const log = loggerOf(this.#options);
-    const near = nearOptions === undefined && !staysHere ? defaultNear : nearOf(nearOptions);
+    const near = nearOptions === undefined && !needsThisThread ? defaultNear : nearConfigOf(nearOptions);
     const redis = this.#redis;
     const isLogged = this.#options.log !== undefined;
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
@@ -148,20 +152,20 @@ export class SharedNode {
         isEventual: near.consistency === "eventual",
       },
       startThread: (listener, isFallback) => {
-        const setup = { options: named(options), near: near?.consistency, redis, isLogged };
-        return startThread({ ...setup, isTraced: hasTracer() }, listener, isFallback || staysHere);
+        const setup = { options: withNodeId(options), near: near?.consistency, redis, isLogged };
+        return startThread({ ...setup, isTraced: hasTracer() }, listener, isFallback || needsThisThread);
       },
       starting: () => {
         // The tracer may have been registered since the cache was created.
         if (handle.spans === undefined) trace();
-        this.#followProcess(staysHere ? undefined : handle);
+        this.#followProcess(needsThisThread ? undefined : handle);
       },
     });
     trace();
     return handle;
   }
 
-  /** Only a node on its own `thread` can hand over while the process exits. */
+  /** Hands over on shutdown signals. A node on its own `thread` also hands over while the process exits. */
   #followProcess(thread?: ThreadNode): void {
     this.#host.closeOnSignals();
     if (thread === undefined) return;
@@ -184,8 +188,8 @@ export class SharedNode {
   }
 }
 
-/** All processes may share one configuration, so each node gets an ID of its own. A data folder remembers its ID. */
-function named<T extends NodeOptions>(options: T): T {
+/** Adds a unique node ID, because processes may share one configuration. A data folder stores its own ID. */
+function withNodeId<T extends NodeOptions>(options: T): T {
   if (options.node !== undefined || options.data !== undefined) return options;
   const machine = machineName()
     .replace(/[^A-Za-z0-9]+/g, "-")

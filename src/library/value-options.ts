@@ -10,7 +10,7 @@ import type { ScopeOptions } from "./requests/scope.ts";
 export interface ValueOptions<V> extends CodecOptions<V> {
   /** Defaults for options that a call omits. */
   readonly defaults?: DefaultOptions;
-  /** Called with failures that a stale value or the fallback hides, unless `defaults` or the call name another handler. */
+  /** Called with failures that a stale value or the fallback hides. `defaults` and calls can override it. */
   readonly onError?: ErrorHandler;
 }
 

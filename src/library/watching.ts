@@ -2,7 +2,7 @@
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
-import { ChangeKind, type Filter, type Change as Told } from "../cache/watches/change.ts";
+import { ChangeKind, type Change as ClusterChange, type Filter } from "../cache/watches/change.ts";
 import { requireOptions } from "../config/options.ts";
 import { hasPrefix } from "../storage/databases.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
@@ -99,7 +99,7 @@ class Changes implements AsyncIterableIterator<Change> {
     return await this.return();
   }
 
-  #nextFromCluster(): Promise<Told | undefined> {
+  #nextFromCluster(): Promise<ClusterChange | undefined> {
     const { handle } = this.#scope.host;
     if (this.#isDone) return Promise.resolve(undefined);
     if (handle.joining !== undefined)
@@ -120,21 +120,19 @@ function endIfClosed(error: RingcacheError): undefined {
   return undefined;
 }
 
-const byKey: Readonly<Partial<Record<ChangeKind, EntryChange["type"]>>> = {
+const entryChangeTypes: Readonly<Partial<Record<ChangeKind, EntryChange["type"]>>> = {
   [ChangeKind.set]: "set",
   [ChangeKind.delete]: "delete",
   [ChangeKind.expire]: "expire",
   [ChangeKind.evict]: "evict",
 };
 
-/**
- * Returns undefined for keys that the library can't address: those with an internal prefix or invalid UTF-8.
- */
-function changeOf({ kind, name }: Told, scopePrefix: string): Change | undefined {
+/** Returns undefined for keys that the library can't address: those with an internal prefix or invalid UTF-8. */
+function changeOf({ kind, name }: ClusterChange, scopePrefix: string): Change | undefined {
   const bytes = Buffer.from(name, "latin1");
   if (hasPrefix(bytes)) return undefined;
   const text = bytes.toString("utf8");
-  const type = byKey[kind];
+  const type = entryChangeTypes[kind];
   if (type !== undefined) {
     return isUtf8(bytes) ? { type, key: text.slice(scopePrefix.length) } : undefined;
   }

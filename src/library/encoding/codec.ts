@@ -1,7 +1,4 @@
-/**
- * Converts values to and from their stored form: serialized, and optionally compressed if that makes them
- * smaller.
- */
+/** Converts values to and from their stored form: serialized, and optionally compressed if that makes them smaller. */
 import { isAscii } from "node:buffer";
 import { promisify } from "node:util";
 import { deflateRaw, inflateRaw } from "node:zlib";
@@ -49,14 +46,14 @@ export interface Encoded {
   readonly plainBytes: number;
 }
 
-/** Serialized bytes that are kept for later decoding. JSON in ASCII is kept as text, which is smaller and faster to parse. */
+/** A serialized value kept for later decoding. ASCII JSON is kept as a string, which is smaller and parses faster. */
 export type Retained = Buffer | string;
 
 const deflate = promisify(deflateRaw);
 const inflate = promisify(inflateRaw);
-const deflated = Compression.deflate << 24;
+const deflateFlag = Compression.deflate << 24;
 /** The entry flag of structured values, which stops the APIs from modifying their bytes in place. */
-const structured = 1 << 16;
+const structuredFlag = 1 << 16;
 
 export class Codec<V> {
   readonly options: CodecOptions<V>;
@@ -66,11 +63,8 @@ export class Codec<V> {
   readonly serializer: Serializer<V>;
   readonly #flags: number;
   readonly #isCustom: boolean;
-  /**
-   * Whether the serializer's result is copied, because the application may reuse the buffer before it is
-   * sent.
-   */
-  readonly #copies: boolean;
+  /** Whether the serializer's result is copied, because the application may reuse the buffer before it is sent. */
+  readonly #copiesBytes: boolean;
 
   /** Throws OPTION_INVALID. */
   constructor(options: CodecOptions<V>) {
@@ -78,10 +72,10 @@ export class Codec<V> {
     this.options = options;
     this.serializer = serializerOf(serializer);
     this.#decode = decoderOf(this.serializer);
-    this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structured : 0;
+    this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structuredFlag : 0;
     if (compress !== undefined) this.compressAboveBytes = aboveBytesOf(compress);
     this.#isCustom = !isBuiltIn(this.serializer);
-    this.#copies = (this.serializer as object) === bytesSerializer || this.#isCustom;
+    this.#copiesBytes = (this.serializer as object) === bytesSerializer || this.#isCustom;
   }
 
   /** Throws VALUE_TOO_LARGE, and the serializer's errors. */
@@ -95,7 +89,7 @@ export class Codec<V> {
     }
     const bytes = Buffer.isBuffer(given) ? given : Buffer.from(given.buffer, given.byteOffset, given.length);
     if (bytes.length <= valueSizeBytesMax) {
-      const own = this.#copies ? Buffer.from(bytes) : bytes;
+      const own = this.#copiesBytes ? Buffer.from(bytes) : bytes;
       return { bytes: own, flags: this.#flags, plainBytes: 0 };
     }
     throw new RingcacheError(
@@ -113,7 +107,7 @@ export class Codec<V> {
     if (bytes.length <= compressAboveBytes) return undefined;
     return deflate(bytes).then((smaller) =>
       smaller.length < bytes.length
-        ? { bytes: smaller, flags: flags | deflated, plainBytes: bytes.length }
+        ? { bytes: smaller, flags: flags | deflateFlag, plainBytes: bytes.length }
         : { bytes, flags, plainBytes: 0 },
     );
   }
@@ -124,7 +118,7 @@ export class Codec<V> {
     return this.compress(encoded) ?? encoded;
   }
 
-  /** `value` is valid during the call only. Throws VALUE_UNDECODABLE, which names `key`, or what a custom serializer throws. */
+  /** Throws VALUE_UNDECODABLE or a custom serializer's error. `value` needs to be valid only during the call. */
   decode(value: Span, key: string): V {
     try {
       return this.#decode(value);
@@ -159,10 +153,7 @@ export class Codec<V> {
     return this.decode(spanOf(await this.unpack(found)), key);
   }
 
-  /**
-   * Like {@link decodeFound}, for bytes that are valid only during the call. Returns a promise only for a
-   * compressed value.
-   */
+  /** Like {@link decodeFound}, for bytes that are valid only during the call. Synchronous unless {@link isPacked}. */
   decodeResult(found: Found, key: string): V | Promise<V> {
     return isPacked(found)
       ? this.decodeFound(copyOfFound(found), key)

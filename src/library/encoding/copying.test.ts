@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
-import { copyableBytesOf, copyOf } from "./copying.ts";
+import { copyableBytesOf, deepCopy } from "./copying.ts";
 
 test("a copy equals a structured clone", () => {
   const values = fc.anything({
@@ -15,10 +15,10 @@ test("a copy equals a structured clone", () => {
     fc.property(values, (given) => {
       const value = structuredClone(given);
       fc.pre(copyableBytesOf(value) < Infinity);
-      expect(copyOf(value)).toEqual(value);
+      expect(deepCopy(value)).toEqual(value);
     }),
   );
-  expect(JSON.stringify(copyOf(JSON.parse('{"__proto__":{"a":1}}')))).toBe('{"__proto__":{"a":1}}');
+  expect(JSON.stringify(deepCopy(JSON.parse('{"__proto__":{"a":1}}')))).toBe('{"__proto__":{"a":1}}');
 });
 
 test("repeated references, deep nesting, named properties of arrays and other types are not copied", () => {

@@ -1,4 +1,4 @@
-/** Copies decoded structured values for the near cache, which is several times faster than deserializing them for each hit. */
+/** Deep-copies structured values for near-cache hits, which is several times faster than deserializing them. */
 import { types } from "node:util";
 import { dateOf } from "../../base/runtime.ts";
 import { fieldBytes, objectBytes, stringBytes } from "./sharing.ts";
@@ -9,7 +9,7 @@ const depthMax = 32;
 
 /**
  * The approximate size in memory of a deserialized value. Infinite unless it is a tree of objects, arrays, dates and
- * primitives, which is all that {@link copyOf} preserves.
+ * primitives, which is all that {@link deepCopy} preserves.
  */
 export function copyableBytesOf(value: unknown, seen = new Set<object>(), depth = 0): number {
   if (typeof value === "string") return stringBytes + value.length;
@@ -23,14 +23,15 @@ export function copyableBytesOf(value: unknown, seen = new Set<object>(), depth 
   return sizeBytes;
 }
 
-export function copyOf<V>(value: V): V {
+export function deepCopy<V>(value: V): V {
   if (typeof value !== "object" || value === null) return value;
-  if (Array.isArray(value)) return value.map(copyOf) as V;
+  if (Array.isArray(value)) return value.map(deepCopy) as V;
   if (!isObject(value)) return dateOf(value.valueOf() as number) as V;
   const copy = { ...value };
   for (const name in copy) {
     const field = copy[name];
-    if (typeof field === "object" && field !== null && Object.hasOwn(copy, name)) copy[name] = copyOf(field);
+    if (typeof field === "object" && field !== null && Object.hasOwn(copy, name))
+      copy[name] = deepCopy(field);
   }
   return copy;
 }
@@ -39,7 +40,7 @@ function isObject(value: object): boolean {
   return Object.getPrototypeOf(value) === Object.prototype;
 }
 
-/** Named properties come last among the keys. */
+/** Whether the array has no holes and no named properties. `Object.keys` lists named properties last. */
 function hasOnlyElements(array: unknown[]): boolean {
   const keys = Object.keys(array);
   return keys.length === array.length && (keys.at(-1) ?? "-1") === String(array.length - 1);

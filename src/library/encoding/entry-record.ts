@@ -9,7 +9,7 @@ export interface EntryMetadata {
   readonly tags: readonly string[];
   readonly isStale: boolean;
   readonly isExempt: boolean;
-  /** In Unix milliseconds, and late by up to the duration of the read. Undefined without expiry. */
+  /** The expiry time, if any, in Unix milliseconds. May be late by up to the duration of the read. */
   readonly expiresAt: number | undefined;
   /** The earliest time at which the entry may expire, on the monotonic clock. */
   readonly lastsUntilMs: number;
@@ -19,7 +19,7 @@ export interface EntryRecord extends EntryMetadata {
   readonly encoded: Retained;
 }
 
-/** Call it when the reply arrives. `askedAtMs` is the monotonic time before the request was sent. */
+/** Extracts the metadata of a reply that has just arrived. `askedAtMs` is the monotonic time of the request. */
 export function metadataOf(found: Found, askedAtMs: number, runtime: Runtime): EntryMetadata {
   const { version, tags, isStale, isExempt = false, ttlMs } = found;
   return {

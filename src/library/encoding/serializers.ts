@@ -11,15 +11,11 @@ export interface Serializer<V> {
   decode(bytes: Buffer): V;
 }
 
-/**
- * The first byte of a structured value. It never occurs in UTF-8, which distinguishes structured values from
- * JSON.
- */
+/** The first byte of a structured value. It never occurs in UTF-8, which distinguishes structured values from JSON. */
 const structuredMark = 0xc1;
 
 /**
- * Stores any JSON value, but not a top-level `undefined`. Also reads values written by {@link
- * structuredSerializer}.
+ * Stores any JSON value, but not a top-level `undefined`. Also reads values written by {@link structuredSerializer}.
  */
 export const jsonSerializer: Serializer<unknown> = {
   encode(value) {
@@ -33,7 +29,7 @@ export const jsonSerializer: Serializer<unknown> = {
     if (text !== undefined) return Buffer.from(text);
     throw new RingcacheError(
       "FIELD_INVALID",
-      `the value can't be serialized as JSON${cause === undefined ? "" : `: ${jsonObstacleOf(cause)}`}`,
+      `the value can't be serialized as JSON${cause === undefined ? "" : `: ${jsonFailureReasonOf(cause)}`}`,
       { cause },
     );
   },
@@ -66,7 +62,7 @@ export const structuredSerializer: Serializer<unknown> = {
   decode: jsonSerializer.decode,
 };
 
-function jsonObstacleOf(thrown: unknown): string {
+function jsonFailureReasonOf(thrown: unknown): string {
   const message = messageOf(thrown);
   return /BigInt|circular|cyclic/.test(message)
     ? 'a BigInt or a circular reference needs serializer: "structured"'
@@ -103,7 +99,7 @@ export const stringSerializer: Serializer<string> = {
 
 export type SerializerName = "json" | "string" | "bytes" | "structured";
 
-const named = {
+const builtInSerializers = {
   json: jsonSerializer,
   bytes: bytesSerializer,
   structured: structuredSerializer,
@@ -111,19 +107,22 @@ const named = {
 } satisfies Record<SerializerName, unknown>;
 
 export function isBuiltIn(serializer: object): boolean {
-  return Object.values<object>(named).includes(serializer);
+  return Object.values<object>(builtInSerializers).includes(serializer);
 }
 
 /** Undefined for a custom serializer. */
 export function builtInNameOf(serializer: unknown): SerializerName | undefined {
-  return (Object.keys(named) as SerializerName[]).find((name) => named[name] === serializer);
+  return (Object.keys(builtInSerializers) as SerializerName[]).find(
+    (name) => builtInSerializers[name] === serializer,
+  );
 }
 
 /** Throws OPTION_INVALID. */
 export function serializerOf<V>(given: Serializer<V> | SerializerName): Serializer<V> {
   if (typeof given === "string") {
-    if (Object.hasOwn(named, given)) return named[given] as Serializer<unknown> as Serializer<V>;
-    const names = Object.keys(named).join(", ");
+    if (Object.hasOwn(builtInSerializers, given))
+      return builtInSerializers[given] as Serializer<unknown> as Serializer<V>;
+    const names = Object.keys(builtInSerializers).join(", ");
     throw new RingcacheError("OPTION_INVALID", `serializer must be one of ${names}, not ${described(given)}`);
   }
   requireFunction(Object(given).encode, "serializer.encode");
@@ -136,21 +135,18 @@ export function decodeError(serializer: object, key: string, value: Buffer, caus
   const name = builtInNameOf(serializer);
   if (name === undefined) return cause;
   const isStructured = name === "string" && value[0] === structuredMark;
-  const fitting = isUtf8(value) ? "string" : isStructured ? "structured" : "bytes";
+  const suggested = isUtf8(value) ? "string" : isStructured ? "structured" : "bytes";
   return new RingcacheError(
     "VALUE_UNDECODABLE",
-    `the value of ${described(key)} is not ${name === "string" ? "UTF-8 text" : "JSON"}: read it with { serializer: "${fitting}" }, or overwrite it`,
+    `the value of ${described(key)} is not ${name === "string" ? "UTF-8 text" : "JSON"}: read it with { serializer: "${suggested}" }, or overwrite it`,
     { cause },
   );
 }
 
-/**
- * Returns a decoder for spans. JSON is decoded without creating a Buffer view, which would cost as much as
- * the look-up.
- */
+/** Returns a decoder for spans. JSON is decoded without a Buffer view, which would cost as much as the look-up. */
 export function decoderOf<V>(serializer: Serializer<V>): (value: Span) => V {
-  const isOwn = (serializer as Serializer<unknown>).decode === jsonSerializer.decode;
-  if (!isOwn) return ({ buffer }) => serializer.decode(buffer);
+  const isJson = (serializer as Serializer<unknown>).decode === jsonSerializer.decode;
+  if (!isJson) return ({ buffer }) => serializer.decode(buffer);
   return (value) =>
     value.bytes[value.from] === structuredMark
       ? (decodeStructured(value.buffer) as V)

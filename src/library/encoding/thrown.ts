@@ -4,14 +4,14 @@ import { isError } from "../../base/errors.ts";
 type Scalar = string | number | boolean | null;
 
 interface Thrown {
-  /** Absent for an object. */
+  /** The thrown value, unless it was an object. */
   readonly scalar?: Scalar;
   readonly isError?: boolean;
   readonly fields?: Readonly<Record<string, Scalar>>;
   readonly cause?: Thrown;
 }
 
-/** Often inherited or not enumerable, as in `http-errors` and `DOMException`. */
+/** Fields that are read by name, because they are often inherited or not enumerable (`http-errors`, `DOMException`). */
 const usualFields = ["name", "message", "code", "status", "statusCode", "expose"];
 const fieldsMax = 32;
 const textLengthMax = 8_192;
@@ -23,9 +23,9 @@ export function encodeThrown(thrown: unknown): string {
   return JSON.stringify(thrownOf(thrown, causesMax));
 }
 
-/** An error becomes a new `Error` with the same fields, because its class may not exist in this process. */
+/** Restores an error as a built-in `Error` with the same fields, because its class may not exist in this process. */
 export function decodeThrown(text: string): unknown {
-  return restored(JSON.parse(text) as Thrown);
+  return restoreThrown(JSON.parse(text) as Thrown);
 }
 
 function thrownOf(thrown: unknown, causes: number): Thrown {
@@ -56,9 +56,9 @@ function scalarOf(value: unknown): Scalar | undefined {
   return value === null || typeof value === "number" || typeof value === "boolean" ? value : undefined;
 }
 
-function restored({ scalar, isError, fields, cause }: Thrown): unknown {
+function restoreThrown({ scalar, isError, fields, cause }: Thrown): unknown {
   if (fields === undefined) return scalar;
-  const options = cause && { cause: restored(cause) };
+  const options = cause && { cause: restoreThrown(cause) };
   if (isError !== true) return { ...fields, ...options };
   const { name, message, ...others } = fields;
   const BuiltIn = Object.hasOwn(builtIns, `${name}`) ? builtIns[`${name}`]! : Error;

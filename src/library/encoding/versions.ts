@@ -7,12 +7,9 @@ import { described } from "../../config/options.ts";
 const sinceDigits = 10;
 /** The second part of a version is twice the LSN, plus one if the entry is stale. */
 const changeDigits = 15;
-const form = new RegExp(`^\\d{${sinceDigits + changeDigits}}$`);
+const versionPattern = new RegExp(`^\\d{${sinceDigits + changeDigits}}$`);
 
-/**
- * Formats a version as 25 digits. A later version of a key is greater, whether compared as a string or as a
- * number.
- */
+/** Formats a version as 25 digits. A later version of a key is greater, whether compared as a string or as a number. */
 export function versionText({ since, lsn, isStale = false }: Version): string {
   const change = 2 * lsn + (isStale ? 1 : 0);
   return `${since}`.padStart(sinceDigits, "0") + `${change}`.padStart(changeDigits, "0");
@@ -20,7 +17,7 @@ export function versionText({ since, lsn, isStale = false }: Version): string {
 
 /** Throws OPTION_INVALID. */
 export function versionOf(text: string): Version {
-  if (typeof text === "string" && form.test(text)) {
+  if (typeof text === "string" && versionPattern.test(text)) {
     const change = Number(text.slice(sinceDigits));
     const since = Number(text.slice(0, sinceDigits));
     return { since, lsn: Math.floor(change / 2), isStale: change % 2 === 1 };

@@ -8,8 +8,8 @@ interface Writer {
   readonly unsent: UnsentRequests;
 }
 
-/** Wraps `finish`, which only a node on its own thread has. */
-export function reportingLostWrites({ handle, unsent }: Writer, finish?: ExitHandler): ExitHandler {
+/** Returns an exit handler that calls `finish` (given for a node on its own thread), then reports lost writes. */
+export function withLostWriteReport({ handle, unsent }: Writer, finish?: ExitHandler): ExitHandler {
   const { log, writes } = handle;
   let hasReported = false;
   const report = (count: number): void => {
@@ -24,7 +24,7 @@ export function reportingLostWrites({ handle, unsent }: Writer, finish?: ExitHan
     const failedBefore = writes.failed;
     finish?.(step, timeoutMs);
     report(writes.pending + writes.failed - failedBefore + unsent.count);
-    // Further `exit` listeners may follow.
+    // Later `exit` listeners may still start writes, which would be lost.
     if (step === "leave") writes.onBegin = () => report(1);
   };
 }
@@ -36,7 +36,7 @@ interface Warning {
   readonly detail?: string | undefined;
 }
 
-/** `process.emitWarning` waits for the next tick, which never comes. So may a logger. */
+/** Emits a warning synchronously. `process.emitWarning` and some loggers wait for a tick that never comes. */
 export function warnAtExit({
   message,
   name = "RingcacheWarning",

@@ -1,30 +1,30 @@
 /** Treats a signal that is about to end the process as an exit, because Node emits no `exit` event for it. */
 import { constants } from "node:os";
 import { microtask } from "../../base/runtime.ts";
-import { prepareToDie } from "./process-exit.ts";
+import { runExitHandlers } from "./process-exit.ts";
 
 /**
- * A closed terminal and a restart by nodemon. Unlike SIGTERM and SIGINT, they mean a shutdown only if the application
- * has no listener.
+ * The signals of a closed terminal (SIGHUP) and a nodemon restart (SIGUSR2). Unlike SIGTERM and SIGINT, they mean a
+ * shutdown only if the application has no listener.
  */
 const alwaysWatched: readonly NodeJS.Signals[] =
   process.platform === "win32" ? ["SIGHUP"] : ["SIGHUP", "SIGUSR2"];
-/** SIGQUIT is watched only beside another listener, so that it can still end a process whose event loop is stuck. */
+/** SIGQUIT is watched only if it has another listener, so that it can still kill a process with a stuck event loop. */
 const watched: readonly NodeJS.Signals[] = [...alwaysWatched, "SIGQUIT"];
 const fatal: readonly NodeJS.Signals[] = [...watched, "SIGTERM", "SIGINT", "SIGKILL"];
 
-/** The kernel discards the signals of a container's first process, unless it has a listener. */
+/** The kernel discards signals to PID 1, a container's first process, unless that process has a listener. */
 const survivesSignals = process.pid === 1;
 
-let nodes = 0;
+let watcherCount = 0;
 let stopIntercepting: (() => void) | undefined;
 
-/** Returns a function that undoes this. Call that once. */
+/** Runs the exit handlers before a signal kills the process. Call the returned function once to stop watching. */
 export function watchFatalSignals(): () => void {
-  if (nodes++ === 0) for (const signal of watched) listen(signal);
+  if (watcherCount++ === 0) for (const signal of watched) listen(signal);
   return () => {
-    if (--nodes > 0) return;
-    for (const signal of watched) process.off(signal, signalled);
+    if (--watcherCount > 0) return;
+    for (const signal of watched) process.off(signal, onSignal);
     stopIntercepting?.();
     stopIntercepting = undefined;
   };
@@ -40,8 +40,8 @@ export function interceptRaisedSignals(mayBlock: boolean): () => void {
   const intercepting: typeof kill = (pid, signal) => {
     const name = fatal.find((one) => one === (signal ?? "SIGTERM") || constants.signals[one] === signal);
     const isFatal = name !== undefined && process.listenerCount(name) === 0 && !survivesSignals;
-    // SIGKILL is a watchdog's last resort.
-    if (Number(pid) === process.pid && isFatal) prepareToDie(mayBlock && name !== "SIGKILL");
+    // Don't delay SIGKILL, which is a watchdog's last resort.
+    if (Number(pid) === process.pid && isFatal) runExitHandlers(mayBlock && name !== "SIGKILL");
     return kill.call(process, pid, signal);
   };
   process.kill = intercepting;
@@ -52,17 +52,17 @@ export function interceptRaisedSignals(mayBlock: boolean): () => void {
 
 function listen(signal: NodeJS.Signals): void {
   const isWanted = alwaysWatched.includes(signal) || process.listenerCount(signal) > 0;
-  if (isWanted && nodes > 0 && !survivesSignals) process.prependListener(signal, signalled);
+  if (isWanted && watcherCount > 0 && !survivesSignals) process.prependListener(signal, onSignal);
 }
 
-/** Unlike a real signal, an application's `process.emit("SIGHUP")` passes no name. */
-function signalled(signal: NodeJS.Signals): void {
+/** Ignores an application's `process.emit("SIGHUP")`, which unlike a real signal passes no signal name. */
+function onSignal(signal: NodeJS.Signals): void {
   if (!watched.includes(signal)) return;
   stopIntercepting ??= interceptRaisedSignals(true);
   // Nodemon's recipe is a `once` listener that raises the signal again, which then comes back here.
   if (process.rawListeners(signal).some((listener) => "listener" in listener)) return;
   // The other listeners must find the process as it would be without ringcache.
-  process.off(signal, signalled);
+  process.off(signal, onSignal);
   microtask(() => listen(signal));
   if (process.listenerCount(signal) === 0) process.kill(process.pid, signal);
 }

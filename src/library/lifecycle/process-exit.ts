@@ -1,29 +1,29 @@
-/** Finishes the work of the process's nodes when it ends without a shutdown. Nothing asynchronous runs any more by then. */
+/** Finishes the nodes' work synchronously when the process exits without a graceful shutdown. */
 import { systemRuntime } from "../../base/runtime.ts";
 
-/** Shorter than the 10 s after which Docker kills a container. */
+/** How long one node may block an exit. Shorter than the 10 s after which Docker kills a container. */
 const exitMsMax = 8_000;
 
 const isDeno = process.versions.deno !== undefined;
 
 /**
- * `drain` precedes the application's `exit` listeners, any of which may end the process at once. `leave` follows those that
- * were added before the node started, so that their writes arrive.
+ * `drain` precedes the application's `exit` listeners, any of which may end the process at once. `leave` follows those
+ * that were added before the node started, so that their writes arrive.
  */
 export type ExitStep = "drain" | "leave";
 
 /** Blocks until the step is done, or for at most `timeoutMs`. */
 export type ExitHandler = (step: ExitStep, timeoutMs: number) => void;
 
-/** One per node, with the time that it has used. Module-level because an exit ends all nodes of the process. */
+/** Each node's exit handler, and how many ms it has blocked. Module-level because an exit ends all nodes. */
 const handlers = new Map<ExitHandler, number>();
 let extendedUntilMs = 0;
 
-/** Calls `handler` on `process.exit()`, an uncaught exception and an empty event loop. Returns a function that undoes this. */
+/** Calls `handler` on `process.exit()`, an uncaught exception or an empty event loop. Returns an undo function. */
 export function onProcessExit(handler: ExitHandler): () => void {
   if (handlers.size === 0) {
     process.prependListener("exit", drain);
-    if (isDeno) process.on("uncaughtExceptionMonitor", failing);
+    if (isDeno) process.on("uncaughtExceptionMonitor", onUncaughtError);
   }
   process.off("exit", leave).on("exit", leave);
   handlers.set(handler, 0);
@@ -31,30 +31,30 @@ export function onProcessExit(handler: ExitHandler): () => void {
     if (!handlers.delete(handler) || handlers.size > 0) return;
     process.off("exit", drain);
     process.off("exit", leave);
-    process.off("uncaughtExceptionMonitor", failing);
+    process.off("uncaughtExceptionMonitor", onUncaughtError);
   };
 }
 
-/** Adds the rest of `durationMs`, counted from now, to the time for which an exit may block. */
+/** Exempts the next `durationMs` from the limit on how long an exit may block. */
 export function extendExit(durationMs: number): void {
   extendedUntilMs = systemRuntime.monotonicMs() + durationMs;
 }
 
-/** For a process that is about to end without an `exit` event. Unless it `mayBlock`, lost writes are only reported. */
-export function prepareToDie(mayBlock: boolean): void {
-  run("leave", mayBlock);
+/** Runs the handlers when no `exit` event will come. Without `mayBlock`, they only report lost writes. */
+export function runExitHandlers(mayBlock: boolean): void {
+  runStep("leave", mayBlock);
   handlers.clear();
 }
 
 function drain(): void {
-  run("drain", true);
+  runStep("drain", true);
 }
 
 function leave(): void {
-  run("leave", true);
+  runStep("leave", true);
 }
 
-function run(step: ExitStep, mayBlock: boolean): void {
+function runStep(step: ExitStep, mayBlock: boolean): void {
   for (const [handler, usedMs] of handlers) {
     const nowMs = systemRuntime.monotonicMs();
     const countedFromMs = Math.max(nowMs, extendedUntilMs);
@@ -67,8 +67,8 @@ function run(step: ExitStep, mayBlock: boolean): void {
  * Deno ends without an `exit` event after an uncaught error. Only a rejection is certain to be fatal at this point: a
  * listener of the global `error` event may still handle an exception, and the application would have lost its node.
  */
-function failing(_: Error, origin: NodeJS.UncaughtExceptionOrigin): void {
+function onUncaughtError(_: Error, origin: NodeJS.UncaughtExceptionOrigin): void {
   const isHandled =
     process.listenerCount("uncaughtException") > 0 || process.hasUncaughtExceptionCaptureCallback?.();
-  if (origin === "unhandledRejection" && !isHandled) prepareToDie(true);
+  if (origin === "unhandledRejection" && !isHandled) runExitHandlers(true);
 }

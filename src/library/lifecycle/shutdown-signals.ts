@@ -9,7 +9,7 @@ import { constants } from "node:os";
 import { keptAlive, microtask, type Runtime } from "../../base/runtime.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { interceptRaisedSignals } from "./fatal-signals.ts";
-import { extendExit, prepareToDie } from "./process-exit.ts";
+import { extendExit, runExitHandlers } from "./process-exit.ts";
 
 const signals = ["SIGTERM", "SIGINT"] as const;
 type Signal = (typeof signals)[number];
@@ -18,7 +18,7 @@ type Signal = (typeof signals)[number];
 const delayMsMax = 10_000;
 /** After this long, a stalled handover is abandoned. */
 const stalledAfterMs = 3_000;
-/** The application's shutdown begins after this long without progress, if the handover can continue. PM2 allows it 1.6 s. */
+/** A background handover that is idle for this long stops delaying the application's shutdown. PM2 allows 1.6 s. */
 const idleMsMax = 400;
 const checkEveryMs = 50;
 /**
@@ -32,7 +32,7 @@ const replaced = Symbol.for("ringcache.replaced-listener");
 
 interface Listener {
   (signal: Signal): void;
-  /** As on the wrappers of `once`: `process.off` and `process.listeners` see this function instead. */
+  /** The original listener, which `process.off` and `process.listeners` see, as with the wrappers of `once`. */
   readonly listener?: Listener;
   readonly [isOwn]?: true;
   readonly [replaced]?: Listener;
@@ -60,7 +60,7 @@ export class ShutdownSignals {
     this.#holdListeners();
   }
 
-  /** The cache has closed. A signal that is being handled is still passed on. */
+  /** Stops listening when the cache closes. A signal that is being handled still reaches the application. */
   close(): void {
     if (this.#state === "listening") this.#release();
   }
@@ -88,10 +88,10 @@ export class ShutdownSignals {
     const { runtime } = this.#target;
     const hasOwnShutdown = applicationListeners(signal).length > 0;
     const passOn = (): void => {
-      // Even if the application exits at once, the handover and the wait for other applications lose no time.
+      // If the application exits at once, the handover and the wait for other applications keep their remaining time.
       if (hasOwnShutdown && this.#state !== "released")
         extendExit(this.#signalledAtMs + delayMsMax - runtime.monotonicMs());
-      // Not in a promise reaction, so that a listener's exception stays an uncaught exception.
+      // Leave the promise callback first, so that a listener's exception stays an uncaught exception.
       runtime.soon(() => this.#passOn(signal, true));
     };
     keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, passOn);
@@ -114,18 +114,18 @@ export class ShutdownSignals {
     check();
   }
 
-  /** `mayBlock`: whether a listener that raises the signal again waits for the rest of the handover. */
+  /** Delivers the signal to the application. With `mayBlock`, raising it again waits for the handover. */
   #passOn(signal: Signal, mayBlock: boolean): void {
     if (this.#state === "released") return;
     void this.#target.closed.then(interceptRaisedSignals(mayBlock));
     if (!this.#release() || process.emit(signal, signal)) return;
-    prepareToDie(false);
+    runExitHandlers(false);
     process.kill(process.pid, signal);
     // The first process of a container ignores signals that it has no listener for.
     process.exit(128 + constants.signals[signal]);
   }
 
-  /** Returns whether the application's listeners were restored, which the last cache in the process does. */
+  /** Removes this cache's listeners. The process's last cache also restores the application's, and returns true. */
   #release(): boolean {
     this.#state = "released";
     process.off("newListener", this.#onNewListener);

@@ -6,7 +6,7 @@ import type { NodeHandle } from "../node/node-handle.ts";
  * must neither reject, which would fail a test of another file, nor keep the runner alive.
  */
 export class TestFileActivity {
-  /** For the node's handle. */
+  /** The runtime for the node's handle. {@link stop} disables its timers and keep-alives. */
   readonly runtime: Runtime = {
     ...systemRuntime,
     after: (delayMs, fn) => systemRuntime.after(delayMs, () => this.#isStopped || fn()),

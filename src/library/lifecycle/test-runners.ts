@@ -1,19 +1,19 @@
 /**
- * Jest and Vitest load an application anew for each test file, and end it without notice: they discard its `vm` context,
- * terminate its thread, or kill its process. Its node may have joined the cluster of a development server.
+ * Jest and Vitest load an application anew for each test file, and end it without notice: they discard its `vm`
+ * context, terminate its thread, or kill its process. Its node may have joined the cluster of a development server.
  */
 import { runInThisContext } from "node:vm";
 
-/** For a handover that delays the next test file, or the runner's exit. */
+/** How long a handover may delay the next test file or the runner's exit. */
 const handOverMsMax = 8_000;
 /** Jest kills a worker process that takes 500 ms to exit, and blames the tests. */
 const workerExitMsMax = 250;
 
 const registryName = Symbol.for("ringcache.test-file-nodes");
 
-/** Other copies of this package call it, so it must stay compatible. */
+/** A test file's node. Other copies of this package call these methods, so they must stay compatible. */
 export interface TestFileNode {
-  /** Whether it must keep running until the process exits. */
+  /** Whether the node must keep running until the process exits. */
   isNeeded(): boolean;
   /** Blocks until the node has handed over, if it runs on another thread. */
   end(timeoutMs: number): void;
@@ -27,7 +27,7 @@ function outerGlobal(): typeof globalThis & { [registryName]?: Registry } {
   return runInThisContext("globalThis");
 }
 
-/** Environment variables alone don't tell, because a server that a test starts inherits them. */
+/** Detects Jest and Vitest. Environment variables aren't enough, because a test's child processes inherit them. */
 export function isInTestFile(): boolean {
   if ("__vitest_worker__" in globalThis) return true;
   return process.env.JEST_WORKER_ID !== undefined && outerGlobal() !== globalThis;
@@ -39,16 +39,16 @@ export function isInTestContext(): boolean {
 }
 
 /**
- * The nodes of tests end together, so they count as one machine. Every partition then keeps a copy on another member, if
- * there is one, and needs no handover to survive.
+ * The nodes of tests end together, so they count as one machine. Every partition then keeps a copy on another member,
+ * if there is one, and needs no handover to survive.
  */
 export function testDefaults(): { readonly machine?: string } {
   return isInTestFile() ? { machine: "test-runner" } : {};
 }
 
 /**
- * Ends the node of a test context when a later file creates one, or at exit. A runner executes one file at a
- * time on each thread. Files don't share a node, because strict assertions reject the objects of another context. Returns a
+ * Ends the node of a test context when a later file creates one, or at exit. A runner executes one file at a time on
+ * each thread. Files don't share a node, because strict assertions reject the objects of another context. Returns a
  * function that undoes this.
  */
 export function endWithTestFile(node: TestFileNode): () => void {

@@ -4,12 +4,12 @@
  */
 import { type Runtime, settledWithin } from "../../base/runtime.ts";
 
-/** For a request that waits for compression: the selectors of the entry that it stores. See `cache/keyspace/selectors.ts`. */
+/** The selectors of the entry stored by a request that waits for compression. See `cache/keyspace/selectors.ts`. */
 type Selectors = readonly number[] | "unknown";
 
 export class UnsentRequests {
   readonly #runtime: Runtime;
-  /** In the order of the calls. */
+  /** The functions that send the held requests, in call order. */
   readonly #senders = new Map<() => void, Selectors | undefined>();
   #onEmpty: (() => void) | undefined;
 
@@ -17,7 +17,7 @@ export class UnsentRequests {
     this.#runtime = runtime;
   }
 
-  /** The remaining chunks of a call count as one. */
+  /** The number of held requests. All remaining chunks of a call count as one. */
   get count(): number {
     return this.#senders.size;
   }
@@ -36,7 +36,7 @@ export class UnsentRequests {
         } catch (error) {
           reject(error);
         }
-        // Not earlier, because `send` may have held back the next chunk.
+        // Check only after `send`, which may have held back the next chunk.
         if (this.isEmpty) this.#onEmpty?.();
       };
       const sender = (): void => end(send);
@@ -46,8 +46,8 @@ export class UnsentRequests {
   }
 
   /**
-   * Keeps an invalidation from overtaking a write that it may affect. If there is one, all requests that wait for compression
-   * are sent now, in order. An undefined selector stands for all entries.
+   * Keeps an invalidation from overtaking a write that it may affect. If there is one, all requests that wait for
+   * compression are sent now, in order. An undefined selector stands for all entries.
    */
   sendBefore(invalidated: readonly (number | undefined)[]): void {
     const waiting = [...this.#senders].filter(([, selectors]) => selectors !== undefined);
@@ -56,7 +56,7 @@ export class UnsentRequests {
     if (waiting.some(([, selectors]) => isAffected(selectors!))) for (const [sender] of waiting) sender();
   }
 
-  /** Resolves when the last request has been sent, or after `timeoutMs`. Supports one caller, and requires a request. */
+  /** Resolves when all requests have been sent, or after `timeoutMs`. Supports one caller, and only if not empty. */
   sent(timeoutMs: number): Promise<void> {
     const empty = new Promise<void>((resolve) => {
       this.#onEmpty = resolve;
@@ -64,7 +64,7 @@ export class UnsentRequests {
     return settledWithin(this.#runtime, empty, timeoutMs);
   }
 
-  /** For an exiting process, which can't wait asynchronously. Stops after `timeoutMs`, because an iterable may be endless. */
+  /** Sends all requests synchronously at process exit. Stops after `timeoutMs`, because an iterable may be endless. */
   sendAll(timeoutMs: number): void {
     const untilMs = this.#runtime.monotonicMs() + timeoutMs;
     // The loop also visits the senders that are added meanwhile.

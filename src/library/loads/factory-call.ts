@@ -30,9 +30,7 @@ export interface FactoryContext<V> {
 export class FactoryCall<V> implements FactoryContext<V> {
   readonly key: string;
   readonly stale?: { readonly value: V; readonly ageMs: number };
-  /**
-   * Created on demand: few factories use the signal, and creating it costs as much as the rest of the call.
-   */
+  /** Created on demand: few factories use the signal, and creating it costs as much as the rest of the call. */
   #abort: AbortController | undefined;
   #timeoutError: RingcacheError | undefined;
   readonly #tags = new Set<string>();
@@ -62,7 +60,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
 
   readonly tags = (...tags: string[]): void => {
     for (const tag of tags) {
-      // Validated here, so that the factory fails.
+      // Validate the tag now, so that an invalid one fails the factory and not the later write.
       tagBytes(tag);
       this.#tags.add(tag);
     }
@@ -80,7 +78,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
   };
 
   /** The options with which the value is stored. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
-  putWith(entry: EntryOptions, negativeTtlMs: number, value: V | undefined, runtime: Runtime): Put {
+  putFor(entry: EntryOptions, negativeTtlMs: number, value: V | undefined, runtime: Runtime): Put {
     const tags = [...new Set([...(entry.tags ?? []), ...this.#tags])];
     if (value !== undefined) return putFrom({ ...entry, tags, ttl: this.#ttl ?? entry.ttl ?? 0 }, runtime);
     // Storing an entry that has expired removes the previous one.
@@ -88,9 +86,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
     return { ...putFrom({ tags }, runtime), flags: Flag.nothing, expiry };
   }
 
-  /**
-   * Runs the factory. Throws FACTORY_TIMEOUT, or FACTORY_FAILED with the factory's exception as its cause.
-   */
+  /** Runs the factory. Throws FACTORY_TIMEOUT, or FACTORY_FAILED with the factory's exception as its cause. */
   invoke(
     factory: (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>,
     runtime: Runtime,
@@ -111,12 +107,12 @@ export class FactoryCall<V> implements FactoryContext<V> {
           }),
         );
       };
-      const made = (value: V | undefined): void => {
+      const succeeded = (value: V | undefined): void => {
         timer.cancel();
         resolve(value);
       };
       try {
-        Promise.resolve(factory(this)).then(made, failed);
+        Promise.resolve(factory(this)).then(succeeded, failed);
       } catch (cause) {
         failed(cause);
       }

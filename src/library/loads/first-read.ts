@@ -10,13 +10,13 @@ import type { Scope } from "../requests/scope.ts";
 import { loadStateOf } from "./load-state.ts";
 import { copyOfLoaded, type SharedLoads } from "./shared-loads.ts";
 
-/** A read that ends without a hit may hold the key's token, so {@link take} or {@link release} must follow. */
+/** A read that doesn't hit may have been granted the load token, so {@link take} or {@link release} must follow. */
 export class FirstRead implements ReadRules<Negative> {
   readonly eager: number | undefined;
   readonly ifNegative: Negative = negative;
   readonly #scope: Scope<unknown>;
   readonly #options: LoadOptions;
-  /** Undefined unless the owner may have executed the load. */
+  /** The load request, while the owner may have executed it and its reply hasn't been taken. */
   #sent: { readonly read: Operation; readonly terms: LoadTerms } | undefined;
   #loaded: Loaded | undefined;
 
@@ -31,7 +31,7 @@ export class FirstRead implements ReadRules<Negative> {
     return loadStateOf(this.#scope.host).loads;
   }
 
-  /** Makes one short attempt. If that fails, the load takes over, which can fall back to the factory and reports errors. */
+  /** Sends the read with one short attempt. After a failure, `KeyLoad` retries, falls back or reports the error. */
   send<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined> {
     const scope = this.#scope;
     const { breaker, handle } = scope.host;
@@ -57,7 +57,7 @@ export class FirstRead implements ReadRules<Negative> {
     return scope.execute(readOrLoadOf(read, terms), decodeEither, undefined, attemptMs);
   }
 
-  /** Returns the owner's reply to the load, at most once. Undefined if no load was requested. For `reader`, see `LoadRequest`. */
+  /** Returns the reply to the load request, if one was sent, at most once. For `reader`, see `LoadRequest`. */
   take(reader?: number): Promise<Loaded> | undefined {
     const sent = this.#sent;
     if (sent === undefined) return undefined;

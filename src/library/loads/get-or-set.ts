@@ -27,9 +27,9 @@ export function getOrSet<V>(
   const found = forceFresh === true || signal?.aborted ? undefined : tryHit(scope, key, first);
   if (found === undefined)
     return keptAlive(runtime, load(scope, key, factory, options, { askedAtMs: runtime.monotonicMs() }));
-  if (!(found instanceof Promise)) return Promise.resolve(hit(scope, found));
+  if (!(found instanceof Promise)) return Promise.resolve(countHit(scope, found));
   const askedAtMs = runtime.monotonicMs();
-  // In a promise reaction, the factory runs in the caller's async context.
+  // `miss` runs as a promise callback, so the factory inherits the caller's async context.
   const miss = (): Promise<V | undefined> => {
     const { breaker } = host;
     if (runtime.monotonicMs() - askedAtMs >= breaker.slowMs) breaker.suspect(scope.key(key));
@@ -39,18 +39,18 @@ export function getOrSet<V>(
   };
   // The read continues after an abort, because it may bring a token that has to be released.
   const answer = found.then(
-    (value) => (value === undefined || signal?.aborted ? miss() : hit(scope, value)),
+    (value) => (value === undefined || signal?.aborted ? miss() : countHit(scope, value)),
     miss,
   );
   return signal === undefined ? answer : unlessAborted(answer, signal, "none");
 }
 
-function hit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
+function countHit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
   counts.hits++;
   return value === negative ? undefined : value;
 }
 
-/** Leaves errors to the load. */
+/** Reads the cached value. A synchronous error counts as a miss, and is left for the load to report. */
 export function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
   try {
     if (!scope.host.breaker.isProbing) return read<V, Negative>(scope, key, undefined, first);

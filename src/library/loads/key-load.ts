@@ -1,7 +1,6 @@
 /**
- * The miss path of `getOrSet`: a single-flight load. The key's owner lets one caller in the cluster run its
- * factory, while the others wait or use a stale value. If the cache is unavailable, the factory runs without
- * it.
+ * The miss path of `getOrSet`: a single-flight load. The key's owner lets one caller in the cluster run its factory,
+ * while the others wait or use a stale value. If the cache is unavailable, the factory runs without it.
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
@@ -13,7 +12,7 @@ import { Flag } from "../../storage/extension.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import type { PendingRead } from "../near/near-tracker.ts";
 import { throwIfAborted, unlessAborted } from "../options/calls.ts";
-import { type ErrorContext, reportHidden } from "../options/hidden-errors.ts";
+import { callErrorHandler, type ErrorContext } from "../options/hidden-errors.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "../options/load-options.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
 import { enclosingFactories, recordRead, runFactory } from "../requests/running-factories.ts";
@@ -21,7 +20,7 @@ import type { Scope } from "../requests/scope.ts";
 import { FactoryCall, type FactoryContext } from "./factory-call.ts";
 import type { FirstRead } from "./first-read.ts";
 import { loadStateOf } from "./load-state.ts";
-import type { Limited, Outcome, SharedLoads } from "./shared-loads.ts";
+import type { LoadOutcome, SharedLoads, SharingLimit } from "./shared-loads.ts";
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
 
@@ -30,7 +29,7 @@ export interface LoadStart {
   readonly askedAtMs: number;
   /** The read that missed. Its reply is taken synchronously or not at all. */
   readonly first?: FirstRead | undefined;
-  /** The cache counts as unavailable for this reason, which the caller logs. */
+  /** Makes the load bypass the cache as if it had failed with this error. The caller logs the error. */
   readonly bypassedBy?: RingcacheError;
   /** Called when this load starts waiting for another caller's factory. */
   onWait?(): void;
@@ -53,17 +52,14 @@ export class KeyLoad<V> {
   readonly #start: LoadStart;
   /** The factory's result, which may not be stored yet. */
   #result: { readonly value: V | undefined } | undefined;
-  /**
-   * The key can no longer hold a value from before this load, or the factory called `skip` to leave it
-   * unchanged.
-   */
+  /** The key can no longer hold a value from before this load, or the factory called `skip` to leave it unchanged. */
   #isOldValueHandled = false;
   #hasRetriedFailure = false;
   /** The owner has confirmed that this call's own load overlaps no removal. */
   #isConfirmed = false;
   /** The first load that this call has waited for. All later ones began after this call. */
   #firstAwaited: Token | undefined;
-  /** Set for a call inside another factory: when it stops waiting for other loads, which may be waiting for it. */
+  /** When a nested load stops waiting for other loads, which may be waiting for it. Undefined unless nested. */
   #nestedUntilMs: number | undefined;
 
   /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
@@ -82,7 +78,7 @@ export class KeyLoad<V> {
   async run(): Promise<V | undefined> {
     try {
       const value = await this.#load();
-      if (this.#rules.forceFresh && !this.#isOldValueHandled) await this.#removeOlder();
+      if (this.#rules.forceFresh && !this.#isOldValueHandled) await this.#removeOldValue();
       return value;
     } catch (error) {
       const isWrapped = error instanceof RingcacheError && error.code === "FACTORY_FAILED";
@@ -94,10 +90,10 @@ export class KeyLoad<V> {
    * Deletes the old value when a forced refresh could not store its own. No read may return the old value
    * after the refresh has returned.
    */
-  async #removeOlder(): Promise<void> {
+  async #removeOldValue(): Promise<void> {
     try {
       await this.#withTimeout(this.#loads.remove(this.#key), () =>
-        this.#timedOut("the previous value was not removed"),
+        this.#throwTimeout("the previous value was not removed"),
       );
     } catch (error) {
       if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
@@ -128,7 +124,7 @@ export class KeyLoad<V> {
         : (first?.take(reader) ?? this.#loads.request(this.#key, hardTimeoutMs, eager, reader));
       let loaded: Loaded;
       try {
-        loaded = await this.#withTimeout(answer, () => this.#timedOut("the cache did not answer"));
+        loaded = await this.#withTimeout(answer, () => this.#throwTimeout("the cache did not answer"));
       } catch (error) {
         this.#loads.decline(this.#key, answer);
         if (!isUnavailable(error)) throw error;
@@ -136,40 +132,37 @@ export class KeyLoad<V> {
       }
       const done = await this.#withTimeout(
         this.#handleReply(loaded, untilMs),
-        () => this.#result ?? this.#timedOut(),
+        () => this.#result ?? this.#throwTimeout(),
       );
       if (done !== undefined) return done.value;
       // Retry: the loading caller is gone, or the partition is moving.
       await sleep(this.#runtime, retryMs);
     }
     return await this.#withTimeout(this.#loadLocally("another caller's load is taking too long"), () =>
-      this.#timedOut(),
+      this.#throwTimeout(),
     );
   }
 
-  /**
-   * Settles like `work`, or with the result of `late` once the caller's timeout has passed. The work is not
-   * cancelled.
-   */
-  #withTimeout<T>(work: Promise<T>, late: () => T, fromMs = this.#start.askedAtMs): Promise<T> {
+  /** Settles like `work`, or with the result of `onTimeout` after the caller's timeout. Doesn't cancel the work. */
+  #withTimeout<T>(work: Promise<T>, onTimeout: () => T, fromMs = this.#start.askedAtMs): Promise<T> {
     const { timeoutMs } = this.#rules;
     if (timeoutMs === undefined) return work;
     return raceTimeout(
       this.#runtime,
       work,
       Math.max(fromMs + timeoutMs - this.#runtime.monotonicMs(), 0),
-      late,
+      onTimeout,
     );
   }
 
-  #timedOut(what = "the value was not loaded"): never {
+  #throwTimeout(what = "the value was not loaded"): never {
     throw new RingcacheError("DEADLINE_EXCEEDED", `${what} within ${this.#rules.timeoutMs} ms`);
   }
 
-  #report(error: unknown, reason: ErrorContext["reason"]): void {
+  #reportError(error: unknown, reason: ErrorContext["reason"]): void {
     const { namespace } = this.#scope;
     const { onError } = this.#rules;
-    if (onError !== undefined) void reportHidden(onError, error, { key: this.#name, namespace, reason });
+    if (onError !== undefined) void callErrorHandler(onError, error, { key: this.#name, namespace, reason });
   }
 
   /** Acts on the owner's reply. Returns undefined if the request must be repeated. */
@@ -180,49 +173,46 @@ export class KeyLoad<V> {
     const { status, token } = loaded;
     // A forced refresh never answers with the previous value.
     const found = this.#rules.forceFresh ? undefined : loaded.found;
-    if (status === Status.hit) return await this.#hit(found!);
+    if (status === Status.hit) return await this.#decodeHit(found!);
     if (status === Status.full) return { value: await this.#loadLocally("too many loads are in progress") };
     if (status !== Status.granted && status !== Status.others) return undefined;
     const isLoader = status === Status.granted;
-    const made = isLoader ? this.#runSharedLoad(token, loaded.found) : undefined;
+    const loading = isLoader ? this.#runSharedLoad(token, loaded.found) : undefined;
     const mayUse = found !== undefined && (!found.isStale || this.#rules.revalidate === "background");
     if (mayUse || (found !== undefined && token.id === 0)) return { value: await this.#useCached(found) };
-    const outcome = await this.#orStale(made ?? this.#wait(loaded, untilMs), found);
-    if (outcome.kind === "again" || this.#retriesAfter(outcome, loaded)) return undefined;
-    if (outcome.kind === "full") return { value: await this.#loadUnshared() };
-    if (outcome.kind === "late" || (outcome.kind === "failed" && found !== undefined)) {
+    const outcome = await this.#withSoftTimeout(loading ?? this.#wait(loaded, untilMs), found);
+    if (outcome.kind === "again" || this.#claimRetry(outcome, loaded)) return undefined;
+    if (outcome.kind === "unshared") return { value: await this.#loadUnshared() };
+    if (outcome.kind === "softTimeout" || (outcome.kind === "failed" && found !== undefined)) {
       return { value: await this.#useCached(found!) };
     }
     this.#scope.counts.misses++;
-    return { value: outcome.kind === "value" ? outcome.value : await this.#valueIn(outcome) };
+    return { value: outcome.kind === "value" ? outcome.value : await this.#unwrapOutcome(outcome) };
   }
 
   /**
-   * An error such as "not found" is outdated if its load began before an invalidation that this call follows. One retry
-   * suffices, because the next load begins after this call.
+   * Whether to retry after another caller's load failed. An error such as "not found" is outdated if an invalidation
+   * came between that load's start and this call. One retry suffices: the next load begins after this call.
    */
-  #retriesAfter({ kind }: LoadResult<V> | Late, { isLate, found }: Loaded): boolean {
+  #claimRetry({ kind }: LoadResult<V> | SoftTimeout, { isLate, found }: Loaded): boolean {
     if (kind !== "failed" || !isLate || found !== undefined || this.#hasRetriedFailure) return false;
     this.#hasRetriedFailure = true;
     return true;
   }
 
   /** Returns the value of another caller's load, or throws its error. */
-  async #valueIn(outcome: Outcome): Promise<V | undefined> {
+  async #unwrapOutcome(outcome: LoadOutcome): Promise<V | undefined> {
     if (outcome.kind === "found") return await this.#valueOf(outcome.found);
     if (outcome.kind === "failed") throw outcome.error;
     return undefined;
   }
 
-  /**
-   * Decodes a hit. A value that can't be decoded is removed, and undefined is returned so that it is loaded
-   * again.
-   */
-  async #hit(found: Found): Promise<{ readonly value: V | undefined } | undefined> {
+  /** Decodes a hit. A value that can't be decoded is removed, and undefined is returned so that it is loaded again. */
+  async #decodeHit(found: Found): Promise<{ readonly value: V | undefined } | undefined> {
     try {
       return { value: await this.#useCached(found) };
     } catch (error) {
-      this.#report(error, "decode");
+      this.#reportError(error, "decode");
       const { host, counts, prefix } = this.#scope;
       loadStateOf(host).unstored.addUndecodable(counts, prefix + this.#name, found.version.lsn, error);
       await this.#loads.removeIfUnchanged(this.#key, found);
@@ -243,43 +233,47 @@ export class KeyLoad<V> {
   }
 
   /**
-   * If there is a stale value, stops waiting at the soft timeout so that it can be served. The factory keeps
-   * running.
+   * If there is a stale value, stops waiting at the soft timeout so that it can be served. The factory keeps running.
    */
-  #orStale(made: Promise<LoadResult<V>>, found: Found | undefined): Promise<LoadResult<V> | Late> {
+  #withSoftTimeout(
+    loading: Promise<LoadResult<V>>,
+    found: Found | undefined,
+  ): Promise<LoadResult<V> | SoftTimeout> {
     const { softTimeoutMs } = this.#rules;
-    if (found === undefined || softTimeoutMs === undefined) return made;
-    return raceTimeout<LoadResult<V> | Late>(this.#runtime, made, softTimeoutMs, () => ({
-      kind: "late",
+    if (found === undefined || softTimeoutMs === undefined) return loading;
+    return raceTimeout<LoadResult<V> | SoftTimeout>(this.#runtime, loading, softTimeoutMs, () => ({
+      kind: "softTimeout",
     }));
   }
 
   /** Runs the factory on behalf of all callers. Never rejects. */
   #runSharedLoad(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
-    const made = this.#loadAndStore(token, found);
-    const shared = made.then((done): Outcome | Promise<Outcome> => {
+    const loading = this.#loadAndStore(token, found);
+    const shared = loading.then((done): LoadOutcome | Promise<LoadOutcome> => {
       if (done.kind !== "value") return done;
       // Local waiters get the encoded value and decode it themselves, so that callers never share an object.
       return done.found === undefined
-        ? { kind: "full" }
+        ? { kind: "unshared" }
         : { kind: "found", found: done.found, onlyBefore: done.onlyBefore };
     });
     this.#loads.registerLoad(this.#key, token, shared);
-    return made;
+    return loading;
   }
 
   async #loadAndStore(token: Token, found: Found | undefined): Promise<LoadResult<V>> {
     const { forceFresh, retryAfterMs } = this.#rules;
     const call = await this.#newCall(found);
-    const limit = (): Limited =>
-      this.#isConfirmed || this.#loads.supported(call.basis) === Basis.source ? {} : { onlyBefore: token };
+    const limit = (): SharingLimit =>
+      this.#isConfirmed || this.#loads.supportedBasis(call.basis) === Basis.source
+        ? {}
+        : { onlyBefore: token };
     let value: V | undefined;
     try {
       value = await this.#runFactory(call);
     } catch (thrown) {
       const error = thrown as RingcacheError;
-      if (found !== undefined && !forceFresh) this.#report(error, "factory");
-      const basis = this.#loads.supported(call.basis);
+      if (found !== undefined && !forceFresh) this.#reportError(error, "factory");
+      const basis = this.#loads.supportedBasis(call.basis);
       this.#isConfirmed = await this.#loads
         .fail(this.#key, token, error, retryAfterMs, basis)
         .catch(() => false);
@@ -290,7 +284,7 @@ export class KeyLoad<V> {
     const stored = await this.#store(call, token, value, found).catch(async (error: unknown) => {
       // The caller still gets its value.
       this.#reportUnstored(error);
-      this.#report(error, "store");
+      this.#reportError(error, "store");
       await this.#loads
         .abandon(this.#key, token, { outcome: "refused", message: messageOf(error) })
         .catch(ignored);
@@ -310,7 +304,7 @@ export class KeyLoad<V> {
     previous: Found | undefined,
   ): Promise<Found | undefined> {
     const { forceFresh, negativeTtlMs } = this.#rules;
-    const basis = this.#loads.supported(call.basis);
+    const basis = this.#loads.supportedBasis(call.basis);
     const changesNothing =
       value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
     if (call.isSkipped || changesNothing) {
@@ -318,7 +312,7 @@ export class KeyLoad<V> {
       this.#isConfirmed = await this.#loads.abandon(this.#key, token, { outcome, basis });
       return undefined;
     }
-    const put = call.putWith(this.#rules.entry, negativeTtlMs, value, this.#runtime);
+    const put = call.putFor(this.#rules.entry, negativeTtlMs, value, this.#runtime);
     const encoded = value === undefined ? noValue : await this.#scope.codec.encodeForStorage(value);
     const flags = encoded.flags | (put.flags ?? 0);
     const { bytes, plainBytes } = encoded;
@@ -330,15 +324,15 @@ export class KeyLoad<V> {
     );
     this.#isConfirmed = stored;
     this.#isOldValueHandled = stored || since !== 0;
-    return foundOf(bytes, flags, plainBytes, basis);
+    return loadedEntryOf(bytes, flags, plainBytes, basis);
   }
 
   /** Loads the value without the cache, which `error` has made unavailable. */
   async #fallBack(error: RingcacheError): Promise<V | undefined> {
     if (this.#rules.whenUnavailable === "throw") throw error;
-    this.#report(error, "unavailable");
+    this.#reportError(error, "unavailable");
     // A load that began before this call may return outdated data, and one load per caller would stampede the source.
-    // So callers wait for it to end, and share the next one.
+    // So callers wait for the running load to end, and share the next one.
     const running = this.#loads.localLoad(this.#key, Number.NEGATIVE_INFINITY);
     if (running !== undefined && this.#loads.localLoad(this.#key, this.#start.askedAtMs) === undefined) {
       this.#start.onWait?.();
@@ -347,46 +341,46 @@ export class KeyLoad<V> {
     // The timeout restarts: the cache may have used all of it.
     return await this.#withTimeout(
       this.#loadLocally(error),
-      () => this.#timedOut(),
+      () => this.#throwTimeout(),
       this.#runtime.monotonicMs(),
     );
   }
 
-  /**
-   * Loads without the cluster. The value isn't stored, but is shared with local callers whose calls began
-   * before the load did.
-   */
+  /** Loads without the cluster. The value isn't stored, but is shared with local calls that began before the load. */
   async #loadLocally(why: unknown): Promise<V | undefined> {
     const other = this.#loads.localLoad(this.#key, this.#start.askedAtMs);
     if (other !== undefined) {
       this.#scope.counts.waits++;
       this.#start.onWait?.();
       const outcome = await this.#unlessDeadlocked(other);
-      if (outcome.kind === "full") return await this.#loadUnshared();
+      if (outcome.kind === "unshared") return await this.#loadUnshared();
       this.#scope.counts.misses++;
-      return await this.#valueIn(outcome);
+      return await this.#unwrapOutcome(outcome);
     }
     const fromMs = this.#runtime.monotonicMs();
     const call = new FactoryCall<V>(this.#name, undefined);
-    const made = this.#loadUnshared(call);
-    const shared = async (value: V | undefined): Promise<Outcome> => {
-      if (call.isSkipped) return { kind: "full" };
+    const loading = this.#loadUnshared(call);
+    const shared = async (value: V | undefined): Promise<LoadOutcome> => {
+      if (call.isSkipped) return { kind: "unshared" };
       if (value === undefined) return { kind: "nothing" };
       this.#reportUnstored(why);
       const { bytes, flags, plainBytes } = await this.#scope.codec.encodeForStorage(value);
-      return { kind: "found", found: foundOf(bytes, flags, plainBytes, call.basis) };
+      return { kind: "found", found: loadedEntryOf(bytes, flags, plainBytes, call.basis) };
     };
-    const failed = (error: RingcacheError): Outcome => ({ kind: "failed", error });
-    const outcome = made.then((value) => shared(value).catch((): Outcome => ({ kind: "full" })), failed);
+    const failed = (error: RingcacheError): LoadOutcome => ({ kind: "failed", error });
+    const outcome = loading.then(
+      (value) => shared(value).catch((): LoadOutcome => ({ kind: "unshared" })),
+      failed,
+    );
     this.#loads.registerLocalLoad(this.#key, fromMs, outcome);
-    return await made;
+    return await loading;
   }
 
-  /** Two factories may wait for each other's key. Then each has to load the other's value itself. */
-  #unlessDeadlocked(other: Promise<Outcome>): Promise<Outcome> {
+  /** Limits a nested load's wait, because two factories may be waiting for each other's key. */
+  #unlessDeadlocked(other: Promise<LoadOutcome>): Promise<LoadOutcome> {
     if (this.#nestedUntilMs === undefined) return other;
     return raceTimeout(this.#runtime, other, this.#nestedUntilMs - this.#runtime.monotonicMs(), () => ({
-      kind: "full",
+      kind: "unshared",
     }));
   }
 
@@ -422,9 +416,9 @@ export class KeyLoad<V> {
       isFinished: false,
     };
     this.#scope.counts.loads++;
-    const made = runFactory(own, () => call.invoke(this.#factory, this.#runtime, hardTimeoutMs));
-    made.catch(() => this.#scope.counts.failedLoads++);
-    return made;
+    const loading = runFactory(own, () => call.invoke(this.#factory, this.#runtime, hardTimeoutMs));
+    loading.catch(() => this.#scope.counts.failedLoads++);
+    return loading;
   }
 
   /** Returns the cached value, and counts it as a hit or a stale read. */
@@ -453,17 +447,16 @@ export class KeyLoad<V> {
   }
 }
 
-/** The soft timeout has passed. */
-interface Late {
-  readonly kind: "late";
+interface SoftTimeout {
+  readonly kind: "softTimeout";
 }
 
 type LoadResult<V> =
-  | Outcome
-  | (Limited & { readonly kind: "value"; readonly value: V; readonly found: Found | undefined });
+  | LoadOutcome
+  | (SharingLimit & { readonly kind: "value"; readonly value: V; readonly found: Found | undefined });
 
 /** Whether the outcome is valid for a call that arrived during the load `first`. */
-function isValidAfter({ onlyBefore: load }: Limited, first: Token): boolean {
+function isValidAfter({ onlyBefore: load }: SharingLimit, first: Token): boolean {
   if (load === undefined) return true;
   return load.ownershipEpoch === first.ownershipEpoch
     ? load.id > first.id
@@ -472,7 +465,7 @@ function isValidAfter({ onlyBefore: load }: Limited, first: Token): boolean {
 
 const noValue: Encoded = { bytes: Buffer.alloc(0), flags: 0, plainBytes: 0 };
 
-function foundOf(value: Buffer, flags: number, plainBytes: number, basis: Basis): Found {
+function loadedEntryOf(value: Buffer, flags: number, plainBytes: number, basis: Basis): Found {
   const version = { since: 0, lsn: 0 };
   const times = { ttlMs: 0, ageMs: 0, lifeMs: 0, idleMs: 0, staleMs: 0 };
   return { value, flags, plainBytes, version, isStale: basis === Basis.stale, tags: [], ...times };

@@ -35,16 +35,12 @@ const gatherMsMax = 250;
 
 interface PendingKey<V> {
   readonly context: FactoryContext<V>;
-  /** The enclosing factories. See {@link enclosingFactories}. */
-  readonly within: readonly RunningFactory[];
+  readonly enclosing: readonly RunningFactory[];
   resolve(value: V | undefined): void;
   reject(error: unknown): void;
 }
 
-/**
- * Each key has its own single-flight load. This class combines the loads that fall to this process into one
- * factory call.
- */
+/** Combines the per-key single-flight loads that are granted to this process into one factory call. */
 class LoadBatcher<V> {
   readonly #factory: ManyFactory<V>;
   readonly #runtime: Runtime;
@@ -60,22 +56,21 @@ class LoadBatcher<V> {
   }
 
   /** The factory of a single key. */
-  readonly make = (context: FactoryContext<V>): Promise<V | undefined> =>
+  readonly loadKey = (context: FactoryContext<V>): Promise<V | undefined> =>
     new Promise((resolve, reject) => {
-      this.#wanted.push({ context, within: enclosingFactories(), resolve, reject });
-      this.#timer ??= this.#runtime.after(gatherMsMax, () => this.#call());
+      this.#wanted.push({ context, enclosing: enclosingFactories(), resolve, reject });
+      this.#timer ??= this.#runtime.after(gatherMsMax, () => this.#callFactory());
       this.markDecided(context.key);
     });
 
   /** Records that it is now known whether this process loads the key. */
   markDecided(key: string): void {
     this.#undecided.delete(key);
-    // Deferring the call also batches keys that arrive together later, after another caller has failed to
-    // load them.
-    if (this.#undecided.size === 0 && this.#wanted.length > 0) this.#runtime.soon(() => this.#call());
+    // Deferring the call also batches keys that arrive together later, after another caller has failed to load them.
+    if (this.#undecided.size === 0 && this.#wanted.length > 0) this.#runtime.soon(() => this.#callFactory());
   }
 
-  #call(): void {
+  #callFactory(): void {
     const wanted = this.#wanted;
     if (wanted.length === 0) return;
     this.#wanted = [];
@@ -88,10 +83,10 @@ class LoadBatcher<V> {
       throw new RingcacheError("KEY_INVALID", `the factory wasn't asked for ${described(key)}`);
     };
     const { signal } = wanted.at(-1)!.context;
-    const within = [...new Set(wanted.flatMap((one) => one.within))];
-    const make = async (): Promise<ReadonlyMap<string, V | undefined>> =>
-      valuesOf(await this.#factory({ keys: [...contexts.keys()], signal, of }));
-    runWithinFactories(within, make).then(
+    const enclosing = [...new Set(wanted.flatMap((one) => one.enclosing))];
+    const loadBatch = async (): Promise<ReadonlyMap<string, V | undefined>> =>
+      factoryValuesOf(await this.#factory({ keys: [...contexts.keys()], signal, of }));
+    runWithinFactories(enclosing, loadBatch).then(
       (values) => {
         for (const { context, resolve } of wanted) resolve(values.get(context.key));
       },
@@ -102,12 +97,14 @@ class LoadBatcher<V> {
   }
 }
 
-function valuesOf<V>(made: Iterable<readonly [string, V | undefined]>): ReadonlyMap<string, V | undefined> {
+function factoryValuesOf<V>(
+  pairs: Iterable<readonly [string, V | undefined]>,
+): ReadonlyMap<string, V | undefined> {
   let values: ReadonlyMap<string, V | undefined>;
   try {
-    values = made instanceof Map ? made : new Map(made);
+    values = pairs instanceof Map ? pairs : new Map(pairs);
   } catch {
-    throw new TypeError(`it must return a Map, or pairs of keys and values, not ${described(made)}`);
+    throw new TypeError(`it must return a Map, or pairs of keys and values, not ${described(pairs)}`);
   }
   // Numeric ids, or rows in place of pairs, match no key: every value would count as missing.
   if (values.size > 0 && ![...values.keys()].some((key) => typeof key === "string")) {
@@ -146,7 +143,7 @@ export async function getOrSetMany<V>(
         const error = found.errors.get(key);
         if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
         const start = { askedAtMs, first: reads.get(key), onWait: () => batcher.markDecided(key) };
-        return await new KeyLoad(scope, key, batcher.make, rules, start).run();
+        return await new KeyLoad(scope, key, batcher.loadKey, rules, start).run();
       } finally {
         batcher.markDecided(key);
       }

@@ -32,18 +32,18 @@ import type { Host } from "../requests/host.ts";
 import { send } from "../requests/send.ts";
 
 /**
- * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its
- * request. `full` means that the load can't be shared, and the caller must run the factory itself.
+ * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its request.
+ * `unshared` means that the load can't be shared, and the caller must run the factory itself.
  */
-export type Outcome = Limited &
+export type LoadOutcome = SharingLimit &
   (
     | { readonly kind: "found"; readonly found: Found }
-    | { readonly kind: "nothing" | "again" | "full" }
+    | { readonly kind: "nothing" | "again" | "unshared" }
     | { readonly kind: "failed"; readonly error: RingcacheError }
   );
 
-export interface Limited {
-  /** The load may have read an entry that was being removed, so it is valid only for calls that began before it. */
+export interface SharingLimit {
+  /** Only calls that began before this load may use its result: it may have read an entry that was being removed. */
   readonly onlyBefore?: Token | undefined;
 }
 
@@ -51,14 +51,17 @@ export interface Limited {
 const waitMs = 2_000;
 const waitSeconds = 10;
 
-/** A removal that follows a fallback has to outlast the outage. This is the longest deadline of an operation. */
+/** The longest deadline that an operation can have, because a delete after a fallback has to outlast the outage. */
 const removalDeadlineMs = 600_000;
 
 export class SharedLoads {
   readonly #host: Host;
-  readonly #waits = new Map<string, Promise<Outcome>>();
+  readonly #waits = new Map<string, Promise<LoadOutcome>>();
   /** The loads that this process is running without the cluster, by key, with their start times. */
-  readonly #localLoads = new Map<string, { readonly fromMs: number; readonly outcome: Promise<Outcome> }>();
+  readonly #localLoads = new Map<
+    string,
+    { readonly fromMs: number; readonly outcome: Promise<LoadOutcome> }
+  >();
   /** Load requests that later callers may still join. Each is removed in the next microtask. */
   readonly #requests = new Map<string, Promise<Loaded>>();
   #calls = 0;
@@ -67,7 +70,7 @@ export class SharedLoads {
     this.#host = host;
   }
 
-  /** Equal for all caches of one cluster. */
+  /** Identifies the cluster across caches. Before the join, this object stands in for the ID. */
   get clusterId(): string | object {
     if (this.#host.handle.joining !== undefined) return this;
     return this.#host.handle.facts.clusterId;
@@ -88,7 +91,7 @@ export class SharedLoads {
     const name = `${lifeMs}:${eager}:${nameOf({ buffer: key })}`;
     const asked = this.#requests.get(name);
     if (asked !== undefined) return asked.then(asWaiter);
-    const answer = this.#load(key, {
+    const answer = this.#sendLoad(key, {
       call: this.nextCall(),
       lifeMs,
       waitMs: 0,
@@ -122,7 +125,7 @@ export class SharedLoads {
         `forceFresh needs feature level ${Feature.forcedLoads}: see \`ringcache upgrade\``,
       );
     }
-    return await this.#load(key, {
+    return await this.#sendLoad(key, {
       call: this.nextCall(),
       lifeMs,
       waitMs: 0,
@@ -149,33 +152,33 @@ export class SharedLoads {
   }
 
   /** Waits for the result of the load with this token. All local waiters share one request. */
-  waitFor(key: Buffer, { token, isLate }: Loaded): Promise<Outcome> {
-    const name = waitOf(key, token, isLate);
+  waitFor(key: Buffer, { token, isLate }: Loaded): Promise<LoadOutcome> {
+    const name = waitKeyOf(key, token, isLate);
     let wait = this.#waits.get(name);
     if (wait === undefined) {
-      wait = this.#await(key).finally(() => this.#waits.delete(name));
+      wait = this.#waitAtOwner(key).finally(() => this.#waits.delete(name));
       this.#waits.set(name, wait);
     }
     return wait;
   }
 
   /** Registers a load that this process runs, so that local waiters need no request to the owner. */
-  registerLoad(key: Buffer, token: Token, made: Promise<Outcome>): void {
-    const name = waitOf(key, token);
+  registerLoad(key: Buffer, token: Token, loading: Promise<LoadOutcome>): void {
+    const name = waitKeyOf(key, token);
     this.#waits.set(
       name,
-      made.finally(() => this.#waits.delete(name)),
+      loading.finally(() => this.#waits.delete(name)),
     );
   }
 
   /** Returns the key's load without the cluster, if one is running that started at or after `sinceMs`. */
-  localLoad(key: Buffer, sinceMs: number): Promise<Outcome> | undefined {
+  localLoad(key: Buffer, sinceMs: number): Promise<LoadOutcome> | undefined {
     const one = this.#localLoads.get(nameOf({ buffer: key }));
     return one !== undefined && one.fromMs >= sinceMs ? one.outcome : undefined;
   }
 
   /** Registers a load that this process runs without the cluster. `outcome` must never reject. */
-  registerLocalLoad(key: Buffer, fromMs: number, outcome: Promise<Outcome>): void {
+  registerLocalLoad(key: Buffer, fromMs: number, outcome: Promise<LoadOutcome>): void {
     const name = nameOf({ buffer: key });
     const one = { fromMs, outcome };
     this.#localLoads.set(name, one);
@@ -184,8 +187,8 @@ export class SharedLoads {
     });
   }
 
-  /** What the owner can be told of a load's basis at the cluster's feature level. */
-  supported(basis: Basis): Basis {
+  /** Returns `basis`, or `Basis.source` if the cluster's feature level doesn't support other values. */
+  supportedBasis(basis: Basis): Basis {
     return basis === Basis.source || supports(this.#host.handle.facts.featureLevel, Feature.removalWindows)
       ? basis
       : Basis.source;
@@ -199,7 +202,7 @@ export class SharedLoads {
   /** Removes the entry that was `found`, unless a fresh value has replaced it. */
   async removeIfUnchanged(key: Buffer, { version }: Found): Promise<void> {
     if (await this.#sendGuarded(key, removalOf(key, version), wasRemoved)) return;
-    // To a guard, a stale entry has the version of a missing one.
+    // Retry in case the entry is stale: a version guard sees a stale entry as missing, with LSN 0.
     await this.#sendGuarded(key, removalOf(key, { since: version.since, lsn: 0 }), wasRemoved);
   }
 
@@ -225,9 +228,11 @@ export class SharedLoads {
     return this.#sendGuarded(key, abandonOf(key, token, abandonment), isOne);
   }
 
-  async #await(key: Buffer): Promise<Outcome> {
+  async #waitAtOwner(key: Buffer): Promise<LoadOutcome> {
     const waiting = { call: this.nextCall(), lifeMs: 0, waitMs, eager: 0, waitsForLoad: true };
-    const { status, token, found, message, cause } = await this.#load(key, waiting, { timeout: waitSeconds });
+    const { status, token, found, message, cause } = await this.#sendLoad(key, waiting, {
+      timeout: waitSeconds,
+    });
     const onlyBefore = token.id === 0 ? undefined : token;
     switch (status) {
       case Status.hit:
@@ -242,13 +247,13 @@ export class SharedLoads {
           error: new RingcacheError("FACTORY_FAILED", message, { cause: cause && decodeThrown(cause) }),
         };
       case Status.full:
-        return { kind: "full" };
+        return { kind: "unshared" };
       default:
         return { kind: "again" };
     }
   }
 
-  #load(key: Buffer, load: LoadRequest, call?: CallOptions): Promise<Loaded> {
+  #sendLoad(key: Buffer, load: LoadRequest, call?: CallOptions): Promise<Loaded> {
     const request = loadOf(key, load);
     let answer: Promise<Loaded> | undefined;
     const sendNow = (): Promise<Loaded> => (answer = send(this.#host, request, copyOfLoaded, call));
@@ -267,20 +272,17 @@ export class SharedLoads {
   }
 }
 
-/** Like {@link loadedOf}, but outlives the result. */
+/** Like {@link loadedOf}, but copies the entry's bytes, so that the caller may keep them. */
 export function copyOfLoaded(result: Result): Loaded {
   const { found, ...loaded } = loadedOf(result);
   return { ...loaded, found: found && copyOfFound(found) };
 }
 
-/**
- * Adapts a shared reply for the callers that joined it: if the load was granted to the first caller, they
- * wait for it.
- */
+/** Adapts a reply for the callers that joined its request: they wait for a load granted to the first caller. */
 function asWaiter(loaded: Loaded): Loaded {
   return loaded.status === Status.granted ? { ...loaded, status: Status.others } : loaded;
 }
 
-function waitOf(key: Buffer, { ownershipEpoch, id }: Token, isLate = false): string {
+function waitKeyOf(key: Buffer, { ownershipEpoch, id }: Token, isLate = false): string {
   return `${ownershipEpoch}:${id}:${isLate}:${nameOf({ buffer: key })}`;
 }

@@ -1,4 +1,4 @@
-/** Loads for a caller that holds a database connection, and so must not wait for another caller's load or for a write to the cache. */
+/** Loads for a caller that holds a database connection, and so must not wait for another load or a cache write. */
 import { putOf } from "../../cache/operations/types/entries.ts";
 import { Status } from "../../cache/operations/types/load-completion.ts";
 import { type EntryOptions, putFrom } from "../options/entry-options.ts";
@@ -8,14 +8,14 @@ import { FirstRead } from "./first-read.ts";
 import { tryHit } from "./get-or-set.ts";
 import { loadStateOf } from "./load-state.ts";
 
-/** The right to store a value that is loaded from now on, unless one of its tags is invalidated first. Call exactly one method. */
+/** The right to store a value loaded from now on, unless one of its tags is invalidated first. Call one method once. */
 export interface Grant {
   /** Logs a failure instead of rejecting. */
   store(text: string, options: EntryOptions): Promise<void>;
   decline(): void;
 }
 
-/** The cached text, or on a miss a grant. Undefined if another caller is loading the key, or the cache doesn't answer. */
+/** The cached text, or a grant on a miss. Undefined if another caller is loading or the cache doesn't answer. */
 export type Lookup = string | Grant | undefined;
 
 /** A local hit returns without a promise. Never rejects. */

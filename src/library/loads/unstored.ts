@@ -1,7 +1,4 @@
-/**
- * Reports loaded values that could not be stored or read back. Otherwise the only symptom would be that the
- * factory runs again for every caller.
- */
+/** Reports loaded values that can't be stored or read back, whose only other symptom is a factory run per call. */
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { defaultLog, warnUnlessLogged } from "../../telemetry/default-log.ts";
@@ -10,7 +7,7 @@ import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { isUnavailable } from "../requests/circuit-breaker.ts";
 
 const logEveryMs = 60_000;
-/** One failure is normal after a change of the serializer, because the value is then loaded again. */
+/** The decoding failures of one key that trigger a warning. One failure is normal after a change of serializer. */
 const undecodableTimes = 3;
 const undecodableKeysMax = 256;
 
@@ -21,13 +18,13 @@ const remedies: Readonly<Record<string, string>> = {
   MEMORY_FULL: "Raise maxMemory, or shorten the TTLs.",
 };
 
-export class Unstored {
+export class UnstoredReporter {
   readonly #runtime: Runtime;
   readonly #log: Log;
   readonly #warnedCodes = new Set<string>();
   /** By key: how many of its values could not be decoded, and the version of the last. */
   readonly #undecodable = new Map<string, { readonly times: number; readonly lsn: number }>();
-  /** The count since the last log message. */
+  /** The number of unstored values since the last log message. */
   #values = 0;
   #loggedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -40,13 +37,13 @@ export class Unstored {
   add(counts: NamespaceCounts, why: unknown): void {
     counts.unstored++;
     const code = why instanceof RingcacheError ? why.code : "";
-    const isLasting = isError(why) && !isUnavailable(why) && code !== "CLOSED";
-    // To the default log, recurring lines would look like an outage.
-    if (isLasting && this.#log === defaultLog) this.#warn(code, counts, why);
-    else this.#logSeldom(counts, why);
+    const isPermanent = isError(why) && !isUnavailable(why) && code !== "CLOSED";
+    // Warn only once of a permanent error, because the default log would take recurring lines for an outage.
+    if (isPermanent && this.#log === defaultLog) this.#warn(code, counts, why);
+    else this.#logThrottled(counts, why);
   }
 
-  #logSeldom(counts: NamespaceCounts, why: unknown): void {
+  #logThrottled(counts: NamespaceCounts, why: unknown): void {
     this.#values++;
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs - this.#loggedAtMs < logEveryMs) return;

@@ -69,7 +69,7 @@ class DirectValidity implements Validity, EntryValidity {
   ) {
     this.source = source;
     this.partition = partition;
-    // A small integer keeps hits fast.
+    // `| 0` lets V8 store the bucket as a small integer, which keeps hits fast.
     this.bucket = (bucket % trackedBucketsMax) | 0;
     this.#hash = hashInPlace(bucket);
     this.requestedAt = requestedAt;
@@ -82,10 +82,10 @@ class DirectValidity implements Validity, EntryValidity {
   stateAt(nowMs: number): EntryState {
     const reader = this.#reader;
     if (reader.isValid(this, nowMs)) {
-      const isBehind =
+      const hasPendingWrite =
         reader.neighbours?.hasEarlier(this.partition, this.#order) === true ||
         this.#pending.mayAffect(this.selectors);
-      return isBehind ? EntryState.suspended : EntryState.valid;
+      return hasPendingWrite ? EntryState.suspended : EntryState.valid;
     }
     if (reader.isOverwritten(this)) return EntryState.overwritten;
     return reader.isInvalidated(this) ? EntryState.dropped : EntryState.suspended;

@@ -1,8 +1,8 @@
 /**
  * Decides which values are worth keeping in the near cache, whose entries each slow the next write of their key.
  *
- * 1. A key bypasses the near cache for some reads once several of its entries in a row were invalidated before they paid.
- * 2. While the near cache as a whole costs more than it saves, only keys that are being read repeatedly are admitted, as in
+ * 1. A key bypasses the near cache for some reads after several of its entries in a row are invalidated with few hits.
+ * 2. While the near cache as a whole costs more than it saves, only keys that are read repeatedly are admitted, as in
  *    TinyLFU (Einziger et al., 2017). This covers keys that are read too rarely for the first rule.
  */
 import type { Runtime } from "../../base/runtime.ts";
@@ -10,20 +10,20 @@ import type { Runtime } from "../../base/runtime.ts";
 export interface AdmissionParameters {
   /** An entry has paid for itself after this many hits. At most 23, so that a shortfall fits in a byte. */
   readonly usefulHits: number;
-  /** With more dropped entries than this per reuse, the near cache costs more than it saves. */
+  /** The ratio of dropped entries to reuses above which the near cache costs more than it saves. */
   readonly dropsPerReuseMax: number;
   /** Whether evictions and expiries count as drops, as invalidations do. */
   readonly countsEvictions: boolean;
-  /** The length of a key's first bypass. Further ones double, up to 8 times this. */
+  /** How many reads a key's first bypass lasts. Each further bypass doubles that, up to a factor of 8. */
   readonly bypassedReadsMin: number;
   /**
-   * If present, the rules apply only for `durationMs` after drops have exceeded this rate. A restricted near cache lacks the
-   * entries that would show what full admission gains, so it has to try.
+   * If present, the admission rules apply only for `durationMs` after drops have exceeded this rate. They are then
+   * lifted, because the benefit of admitting every key can't be measured while they apply.
    */
   readonly restriction?: { readonly dropsPerSecond: number; readonly durationMs: number };
 }
 
-/** For a node on its own thread, where a hit saves a thread switch and usually a round trip. An entry's first hit is its reuse. */
+/** With a node thread, a hit saves a thread switch and usually a round trip. Only an entry's first hit is a reuse. */
 export const threadAdmission: AdmissionParameters = {
   usefulHits: 1,
   dropsPerReuseMax: 3,
@@ -31,10 +31,10 @@ export const threadAdmission: AdmissionParameters = {
   bypassedReadsMin: 8,
 };
 
-/** On the application's thread, fetching, keeping and invalidating a value costs about as much as this many hits save. */
+/** The hits that repay fetching, keeping and invalidating a value, for a node on the application's thread. */
 export const usefulHits = 16;
 
-/** For a node on the application's thread, where a hit often saves only a local look-up. Every hit is a reuse. */
+/** Parameters for a node on this thread, where a hit often saves only a local look-up. Every hit counts as a reuse. */
 export const directAdmission: AdmissionParameters = {
   usefulHits,
   dropsPerReuseMax: 1 / usefulHits,
@@ -50,8 +50,8 @@ export interface ReuseCounts {
 }
 
 /**
- * A strike is a shortfall of `usefulHits`. Fewer would often bypass keys that are worth caching: with 10% writes in eight
- * processes, half of all entries end unread.
+ * The strikes at which a key starts to bypass the near cache. A key gets one strike per `usefulHits` missing hits. A
+ * lower threshold would bypass useful keys: with 10% writes in eight processes, half of all entries are never read.
  */
 const strikesMin = 8;
 const strikesMax = 11;
@@ -59,29 +59,29 @@ const strikesMax = 11;
 const windowMisses = 512;
 /** Drops per window that are too few to matter. */
 const toleratedDrops = 48;
-/** Keeps a near cache that is too small for its load from replacing all its entries after every restriction. */
+/** How often leftovers may be replaced for free. An undersized near cache would churn after every restriction. */
 const replacementPauseMs = 60_000;
-/** Keys that share a counter are treated alike. */
-const counters = 65_536;
+/** The size of the arrays that are indexed by key hash. Keys that collide share their statistics. */
+const hashSlots = 65_536;
 
 export class NearAdmission {
   readonly #parameters: AdmissionParameters;
   readonly #counts: ReuseCounts;
   readonly #runtime: Pick<Runtime, "after" | "monotonicMs">;
-  /** By key hash, as are the next three: the hits that the key's last entries lacked. */
-  readonly #shortfalls = new Uint8Array(counters);
-  /** How many more reads bypass the near cache. */
-  readonly #bypasses = new Uint16Array(counters);
-  /** The window of the last read, modulo 2^16, and the reads since a window without one. */
-  readonly #readIn = new Uint16Array(counters);
-  readonly #reads = new Uint8Array(counters);
+  /** By key hash: how many hits the key's recent entries fell short of `usefulHits`, in total. */
+  readonly #shortfalls = new Uint8Array(hashSlots);
+  /** By key hash: how many more reads bypass the near cache. */
+  readonly #bypasses = new Uint16Array(hashSlots);
+  /** By key hash: the window of the last read, modulo 2^16, and the number of reads in consecutive windows. */
+  readonly #lastReadWindows = new Uint16Array(hashSlots);
+  readonly #reads = new Uint8Array(hashSlots);
   #window = 1;
   #misses = 0;
   #evictions = 0;
   #start = { atMs: 0, invalidations: 0, reused: 0 };
   #appliesRules: boolean;
   #needsRepeatedReads = false;
-  /** Older entries are leftovers of the load that caused a restriction. */
+  /** Entries requested before this time are leftovers of the workload that caused a restriction. */
   #leftoversUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(
@@ -98,12 +98,12 @@ export class NearAdmission {
 
   /** Whether to cache the value. Call it once per miss. */
   admits(prefix: string, name: string): boolean {
-    if (++this.#misses === windowMisses) this.#review();
+    if (++this.#misses === windowMisses) this.#evaluateWindow();
     if (!this.#appliesRules) return true;
     const { usefulHits } = this.#parameters;
-    const hash = hashOf(prefix, name);
-    const reads = ((this.#window - this.#readIn[hash]!) & 0xffff) <= 1 ? this.#reads[hash]! : 0;
-    this.#readIn[hash] = this.#window;
+    const hash = hashSlotOf(prefix, name);
+    const reads = ((this.#window - this.#lastReadWindows[hash]!) & 0xffff) <= 1 ? this.#reads[hash]! : 0;
+    this.#lastReadWindows[hash] = this.#window;
     this.#reads[hash] = Math.min(reads + 1, usefulHits);
     if (this.#bypasses[hash] === 0) return reads === usefulHits || !this.#needsRepeatedReads;
     this.#bypasses[hash]!--;
@@ -113,10 +113,10 @@ export class NearAdmission {
   /** Records that a read found the key's entry invalidated, after `hits` hits. */
   invalidated(prefix: string, name: string, hits: number): void {
     const { usefulHits, bypassedReadsMin } = this.#parameters;
-    const hash = hashOf(prefix, name);
+    const hash = hashSlotOf(prefix, name);
     if (hits >= usefulHits) {
       this.#shortfalls[hash] = 0;
-      this.#readIn[hash] = this.#window;
+      this.#lastReadWindows[hash] = this.#window;
       this.#reads[hash] = usefulHits;
       return;
     }
@@ -133,17 +133,17 @@ export class NearAdmission {
   ended(askedAtMs: number): void {
     const { countsEvictions, usefulHits } = this.#parameters;
     if (!countsEvictions) return;
-    // A new load must be able to replace leftovers. A scan, which has almost no hits, gains nothing by that.
+    // Evicting leftovers isn't counted, so that a new workload can replace them. A scan would gain nothing by that.
     const isScan = (this.#counts.reused - this.#start.reused) * usefulHits < this.#misses;
     if (isScan || askedAtMs >= this.#leftoversUntilMs) this.#evictions++;
   }
 
-  #review(): void {
+  #evaluateWindow(): void {
     const { dropsPerReuseMax, restriction } = this.#parameters;
     const drops = this.#counts.invalidations - this.#start.invalidations + this.#evictions;
     const dropsMax = dropsPerReuseMax * (this.#counts.reused - this.#start.reused) + toleratedDrops;
     // A restriction prevents drops, so it is lifted early only if the hits would pay for dropping every miss.
-    const isHeld = restriction !== undefined && this.#needsRepeatedReads && windowMisses > dropsMax;
+    const staysRestricted = restriction !== undefined && this.#needsRepeatedReads && windowMisses > dropsMax;
     if (restriction !== undefined && !this.#appliesRules) {
       const elapsedMs = this.#runtime.monotonicMs() - this.#start.atMs;
       // Admission can prevent only one drop per miss.
@@ -151,7 +151,7 @@ export class NearAdmission {
       if (this.#appliesRules)
         this.#runtime.after(Math.max(restriction.durationMs - elapsedMs, 0), () => this.#endRestriction());
     }
-    this.#needsRepeatedReads = this.#appliesRules && (drops > dropsMax || isHeld);
+    this.#needsRepeatedReads = this.#appliesRules && (drops > dropsMax || staysRestricted);
     this.#startWindow();
   }
 
@@ -174,8 +174,8 @@ export class NearAdmission {
   }
 }
 
-function hashOf(prefix: string, name: string): number {
-  return (fnv1a(name, fnv1a(prefix, 0x811c9dc5)) >>> 0) % counters;
+function hashSlotOf(prefix: string, name: string): number {
+  return (fnv1a(name, fnv1a(prefix, 0x811c9dc5)) >>> 0) % hashSlots;
 }
 
 function fnv1a(text: string, seed: number): number {

@@ -12,7 +12,7 @@ import { copyOfFound, type Found, isNegative } from "../../cache/operations/type
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";
-import { copyableBytesOf, copyOf } from "../encoding/copying.ts";
+import { copyableBytesOf, deepCopy } from "../encoding/copying.ts";
 import type { EntryRecord } from "../encoding/entry-record.ts";
 import { requireKey } from "../encoding/keys.ts";
 import { structuredSerializer } from "../encoding/serializers.ts";
@@ -28,8 +28,8 @@ const bufferBytes = 200;
 const groupBytes = 500;
 /** The overhead of an {@link EntryRecord} and, below, of each of its tags. */
 const recordBytes = 350;
-const tagBytes = 32;
-/** A larger value is kept encoded, which takes less memory. */
+const tagOverheadBytes = 32;
+/** The size limit for values that are kept decoded and copied per hit. Larger ones stay encoded to save memory. */
 const copiedBytesMax = 256 * 1024;
 
 export interface NearCacheOptions {
@@ -142,7 +142,7 @@ export class NearValues<V> {
   readonly #codec: Codec<V>;
   readonly #registry: Registry<V>;
   readonly #counts: NamespaceCounts;
-  /** Saves the look-up in the registry. Once empty, it has been unregistered. */
+  /** Caches the registry look-up. An empty group has been unregistered, and must be looked up again. */
   #lastGroup: Group<V> | undefined;
 
   constructor(
@@ -167,12 +167,12 @@ export class NearValues<V> {
     return this.#lastGroup;
   }
 
-  /** Only reads of values accept an outdated answer. */
+  /** Whether this kind of read may use the near cache. An eventual near cache serves only plain value reads. */
   #serves(detail: Detail): boolean {
     return detail === Detail.value || !this.#near.options.isEventual;
   }
 
-  /** After a miss: whether the result should be kept this time. */
+  /** Whether to cache the result of the read that follows a miss. */
   admits(name: string, detail: Detail = Detail.value): boolean {
     return (
       this.#tracker.isOn && this.#serves(detail) && this.#admission.admits(this.#prefix, requireKey(name))
@@ -183,12 +183,12 @@ export class NearValues<V> {
   peek(name: string): V | undefined {
     const entry = this.#group && this.find(name, Detail.value, undefined, this.#tracker.peekMs);
     const value = entry && this.valueIn(entry, undefined);
-    // Hits include near hits. A miss isn't counted: it says nothing about the cluster, and a `get` usually follows.
+    // Near hits also count as hits. A miss isn't counted: it says nothing of the cluster, and a `get` usually follows.
     if (value !== undefined) this.#counts.hits++;
     return value;
   }
 
-  /** Returns undefined if no valid entry has that detail, or if the fraction `eager` of its lifetime has passed. */
+  /** Returns the valid entry with at least that detail, unless the fraction `eager` of its lifetime has passed. */
   find(name: string, detail: Detail, eager?: number, atMs?: number): NearEntry<V> | undefined {
     const entry = this.#group?.entries.get(name);
     if (entry === undefined || !this.#serves(detail)) return undefined;
@@ -199,14 +199,14 @@ export class NearValues<V> {
       this.#miss(entry, state, nowMs >= entry.endsAtMs);
       return undefined;
     }
-    if (entry.detail < detail || (eager !== undefined && entry.isOld(nowMs, eager))) return undefined;
+    if (entry.detail < detail || (eager !== undefined && entry.isRefreshDue(nowMs, eager))) return undefined;
     entry.isUsed = true;
     entry.hits++;
     entry.validity.recordHit(nowMs);
     return entry;
   }
 
-  /** Returns the entry's value, or else `ifNegative`. Any result but undefined counts as a near hit of the namespace. */
+  /** Returns the value, or `ifNegative` for a negative entry. Counts a near hit unless the result is undefined. */
   valueIn<N>(entry: NearEntry<V>, ifNegative: N): V | N | undefined {
     const result = entry.isNegative ? ifNegative : this.#valueOf(entry);
     if (result !== undefined) this.#counts.nearHits++;
@@ -215,7 +215,7 @@ export class NearValues<V> {
 
   #valueOf({ encoded, isCopied, value, name }: NearEntry<V>): V | undefined {
     if (encoded !== undefined) return this.#codec.decodeRetained(encoded, name);
-    return isCopied ? copyOf(value) : value;
+    return isCopied ? deepCopy(value) : value;
   }
 
   #miss(entry: NearEntry<V>, state: EntryState, hasExpired: boolean): void {
@@ -252,7 +252,7 @@ export class NearValues<V> {
       const shared = this.#near.options.sharesValues
         ? sharedContentOf(this.#codec.decodeRetained(encoded, name), encoded.length)
         : undefined;
-      const metadataBytes = tags.reduce((sum, tag) => sum + tagBytes + 2 * tag.length, recordBytes);
+      const metadataBytes = tags.reduce((sum, tag) => sum + tagOverheadBytes + 2 * tag.length, recordBytes);
       const sizeBytes = metadataBytes + sizeBytesOf(encoded) + (shared?.sizeBytes ?? 0);
       return { ...(shared ?? { encoded }), detail: Detail.record, record, sizeBytes };
     });
@@ -266,7 +266,7 @@ export class NearValues<V> {
       const isStructured = this.#codec.serializer === structuredSerializer;
       const sizeBytes = isStructured ? Math.max(copyableBytesOf(value), plain.length) : Infinity;
       if (sizeBytes <= copiedBytesMax)
-        return { detail: Detail.value, value: copyOf(value), isCopied: true, sizeBytes };
+        return { detail: Detail.value, value: deepCopy(value), isCopied: true, sizeBytes };
       const encoded = this.#codec.retain(plain);
       return { detail: Detail.value, encoded, sizeBytes: sizeBytesOf(encoded) };
     });
@@ -279,7 +279,7 @@ export class NearValues<V> {
     const content = contentOf();
     const before = this.#group?.entries.get(name);
     if (before !== undefined) {
-      // Of concurrent reads, the one that needs least may be answered last.
+      // Concurrent reads finish in any order, so don't replace a valid entry with a less detailed one.
       if (before.detail > content.detail && this.#isUsable(before)) return;
       this.#near.remove(before as NearEntry<unknown>);
     }

@@ -1,4 +1,4 @@
-/** What the near cache keeps of one key, and for how long. */
+/** A near-cache entry: its content, size and lifetime. */
 import { type Found, isNegative } from "../../cache/operations/types/entries.ts";
 import type { Retained } from "../encoding/codec.ts";
 import type { EntryRecord } from "../encoding/entry-record.ts";
@@ -9,13 +9,13 @@ const entryBytes = 400;
 /** Allows for 2% clock drift between nodes, so that a near-cache entry never outlives the owner's entry. */
 const lifeShare = 0.98;
 
-/** What a read needs to know about a key. An entry also answers the reads that need less than it has. */
+/** How much of an entry a read needs. A cached entry also serves reads of a lower level. */
 export const Detail = { existence: 0, value: 1, record: 2 } as const;
 export type Detail = (typeof Detail)[keyof typeof Detail];
 
 export interface Content<V> {
   readonly detail: Detail;
-  /** A decoded value or else, below, its encoded form. */
+  /** The decoded value. At most one of `value` and `encoded` is set. */
   readonly value?: V | undefined;
   readonly encoded?: Retained | undefined;
   /** The value isn't frozen, so each hit gets a copy. */
@@ -24,7 +24,7 @@ export interface Content<V> {
   readonly sizeBytes: number;
 }
 
-/** The entries of one namespace and serializer. It is registered only while it has entries, so dropped namespaces leave nothing behind. */
+/** The entries of one namespace and serializer. Unregistered when empty, so that unused namespaces don't leak. */
 export interface Group<V> {
   readonly prefix: string;
   readonly entries: Map<string, NearEntry<V>>;
@@ -46,10 +46,10 @@ export class NearEntry<V> implements Content<V> {
   readonly isCopied: boolean;
   readonly record: EntryRecord | undefined;
   readonly sizeBytes: number;
-  /** On the monotonic clock. */
+  /** When the entry was requested and when it expires, on the monotonic clock. */
   readonly askedAtMs: number;
   readonly endsAtMs: number;
-  /** As the owner reported them. The TTL is 0 if the entry is never refreshed early. */
+  /** The age and remaining TTL that the owner reported. The TTL is 0 if the entry is never refreshed early. */
   readonly #ageMs: number;
   readonly #ttlMs: number;
   isUsed = false;
@@ -82,7 +82,7 @@ export class NearEntry<V> implements Content<V> {
   }
 
   /** Whether the fraction `eager` of the lifetime of the owner's entry has passed. */
-  isOld(nowMs: number, eager: number): boolean {
+  isRefreshDue(nowMs: number, eager: number): boolean {
     return this.#ttlMs !== 0 && this.#ageMs + nowMs - this.askedAtMs >= eager * (this.#ageMs + this.#ttlMs);
   }
 }

@@ -4,16 +4,16 @@ import type { Found } from "../../cache/operations/types/entries.ts";
 export const EntryState = {
   /** The entry equals the owner's value. */
   valid: 0,
-  /** It may become valid again: its lease has lapsed, or this process has an unfinished write of its key. */
+  /** The entry may become valid again: its lease has lapsed, or this process has an unfinished write of its key. */
   suspended: 1,
-  /** Its key, or another key in its bucket, has been written. */
+  /** The entry's key, or another key in its bucket, has been written. */
   overwritten: 2,
-  /** Its partition has been invalidated, or its session has ended. */
+  /** The entry's partition has been invalidated, or its session has ended. */
   dropped: 3,
 } as const;
 export type EntryState = (typeof EntryState)[keyof typeof EntryState];
 
-/** Belongs to one entry. Times are on the monotonic clock. */
+/** Tracks whether one near-cache entry is still valid. Times are on the monotonic clock. */
 export interface Validity {
   /** See `cache/keyspace/selectors.ts`. */
   readonly selectors: readonly number[];
@@ -25,7 +25,7 @@ export interface Validity {
 /** The state captured before a read is sent, so that invalidations during the read apply to its result. */
 export interface PendingRead {
   readonly askedAtMs: number;
-  /** The reader that the request must name. Undefined if this node's replica tracks the key instead of the owner. */
+  /** The reader session to send with the request. Undefined if this node's replica tracks the key. */
   readonly session: number | undefined;
   /** Undefined if the entry may not be cached. */
   validityOf(found: Found): Validity | undefined;
@@ -34,7 +34,7 @@ export interface PendingRead {
 export interface NearTracker {
   /** False until all members support this kind of near cache. */
   readonly isOn: boolean;
-  /** The time for `peek`, which may be that of an earlier call if nothing can have been invalidated since. */
+  /** The monotonic time for `peek`. May be a cached reading, if nothing can have been invalidated since. */
   readonly peekMs: number;
   /**
    * Call before sending a read. Returns undefined if nothing can be cached at the moment. `isRead` means that the

@@ -4,10 +4,10 @@ import { selectorOf } from "../../cache/keyspace/selectors.ts";
 import { invalidationIn } from "../../cache/operations/invalidate.ts";
 
 export class PendingInvalidations {
-  /** By selector. Undefined stands for all entries. */
+  /** The number of pending invalidations by selector. The key undefined stands for all entries. */
   readonly #counts = new Map<number | undefined, number>();
 
-  /** Call it for each write without a key: with 1 before it is sent, and with -1 when it has been answered. */
+  /** Counts a write that has no key. Pass 1 before it is sent, and -1 when it has been answered. */
   count(request: Request, change: 1 | -1): void {
     const operation = invalidationIn(request);
     const selectors = operation?.values.map(({ buffer }) => selectorOf(operation.flags, buffer));

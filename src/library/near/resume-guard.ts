@@ -1,13 +1,13 @@
 /**
- * Notices that the machine has been suspended. Its monotonic clock stood still meanwhile, so leases that have expired seem
- * to last. The only sign is that the wall clock has jumped ahead, which not all hypervisors arrange at once.
+ * Notices that the machine has been suspended. Its monotonic clock stood still meanwhile, so leases that have expired
+ * seem to last. The only sign is that the wall clock has jumped ahead, which not all hypervisors arrange at once.
  */
 import type { Runtime } from "../../base/runtime.ts";
 import { readLeaseMs } from "../../cache/protocol/leases.ts";
 
 /** Reading the wall clock for every hit would slow hits down. */
 const checkEveryMs = 1;
-/** Above the resolution of any wall clock. */
+/** The smallest clock jump that counts as a resume. Exceeds the resolution of any wall clock. */
 const jumpMsMin = 50;
 
 export class ResumeGuard {

@@ -7,9 +7,9 @@ import type { Log } from "../../telemetry/log.ts";
 import { joinFailureOf } from "./join-failures.ts";
 import { type JoinStatus, notJoinedError } from "./joining.ts";
 
-/** How long loads wait for a join that has neither succeeded nor failed, and readiness for one that makes no progress. */
+/** How long loads wait for a pending join, and how long `bindToProcess` waits for one that makes no progress. */
 const graceMs = 3_000;
-/** How long readiness waits for unreachable members after the warning. A new firewall rule may take seconds to apply. */
+/** How long `bindToProcess` waits for unreachable members after the warning. Firewall rules take seconds to apply. */
 const refusedGraceMs = 7_000;
 /** The wait for progress is counted in checks, so that a blocked event loop doesn't use it up. */
 const checkEveryMs = 250;
@@ -18,11 +18,11 @@ const refusedRetryMs = 10_000;
 
 export interface JoinAttempt {
   readonly signal: AbortSignal;
-  /** The attempt replaces this once it has reached the coordination store. */
+  /** Whether the join is advancing. The attempt replaces this function once it has reached the coordination store. */
   isProgressing: () => boolean;
   /** See `Startup.refusal`. */
   refusal?: () => string;
-  /** Set by a member's attempt that fails while the coordination store works. A client may just be waiting for members. */
+  /** Set if a member fails to join while the coordination store works. Not for clients, which may just lack members. */
   isClusterAtFault?: boolean;
 }
 
@@ -30,7 +30,7 @@ export interface BackgroundJoinOptions<Started> {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly startTimeoutMs: number;
-  /** One attempt. It leaves nothing open if it fails, and rejects soon after its signal aborts. */
+  /** Makes one attempt to join. Must leave nothing open if it fails, and reject soon after its signal aborts. */
   start(attempt: JoinAttempt): Promise<Started>;
   joined(started: Started): void;
   changed(status: JoinStatus): void;
@@ -44,11 +44,11 @@ export class BackgroundJoin<Started> {
   readonly #grace: Timer;
   #check: Timer | undefined;
   #retry: Timer | undefined;
-  /** These three belong to the latest attempt. */
+  /** The latest attempt, its abort controller and its completion. */
   #attempt!: JoinAttempt;
   #abort!: AbortController;
   #ended!: Promise<void>;
-  /** When the first attempt failed, not counting those up to the latest outage. */
+  /** When the current series of failed attempts began. An outage resets it. */
   #failingSinceMs: number | undefined;
   #isStopped = false;
 
@@ -75,7 +75,7 @@ export class BackgroundJoin<Started> {
     };
     const failed = (error: unknown): void => {
       if (this.#isStopped) return;
-      const verdict = this.#judge(error);
+      const verdict = this.#classifyFailure(error);
       this.#warn(error, this.#report(true, error, verdict));
       const delayMs = verdict.refusal === undefined ? retryDelayMs(retries) : refusedRetryMs;
       this.#retry = runtime.after(delayMs, () => this.#run(retries + 1));
@@ -85,7 +85,7 @@ export class BackgroundJoin<Started> {
     this.#ended = start(this.#attempt).then(succeeded, failed);
   }
 
-  #judge(cause: unknown): Verdict {
+  #classifyFailure(cause: unknown): Verdict {
     const { runtime, startTimeoutMs } = this.#options;
     const failure = joinFailureOf(cause, this.#attempt.isClusterAtFault);
     if (failure === "outage") {
@@ -111,7 +111,7 @@ export class BackgroundJoin<Started> {
     });
   }
 
-  /** Returns the message of the status. */
+  /** Publishes the status of an overdue join, and returns its error message. */
   #report(isStuck: boolean, cause?: unknown, verdict?: Verdict): string {
     if (isStuck) this.#cancelTimers();
     const error = notJoinedError(cause);
@@ -124,7 +124,7 @@ export class BackgroundJoin<Started> {
     if (this.#reported.has(code)) return;
     this.#reported.add(code);
     this.#options.log.warn({ event: "join-failed", code, error: messageOf(error) }, message);
-    // Even with a logger: the application works without its cache, so the failure could go unnoticed.
+    // Warn even if there is a logger: the application works without its cache, so the failure could go unnoticed.
     process.emitWarning(message, { type: "RingcacheWarning", code });
   }
 

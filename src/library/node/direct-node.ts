@@ -25,21 +25,21 @@ import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
 import { fitsInOneMember } from "./cache-size.ts";
-import { forLevel, isInEveryPartition } from "./invalidation.ts";
+import { invalidationForLevel, isInEveryPartition } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
 import type { NodeFacts, NodeHandle } from "./node-handle.ts";
 
 export interface StartedNode {
   readonly node: CacheNode;
   readonly runtime: Runtime;
-  /** Absent: nothing is logged. */
+  /** Default: no logging. */
   readonly log?: Log;
   readonly reword?: Reword;
-  /** Absent: factories aren't traced. */
+  /** The tracer for factories. Default: no tracing. */
   readonly spans?: Spans | undefined;
   /** The memory limit of a near cache on this thread. Absent if there is none. */
   readonly nearBytesMax?: number | undefined;
-  /** Whether that near cache has `consistency: "eventual"`. */
+  /** Whether the near cache has `consistency: "eventual"`. */
   readonly isNearEventual?: boolean;
   /** The option `near.frozen`. Default: true. */
   readonly isNearFrozen?: boolean | undefined;
@@ -133,17 +133,17 @@ export class DirectNode implements NodeHandle {
     else node.execute(withHolder(request, node.ring.incarnation), done, deadlineMs);
   }
 
-  /** Calls `go` with what is left of the deadline when the node joins, or else `done` with an error. */
-  onceJoined(deadlineMs: number | undefined, done: Done, go: (leftMs: number) => void): void {
+  /** Calls `proceed` with the remaining deadline when the node joins, or else `done` with an error. */
+  onceJoined(deadlineMs: number | undefined, done: Done, proceed: (leftMs: number) => void): void {
     const waitMs = deadlineMs ?? this.requestDeadlineMs;
     const untilMs = this.runtime.monotonicMs() + waitMs;
     this.joining!.wait(waitMs, (error) => {
       if (error !== undefined) done(error, null, "");
-      else go(Math.max(untilMs - this.runtime.monotonicMs(), 1));
+      else proceed(Math.max(untilMs - this.runtime.monotonicMs(), 1));
     });
   }
 
-  /** Nothing is queued between the library and this node. */
+  /** Does nothing, because no messages are queued for a node on this thread. */
   poll(): void {}
 
   watchKeys(filter: Filter): Watcher {
@@ -162,7 +162,7 @@ export class DirectNode implements NodeHandle {
   }
 
   async whenReady(): Promise<void> {
-    // A thread that replaces a dead one is asked before it has joined.
+    // A thread that replaces a dead one can receive this call before its node has joined.
     await this.joining?.joinedOrStuck();
     if (this.joining !== undefined) return;
     this.#unavailable ??= new Promise((resolve) => this.node.ring.once("unavailable", resolve));
@@ -220,7 +220,7 @@ export class DirectNode implements NodeHandle {
     const { partitionCount, featureLevel } = this.facts;
     executeOnAllPartitions(
       partitionCount,
-      parts.map((part) => forLevel(part, featureLevel)),
+      parts.map((part) => invalidationForLevel(part, featureLevel)),
       (request, ended) => this.node.execute(request, ended, deadlineMs),
       (error) => done(error, null, ""),
     );

@@ -4,14 +4,14 @@ import { denialOf } from "../../base/permissions.ts";
 
 /**
  * - `permanent`: only an operator can help. All calls fail at once, and the node retries slowly.
- * - `blocking`: `whenJoined` rejects at once. The obstacle may still go away, so the node retries quickly, and other calls
- *   behave as in an outage.
+ * - `blocking`: `whenJoined` rejects at once. The obstacle may still go away, so the node retries quickly, and other
+ *   calls behave as in an outage.
  * - `suspect`: normal for a while, as when an old and a new process overlap. It is `blocking` after `startTimeoutMs`.
  * - `outage`: ends when the coordination store or a member returns, however long that takes.
  */
 export type JoinFailure = "permanent" | "blocking" | "suspect" | "outage";
 
-/** The codes that only requests and links produce. One that ends an attempt anyway is `suspect`. */
+/** The error codes that only requests and links produce. If one ends a join attempt anyway, it is `suspect`. */
 type RequestCode =
   | `KEY_${"MISSING" | "INVALID" | "TOO_LONG"}`
   | `${"FIELD" | "TTL" | "URL" | "HEADER" | "ENCODING" | "HTTP" | "FRAME"}_INVALID`
@@ -68,7 +68,7 @@ const failuresByCode: Partial<Record<ErrorCode, JoinFailure>> = {
 /** The system errors of a path that is wrong, forbidden or full. Others, such as EMFILE, may be transient. */
 const unusablePath = /^E(ACCES|PERM|ROFS|NOTDIR|ISDIR|EXIST|LOOP|NAMETOOLONG|NOSPC|DQUOT)$/;
 
-/** By error name: a store that answers but can't be used, which is also what a failover looks like. */
+/** The error names of a store that answers but can't be used. A failover of the store causes the same errors. */
 const unsuitableStore = /^(JetStreamNotEnabled|ReadOnlyError)$/;
 
 /** `isClusterAtFault`: see `JoinAttempt`. */

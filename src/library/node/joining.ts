@@ -1,9 +1,9 @@
-/** A node that has not joined yet, as its callers see it. It holds their calls until then. */
+/** Holds calls until the node has joined, and tells callers the status of the join. */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { denialOf } from "../../base/permissions.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 
-/** A script may issue all its calls before the node has joined. */
+/** The limit on waiting calls is high, because a script may issue all its calls before the node has joined. */
 const waitersMax = 262_144;
 
 export interface JoinStatus {
@@ -13,9 +13,9 @@ export interface JoinStatus {
   readonly isStuck: boolean;
   /** Why the cache can't be used yet. */
   readonly error: RingcacheError;
-  /** While set, calls fail with it at once. */
+  /** The error with which all calls fail at once, after a permanent failure or a stop. */
   readonly refusal?: RingcacheError | undefined;
-  /** While set, `whenJoined` rejects with it. Other calls keep waiting, so that watches and Redis clients outlive it. */
+  /** The error with which `whenJoined` rejects. Other calls keep waiting, so watches and Redis clients survive. */
   readonly obstacle?: RingcacheError | undefined;
 }
 
@@ -75,7 +75,7 @@ export class Joining {
     this.#waiters.set(end, endsAtObstacle);
   }
 
-  /** Resolves when the node has joined. Rejects after `deadlineMs`, if given, and when the join is refused or stopped. */
+  /** Resolves when the node has joined. Rejects after `deadlineMs`, or when the join is refused or stopped. */
   joined(deadlineMs?: number, endsAtObstacle = false): Promise<void> {
     const joined = new Promise<void>((resolve, reject) => {
       this.wait(deadlineMs, (error) => (error === undefined ? resolve() : reject(error)), endsAtObstacle);
@@ -84,7 +84,7 @@ export class Joining {
   }
 
   /** Like {@link joined}, but rejects with every error that needs an operator. */
-  joinedUnaided(): Promise<void> {
+  joinedUnlessBlocked(): Promise<void> {
     return this.joined(undefined, true);
   }
 

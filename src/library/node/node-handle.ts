@@ -1,6 +1,6 @@
 /**
- * The boundary between the library and its node. `DirectNode` calls a node on the application's thread, and `ThreadNode`
- * exchanges messages with one on its own thread.
+ * The boundary between the library and its node. `DirectNode` calls a node on the application's thread, and
+ * `ThreadNode` exchanges messages with one on its own thread.
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
@@ -17,7 +17,7 @@ import type { NearCache } from "../near/near-cache.ts";
 import type { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import type { Joining } from "./joining.ts";
 
-/** What the library needs to know about its node without waiting. */
+/** The properties of the node that the library reads synchronously. */
 export interface NodeFacts {
   readonly nodeId: string;
   readonly clusterName: string;
@@ -25,7 +25,7 @@ export interface NodeFacts {
   readonly clusterId: string;
   readonly partitionCount: number;
   readonly featureLevel: number;
-  /** Infinity if nothing is logged. */
+  /** Infinity if the slow log is disabled. */
   readonly slowLogThresholdMs: number;
 }
 
@@ -41,13 +41,13 @@ export interface NodeHandle {
   readonly joining: Joining | undefined;
   /** Absent if the node is on another thread. Throws NOT_READY until it has joined. */
   readonly node?: CacheNode;
-  /** Undefined if no read can be answered synchronously, if the near cache is disabled, or if nothing is traced. */
+  /** Synchronous reads of local entries. Like `near` and `spans`, undefined if unavailable or disabled. */
   readonly ownReads: LocalReads | undefined;
   readonly near: NearCache | undefined;
   readonly spans: Spans | undefined;
   /** The handover can't continue, because the node has lost the coordination store. */
   readonly isStalled: boolean;
-  /** Changes whenever the handover advances. Undefined if an exit would end it, because the node runs on this thread. */
+  /** Changes whenever the handover advances. Undefined for a node on this thread, whose handover an exit would end. */
   readonly backgroundProgress?: number | undefined;
 
   /**
@@ -57,14 +57,14 @@ export interface NodeHandle {
   execute(request: Request, done: Done, deadlineMs?: number, isOptional?: boolean): void;
   /** Sends the queued requests and delivers the results that have arrived, without waiting for the event loop. */
   poll(): void;
-  /** After a signal: puts the node on standby, where it keeps executing operations. A cache that has never joined stops joining. */
+  /** Puts the node on standby after a signal; it keeps executing operations. Stops a first join that is pending. */
   drain(): Promise<void>;
   /** Leaves the ring and releases the node's resources. Later calls fail with CLOSED. */
   leave(): Promise<void>;
   /** See `Cache.redisUrl`. Absent if the node has no Redis server. */
   readonly redisUrl?: (() => Promise<string>) | undefined;
 
-  // The remaining members need a node that has joined.
+  // The properties and methods below require a node that has joined.
 
   readonly facts: NodeFacts;
   /** The living members and clients, including this node. */

@@ -43,16 +43,11 @@ export interface CacheDataOptions {
    * Otherwise it is exclusive to one node.
    */
   readonly dir: string;
-  /**
-   * When writes are synced to disk: before they are acknowledged, once a second (the default), or when the OS
-   * decides.
-   */
+  /** When writes are synced to disk: before acknowledgement, once a second (the default), or when the OS decides. */
   readonly fsync?: Fsync;
-  /** Size at which the folder's attic is full, at least 32 MiB. Default: `"auto"`, twice `maxMemory`, at least 1 GiB. */
+  /** Size limit of the folder's attic, at least 32 MiB. Default: `"auto"`, twice `maxMemory`, at least 1 GiB. */
   readonly atticMax?: number | string;
-  /**
-   * When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas that would go there.
-   */
+  /** When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas bound for it. */
   readonly atticFull?: AtticPolicy;
 }
 
@@ -94,14 +89,11 @@ export interface NodeOptions extends MemberOptions {
   /** Glob patterns of keys that are never evicted, like `--no-evict` of a server. Must match on all members. */
   readonly noEvict?: readonly string[];
   /**
-   * When all holders of a partition vanish and none has `data`: restart it empty within about two minutes (the default), or wait
-   * for an operator. One member with `"wait"` decides for all.
+   * When all holders of a partition vanish and none has `data`: restart it empty within about two minutes (the
+   * default), or wait for an operator. One member with `"wait"` decides for all.
    */
   readonly membersLost?: MembersLostPolicy;
-  /**
-   * Persists entries on disk, so that they survive a restart of this process or the whole cluster. Default: memory
-   * only.
-   */
+  /** Persists entries on disk, so that they survive a restart of this process or the cluster. Default: memory only. */
   readonly data?: CacheDataOptions;
   /**
    * Called with newly owned partitions before they are served. Operations on them wait for the hook, so awaiting one
@@ -142,7 +134,7 @@ const nearBytesMin = 1024 * 1024;
 /** The default memory limit is low, because the cache shares the process with the application. */
 const embeddedBytesMax = 256 * 1024 * 1024;
 
-export function storageOf(options: NodeOptions): Partial<StorageConfig> {
+export function storageConfigOf(options: NodeOptions): Partial<StorageConfig> {
   const { maxMemoryBytes, maxBuffers, eviction, noEvict, membersLost, role } = options;
   const maxMemory = options.maxMemory ?? (maxMemoryBytes === 0 ? "50%" : maxMemoryBytes);
   const preset = Math.min(machineMemoryBytes() * embeddedShare, embeddedBytesMax);
@@ -150,7 +142,7 @@ export function storageOf(options: NodeOptions): Partial<StorageConfig> {
     maxMemoryBytes:
       maxMemory === undefined
         ? Math.max(Math.floor(preset), bytesMin.maxMemory)
-        : sizeOf("maxMemory", maxMemory, bytesMin.maxMemory),
+        : requireSize("maxMemory", maxMemory, bytesMin.maxMemory),
     maxBuffersBytes: sizeOrAuto("maxBuffers", maxBuffers, bytesMin.maxBuffers),
     ...(membersLost !== undefined && {
       membersLost: requireChoice(membersLost, membersLostPolicies, "membersLost"),
@@ -192,7 +184,7 @@ function checkedData(data: CacheDataOptions, role: Role | undefined): CacheDataO
 }
 
 /** A disk failure is only logged, so that the application keeps running. */
-export function dataOf(
+export function dataOptionsOf(
   { dir, fsync = "everysec", atticMax, atticFull }: CacheDataOptions,
   log: Log,
 ): DataOptions {
@@ -205,7 +197,7 @@ export function dataOf(
 }
 
 /** Throws OPTION_INVALID. */
-export function nearOf(
+export function nearConfigOf(
   near: false | NearOptions = false,
 ): { sizeBytesMax: number; frozen: boolean; consistency: NearConsistency } | undefined {
   if (near === false) return undefined;
@@ -219,17 +211,19 @@ export function nearOf(
   requireBoolean(frozen, "near.frozen");
   return {
     frozen,
-    sizeBytesMax: sizeOf("near.maxMemory", maxMemory, nearBytesMin),
+    sizeBytesMax: requireSize("near.maxMemory", maxMemory, nearBytesMin),
     consistency: requireChoice(consistency, nearConsistencies, "near.consistency"),
   };
 }
 
 /** Returns 0 for a size that the node derives from `maxMemory`. */
 function sizeOrAuto(name: string, given: number | string | undefined, bytesMin: number): number {
-  return given === undefined || parseChoice(given, ["auto"]) === "auto" ? 0 : sizeOf(name, given, bytesMin);
+  return given === undefined || parseChoice(given, ["auto"]) === "auto"
+    ? 0
+    : requireSize(name, given, bytesMin);
 }
 
-function sizeOf(name: string, given: number | string, bytesMin: number): number {
+function requireSize(name: string, given: number | string, bytesMin: number): number {
   const bytes = typeof given === "string" ? parseSizeBytes(given) : given;
   if (Number.isSafeInteger(bytes) && bytes >= bytesMin) return bytes;
   throw new RingcacheError(
@@ -246,11 +240,11 @@ export function checkedNodeOptions<T extends NodeOptions>(options: T): T {
   return data === undefined ? options : { ...options, data: checkedData(data, role) };
 }
 
-/** Checks all that needs no I/O, so that invalid options throw at once and not in the background. Throws OPTION_INVALID. */
+/** Runs all checks that need no I/O, so that OPTION_INVALID is thrown at once and not in the background. */
 export function checkedConfigOf(options: NodeOptions): NodeConfig {
-  const config = configOf(options, storageOf(options));
-  nearOf(options.near);
-  if (options.data !== undefined) dataOf(options.data, silentLog);
+  const config = configOf(options, storageConfigOf(options));
+  nearConfigOf(options.near);
+  if (options.data !== undefined) dataOptionsOf(options.data, silentLog);
   const store = storeOf(options);
   if (!(store instanceof Embedded)) checkStoreAddress(store);
   return config;

@@ -16,12 +16,18 @@ import { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
 import type { JoinAttempt } from "./background-join.ts";
 import type { StartedNode, UnstartedNode } from "./direct-node.ts";
-import { checkedConfigOf, dataOf, type NodeOptions, nearOf, storageOf } from "./node-options.ts";
+import {
+  checkedConfigOf,
+  dataOptionsOf,
+  type NodeOptions,
+  nearConfigOf,
+  storageConfigOf,
+} from "./node-options.ts";
 
-/** For a node on its own thread, which may have a Redis server. Its near cache and tracer are on the application's. */
+/** Extra options for a node on its own thread. The near cache and the tracer stay on the application's thread. */
 export type ThreadSetup = Pick<CacheNodeOptions, "near" | "spans" | "budget" | "scripts">;
 
-export interface Setup {
+export interface StartSetup {
   readonly namespaces?: Namespaces;
   readonly attempt?: JoinAttempt;
   readonly joinHistory?: JoinHistory;
@@ -31,7 +37,11 @@ export interface Setup {
 }
 
 /** Prepares a node that joins in the background. Throws OPTION_INVALID. */
-export function unstartedNode(options: NodeOptions, setup: Setup = {}, startOnce = startNode): UnstartedNode {
+export function unstartedNode(
+  options: NodeOptions,
+  setup: StartSetup = {},
+  startOnce = startNode,
+): UnstartedNode {
   const { requestDeadlineMs, startTimeoutMs } = checkedConfigOf(options);
   const namespaces = new Namespaces();
   const joinHistory: JoinHistory = {};
@@ -48,9 +58,9 @@ export function unstartedNode(options: NodeOptions, setup: Setup = {}, startOnce
 }
 
 /** Resolves when the node has joined. For its errors, see `createCache`. */
-export async function startNode(options: NodeOptions, setup: Setup = {}): Promise<StartedNode> {
-  // An invalid option must not wait for the store.
-  nearOf(options.near);
+export async function startNode(options: NodeOptions, setup: StartSetup = {}): Promise<StartedNode> {
+  // Validate first, so that an invalid option fails without waiting for the coordination store.
+  nearConfigOf(options.near);
   const node = options.node ?? (options.data && (await nodeOfFolder(options.data.dir)));
   const named = node === undefined ? options : { ...options, node };
   return await startWithFreeId(named, (attempt) =>
@@ -66,7 +76,7 @@ function nodeOfFolder(dir: string): Promise<string | undefined> {
 /** Like `startMembership`, and reports progress to the attempt. */
 export async function withMembership(
   options: NodeOptions,
-  { attempt }: Setup,
+  { attempt }: StartSetup,
   start: (membership: OpenMembership) => Promise<StartedNode>,
 ): Promise<StartedNode> {
   const observed = (membership: OpenMembership): Promise<StartedNode> => {
@@ -80,24 +90,24 @@ export async function withMembership(
       throw error;
     });
   };
-  return await startMembership(options, observed, storageOf(options), attempt?.signal);
+  return await startMembership(options, observed, storageConfigOf(options), attempt?.signal);
 }
 
-/** `lock`: that of the data folder, if the caller has taken it. */
+/** Starts the node on an open membership. `lock` is the data folder's lock, if the caller has already taken it. */
 export async function startOn(
   membership: OpenMembership,
   options: NodeOptions,
-  { namespaces, joinHistory, thread, transport }: Setup,
+  { namespaces, joinHistory, thread, transport }: StartSetup,
   lock?: Lock,
 ): Promise<StartedNode> {
   const { onOwn, onRelease } = options;
-  const near = nearOf(options.near);
+  const near = nearConfigOf(options.near);
   const spans = thread === undefined ? await findSpans(membership.log) : undefined;
   const node = await CacheNode.start({
     ...membership,
     joinHistory,
     ...(thread === undefined ? { spans, near: near?.consistency } : { ...thread, isThread: true }),
-    data: options.data && { ...dataOf(options.data, membership.log), lock },
+    data: options.data && { ...dataOptionsOf(options.data, membership.log), lock },
     ...(transport && { transport }),
     ...(namespaces && { namespaces }),
     ...(onOwn && { onOwn }),

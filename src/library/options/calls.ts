@@ -20,7 +20,7 @@ export interface CallOptions {
 export const callOptionNames: readonly string[] = ["signal", "timeout"] satisfies (keyof CallOptions)[];
 const timeoutBounds = { minMs: 1, maxMs: 600_000 };
 
-/** In milliseconds. Throws OPTION_INVALID. */
+/** Throws OPTION_INVALID. */
 export function timeoutMsOf(timeout: Duration): number {
   return requireDuration(timeout, "timeout", timeoutBounds);
 }

@@ -3,9 +3,7 @@ import { type ErrorCode, RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import { type DurationUnit, parseDurationMs } from "../../input/duration.ts";
 
-/**
- * A number of seconds, which may be fractional, or a string with a unit, such as `"250ms"`, `"5 min"` or `"1h30m"`.
- */
+/** A number of seconds, which may be fractional, or a string with a unit, such as `"250ms"`, `"5 min"` or `"1h30m"`. */
 export type Duration = number | `${number}${DurationUnit}` | `${number}${string}${DurationUnit}`;
 
 /** Converts a duration to whole milliseconds, rounding up. Returns NaN if it is invalid. */

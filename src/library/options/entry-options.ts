@@ -48,9 +48,7 @@ export function setOptionNamesOf(method: string): readonly string[] {
   return method === "set" ? conditionalOptionNames : setOptionNames;
 }
 
-/**
- * Validates the method's options and merges them over the defaults. Throws OPTION_INVALID and TTL_INVALID.
- */
+/** Validates the method's options and merges them over the defaults. Throws OPTION_INVALID and TTL_INVALID. */
 export function putWith(
   options: SetOptions | undefined,
   defaults: EntryOptions | undefined,

@@ -7,8 +7,9 @@ export interface ErrorContext {
   /** Empty for the cache itself. */
   readonly namespace: string;
   /**
-   * `factory`: a refresh failed, and the previous value was served. `unavailable`: the cache was unreachable, and the factory
-   * ran without it. `store`: the loaded value could not be stored. `decode`: the stored value was unreadable and is loaded again.
+   * `factory`: a refresh failed, and the previous value was served. `unavailable`: the cache was unreachable, and the
+   * factory ran without it. `store`: the loaded value could not be stored. `decode`: the stored value was unreadable
+   * and is loaded again.
    */
   readonly reason: "factory" | "unavailable" | "store" | "decode";
 }
@@ -16,7 +17,7 @@ export interface ErrorContext {
 export type ErrorHandler = (error: Error, context: ErrorContext) => void;
 
 /** Never rejects: a handler that throws or rejects must not fail the load. */
-export async function reportHidden(
+export async function callErrorHandler(
   onError: ErrorHandler,
   error: unknown,
   context: ErrorContext,

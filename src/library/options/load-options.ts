@@ -30,7 +30,7 @@ export interface DefaultOptions extends EntryOptions {
   readonly eager?: number;
   /** How long to cache a factory result of undefined. Default: not cached. */
   readonly negativeTtl?: Duration;
-  /** While the cache can't be reached: run the factory once for this process and store nothing (the default), or throw. */
+  /** While the cache is unreachable: run the factory once per process and store nothing (the default), or throw. */
   readonly whenUnavailable?: "factory" | "throw";
   /** Throws what the factory threw, instead of a FACTORY_FAILED error with it as the `cause`. Default: false. */
   readonly rethrow?: boolean;
@@ -54,7 +54,7 @@ export interface LoadRules {
   readonly softTimeoutMs: number | undefined;
   readonly hardTimeoutMs: number;
   readonly retryAfterMs: number;
-  /** In thousandths. */
+  /** The option `eager`, in thousandths of the TTL. */
   readonly eager: number;
   readonly negativeTtlMs: number;
   readonly forceFresh: boolean;
@@ -127,7 +127,7 @@ export function hardTimeoutMsOf(hardTimeout: Duration = 30): number {
   return requireDuration(hardTimeout, "hardTimeout", hardTimeoutBounds);
 }
 
-/** In thousandths. Throws OPTION_INVALID. */
+/** Converts the option `eager` to thousandths. Throws OPTION_INVALID. */
 export function eagerOf(eager = 0): number {
   if (typeof eager === "number" && eager >= 0 && eager <= 1) return Math.round(eager * 1_000);
   throw new RingcacheError("OPTION_INVALID", `eager must be a number from 0 to 1, not ${described(eager)}`);

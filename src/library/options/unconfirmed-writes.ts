@@ -1,6 +1,5 @@
 /** Counts the writes that have no result yet, because an exiting process would never see their promises reject. */
 export class UnconfirmedWrites {
-  /** Called whenever a write begins. */
   onBegin: (() => void) | undefined;
   pending = 0;
   failed = 0;

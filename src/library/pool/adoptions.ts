@@ -1,6 +1,6 @@
 /**
- * Runs a further node on each data folder that the cluster needs but no worker has taken. It serves until a worker asks
- * for the folder, or until it has handed its partitions over.
+ * Runs an extra node on each data folder that the cluster needs but no worker has taken. That node serves until a
+ * worker asks for the folder, or until it has handed its partitions over.
  */
 
 import { backoff } from "../../base/backoff.ts";
@@ -16,12 +16,12 @@ import type { Log } from "../../telemetry/log.ts";
 import { fitsInOneMember } from "../node/cache-size.ts";
 import type { StartedNode } from "../node/direct-node.ts";
 import type { LockedFolder } from "./choose-folder.ts";
-import { neededBy, survey } from "./survey.ts";
+import { foldersNeededBy, survey } from "./survey.ts";
 
 const pollMs = 50;
 /** How long free folders are left to workers that are starting. Requests wait meanwhile, so it is short. */
 const claimWaitMs = 500;
-/** The wait after a search for free folders doubles up to this, while partitions stay unavailable. */
+/** The longest backoff between searches for free folders while partitions stay unavailable. */
 const searchMsMax = 4_000;
 const searchDelayMs = backoff({ firstMs: pollMs, maxMs: searchMsMax });
 
@@ -29,7 +29,7 @@ export interface AdoptionsOptions {
   readonly dir: string;
   readonly runtime: Runtime;
   readonly log: Log;
-  /** See `clusterFlags`. */
+  /** The command-line flags that select this cluster, for use in a warning. */
   readonly clusterFlags: string;
   /** Starts a node on the folder. */
   start(locked: LockedFolder, signal: AbortSignal): Promise<StartedNode>;
@@ -82,7 +82,7 @@ export class Adoptions {
     for (const start of this.#starts) start.abort();
   }
 
-  /** Stops the nodes. What they have not handed over stays in their folders. */
+  /** Stops the adopted nodes. Entries that haven't been handed over stay in their folders. */
   async close(): Promise<void> {
     this.stop();
     this.#state = "closed";
@@ -106,7 +106,7 @@ export class Adoptions {
             `partitions wait for the data folders of ${missing.join(", ")}, which are not in ${dir}. If they are lost, run \`ringcache recover --accept-loss ${clusterFlags}\``,
           );
         await this.adopt(
-          neededBy(
+          foldersNeededBy(
             ring.map,
             folders.filter(({ node = "" }) => memberOf(ring.map, node)?.dead !== ""),
           ),
@@ -140,21 +140,21 @@ export class Adoptions {
     }
   }
 
-  /** Resolves when the node should leave. One whose entries fit nowhere else keeps serving them. */
+  /** Resolves when the adopted node should leave. A node whose entries fit nowhere else keeps serving them. */
   async #serve(node: CacheNode, { folder, lock }: LockedFolder): Promise<void> {
     const { runtime } = this.#options;
     const { ring, nodeId } = node;
     const untilMs = runtime.monotonicMs() + ring.config.recoveryWaitMs;
     while (this.#state !== "closed" && !(await folder.isReclaimed(lock))) {
       if (ring.state !== "open" && !ring.map.assignments.some((one) => holds(one, nodeId))) return;
-      // A large cache waits for late workers, because fewer of them would have to evict.
+      // A large cache waits for late workers, because moving its entries to fewer workers would cause evictions.
       const isDue = runtime.monotonicMs() >= untilMs || (node.ready && fitsInOneMember(node));
       if (isDue && this.#worker?.ring.state === "open") void node.evacuate();
       await sleep(runtime, pollMs);
     }
   }
 
-  /** Also emits a process warning, even with a logger. */
+  /** Logs the first failure, and emits it as a process warning even if there is a logger. */
   #warn(error: string): void {
     if (this.#hasWarned || this.#state !== "open") return;
     this.#hasWarned = true;

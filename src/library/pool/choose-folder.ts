@@ -9,7 +9,7 @@ import { livingMembers, type PartitionMap } from "../../ring/partition-map/parti
 import { readSettings } from "../../ring/partition-map/settings.ts";
 import { precheckStart } from "../../ring/start-gate.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { foldersOf, neededBy, newestMapOf, type SurveyedFolder, survey } from "./survey.ts";
+import { foldersNeededBy, foldersOf, newestMapOf, type SurveyedFolder, survey } from "./survey.ts";
 
 export interface LockedFolder {
   readonly folder: PoolFolder;
@@ -21,7 +21,7 @@ export interface ChosenFolder extends LockedFolder {
   readonly others: readonly PoolFolder[];
 }
 
-interface Maps {
+interface PoolMaps {
   readonly folders: readonly SurveyedFolder[];
   /** The pool's newest map. */
   readonly saved: PartitionMap | undefined;
@@ -38,18 +38,18 @@ export async function chooseFolder(dir: string, membership: OpenMembership): Pro
   // A folder without a map would join any cluster, so the pool's newest map decides for all workers.
   await precheckStart({ ...membership, log: silentLog, saved: { boots: [], map: saved } });
   const map = stored() ?? saved;
-  const needed = map === undefined ? [] : neededBy(map, folders);
+  const needed = map === undefined ? [] : foldersNeededBy(map, folders);
   const taken =
-    (await first(needed, (folder) => folder.take())) ??
-    (await first(needed, (folder) => folder.reclaim(() => membership.startup.isAborted)));
+    (await lockFirst(needed, (folder) => folder.take())) ??
+    (await lockFirst(needed, (folder) => folder.reclaim(() => membership.startup.isAborted)));
   if (taken !== undefined) return { ...taken, others: needed.filter((folder) => folder !== taken.folder) };
-  // A spare that `createCache` wrote may have the default ID, which an unnamed node can have taken since.
+  // A spare folder from `createCache` may have the default node ID, which an unnamed node may have taken since.
   const unusable = foldersOf(
     map?.members.filter((member) => member.dead === "" && !hasDisk(member)) ?? [],
     folders,
   );
   const all = folders.map(({ folder }) => folder);
-  const spare = await first(
+  const spare = await lockFirst(
     all.filter((folder) => !unusable.includes(folder)),
     (folder) => folder.take(),
   );
@@ -72,7 +72,7 @@ export function awaitRestoredMap(dir: string, membership: OpenMembership): Promi
 async function withMaps<T>(
   dir: string,
   membership: OpenMembership,
-  use: (maps: Maps) => Promise<T>,
+  use: (maps: PoolMaps) => Promise<T>,
 ): Promise<T> {
   const { config, coordination, runtime, startup } = membership;
   const { partitions, platform } = config;
@@ -97,12 +97,12 @@ async function createFolder(
   let taken: LockedFolder | undefined;
   for (let number = 2; taken === undefined; number++) {
     if (folders.some((folder) => folder.number === number)) continue;
-    taken = await first([await PoolFolder.create(dir, number, runtime)], (folder) => folder.take());
+    taken = await lockFirst([await PoolFolder.create(dir, number, runtime)], (folder) => folder.take());
   }
   return taken;
 }
 
-async function first(
+async function lockFirst(
   folders: readonly PoolFolder[],
   take: (folder: PoolFolder) => Promise<Lock | undefined>,
 ): Promise<LockedFolder | undefined> {

@@ -1,6 +1,6 @@
 /**
- * Decides whether a stopping worker evacuates its folder, or leaves its entries there. It can't know whether the other
- * workers are about to stop too. If they are, evacuating would push all entries into the last one, which would evict them.
+ * Decides whether a stopping worker evacuates its folder or leaves its entries there. The other workers may be about to
+ * stop too, and evacuating would then push all entries into the last one, which would evict them.
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { CacheNode } from "../../cache/node.ts";
@@ -15,21 +15,22 @@ const replacementMs = 120_000;
 export class Evacuation {
   readonly #node: CacheNode;
   readonly #runtime: Runtime;
-  /** By the number of members, when a large cache last grew from that number. */
+  /** By member count: when the cluster last grew from that count while its entries didn't fit in one member. */
   readonly #grownAtMs = new Map<number, number>();
 
   constructor(node: CacheNode, runtime: Runtime) {
     this.#node = node;
     this.#runtime = runtime;
-    let size = sizeOf(node.ring.map);
+    let size = memberCountOf(node.ring.map);
     node.ring.on("map", (map) => {
       // Workers that start together find a small cache, and must not count as each other's replacements.
-      if (sizeOf(map) > size && !fitsInOneMember(node)) this.#grownAtMs.set(size, runtime.monotonicMs());
-      size = sizeOf(map);
+      if (memberCountOf(map) > size && !fitsInOneMember(node))
+        this.#grownAtMs.set(size, runtime.monotonicMs());
+      size = memberCountOf(map);
     });
   }
 
-  /** Whether the remaining members have disks, and room for these nodes' entries: the cache is small, or a replacement has joined. */
+  /** Whether the remaining members have disks and enough room: the cache is small, or a replacement has joined. */
   isSafe(nodes: readonly CacheNode[]): boolean {
     const { ring } = this.#node;
     if (!ring.isMember || !ring.hasOthers) return false;
@@ -46,7 +47,7 @@ export class Evacuation {
   }
 }
 
-/** Includes the dead members, so that one which returns with its folder is no replacement. */
-function sizeOf({ members }: PartitionMap): number {
+/** Counts dead members too, so that a member that returns with its folder isn't taken for a replacement. */
+function memberCountOf({ members }: PartitionMap): number {
   return members.filter(({ leaving }) => !leaving).length;
 }

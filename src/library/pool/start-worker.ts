@@ -7,13 +7,13 @@ import type { OpenMembership } from "../../ring/join.ts";
 import { generateNodeId } from "../../ring/node-id.ts";
 import type { StartedNode } from "../node/direct-node.ts";
 import type { NodeOptions } from "../node/node-options.ts";
-import { type Setup, startOn, type ThreadSetup, withMembership } from "../node/start-node.ts";
+import { type StartSetup, startOn, type ThreadSetup, withMembership } from "../node/start-node.ts";
 import { Adoptions } from "./adoptions.ts";
 import { awaitRestoredMap, chooseFolder, type LockedFolder } from "./choose-folder.ts";
 import { Evacuation } from "./evacuation.ts";
 
 /** Like `startNode`, for options that have `data` but no `node`. */
-export function startWorker(given: NodeOptions, setup: Setup = {}): Promise<StartedNode> {
+export function startWorker(given: NodeOptions, setup: StartSetup = {}): Promise<StartedNode> {
   const dir = resolve(given.data!.dir);
   const options = { ...given, data: { ...given.data, dir } };
   return withMembership({ ...options, node: generateNodeId() }, setup, async (membership) => {
@@ -85,7 +85,7 @@ async function startOnFolder(
   { folder: { disk }, lock }: LockedFolder,
   membership: OpenMembership,
   options: NodeOptions,
-  setup: Setup,
+  setup: StartSetup,
 ): Promise<StartedNode> {
   const config = { ...membership.config, node: (await storedNodeOf(disk)) ?? membership.config.node };
   await awaitRestoredMap(options.data!.dir, { ...membership, config });

@@ -1,4 +1,4 @@
-/** What a pool's data folders remember, and which of them a partition map needs. */
+/** Reads the node IDs and partition maps saved in a pool's data folders, and finds the folders that a map needs. */
 
 import type { Runtime } from "../../base/runtime.ts";
 import { readSavedState } from "../../cache/persistence/saved-state.ts";
@@ -14,7 +14,7 @@ export interface SurveyedFolder {
   readonly map: PartitionMap | undefined;
 }
 
-/** Changes no file. Throws DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW and DATA_CORRUPT if that applies to any folder. */
+/** Reads all folders without changing them. Throws DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW and DATA_CORRUPT. */
 export async function survey(
   dir: string,
   cluster: Omit<DiskOwner, "node">,
@@ -38,7 +38,7 @@ export function newestMapOf(
 }
 
 /** The folders of the map's members, living or dead. The others are spares, whose nodes have left. */
-export function neededBy(map: PartitionMap, folders: readonly SurveyedFolder[]): PoolFolder[] {
+export function foldersNeededBy(map: PartitionMap, folders: readonly SurveyedFolder[]): PoolFolder[] {
   return foldersOf(map.members.filter(hasDisk), folders);
 }
 

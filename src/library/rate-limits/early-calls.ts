@@ -1,7 +1,6 @@
 /**
- * The calls that a process has allowed without knowing the owner's window, which may have begun at any time. Each therefore
- * takes from the allowance for a whole window length, unless the owner counts it first.
- *
+ * The calls that a process has allowed without knowing the owner's window, which may have begun at any time. Each call
+ * therefore uses up allowance for a whole window length, unless the owner counts it first.
  * Times are on the wall clock, which expiry follows too.
  */
 import type { EarlyReport } from "../../cache/operations/types/rate-limits.ts";
@@ -12,11 +11,11 @@ const earlyCallsMax = 1_000;
 
 export class EarlyCalls {
   readonly #windowMs: number;
-  /** Oldest first. */
+  /** The times of the early calls, oldest first. */
   #times: number[] = [];
-  /** How many of them have been reported. Those remain if they preceded the owner's window, or if the outcome is unknown. */
+  /** How many of `#times` were reported. A reported call stays if it preceded the owner's window or is unconfirmed. */
   #sent = 0;
-  /** The window that an exact limit would have if these were all the calls. */
+  /** The start and count of the estimated window, assuming that no other process has had calls. */
   #startMs = Number.NEGATIVE_INFINITY;
   #count = 0;
 
@@ -36,7 +35,7 @@ export class EarlyCalls {
     return Math.round(this.#startMs + this.#windowMs);
   }
 
-  /** Drops the calls that no open window can contain. Neither this nor {@link take} may run while a report is in flight. */
+  /** Drops calls too old for any open window. Like {@link take}, must not run while a report is in flight. */
   expire(nowMs: number): void {
     while (this.held > 0 && nowMs - this.#times[0]! > this.#windowMs * (1 + drift)) {
       this.#times.shift();
@@ -53,7 +52,7 @@ export class EarlyCalls {
     return ++this.#count;
   }
 
-  /** Marks the unsent calls as sent. */
+  /** Builds a report of the unsent calls, and marks them as sent. */
   report(nowMs: number): EarlyReport {
     const ageOf = (atMs: number): number => Math.ceil(nowMs - atMs);
     const agesMs = this.#hasClockGoneBack(nowMs) ? [] : this.#times.slice(this.#sent).map(ageOf);
@@ -61,12 +60,12 @@ export class EarlyCalls {
     return { windowMs: this.#windowMs, startAgeMs: nowMs < this.resetAt ? ageOf(this.#startMs) : 0, agesMs };
   }
 
-  /** The report certainly wasn't executed. */
+  /** Marks the calls of a report as unsent again, because the owner certainly didn't execute it. */
   refused({ agesMs }: EarlyReport): void {
     this.#sent -= agesMs.length;
   }
 
-  /** The owner has counted that many of the latest calls, and its window replaces the estimated one. */
+  /** Drops the latest `calls` calls, which the owner has counted. The owner's window replaces the estimated one. */
   confirmed(calls: number): void {
     if (calls > 0) this.#times = this.#times.slice(0, -calls);
     this.#sent -= calls;

@@ -10,7 +10,7 @@ import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from ".
 
 export type CounterNode = Pick<NodeHandle, "runtime" | "facts" | "nodeCount" | "execute">;
 
-export interface Counted {
+export interface CountedCall {
   /** The call's position in its window, or the owner's failure. */
   readonly sum: Result;
   /** End of the window, in Unix milliseconds on this process's clock. */
@@ -19,7 +19,7 @@ export interface Counted {
 
 export type Send = (request: Request) => Promise<WindowCount>;
 
-/** What the counters of a process share. */
+/** The node and the memory budget that all local counters share. */
 export interface CounterTable {
   readonly node: CounterNode;
   /** Returns whether there is memory for another early call. */
@@ -52,7 +52,7 @@ export class LocalCounter {
     return supports(this.#node.facts.featureLevel, Feature.earlyCalls);
   }
 
-  /** Drops what belongs to windows that have ended, and returns whether nothing is left. */
+  /** Drops the state of windows that have ended, and returns whether the counter is now empty. */
   expire(now: Instant): boolean {
     if (this.inFlight > 0) return false;
     if (this.window?.isOver(now) === true) this.window = undefined;
@@ -61,7 +61,7 @@ export class LocalCounter {
   }
 
   /** Counts a call without a message. Undefined if the owner must decide. */
-  take(rule: Rule): Counted | undefined {
+  take(rule: Rule): CountedCall | undefined {
     const now = instantOf(this.#node.runtime);
     this.expire(now);
     const { window, early, inFlight } = this;
@@ -74,8 +74,8 @@ export class LocalCounter {
     return sum === undefined ? undefined : { sum, resetAt: early.resetAt };
   }
 
-  /** Counts a call on the owner, after this process's unsent calls. Calls `send` synchronously. For `expiry`, see `countOf`. */
-  async add(expiry: number, send: Send): Promise<Counted> {
+  /** Counts the unsent calls and then this call on the owner. Calls `send` synchronously. `expiry`: see `countOf`. */
+  async add(expiry: number, send: Send): Promise<CountedCall> {
     const { window } = this;
     const known = window?.reading;
     const calls = window?.unsent ?? 0;
@@ -102,10 +102,10 @@ export class LocalCounter {
     const reading = { windowId, count: Number(sum), ttlMs, sent, received: instantOf(runtime), nodeCount };
     if (calls > 0 && !isSameWindow) window!.isGone = true;
     if (sum !== null && Number.isSafeInteger(reading.count)) {
-      // The allowance is freed in the same step that learns the count, or it could be spent beyond the limit again.
+      // Free the allowance and update the count together, or the allowance could be spent again beyond the limit.
       if (calls > 0) window!.unconfirmed -= calls;
       this.early.confirmed(counted.earlyCalls);
-      this.#learn(reading, known);
+      this.#adoptReading(reading, known);
     }
     return { sum, resetAt: resetAtOf(reading) };
   }
@@ -122,8 +122,8 @@ export class LocalCounter {
     this.add(0, send).catch(() => {});
   }
 
-  /** `known` is the reading at the time of the request. If another has arrived since, either of them may be the later. */
-  #learn(reading: Reading, known: Reading | undefined): void {
+  /** Adopts a reading, unless a newer one has arrived since the request. `known` was current at the request. */
+  #adoptReading(reading: Reading, known: Reading | undefined): void {
     const { window } = this;
     if (window !== undefined && window.reading !== known && precedes(reading, window.reading)) return;
     if (window?.reading.windowId === reading.windowId && !window.isGone) window.reading = reading;
@@ -131,7 +131,7 @@ export class LocalCounter {
   }
 }
 
-/** An internal error may have followed the write, whatever its outcome says. */
+/** Whether the request certainly wasn't executed. An INTERNAL error may follow the write, whatever its outcome says. */
 function wasRefused(error: unknown): boolean {
   return error instanceof RingcacheError && error.outcome === "none" && error.code !== "INTERNAL";
 }

@@ -3,17 +3,17 @@ import type { Timer } from "../../base/runtime.ts";
 import { type CounterNode, type CounterTable, LocalCounter } from "./local-counter.ts";
 import { instantOf } from "./local-window.ts";
 
-/** Enough for about 180,000 subjects. The sizes below it are estimates of heap use. */
+/** The table's memory limit, enough for about 180,000 subjects. The next two sizes are estimates of heap use. */
 const tableBytesMax = 64 * 1024 * 1024;
 const counterBytes = 320;
 const callBytes = 8;
 const keyBytesMax = 256;
-/** The owner stores the length as a stale period, which has 48 bits. */
+/** The owner stores a window's length in the entry's stale period, which has 48 bits. */
 const windowMsMax = 2 ** 48 - 1;
 const sweepEveryMs = 10_000;
-/** Reports by age only limit what a crash loses. Each is a replicated write, so frequent ones would undo the saving. */
+/** Periodic reports only limit the calls that a crash loses. They are rare, because each is a replicated write. */
 const reportAfterMs = 60_000;
-/** Leaves room for the application's requests. */
+/** Keeps background reports from crowding out the application's requests. */
 const reportsPerSweepMax = 2_000;
 /** Leaves an exiting process the time to hand over its partitions. */
 const reportsAtCloseMax = 10_000;
@@ -22,7 +22,7 @@ export class LocalCounters implements CounterTable {
   readonly node: CounterNode;
   /** By the counter's key, including its namespace. */
   readonly #counters = new Map<string, LocalCounter>();
-  /** Grows between sweeps, which recompute it. */
+  /** The table's estimated size. Only grows between sweeps, and each sweep recomputes it. */
   #sizeBytes = 0;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -35,7 +35,7 @@ export class LocalCounters implements CounterTable {
     return this.#counters.get(key);
   }
 
-  /** Undefined if the counter doesn't fit. Evicting another one would give that a second allowance. */
+  /** Returns undefined if the counter doesn't fit. Never evicts: the evicted subject would get a second allowance. */
   create(key: Buffer, windowMs: number): LocalCounter | undefined {
     if (this.#isClosed || key.length > keyBytesMax || windowMs > windowMsMax) return undefined;
     if (!this.#reserve(counterBytes + key.length)) return undefined;
@@ -47,7 +47,7 @@ export class LocalCounters implements CounterTable {
     return counter;
   }
 
-  /** For a reset: drops the counter's unreported calls and its denials. */
+  /** Forgets a counter that is being reset, including its unreported calls and its cached count. */
   delete(key: string): void {
     this.#counters.delete(key);
   }
@@ -61,7 +61,7 @@ export class LocalCounters implements CounterTable {
     return this.#reserve(callBytes);
   }
 
-  /** Passes the unsent calls of the busiest counters to the node before it returns. Later calls are exact. */
+  /** Synchronously sends the unsent calls of the busiest counters. Later calls are counted on the owner. */
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
@@ -87,8 +87,8 @@ export class LocalCounters implements CounterTable {
   }
 
   /**
-   * Removes the counters that have ended, and returns those whose report is due. An idle counter stays while its window is
-   * open, or a subject that is over its limit would get a new allowance.
+   * Removes the counters that have ended, and returns those whose report is due. An idle counter stays while its window
+   * is open, or a subject that is over its limit would get a new allowance.
    */
   #sweep(): LocalCounter[] {
     const now = instantOf(this.node.runtime);

@@ -1,14 +1,14 @@
 /**
- * What one process knows about one window of a rate-limit counter, and the calls that it has answered without the owner.
+ * One process's view of a rate-limit window, and the calls that it has answered without the owner.
  *
- * The excess is bounded however late reports are. Each acknowledgement carries the count, and a process that has seen the
- * limit allows nothing more. So its only calls beyond the limit are unacknowledged ones, of which it has at most its allowance.
+ * The excess is bounded however late reports are. Each acknowledgement carries the count, and a process that has seen
+ * the limit allows nothing more. So only unacknowledged calls can exceed the limit, and the allowance caps those.
  */
 import type { Runtime } from "../../base/runtime.ts";
 
-/** A denial rests on a count that is at most this old, which is how long a reset takes. */
+/** The maximum age of a count by which calls are denied locally. A reset therefore takes this long to apply. */
 const denialMsMax = 1_000;
-/** One call renews the count early, so that the others of a flood can still be denied locally. */
+/** The age at which one call refreshes the count, early enough that concurrent calls can still be denied locally. */
 const renewAfterMs = 900;
 /** How much faster or slower the owner's clock may run. */
 export const drift = 0.02;
@@ -22,7 +22,7 @@ export interface Rule {
   readonly tolerance: number;
 }
 
-/** Expiry follows the wall clock, which can go back, whereas the monotonic clock stops while a machine sleeps. */
+/** A reading of both clocks. Expiry follows the wall clock, which can go back; the monotonic clock stops in sleep. */
 export interface Instant {
   readonly monotonicMs: number;
   readonly wallMs: number;
@@ -58,8 +58,8 @@ export class LocalWindow {
   }
 
   /**
-   * Counts a call and returns its estimated position in the window, or undefined if the owner must decide. `inFlight` is the
-   * number of this process's unanswered requests for the counter, and `early` that of the calls in its `EarlyCalls`.
+   * Counts a call and returns its estimated position in the window, or undefined if the owner must decide. `inFlight`
+   * counts this process's unanswered requests for the counter, and `early` the calls in its `EarlyCalls`.
    */
   take({ limit, tolerance }: Rule, inFlight: number, early: number, now: Instant): number | undefined {
     if (!this.isOpen(now)) return undefined;

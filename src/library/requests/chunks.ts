@@ -7,7 +7,7 @@ export interface ChunkOptions {
   /** Items per chunk. Default: as many as fit in one frame. */
   readonly size?: number;
   readonly signal?: AbortSignal | undefined;
-  /** For writes, whose remaining chunks must be sent even if the process ends. */
+  /** Given for writes: tracks the remaining chunks, so that they are sent even if the process exits. */
   readonly unsent?: UnsentRequests;
 }
 

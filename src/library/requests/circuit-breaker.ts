@@ -1,8 +1,8 @@
 /**
  * Tells an outage from a failover, so that loads stop waiting for a cluster that is down.
  *
- * Counting failures would trip on every failover of a busy cluster. Instead, a slow request starts background probes. In a
- * failover some member stays reachable, and all probes are answered within the request deadline. The first answer
+ * Counting failures would trip on every failover of a busy cluster. Instead, a slow request starts background probes.
+ * In a failover some member stays reachable, and all probes are answered within the request deadline. The first answer
  * closes a circuit again, so no application call serves as a trial.
  */
 
@@ -32,7 +32,7 @@ export function isUnavailable(error: unknown): error is RingcacheError {
 type Target = Buffer | number;
 
 export class CircuitBreaker {
-  /** A request that takes longer starts the probes. */
+  /** The request duration after which probing starts. */
   readonly slowMs: number;
   /** All circuits open when no probe at all is answered for this long and no member is reachable. */
   readonly #clusterOutageMs: number;
@@ -45,7 +45,7 @@ export class CircuitBreaker {
   #sampledAtMs = Number.NEGATIVE_INFINITY;
   /** No probe has been answered since the last sample began. */
   #isSilent = false;
-  /** Nor has any member accepted a connection since then. */
+  /** No member has accepted a connection since the last sample began. */
   #areMembersDown = false;
 
   constructor(handle: NodeHandle) {
@@ -124,7 +124,7 @@ export class CircuitBreaker {
       for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);
     }
     if (key !== everyPartition) this.#probe(this.#partitionOf(key));
-    // The probes are being timed, so they must leave even if the event loop is about to be blocked.
+    // Send the probes now: they are being timed, and the event loop may be about to block.
     this.#handle.poll();
   }
 

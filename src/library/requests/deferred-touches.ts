@@ -1,4 +1,4 @@
-/** Extensions of an expiry that no caller waits for. They are sent together, so they share a frame per owner. */
+/** Batches the TTL extensions that no caller waits for, so that they share one frame per owner. */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
 const delayMs = 1_000;
@@ -21,7 +21,7 @@ export class DeferredTouches {
     this.#runtime = runtime;
   }
 
-  /** Of the touches with the same `id`, only the furthest is sent. Returns false if the caller must send it. */
+  /** Queues a touch, keeping the latest expiry per `id`. Returns false if the caller must send it itself. */
   add(id: string, touch: DeferredTouch): boolean {
     if (this.#isClosed || this.#pending.size >= pendingMax) return false;
     if (touch.untilMs > (this.#pending.get(id)?.untilMs ?? 0)) this.#pending.set(id, touch);

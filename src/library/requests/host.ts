@@ -6,7 +6,7 @@ import { Removal } from "../../cache/routing/removal.ts";
 import type { Span } from "../../storage/span.ts";
 import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
-import { reportingLostWrites } from "../lifecycle/exit-report.ts";
+import { withLostWriteReport } from "../lifecycle/exit-report.ts";
 import { type ExitHandler, onProcessExit } from "../lifecycle/process-exit.ts";
 import { ShutdownSignals } from "../lifecycle/shutdown-signals.ts";
 import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
@@ -18,7 +18,7 @@ import { DeferredTouches } from "./deferred-touches.ts";
 
 export class Host {
   readonly handle: NodeHandle;
-  /** It belongs to `sharedCache`, whose node is inaccessible even if it runs on this thread. */
+  /** Whether the host belongs to `sharedCache`, whose node is inaccessible even if it runs on this thread. */
   readonly isShared: boolean;
   readonly runtime: Runtime;
   readonly breaker: CircuitBreaker;
@@ -133,10 +133,10 @@ export class Host {
    */
   followExit(finish?: ExitHandler): void {
     this.#unfollowExit?.();
-    this.#unfollowExit = onProcessExit(reportingLostWrites(this, finish));
+    this.#unfollowExit = onProcessExit(withLostWriteReport(this, finish));
   }
 
-  /** Passes the writes that no caller waits for to the node. Later calls wait for theirs. */
+  /** Sends the deferred touches and rate-limit reports now. Later ones are no longer deferred. */
   stopDeferring(): void {
     this.touches.close();
     this.counters.close();

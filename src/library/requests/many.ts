@@ -60,7 +60,7 @@ export async function setMany<V>(
   scope.put(options, "setMany");
   const all = [...entries];
   for (const entry of all) requireIterable(entry, "setMany", '[["user:1", value]]');
-  return await each(scope.host, all, options, async ([key, value]) => {
+  return await writeEach(scope.host, all, options, async ([key, value]) => {
     const encoded = scope.codec.encode(value);
     const bytes = scope.key(key);
     // The options are computed per entry, so that each gets its own jitter.
@@ -81,13 +81,13 @@ export async function deleteMany(
   };
   const existed = (results: Result): boolean => isOne(removedIn(results));
   return await scope.host.removing(call, (removal) =>
-    each(scope.host, all(), call, ([key]) =>
+    writeEach(scope.host, all(), call, ([key]) =>
       scope.execute(removal.requestOf(scope.deletion(key)), existed, call),
     ),
   );
 }
 
-async function each<Item extends readonly [string, ...unknown[]], T>(
+async function writeEach<Item extends readonly [string, ...unknown[]], T>(
   host: Host,
   items: Iterable<Item>,
   call: CallOptions | undefined,

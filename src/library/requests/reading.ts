@@ -52,14 +52,14 @@ export function read<V, N = never>(
 ): Read<V | N> {
   const { codec, near } = scope;
   const { eager } = rules;
-  const kept = scope.findNear(name, Detail.value, call, eager);
-  if (kept !== undefined) return near!.valueIn(kept, rules.ifNegative);
+  const nearEntry = scope.findNear(name, Detail.value, call, eager);
+  if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
   const isAdmitted = near?.admits(name) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (isAdmitted || eager !== undefined || codec.compressAboveBytes !== undefined) {
-    return readEntry(scope, name, isAdmitted, call, rules);
+    return readWithMetadata(scope, name, isAdmitted, call, rules);
   }
-  const own = call === undefined ? scope.readOwn(name) : notLocal;
+  const own = call === undefined ? scope.readLocal(name) : notLocal;
   if (own !== notLocal) return own;
   const request = getOf(keySpan(scope.prefix + requireKey(name)));
   const decode = (value: Result): V | undefined =>
@@ -68,7 +68,7 @@ export function read<V, N = never>(
 }
 
 /** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
-function readEntry<V, N>(
+function readWithMetadata<V, N>(
   scope: Scope<V>,
   name: string,
   isNear: boolean,
@@ -84,12 +84,12 @@ function readEntry<V, N>(
       if (pendingRead !== undefined) scope.near!.keepExistence(name, pendingRead, found);
       return rules.ifNegative;
     }
-    if (isDue(found, rules.eager)) return undefined;
+    if (isRefreshDue(found, rules.eager)) return undefined;
     return pendingRead === undefined
       ? scope.codec.decodeResult(found, name)
       : scope.near!.keep(name, pendingRead, found);
   };
-  const request = findOf(scope, key, pendingRead);
+  const request = findOperationOf(scope, key, pendingRead);
   return (rules.send?.(request, decode) ?? scope.execute(request, decode, call)) as Promise<
     V | N | undefined
   >;
@@ -97,11 +97,11 @@ function readEntry<V, N>(
 
 /** See `Cache.has`. May throw synchronously. */
 export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): boolean | Promise<boolean> {
-  const kept = scope.findNear(name, Detail.existence, call);
-  if (kept !== undefined) return !kept.isNegative;
+  const nearEntry = scope.findNear(name, Detail.existence, call);
+  if (nearEntry !== undefined) return !nearEntry.isNegative;
   const { near } = scope;
   const key = scope.key(name);
-  const isAdmitted = near?.admits(name, Detail.existence) === true && hasFindFlags(scope);
+  const isAdmitted = near?.admits(name, Detail.existence) === true && supportsFindFlags(scope);
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
   if (pendingRead === undefined) return scope.execute(ofKey(Code.exists, key), isOne, call);
   const decode = (result: Result): boolean => {
@@ -111,18 +111,19 @@ export function exists<V>(scope: Scope<V>, name: string, call?: CallOptions): bo
     if (typeOf(found.flags) === Type.string) near!.keepExistence(name, pendingRead, found);
     return !isNegative(found);
   };
-  return scope.execute(findOf(scope, key, pendingRead, FindFlag.withoutValue), decode, call);
+  return scope.execute(findOperationOf(scope, key, pendingRead, FindFlag.withoutValue), decode, call);
 }
 
 /** Returns the entry even if it is stale. Never uses an eventual near cache. May throw synchronously. */
 export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions): Read<EntryRecord> {
-  const kept = scope.findNear(name, Detail.record, call);
+  const nearEntry = scope.findNear(name, Detail.record, call);
   const { codec, host, near } = scope;
   // The monotonic clock, by which near-cache entries expire, may stand still while a machine is suspended.
-  if (kept !== undefined && (kept.record?.expiresAt ?? Infinity) > host.runtime.wallMs()) return kept.record;
+  if (nearEntry !== undefined && (nearEntry.record?.expiresAt ?? Infinity) > host.runtime.wallMs())
+    return nearEntry.record;
   const key = scope.key(name);
   // Without the flags, an owner answers a tracked read of a stale entry as if it were missing.
-  const isAdmitted = near?.admits(name, Detail.record) === true && hasFindFlags(scope);
+  const isAdmitted = near?.admits(name, Detail.record) === true && supportsFindFlags(scope);
   const pendingRead = isAdmitted ? near.beginRead(key, true) : undefined;
   const askedAtMs = host.runtime.monotonicMs();
   const decode = (result: Result): Read<EntryRecord> => {
@@ -142,31 +143,31 @@ export function readRecord<V>(scope: Scope<V>, name: string, call?: CallOptions)
     return isPacked(found) ? codec.unpack(found).then(keep) : keep(found.value);
   };
   return scope.execute(
-    findOf(scope, key, pendingRead, FindFlag.withStale),
+    findOperationOf(scope, key, pendingRead, FindFlag.withStale),
     decode,
     call,
   ) as Read<EntryRecord>;
 }
 
 /** The {@link FindFlag}s in `wanted` apply only to a read for the near cache. */
-function findOf(
+function findOperationOf(
   scope: Scope<unknown>,
   key: Buffer,
   pendingRead: PendingRead | undefined,
   wanted = 0,
 ): Operation {
   if (pendingRead === undefined) return ofKey(Code.find, key);
-  const flags = hasFindFlags(scope) ? wanted | FindFlag.withNegative : 0;
+  const flags = supportsFindFlags(scope) ? wanted | FindFlag.withNegative : 0;
   return pendingRead.session === undefined
     ? operation(Code.find, [key], { flags })
     : operation(Code.nearFind, [key], { flags, numbers: [pendingRead.session] });
 }
 
-function hasFindFlags({ host }: Scope<unknown>): boolean {
+function supportsFindFlags({ host }: Scope<unknown>): boolean {
   return supports(host.handle.facts.featureLevel, Feature.findFlags);
 }
 
 /** Whether a refresh may be due. The owner decides, by the same rule. */
-function isDue({ ageMs, ttlMs }: Found, eager: number | undefined): boolean {
+function isRefreshDue({ ageMs, ttlMs }: Found, eager: number | undefined): boolean {
   return eager !== undefined && ageMs !== undefined && ttlMs !== 0 && ageMs >= (ageMs + ttlMs) * eager;
 }

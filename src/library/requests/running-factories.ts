@@ -1,4 +1,4 @@
-/** The `getOrSet` factories that enclose a call, tracked in the async context, and what they have read from the cache. */
+/** Tracks, in the async context, the `getOrSet` factories that enclose a call and whether they read the cache. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Basis } from "../../cache/operations/types/load-completion.ts";
 
@@ -6,15 +6,15 @@ export interface RunningFactory {
   readonly clusterId: string | object;
   readonly key: Buffer;
   readonly call: { basis: Basis };
-  /** When the factory started and, below, when it times out. Both are on the monotonic clock. */
+  /** When the factory started and when it times out, on the monotonic clock. */
   readonly startedAtMs: number;
   readonly untilMs: number;
-  /** Its async context can outlive it, for example in the events of a connection that it opened. */
+  /** A factory's async context can outlive the factory, for example in the events of a connection that it opened. */
   isFinished: boolean;
 }
 
 const context = new AsyncLocalStorage<readonly RunningFactory[]>();
-/** Saves reads the look-up of their context while no factory runs. */
+/** The number of running factories. While it is 0, reads skip the look-up of their async context. */
 let runningCount = 0;
 const none: readonly RunningFactory[] = [];
 
@@ -24,21 +24,21 @@ export function enclosingFactories(): readonly RunningFactory[] {
   return all.slice(all.findLastIndex(({ isFinished }) => isFinished) + 1);
 }
 
-/** Runs `make` as that factory, inside the enclosing ones. */
-export function runFactory<T>(factory: RunningFactory, make: () => Promise<T>): Promise<T> {
+/** Runs `work` with `factory` added to the enclosing factories. */
+export function runFactory<T>(factory: RunningFactory, work: () => Promise<T>): Promise<T> {
   const finished = (): void => {
     factory.isFinished = true;
     runningCount--;
   };
   runningCount++;
-  const made = context.run([...enclosingFactories(), factory], make);
-  made.then(finished, finished);
-  return made;
+  const result = context.run([...enclosingFactories(), factory], work);
+  result.then(finished, finished);
+  return result;
 }
 
-/** Runs `make` with `all` as its enclosing factories. */
-export function runWithinFactories<T>(all: readonly RunningFactory[], make: () => T): T {
-  return context.run(all, make);
+/** Runs `work` with `all` as its enclosing factories. */
+export function runWithinFactories<T>(all: readonly RunningFactory[], work: () => T): T {
+  return context.run(all, work);
 }
 
 /** Records that the enclosing factories read the cache, and returns whether there are any. */

@@ -1,7 +1,4 @@
-/**
- * The context of a cache or namespace: its key prefix, codec, defaults and policy, and the path by which it
- * sends requests.
- */
+/** The context in which a cache or namespace sends requests: its key prefix, codec, defaults and policy. */
 
 import {
   Code,
@@ -101,14 +98,14 @@ export class Scope<V> {
     return keyBytes(this.prefix + key);
   }
 
-  /** The operation that deletes the key. That resets a rate limit, so this process also forgets its unreported calls. */
+  /** Builds the key's delete operation, and drops its local rate-limit counter, because a delete resets the limit. */
   deletion(key: string): Operation {
     const request = ofKey(Code.delete, this.key(key));
     this.host.counters.delete(this.prefix + key);
     return request;
   }
 
-  /** Like {@link NearValues.find}. Throws what a request with the options `call` would throw before it is sent. */
+  /** Like {@link NearValues.find}, but validates `call` first, so that a hit throws the same errors as a request. */
   findNear(key: string, detail: Detail, call?: CallOptions, eager?: number): NearEntry<V> | undefined {
     if (call !== undefined) {
       requireKey(key);
@@ -119,8 +116,8 @@ export class Scope<V> {
   }
 
   /**
-   * The first step of every read of a key. Returns the near cache, unless a hit would overtake a write of the key that is
-   * still being compressed, or could give a factory an outdated value to store.
+   * The first step of every read of a key. Returns the near cache, unless a hit would overtake a write of the key that
+   * is still being compressed, or could give a factory an outdated value to store.
    */
   nearFor(key: string): NearValues<V> | undefined {
     const { host, near } = this;
@@ -132,7 +129,7 @@ export class Scope<V> {
   }
 
   /** Like `LocalReads.read`. Throws KEY_MISSING and KEY_INVALID. */
-  readOwn(key: string): V | undefined | typeof notLocal {
+  readLocal(key: string): V | undefined | typeof notLocal {
     requireKey(key);
     const { codec, prefix } = this;
     const { ownReads } = this.host.handle;
@@ -140,7 +137,7 @@ export class Scope<V> {
     return ownReads.read(prefix + key, (value) => codec.decode(value, key));
   }
 
-  /** Throws OPTION_INVALID and TTL_INVALID. */
+  /** Merges a write's options with the scope's defaults and policy. Throws OPTION_INVALID and TTL_INVALID. */
   put(options: SetOptions | undefined, method: string): Put {
     const put = putWith(options, this.defaults, method, this.host.runtime);
     return this.policy.evict === false ? { ...put, isExempt: true } : put;
@@ -160,7 +157,7 @@ export class Scope<V> {
     return (context) => spans.during(`LOAD ${clusterName}`, attributes, async () => factory(context));
   }
 
-  /** Sends the request after any write of its key that is still being compressed. For the parameters, see {@link send}. */
+  /** Like {@link send}, but waits for any write of the request's key that is still being compressed. */
   execute<T>(
     request: Request,
     decode: (result: Result) => T,
@@ -168,7 +165,7 @@ export class Scope<V> {
     attemptMs?: number,
   ): Promise<T> {
     const { host } = this;
-    // Scans bypass `nearFor`, and so do writes that return a value.
+    // `nearFor` records most reads, but not scans or writes that return a value.
     recordRead();
     const before = host.pendingWrite(request.keys[0]);
     if (before === undefined) return this.#sender(host, request, decode, call, attemptMs);
@@ -187,7 +184,7 @@ export class Scope<V> {
     call?: CallOptions,
   ): Promise<T> {
     const compressing = this.codec.compress(encoded);
-    if (compressing === undefined) return this.execute(storing(key, encoded, put), decode, call);
+    if (compressing === undefined) return this.execute(writeOperationOf(key, encoded, put), decode, call);
     const span = spanOf(key);
     // An exiting process or an invalidation can't wait, and sends the value uncompressed.
     let stored = encoded;
@@ -196,7 +193,7 @@ export class Scope<V> {
     });
     const sent = this.host.unsent.after(
       Promise.all([compressed, this.host.pendingWrite(span)]),
-      () => ({ answer: this.#sender(this.host, storing(key, stored, put), decode, call) }),
+      () => ({ answer: this.#sender(this.host, writeOperationOf(key, stored, put), decode, call) }),
       selectorsOf(key, put.tags ?? []),
     );
     this.host.trackPendingWrite(span, sent);
@@ -204,11 +201,8 @@ export class Scope<V> {
   }
 }
 
-/**
- * Builds the write operation. A value with no options except a TTL uses the operations that every release
- * supports.
- */
-function storing(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
+/** Builds the write operation. A value with no options except a TTL uses the operations that every release supports. */
+function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
   const { expiry = 0, if: condition } = put;
   if (flags === 0 && !hasMetadata(put)) {
     if (condition === undefined) return setOf(key, bytes, expiry);

@@ -1,4 +1,4 @@
-/** Turns a request to the node into a promise. Every request that the library awaits passes through {@link send}. */
+/** Turns a request to the node into a promise that honours the call's `signal` and `timeout`. */
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
@@ -17,7 +17,7 @@ import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "..
 import type { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import type { Host } from "./host.ts";
 
-/** Extra time for the node to report a call's timeout itself, because its error says whether the request was executed. */
+/** Extra time for the node to report a timeout itself, because its error says whether the request was executed. */
 const timeoutGraceMs = 20;
 
 /**
@@ -40,7 +40,7 @@ export function send<T>(
     let release: (() => void) | undefined;
     let writes: UnconfirmedWrites | undefined;
     const done: Done = (error, result) => {
-      const failure = error ?? (isFailure(result) ? errorOf(result) : undefined);
+      const failure = error ?? (isFailure(result) ? failureErrorOf(result) : undefined);
       if (!isDone) {
         release?.();
         writes?.ended(failure !== undefined);
@@ -85,7 +85,7 @@ function outcomeOnceSent(request: Request): Outcome {
   return mayChange(request) ? "unknown" : "none";
 }
 
-function errorOf(result: Failure): RingcacheError {
+function failureErrorOf(result: Failure): RingcacheError {
   if (isWrongType(result)) return wrongTypeError();
   return new RingcacheError("FIELD_INVALID", result.failure.replace(/^[A-Z]+ /, ""));
 }

@@ -76,7 +76,7 @@ export const readers = {
   nearReadOvertakes: [
     {
       file: "library/thread/application/thread-tracker.ts",
-      code: "if (isBehind) return EntryState.suspended;",
+      code: "if (hasPendingWrite) return EntryState.suspended;",
       becomes: "",
     },
   ],

@@ -2,13 +2,13 @@
 import type { Log, UntypedLog } from "../../../telemetry/log.ts";
 import type { OpenSpan, Spans } from "../../../telemetry/tracing.ts";
 import { Flag, type Notice, type SpanRecord } from "../shared/messages.ts";
-import { restoredError } from "../shared/sent-error.ts";
+import { restoreError } from "../shared/sent-error.ts";
 
 export function deliver(notice: Notice, flags: Int32Array, log: Log, spans: Spans | undefined): void {
   Atomics.sub(flags, Flag.unreadNotices, 1);
   if (notice.type === "log") {
     const { level, fields, err, message } = notice;
-    (log as UntypedLog)[level]({ ...fields, ...(err && { err: restoredError(err) }) }, message);
+    (log as UntypedLog)[level]({ ...fields, ...(err && { err: restoreError(err) }) }, message);
   } else if (notice.type === "warning") {
     const { message, name, code, detail } = notice;
     process.emitWarning(message, { type: name, code, detail });

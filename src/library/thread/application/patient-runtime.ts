@@ -1,12 +1,12 @@
 import type { Runtime, Timer } from "../../../base/runtime.ts";
 
-/** A timer that is later than this was held up by the application. */
+/** A timer that fires at least this late indicates a blocked event loop. */
 const blockedMsMin = 10;
 const graceMsMax = 100;
 
 /**
- * A runtime whose timers let the node's answers go first. After the event loop was blocked, timers fire before the
- * messages that arrived meanwhile are read, and before queued requests are sent. A timeout would blame the cache for that.
+ * A runtime that postpones late timers to prevent false timeouts. After the event loop was blocked, timers would fire
+ * before the node's replies are read, and before queued requests are sent.
  */
 export function patientRuntime(runtime: Runtime): Runtime {
   const after = (delayMs: number, fn: () => void): Timer => {

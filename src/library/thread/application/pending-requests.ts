@@ -24,16 +24,16 @@ const pendingBytesMax = 256 * 1024 * 1024;
 const overheadBytes = 256;
 /** The node limits unread results, and is told after this many bytes that they have been read. */
 const confirmEveryBytes = 1024 * 1024;
-/** The node enforces deadlines. This only ends the requests of a thread that has stopped working. */
-const reviewEveryMs = 1_000;
+/** The interval of the check for overdue requests. The node enforces deadlines, so this only covers a hung thread. */
+const checkEveryMs = 1_000;
 
 interface Pending extends SentRequest {
   readonly done: Done;
   readonly sizeBytes: number;
   span: OpenSpan | undefined;
   isSent: boolean;
-  /** Counted instead of timed, so that a blocked event loop doesn't use up the deadline. */
-  reviews: number;
+  /** The request's age in deadline checks. Not a time, so that a blocked event loop doesn't use up the deadline. */
+  checks: number;
 }
 
 export class PendingRequests {
@@ -41,7 +41,7 @@ export class PendingRequests {
   readonly #tracker: ThreadTracker;
   readonly #defaultDeadlineMs: number;
   readonly #outbox: ThreadOutbox;
-  /** By ID, in the order of the calls. */
+  /** The unanswered requests by ID, in call order. */
   readonly #pending = new Map<number, Pending>();
   /** Undefined while there is no thread. */
   #thread: Thread | undefined;
@@ -49,7 +49,7 @@ export class PendingRequests {
   #sizeBytes = 0;
   #readBytes = 0;
   #hasConfirmed = false;
-  #review: Timer | undefined;
+  #checkTimer: Timer | undefined;
 
   constructor(runtime: Runtime, tracker: ThreadTracker, defaultDeadlineMs: number) {
     this.#runtime = runtime;
@@ -94,14 +94,14 @@ export class PendingRequests {
       sizeBytes,
       span,
       isSent: false,
-      reviews: 0,
+      checks: 0,
     };
     this.#pending.set(id, pending);
     this.#sizeBytes += sizeBytes + overheadBytes;
-    this.#review ??= this.#scheduleReview();
+    this.#checkTimer ??= this.#scheduleCheck();
     if (this.#thread === undefined) return;
     this.#write(pending);
-    // A lone request leaves at once. Others may have company by the end of the tick.
+    // Send a lone request at once. Batch concurrent requests until the end of the tick.
     if (this.#pending.size === 1) this.#outbox.flush();
     else this.#outbox.flushSoon();
   }
@@ -136,8 +136,8 @@ export class PendingRequests {
   }
 
   /**
-   * The thread has died. Reads are kept for the next one. If the thread had started, writes fail with `error`, because
-   * repeating them might execute them twice.
+   * Disconnects from a dead thread, and keeps the reads for the next one. If `error` is given, writes that were sent
+   * fail with it, because repeating them might execute them twice.
    */
   detach(error: RingcacheError | undefined): void {
     this.#thread = undefined;
@@ -153,7 +153,7 @@ export class PendingRequests {
   close(message: string): void {
     this.detach(new RingcacheError("CLOSED", message, { outcome: "unknown" }));
     for (const id of [...this.#pending.keys()]) this.#end(id, new RingcacheError("CLOSED", message), null);
-    this.#review?.cancel();
+    this.#checkTimer?.cancel();
   }
 
   #write(pending: Pending): void {
@@ -171,20 +171,20 @@ export class PendingRequests {
     pending.done(error, result, "");
   };
 
-  #scheduleReview(): Timer {
-    return this.#runtime.after(untilNext(this.#runtime, reviewEveryMs), () => {
+  #scheduleCheck(): Timer {
+    return this.#runtime.after(untilNext(this.#runtime, checkEveryMs), () => {
       // Requests may be waiting for the application to read a large backlog of results.
       if (!this.#hasConfirmed) this.#endOverdue();
       this.#hasConfirmed = false;
-      this.#review = this.#pending.size === 0 ? undefined : this.#scheduleReview();
+      this.#checkTimer = this.#pending.size === 0 ? undefined : this.#scheduleCheck();
     });
   }
 
   #endOverdue(): void {
     for (const pending of this.#pending.values()) {
       const deadlineMs = pending.deadlineMs || this.#defaultDeadlineMs;
-      // The first review may come at once, and the node needs a moment to report its own timeout.
-      if ((++pending.reviews - 3) * reviewEveryMs < deadlineMs) continue;
+      // Allow extra checks: the first may come at once, and the node needs a moment to report its own timeout.
+      if ((++pending.checks - 3) * checkEveryMs < deadlineMs) continue;
       const outcome = pending.isSent && mayChange(pending.request) ? "unknown" : "none";
       const error = new RingcacheError("DEADLINE_EXCEEDED", "the node's thread didn't answer in time", {
         outcome,

@@ -83,7 +83,7 @@ export class ThreadLink {
     this.#thread?.post(message);
   }
 
-  /** If the thread dies, the call is repeated on the next one. Rejects with CLOSED. */
+  /** Calls a method on the node's thread, and repeats the call if that thread is replaced. Rejects with CLOSED. */
   call<M extends keyof NodeCalls>(method: M, ...args: Parameters<NodeCalls[M]>): ReturnType<NodeCalls[M]> {
     return new Promise((resolve, reject) => {
       if (this.#isClosed) throw closedError();
@@ -107,13 +107,13 @@ export class ThreadLink {
       this.#receive(message);
   }
 
-  /** The process is shutting down, so a new node must not take partitions. */
+  /** Stops replacing dead threads, because a new node must not take partitions during a shutdown. */
   stopRestarting(): void {
     this.#mayRestart = false;
     if (this.#thread === undefined) this.close();
   }
 
-  /** Blocks until the node has taken the step, for a process that can no longer wait asynchronously. Returns whether it has. */
+  /** Blocks the exiting process until the node has finished the step. Returns false after `timeoutMs`. */
   exit(step: ExitStep, timeoutMs: number): boolean {
     this.post({ type: "exit", step });
     this.#thread?.waitFor(step, timeoutMs);
@@ -157,7 +157,7 @@ export class ThreadLink {
 
   #died(cause: unknown): void {
     const { died, log, requests, runtime } = this.#options;
-    // Its last results are still valid.
+    // Deliver the results that the thread sent before it died.
     this.poll();
     this.#thread?.close();
     this.#thread = undefined;
@@ -195,7 +195,7 @@ export function closedError(): RingcacheError {
   return new RingcacheError("CLOSED", "the cache was closed");
 }
 
-export function unlessClosed(error: RingcacheError): undefined {
+export function ignoreClosedError(error: RingcacheError): undefined {
   if (error.code !== "CLOSED") throw error;
   return undefined;
 }

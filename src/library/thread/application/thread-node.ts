@@ -1,4 +1,4 @@
-/** The handle to a node on its own thread. The near cache and the counters of namespaces stay on the application's. */
+/** The handle to a node on its own thread. The near cache and namespace counters stay on the application's thread. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
@@ -28,7 +28,7 @@ import { deliver } from "./notice-delivery.ts";
 import { patientRuntime } from "./patient-runtime.ts";
 import { PendingRequests } from "./pending-requests.ts";
 import type { StartThread, Thread } from "./thread.ts";
-import { closedError, type NodeEvent, ThreadLink, unlessClosed } from "./thread-link.ts";
+import { closedError, ignoreClosedError, type NodeEvent, ThreadLink } from "./thread-link.ts";
 import { ThreadTracker } from "./thread-tracker.ts";
 import { ThreadWatcher } from "./thread-watcher.ts";
 import { ValidityTable } from "./validity-table.ts";
@@ -61,7 +61,7 @@ export class ThreadNode implements NodeHandle {
   readonly ownReads: undefined;
   readonly near: NearCache | undefined;
   readonly redisUrl: (() => Promise<string>) | undefined;
-  /** Stays undefined if the thread is replaced later. The new thread holds operations until it has joined. */
+  /** Undefined after the first join. A replacement thread holds operations itself until its node has joined. */
   joining: Joining | undefined;
   /** Taken from the options until the node has joined. */
   facts: NodeFacts;
@@ -94,7 +94,7 @@ export class ThreadNode implements NodeHandle {
       featureLevel: 0,
       slowLogThresholdMs: Number.POSITIVE_INFINITY,
     };
-    const tracker = new ThreadTracker(runtime, () => this.#used());
+    const tracker = new ThreadTracker(runtime, () => this.#recordUsage());
     const requests = new PendingRequests(runtime, tracker, config.requestDeadlineMs);
     this.#tracker = tracker;
     this.#requests = requests;
@@ -129,7 +129,7 @@ export class ThreadNode implements NodeHandle {
       return;
     }
     this.joining?.start();
-    this.#used();
+    this.#recordUsage();
     const span = this.spans && this.#spanOf(request, this.spans);
     this.#requests.add(request, done, isOptional, deadlineMs, span);
   }
@@ -169,7 +169,7 @@ export class ThreadNode implements NodeHandle {
     // A cache that has joined must work during the application's shutdown, so a dead thread is still replaced.
     if (!hasJoined) this.#stopRestarting();
     try {
-      await this.#link.call("drain", hasJoined).catch(unlessClosed);
+      await this.#link.call("drain", hasJoined).catch(ignoreClosedError);
     } finally {
       this.#stopRestarting();
     }
@@ -178,7 +178,7 @@ export class ThreadNode implements NodeHandle {
   async leave(): Promise<void> {
     this.#stopRestarting();
     try {
-      await this.#link.call("leave").catch(unlessClosed);
+      await this.#link.call("leave").catch(ignoreClosedError);
     } finally {
       this.joining?.stop(closedError());
       this.#dropTable();
@@ -210,7 +210,7 @@ export class ThreadNode implements NodeHandle {
     if (this.#link.isClosed) this.joining?.stop(closedError());
   }
 
-  /** The span starts here, where the caller's context is. The node's thread says how it ends. */
+  /** Starts the span on this thread, which has the caller's trace context. The node's thread reports its end. */
   #spanOf(request: Request, spans: Spans): OpenSpan | undefined {
     if (isWindowUpdate(request)) return undefined;
     const { nodeId, clusterName, partitionCount } = this.facts;
@@ -238,12 +238,12 @@ export class ThreadNode implements NodeHandle {
         const { joining } = this;
         this.joining = undefined;
         this.#table = event.table && new ValidityTable(event.table);
-        this.#learn(event.facts, event.nodeCount);
+        this.#updateFacts(event.facts, event.nodeCount);
         joining?.succeed();
         break;
       }
       case "facts":
-        this.#learn(event.facts, event.nodeCount);
+        this.#updateFacts(event.facts, event.nodeCount);
         break;
       case "statementsWanted":
         this.namespaces
@@ -260,7 +260,7 @@ export class ThreadNode implements NodeHandle {
     }
   }
 
-  #learn(facts: NodeFacts, nodeCount: number): void {
+  #updateFacts(facts: NodeFacts, nodeCount: number): void {
     this.facts = facts;
     this.nodeCount = nodeCount;
     this.#traces = undefined;
@@ -268,7 +268,7 @@ export class ThreadNode implements NodeHandle {
   }
 
   #died(cause: RingcacheError): void {
-    // This must precede the next thread's join, which tells the cluster that its predecessor is gone.
+    // Drop the near cache before the next thread joins, which tells the cluster that the old node is gone.
     this.#dropTable();
     const error = notJoinedError(cause);
     const nowMs = this.runtime.monotonicMs();
@@ -284,7 +284,7 @@ export class ThreadNode implements NodeHandle {
     this.#tracker.table = undefined;
   }
 
-  #used(): void {
+  #recordUsage(): void {
     this.#hasNewUsage = true;
     this.#usageTimer ??= this.#scheduleUsage();
   }

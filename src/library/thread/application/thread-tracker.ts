@@ -14,11 +14,10 @@ import type { Usage } from "../shared/messages.ts";
 import { type Stamp, stampMsMax } from "../shared/validity-layout.ts";
 import type { ValidityTable } from "./validity-table.ts";
 
-/** Keys that share a slot wait for each other's writes. */
+/** The number of hash slots for pending writes. A write suspends the entries of all keys in its slot. */
 const writeSlots = 4_096;
-/** Per report. */
-const usedMax = 65_536;
-/** The node's thread replaces it with the real session. */
+const hitsPerReportMax = 65_536;
+/** A placeholder, which the node's thread replaces with the real reader session. */
 const anySession = 0;
 
 export class ThreadTracker implements NearTracker, ReuseCounts {
@@ -30,7 +29,7 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   readonly pending: PendingInvalidations = new PendingInvalidations();
   readonly #runtime: Runtime;
   readonly onUse: () => void;
-  #used = { partitions: [] as number[], hashes: [] as (number | undefined)[] };
+  #hits = { partitions: [] as number[], hashes: [] as (number | undefined)[] };
 
   /** `onUse` is called after each hit. */
   constructor(runtime: Runtime, onUse: () => void) {
@@ -42,7 +41,7 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
     return this.table !== undefined;
   }
 
-  /** Always current, because the other thread goes on acknowledging writes while this one computes. */
+  /** Reads the clock every time, because the node's thread acknowledges writes even while this thread is busy. */
   get peekMs(): number {
     return this.#runtime.monotonicMs();
   }
@@ -67,7 +66,7 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
               table,
               stamp as Stamp,
               hashInPlace(place!),
-              slotOf(spanOf(key)),
+              writeSlotOf(spanOf(key)),
               selectorsOf(key, tags),
               askedAtMs,
             ),
@@ -81,26 +80,26 @@ export class ThreadTracker implements NearTracker, ReuseCounts {
   countRequest(request: Request, change: 1 | -1): void {
     if (!changesValue(request)) return;
     if (request.keys.length === 0) this.pending.count(request, change);
-    else this.writes[slotOf(request.keys[0]!)]! += change;
+    else this.writes[writeSlotOf(request.keys[0]!)]! += change;
   }
 
   /** Adds a hit to the next report, and returns false if that is full. */
   report(partition: number, hash: number | undefined): boolean {
-    if (this.#used.hashes.length === usedMax) return false;
-    this.#used.partitions.push(partition);
-    this.#used.hashes.push(hash);
+    if (this.#hits.hashes.length === hitsPerReportMax) return false;
+    this.#hits.partitions.push(partition);
+    this.#hits.hashes.push(hash);
     if (hash !== undefined) this.table?.markHit(hash);
     return true;
   }
 
   takeUsed(): Pick<Usage, "partitions" | "hashes"> {
-    const used = this.#used;
-    this.#used = { partitions: [], hashes: [] };
+    const used = this.#hits;
+    this.#hits = { partitions: [], hashes: [] };
     return used;
   }
 }
 
-function slotOf(key: Span): number {
+function writeSlotOf(key: Span): number {
   return hashOf(key, libraryCaller) % writeSlots;
 }
 
@@ -138,8 +137,8 @@ class StampedValidity implements Validity {
   stateAt(nowMs: number): EntryState {
     if (nowMs >= this.#endsAtMs) return EntryState.dropped;
     const { pending, writes } = this.#tracker;
-    const isBehind = writes[this.#slot]! > 0 || pending.mayAffect(this.selectors);
-    if (isBehind) return EntryState.suspended;
+    const hasPendingWrite = writes[this.#slot]! > 0 || pending.mayAffect(this.selectors);
+    if (hasPendingWrite) return EntryState.suspended;
     return this.#table.stateOf(
       this.#bucket,
       this.#bucketGeneration,

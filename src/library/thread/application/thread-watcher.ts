@@ -1,14 +1,14 @@
 /** A watch whose `Watcher` is on the node's thread. If that thread is replaced, the new watcher begins with a gap. */
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { KeyWatcher } from "../../node/node-handle.ts";
-import { type ThreadLink, unlessClosed } from "./thread-link.ts";
+import { ignoreClosedError, type ThreadLink } from "./thread-link.ts";
 
 export class ThreadWatcher implements KeyWatcher {
   readonly #link: ThreadLink;
   readonly #id: number;
   readonly #filter: Filter;
   readonly #changes: Change[] = [];
-  /** Concurrent calls of {@link next} share it. */
+  /** The running request for changes, which concurrent calls of {@link next} share. */
   #fetching: Promise<void> | undefined;
   #isClosed = false;
 
@@ -32,7 +32,8 @@ export class ThreadWatcher implements KeyWatcher {
   }
 
   async #fetch(): Promise<void> {
-    const changes = (await this.#link.call("nextChanges", this.#id, this.#filter).catch(unlessClosed)) ?? [];
+    const changes =
+      (await this.#link.call("nextChanges", this.#id, this.#filter).catch(ignoreClosedError)) ?? [];
     for (const change of changes) this.#changes.push(change);
     this.#isClosed ||= changes.length === 0;
     this.#fetching = undefined;

@@ -24,5 +24,5 @@ export interface ThreadListener {
   died(error: unknown): void;
 }
 
-/** With `isFallback`, the node runs on the application's thread, because another could not be started. May throw. */
+/** Starts the node's thread, or with `isFallback` runs the node on the application's thread. May throw. */
 export type StartThread = (listener: ThreadListener, isFallback: boolean) => Thread;

@@ -9,7 +9,7 @@ export class ValidityTable {
     this.#cells = new Int32Array(memory);
   }
 
-  /** Modulo 2^32. */
+  /** The number of bucket invalidations so far, modulo 2^32. */
   get invalidations(): number {
     return Atomics.load(this.#cells, invalidationsAt);
   }
@@ -23,14 +23,14 @@ export class ValidityTable {
     nowMs: number,
   ): EntryState {
     const cells = this.#cells;
-    // The lease comes first: it may be that of a new session, whose start has advanced the partition's generation.
+    // Read the lease first: it may belong to a new session, whose start has advanced the partition's generation.
     const leftMs = (Atomics.load(cells, leaseEndAt(partition)) - Math.ceil(nowMs)) | 0;
     if (Atomics.load(cells, bucketsAt + bucket) !== bucketGeneration) return EntryState.overwritten;
     if (Atomics.load(cells, generationAt(partition)) !== partitionGeneration) return EntryState.dropped;
     return leftMs > 0 ? EntryState.valid : EntryState.suspended;
   }
 
-  /** Shows a hit to the node's evictor until it has been reported. */
+  /** Flags the key as recently read, so that the node's eviction sees the hit before it is reported. */
   markHit(hash: number): void {
     Atomics.or(this.#cells, hitAt(hash), 1 << (hash & 31));
   }

@@ -40,7 +40,7 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   if (setup.redis === undefined) start();
   else {
     const started = keptAlive(systemRuntime, importRedisProgram().then(start));
-    // A worker that can't be created is replaced by the fallback, and nothing replaces that.
+    // `died` starts the fallback if the worker can't be created. The fallback itself has no replacement.
     if (!isFallback) started.catch(died);
   }
   port.on("message", listener.received);
@@ -58,7 +58,7 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
     receive: () => (isClosed ? undefined : nextOf(port)),
     waitFor: (step, timeoutMs) => {
       if (isFallback) return;
-      // An import can no longer finish, and the last writes need no Redis server.
+      // Start without the Redis server if it is still loading: the import can't finish, and writes don't need it.
       start();
       Atomics.wait(flags, Flag[step], 0, timeoutMs);
     },
@@ -71,7 +71,7 @@ export function startThread(setup: NodeSetup, listener: ThreadListener, isFallba
   };
 }
 
-/** Undefined if it can't be loaded. The cache then works without it. */
+/** Loads the Redis server's code. On failure it warns and returns undefined, and the cache runs without the server. */
 async function importRedisProgram(): Promise<Chunks | undefined> {
   try {
     return (await import("#redis-program")).redisProgram();

@@ -1,4 +1,4 @@
-/** The node's side of the thread boundary. It serves the application's messages in the order in which they were sent. */
+/** The node's side of the thread boundary, which serves the application's messages in order. */
 
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, settledWithin } from "../../../base/runtime.ts";
@@ -17,7 +17,7 @@ import type { SpanRecorder } from "./span-recorder.ts";
 
 const changesPerReplyMax = 256;
 const stalledCheckMs = 100;
-/** Well within the time that a node has to answer a poll. */
+/** How long to wait for the application's SQL statement statistics. Well below a node's time to answer a poll. */
 const statementsWaitMs = 300;
 const callsWithoutNode: readonly (keyof NodeCalls)[] = ["redisPort", "drain", "leave"];
 
@@ -25,7 +25,7 @@ export interface NodeServerOptions {
   readonly handle: DirectNode;
   /** See `Flag`. */
   readonly flags: Int32Array;
-  /** Absent: nothing is traced. */
+  /** Default: no tracing. */
   readonly spans?: SpanRecorder | undefined;
   readonly redis?: Pick<RedisEndpoint, "open" | "close"> | undefined;
   readonly hasDisk?: boolean;
@@ -63,7 +63,7 @@ export class NodeServer {
     handle.onJoinChange = () => this.#reportJoin();
     if (handle.joining === undefined) this.#reportJoin();
     else handle.joining.start();
-    // The clients of a dead thread are already trying to connect. The endpoint reports its own failure.
+    // Open the port now: a dead thread's Redis clients are already reconnecting. The endpoint reports any failure.
     if (redis !== undefined) this.#openRedis().catch(() => {});
   }
 
@@ -72,7 +72,7 @@ export class NodeServer {
     else if (this.#serve(message)) this.#continueSoon([]);
   }
 
-  /** Returns whether the message has used up this tick. */
+  /** Handles a message, and returns whether it was so large that further messages must wait for the next tick. */
   #serve(message: ToNode): boolean {
     if ("byteLength" in message) {
       this.#requests.serve(message);
@@ -96,7 +96,7 @@ export class NodeServer {
     });
   }
 
-  /** Returns the previous statements if the application's thread is busy. */
+  /** Fetches the SQL statement statistics from the application, or returns the previous ones if it is busy. */
   async #askStatements(): Promise<readonly StatementStatus[]> {
     this.#statementsAsked ??= settledWithin(
       this.#runtime,
@@ -131,13 +131,13 @@ export class NodeServer {
     }
     let { facts, nodeCount } = handle;
     this.#requests.post({ type: "joined", facts, nodeCount, table: this.#requests.openTable() });
-    const review = (): void => {
+    const postChangedFacts = (): void => {
       if (nodeCount === handle.nodeCount && JSON.stringify(facts) === JSON.stringify(handle.facts)) return;
       ({ facts, nodeCount } = handle);
       this.#requests.post({ type: "facts", facts, nodeCount });
     };
-    handle.node.ring.on("map", review);
-    handle.node.ring.on("clients", review);
+    handle.node.ring.on("map", postChangedFacts);
+    handle.node.ring.on("clients", postChangedFacts);
   }
 
   async #call(id: number, method: keyof NodeCalls, args: unknown[]): Promise<void> {
@@ -167,7 +167,7 @@ export class NodeServer {
     },
     redisPort: async () => {
       const port = await this.#openRedis();
-      // Clients would wait for a join that may never come.
+      // Fail if the join was refused, or Redis clients would wait for a join that may never come.
       const refusal = this.#handle.joining?.status.refusal;
       if (refusal !== undefined) throw refusal;
       return port;
@@ -176,7 +176,7 @@ export class NodeServer {
     leave: () => this.#leave(),
   };
 
-  /** The application asks for each batch, so a blocked one makes the watcher overflow and report a gap. */
+  /** Returns a watch's next batch. If a blocked application stops asking, the watcher overflows and reports a gap. */
   async #nextChanges(watch: number, filter: Filter): Promise<readonly Change[]> {
     const watcher = this.#watchers.get(watch) ?? this.#handle.watchKeys(filter);
     this.#watchers.set(watch, watcher);
@@ -186,7 +186,7 @@ export class NodeServer {
     return changes;
   }
 
-  /** Draining stops a join, which fails the calls that wait for it and all later ones. Only a first join may end that way. */
+  /** Drains the node. That aborts a pending join and fails all calls, so a replacement thread joins first. */
   async #drain(hasJoined: boolean): Promise<void> {
     const handle = this.#handle;
     void this.#whenStalled();
@@ -209,7 +209,7 @@ export class NodeServer {
     return this.#left;
   }
 
-  /** Clients queue their commands while the port is closed, whereas those that have connected get LOADING errors. */
+  /** Opens the port once joined or stuck. Clients queue commands for a closed port, but fail on LOADING errors. */
   async #openRedis(): Promise<number> {
     if (this.#redis === undefined)
       throw new RingcacheError(
@@ -220,14 +220,14 @@ export class NodeServer {
     return await this.#redis.open();
   }
 
-  /** Redis clients are served until the handover has ended, and their last requests need the node. */
+  /** Closes the Redis server after the handover. Must precede leaving, because the last requests need the node. */
   async #closeRedis(): Promise<void> {
     if (this.#redis === undefined) return;
     if (this.#handle.joining === undefined) await this.#handle.handOver();
     await this.#redis.close();
   }
 
-  /** A script may end before its node has joined, or without awaiting its writes. */
+  /** Waits for pending writes, because a script may end before its node has joined or without awaiting them. */
   async #finishWrites(): Promise<void> {
     const { joining, requestDeadlineMs } = this.#handle;
     const { writes } = this.#requests;
@@ -243,7 +243,7 @@ export class NodeServer {
     await Promise.race([work, this.#whenStalled()]).catch(() => {});
     // The application counts a write without a result as lost.
     this.#requests.flush();
-    markDone(this.#flags, step);
+    markExitStepDone(this.#flags, step);
   }
 
   async #drainAtExit(): Promise<void> {
@@ -276,7 +276,7 @@ export class NodeServer {
 }
 
 /** Wakes an application that is waiting to exit. */
-export function markDone(flags: Int32Array, step: ExitStep): void {
+export function markExitStepDone(flags: Int32Array, step: ExitStep): void {
   Atomics.store(flags, Flag[step], 1);
   Atomics.notify(flags, Flag[step]);
 }

@@ -1,11 +1,11 @@
-/** Carries the node's log lines, warnings and spans to the application, without growing while that is blocked. */
+/** Sends the node's log lines, warnings and spans to the application, and drops them if too many are unread. */
 
 import type { Log } from "../../../telemetry/log.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import { Flag, type Notice } from "../shared/messages.ts";
 import { sentErrorOf } from "../shared/sent-error.ts";
 
-/** Spans stop at half of this, so that they don't crowd out log lines. */
+/** The limit on unread notices. Spans are dropped at half the limit, so that they don't crowd out log lines. */
 const unreadMax = 4_096;
 
 export class NoticeSender {

@@ -2,7 +2,7 @@
 import { workerData } from "node:worker_threads";
 import { adoptNetworkDefaults } from "../shared/network-defaults.ts";
 import type { PortSetup } from "../shared/port.ts";
-import { markDone } from "./node-server.ts";
+import { markExitStepDone } from "./node-server.ts";
 import { NoticeSender } from "./notice-sender.ts";
 import { servePort } from "./serve-port.ts";
 
@@ -11,12 +11,12 @@ export { servePort };
 export async function runWorker(): Promise<void> {
   const setup = workerData as PortSetup;
   process.on("exit", () => {
-    markDone(setup.flags, "drain");
-    markDone(setup.flags, "leave");
+    markExitStepDone(setup.flags, "drain");
+    markExitStepDone(setup.flags, "leave");
   });
   const notices = new NoticeSender(setup.flags, (notice) => setup.port.postMessage(notice));
   process.on("warning", ({ name, message, code, detail }: Error & { code?: string; detail?: string }) => {
-    // The application has had the warnings about its own flags.
+    // Skip warnings about Node's flags, which the application's thread has already emitted.
     if (name !== "SecurityWarning" && name !== "ExperimentalWarning")
       notices.send({ type: "warning", name, message, code, detail });
   });

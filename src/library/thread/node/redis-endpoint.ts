@@ -1,4 +1,4 @@
-/** The Redis server of `sharedCache({ redis: true })`. It runs beside the node, and answers LOADING until that has joined. */
+/** The Redis server of `sharedCache({ redis: true })`, on the node's thread. Answers LOADING until the join. */
 import { rewordFor } from "../../../base/option-names.ts";
 import { systemRuntime } from "../../../base/runtime.ts";
 import { NodeSlot } from "../../../cache/node-slot.ts";
@@ -12,7 +12,7 @@ import { type RedisAddress, redisHost } from "../shared/redis-address.ts";
 import { RedisPort } from "./redis-port.ts";
 
 export class RedisEndpoint {
-  /** What the node shares with this server. */
+  /** Holds the node once it has joined, and the resources that it shares with this server. */
   readonly slot: NodeSlot;
   readonly #port: RedisPort;
   readonly #server: Promise<RedisServer>;

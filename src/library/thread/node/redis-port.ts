@@ -13,13 +13,13 @@ const retryMs = 250;
 const lastInputMs = 250;
 
 /**
- * It opens on demand, and retries if that fails: another program may take the port while a dead thread is being replaced,
- * and the clients know no other one.
+ * A port that opens on demand, and retries if that fails: another program may take the port while a dead thread is
+ * being replaced, and the clients know no other one.
  */
 export class RedisPort implements PortServer {
   readonly #runtime: Runtime;
   readonly #log: Log;
-  /** Only the clients' ends keep the process alive. */
+  /** The server and its sockets are unreferenced, so that only the clients' sockets keep the process alive. */
   readonly #server = new Server(tcpOptions, (socket) => this.#connected(socket.unref())).unref();
   readonly #sockets = new Set<ResetTolerantSocket>();
   #accept!: (socket: ClientSocket) => void;
@@ -40,7 +40,7 @@ export class RedisPort implements PortServer {
     return this;
   }
 
-  /** Takes effect with {@link open}. */
+  /** Only records the arguments. {@link open} starts listening. */
   listen(options: ListenOptions, listening: () => void): void {
     this.#request = { options, listening };
   }
@@ -52,7 +52,7 @@ export class RedisPort implements PortServer {
     return await this.#attempt;
   }
 
-  /** Resolves with whether the port is open. */
+  /** Stops the attempts to listen, and resolves with whether the port is open. */
   async stopOpening(): Promise<boolean> {
     this.#isStopped = true;
     await this.#attempt;
@@ -75,7 +75,7 @@ export class RedisPort implements PortServer {
     this.#server.on(name, listener);
   }
 
-  /** These two are for errors of `listen`, which has none. */
+  /** `once` and `off` do nothing: callers use them for errors of `listen`, which can't fail here. */
   once(): void {}
   off(): void {}
 

@@ -42,7 +42,7 @@ export class RequestServer {
     this.window = new ResultWindow(handle.runtime, (attempt) => this.#begin(attempt));
   }
 
-  /** Call it when the node has joined. Returns the memory of the `ValidityTable`, if the node has a near cache. */
+  /** Creates the memory of the `ValidityTable` after the node has joined. Undefined without a near cache. */
   openTable(): SharedArrayBuffer | undefined {
     const { node, facts } = this.#handle;
     const reader = node.near;
@@ -115,7 +115,7 @@ export class RequestServer {
     else this.#handle.onceJoined(deadlineMs, done, (leftMs) => this.#execute(sent, done, leftMs));
   }
 
-  /** A result waits for the end of the tick only if others may join it. */
+  /** Sends the results at once if no other request is running, and otherwise batches them until the tick ends. */
   #answered(): void {
     this.#unanswered--;
     if (this.#isReading) return;

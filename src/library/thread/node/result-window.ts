@@ -1,7 +1,7 @@
 /**
- * Limits the bytes of results that the application has not read, as when its event loop is blocked. The size of a result
- * is unknown until it arrives. If there is no room for it then, it is discarded, and its read is queued to be repeated.
- * Later requests for that key queue behind it.
+ * Limits the bytes of results that the application has not read, as when its event loop is blocked. The size of a
+ * result is unknown until it arrives. If there is no room for it then, it is discarded, and its read is queued to be
+ * repeated. Later requests for that key queue behind it.
  */
 import { Queue } from "../../../base/queue.ts";
 import type { Runtime } from "../../../base/runtime.ts";
@@ -14,11 +14,11 @@ import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";
 import type { SentRequest } from "../shared/operations-wire.ts";
 
 export const unreadBytesMax: number = 16 * 1024 * 1024;
-/** Smaller results have as much room again, so that they don't wait for a burst of large ones. */
+/** Results below this size get twice the limit, so that they don't wait behind a burst of large ones. */
 const largeBytesMin = 64 * 1024;
-/** A smaller result takes hardly more memory than its queued request. */
+/** Results below this size are never discarded, because they take hardly more memory than a queued request. */
 const discardedBytesMin = 1_024;
-/** So that a long queue doesn't delay heartbeats. */
+/** Keeps a long queue from delaying heartbeats. */
 const beginsPerTickMax = 256;
 const keySlots = 16_384;
 /** The slot of a request that may concern several keys. */
@@ -28,9 +28,9 @@ const anyKey = keySlots;
 export interface Attempt {
   readonly sent: SentRequest;
   readonly slot: number;
-  /** The number of writes so far that may concern its key. */
+  /** The number of writes that may affect the request's key, counted when the request arrived. */
   readonly writes: number;
-  /** Present if it has been queued. It is then not discarded again. */
+  /** Present if the request has been queued. The result of a queued request is not discarded for lack of room. */
   readonly queued?: { readonly atMs: number; readonly expectedBytes: number };
 }
 
@@ -40,7 +40,7 @@ export class ResultWindow {
   readonly #queue = new Queue<Required<Attempt>>();
   readonly #queued = new KeyCounts();
   readonly #writes = new KeyCounts();
-  /** Unread results, and those that are expected of requests from the queue. */
+  /** The size of the unread results, plus the expected size of the results of dequeued requests. */
   #sizeBytes = 0;
   #lastDiscardedBytes = 0;
   #state: "limited" | "closing" | "exiting" = "limited";
@@ -52,7 +52,7 @@ export class ResultWindow {
   }
 
   add(sent: SentRequest): void {
-    const slot = slotOf(sent.request);
+    const slot = keySlotOf(sent.request);
     const isWrite = changesValue(sent.request);
     if (isWrite) this.#writes.add(slot, 1);
     const attempt = { sent, slot, writes: this.#writes.of(slot) };
@@ -81,13 +81,13 @@ export class ResultWindow {
     this.#sizeBytes += sizeBytes;
   }
 
-  /** The application has read results of this size. */
+  /** Frees room in the window, for example because the application has read results of this size. */
   release(sizeBytes: number): void {
     this.#sizeBytes -= sizeBytes;
     this.#continueSoon();
   }
 
-  /** Begins all queued requests, because the node is about to leave. An exiting application has no use for reads. */
+  /** Lifts the limit and starts the queued requests before the node leaves. Reads are dropped at process exit. */
   lift(state: "closing" | "exiting"): void {
     if (this.#state !== "exiting") this.#state = state;
     while (this.#queue.length > 0) this.#beginNext();
@@ -140,9 +140,9 @@ class KeyCounts {
   }
 }
 
-function slotOf(request: Request): number {
+function keySlotOf(request: Request): number {
   if (request.code === atomicBatchCode) {
-    const [slot = anyKey, ...others] = request.parts.map(slotOf);
+    const [slot = anyKey, ...others] = request.parts.map(keySlotOf);
     return others.every((other) => other === slot) ? slot : anyKey;
   }
   return request.keys.length === 1 ? hashOf(request.keys[0]!, libraryCaller) % keySlots : anyKey;

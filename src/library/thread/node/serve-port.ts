@@ -33,13 +33,13 @@ export async function servePort(setup: PortSetup): Promise<void> {
 }
 
 async function redisEndpointOf(address: RedisAddress, options: NodeOptions): Promise<RedisEndpoint> {
-  // Only a thread that needs this module has its code: see `#redis-program`.
+  // Imported lazily, because only a thread with a Redis server is given this module's code: see `#redis-program`.
   const { RedisEndpoint } = await import("./redis-endpoint.ts");
   return new RedisEndpoint(address, options);
 }
 
 function nodeOf(options: NodeOptions, thread: ThreadSetup, redis: RedisEndpoint | undefined): DirectNode {
-  // An ID belongs to one process, and so does its data folder.
+  // A data folder is shared by a pool, unless an explicit node ID ties it to one process.
   const start = options.data !== undefined && options.node === undefined ? startWorker : startNode;
   const setup = {
     thread,

@@ -1,4 +1,4 @@
-/** Traces on the node's thread. The tracer belongs to the application's thread, so spans are recorded here and replayed there. */
+/** Records spans on the node's thread, to be replayed on the application's thread, which has the tracer. */
 import type { Runtime } from "../../../base/runtime.ts";
 import type { Attributes, OpenSpan, OperationSpans } from "../../../telemetry/tracing.ts";
 import type { SpanRecord } from "../shared/messages.ts";
@@ -12,7 +12,7 @@ export interface StartedSpan {
 const noContext = Buffer.alloc(0);
 
 export class SpanRecorder implements OperationSpans {
-  /** Set while a traced operation of the application begins. */
+  /** The application's span for the operation that is about to begin. {@link client} consumes it. */
   current: StartedSpan | undefined;
   readonly #runtime: Runtime;
   readonly #served: (context: Uint8Array, record: SpanRecord) => void;

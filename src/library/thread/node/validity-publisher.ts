@@ -12,11 +12,11 @@ import {
   stampMsMax,
 } from "../shared/validity-layout.ts";
 
-/** A smaller extension of a lease isn't published: a node extends the lease on its own partitions with every read. */
+/** The smallest lease extension that is published. A node extends the lease on its own partitions with every read. */
 const extensionMsMin = 50;
 
 /** The partitions whose entries come from one source. */
-interface Lease {
+interface SourceLease {
   readonly partitions: Set<number>;
   /** The lease end that the table has, on the node's clock. */
   publishedMs: number;
@@ -28,9 +28,9 @@ export class ValidityPublisher implements ValidityObserver {
   readonly #reader: NearReader;
   readonly #runtime: Runtime;
   readonly #clock: ApplicationClock;
-  /** By partition. */
+  /** The current source of each partition. */
   readonly #sources: (Source | undefined)[] = [];
-  readonly #leases = new WeakMap<Source, Lease>();
+  readonly #leases = new WeakMap<Source, SourceLease>();
 
   constructor(reader: NearReader, partitions: number, runtime: Runtime, clock: ApplicationClock) {
     this.memory = new SharedArrayBuffer(generationAt(partitions) * Int32Array.BYTES_PER_ELEMENT);
@@ -81,7 +81,7 @@ export class ValidityPublisher implements ValidityObserver {
     }
   }
 
-  /** The entries from the previous source must be dropped before they could be read under the new one's lease. */
+  /** Changes a partition's source. Drops the old source's entries first, so that the new lease can't cover them. */
   #bind(partition: number, source: Source): void {
     const previous = this.#sources[partition];
     if (previous !== undefined) this.#leases.get(previous)!.partitions.delete(partition);
@@ -105,12 +105,12 @@ export class ValidityPublisher implements ValidityObserver {
 export class ApplicationClock {
   #offsetMs = Number.NEGATIVE_INFINITY;
 
-  /** The application's clock read `sentAtMs` before the node's read `receivedAtMs`. */
+  /** Refines the offset from a message's send time (application's clock) and receive time (node's clock). */
   observe(sentAtMs: number, receivedAtMs: number): void {
     this.#offsetMs = Math.max(this.#offsetMs, sentAtMs - receivedAtMs);
   }
 
-  /** Errs towards an earlier time, which only shortens a lease. Needs one {@link observe}. */
+  /** A lower bound of the application's time at `nodeMs`, so leases only get shorter. Call {@link observe} first. */
   atMost(nodeMs: number): number {
     return nodeMs + this.#offsetMs;
   }

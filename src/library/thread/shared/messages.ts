@@ -31,11 +31,11 @@ export interface NodeCalls {
   leave(): Promise<void>;
 }
 
-/** What the application has done without its node. */
+/** A periodic report of the counters and near-cache hits that the application's thread has recorded. */
 export interface Usage {
   readonly type: "usage";
   readonly namespaces: readonly NamespaceReading[];
-  /** The near cache's hits since the last report: the partitions, and for each the key's hash, if its owner has told it. */
+  /** The near-cache hits since the last report, as parallel arrays. A hash is undefined if the owner sent none. */
   readonly partitions: readonly number[];
   readonly hashes: readonly (number | undefined)[];
 }
@@ -105,9 +105,9 @@ export type FromNode =
   | { readonly type: "clientSpan"; readonly id: number; readonly span: SpanRecord }
   | { readonly type: "reply"; readonly id: number; readonly value?: unknown; readonly error?: SentError };
 
-/** Indexes of the shared integers that work without an event loop. */
+/** Indexes of the integers in shared memory, through which the threads communicate without an event loop. */
 export const Flag = {
-  /** The node's thread sets these to 1 when waiting for that `ExitStep` is no longer useful. */
+  /** The node's thread sets `drain` and `leave` to 1 when that `ExitStep` has finished or can't finish. */
   drain: 0,
   leave: 1,
   /** Changes whenever the handover advances. */

@@ -13,7 +13,7 @@ interface Setting<T> {
   set(value: T): void;
 }
 
-/** Since Node 22.19. Before that, all threads have the same CA certificates. */
+/** The trust store API of Node 22.19 and later. In earlier versions, all threads have the same CA certificates. */
 const trustStore = tls as unknown as {
   getCACertificates(): string[];
   setDefaultCACertificates(certificates: string[]): void;
@@ -41,7 +41,6 @@ const settings: Readonly<Record<string, Setting<unknown>>> = {
   },
 };
 
-/** By the names of the settings. */
 export type NetworkDefaults = Readonly<Record<string, unknown>>;
 
 export function readNetworkDefaults(): NetworkDefaults {
@@ -60,7 +59,7 @@ export function adoptNetworkDefaults(defaults: NetworkDefaults): void {
   for (const [name, value] of Object.entries(defaults)) {
     const { get, set } = settings[name]!;
     try {
-      // Setting the CA certificates parses all of them.
+      // Skip unchanged settings, because setting the CA certificates parses all of them.
       if (!isDeepStrictEqual(get(), value)) set(value);
     } catch (error) {
       const message = `ringcache's thread could not adopt the process's ${name}: ${messageOf(error)}`;

@@ -1,5 +1,5 @@
 /**
- * The format of operations and results between the two threads, which always run the same build. Integers are big-endian.
+ * The format of operations and results between the threads, which always run the same build. Integers are big-endian.
  *
  *     requests   f64 the application's monotonic time; then per request: u32 ID, u8 isOptional, f64 deadline,
  *                u32 length and bytes of the trace context, and an operation or a batch
@@ -101,7 +101,7 @@ function putSpan(bytes: Buffer, at: number, span: Span): number {
   return from + span.length;
 }
 
-/** Keys and values are spans of the message. */
+/** Parses a message of requests. Their keys and values are views of the message, not copies. */
 export class RequestReader {
   readonly sentAtMs: number;
   readonly #bytes: Buffer;

@@ -1,7 +1,7 @@
-/** Collects the records of one tick in one message for the other thread, because a message costs more than an operation. */
+/** Batches one tick's records in one message to the other thread, because a message costs more than an operation. */
 import type { Runtime } from "../../../base/runtime.ts";
 
-/** A larger record gets a message of its own. */
+/** The size limit of a batched message. A larger record gets a message of its own. */
 export const messageBytesMax = 64 * 1024;
 
 export class ThreadOutbox {

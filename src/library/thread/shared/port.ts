@@ -7,7 +7,7 @@ import type { NetworkDefaults } from "./network-defaults.ts";
 import { messageBytesMax } from "./outbox.ts";
 import type { RedisAddress } from "./redis-address.ts";
 
-/** All that a node's thread needs to know. For a worker, it must survive structured cloning. */
+/** The configuration of a node's thread. Must survive structured cloning if it is passed to a worker. */
 export interface NodeSetup {
   readonly options: Omit<NodeOptions, "log" | "near">;
   /** Undefined if the application has no near cache. */
@@ -25,7 +25,7 @@ export interface PortSetup extends NodeSetup {
   readonly network?: NetworkDefaults;
 }
 
-/** Copying a small buffer is faster than transferring it. */
+/** Posts a message. Only large buffers are transferred, because copying a small one is faster. */
 export function postTo(port: MessagePort, message: FromNode | ToNode): void {
   if ("byteLength" in message && message.byteLength > messageBytesMax) port.postMessage(message, [message]);
   else port.postMessage(message);

@@ -1,4 +1,4 @@
-/** Where the application's Redis clients connect. The application keeps it, so that it survives the node's thread. */
+/** The address for the application's Redis clients. Kept on the application's thread, to survive a thread restart. */
 import type { Runtime } from "../../../base/runtime.ts";
 import { formatAddress } from "../../../net/addresses.ts";
 
@@ -7,7 +7,7 @@ const passwordBytes = 24;
 
 export interface RedisAddress {
   readonly password: string;
-  /** 0 until the application has asked for it. */
+  /** 0 until the first `redisUrl()` call has learned the port. */
   port: number;
 }
 

@@ -32,16 +32,16 @@ export function sentErrorOf(thrown: unknown, depth = 0): SentError {
   };
 }
 
-/** An error of another class becomes the cause of an INTERNAL one, which has its stack frames. */
+/** Restores a `RingcacheError`. Any other error is wrapped in an INTERNAL error with the same stack frames. */
 export function errorOf(sent: SentError): RingcacheError {
-  const cause = restoredError(sent);
+  const cause = restoreError(sent);
   if (cause instanceof RingcacheError) return cause;
   const error = new RingcacheError("INTERNAL", cause.message, { cause, outcome: "unknown" });
   return Object.assign(error, { stack: `${error.name}: ${cause.stack}` });
 }
 
-export function restoredError({ name, message, stack, code, outcome, cause: sentCause }: SentError): Error {
-  const cause = sentCause && restoredError(sentCause);
+export function restoreError({ name, message, stack, code, outcome, cause: sentCause }: SentError): Error {
+  const cause = sentCause && restoreError(sentCause);
   const error =
     outcome === undefined
       ? Object.assign(

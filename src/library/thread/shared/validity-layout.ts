@@ -16,12 +16,15 @@ export type Stamp = readonly [
 ];
 
 /**
- * Generations and times have 32 bits, so an older stamp might be mistaken for a current one. Within this time the clock
- * can't wrap, and a generation would need more than a million invalidations a second to do so.
+ * The lifetime of a stamp. Generations and times have 32 bits, so an older stamp might look current. Within this time
+ * the clock can't wrap, and a generation would need more than a million invalidations a second to do so.
  */
 export const stampMsMax = 3_600_000;
 
-/** The layout: the number of invalidations, the buckets' generations, a bitmap of unreported hits by key hash, and each partition's generation and lease end. */
+/**
+ * The layout: the number of invalidations, the buckets' generations, a bitmap of unreported hits by key hash, and each
+ * partition's generation and lease end.
+ */
 export const invalidationsAt = 0;
 export const bucketsAt = 1;
 const hitsAt = bucketsAt + trackedBucketsMax;
