@@ -121,8 +121,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Ties the cache to its process. On SIGTERM and SIGINT it hands its entries over before the application's own
    * listeners run, or before the process exits if there are none; `sharedCache` does that anyway. Resolves when another
    * process can be stopped safely, and reports that to PM2 and `node:cluster`. Await it before the application listens.
-   * In an outage it resolves when an attempt to join has failed, after 3 s without the coordination store, or after 10
-   * s without a connection to running members. It waits for an unresponsive member with the only copy of a partition,
+   * In an outage it resolves when an attempt to join has failed, after 3 s without the coordination store, or after
+   * 10 s without a connection to running members. It waits for an unresponsive member with the only copy of a partition,
    * up to the longer of `readyTimeoutMs` and `recoveryWaitMs`.
    */
   bindToProcess(options: BindOptions = {}): Promise<void> {
@@ -261,13 +261,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
     const bytes = scope.key(key);
     const condition = options?.if;
     if (condition === undefined) return await scope.store(bytes, encoded, put, nothing, options);
-    return await scope.store(
-      bytes,
-      encoded,
-      { ...put, if: conditionOf(condition) },
-      conditionalResultOf,
-      options,
-    );
+    const conditional = { ...put, if: conditionOf(condition) };
+    return await scope.store(bytes, encoded, conditional, conditionalResultOf, options);
   }
 
   /**

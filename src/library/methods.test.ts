@@ -272,6 +272,16 @@ describe.each(entryPoints)("$name", (entryPoint) => {
     ]);
   });
 
+  test("a read through a namespace without compression waits for a value that is being compressed", async () => {
+    const [packed, plain] = [a!.namespace("views", { compress: { aboveBytes: 100 } }), a!.namespace("views")];
+    const long = "long ".repeat(100);
+    for (const key of "abcdefghijkl") {
+      await plain.set(key, "old");
+      const calls = [packed.set(key, long), plain.get(key), plain.getOrSet(key, () => "loaded")];
+      expect(await Promise.all(calls)).toEqual([undefined, long, long]);
+    }
+  });
+
   test.each(["invalidateTag", "clear", "clear of the whole cache"])(
     "%s removes earlier values that are still being compressed, and keeps later ones",
     async (method) => {

@@ -128,12 +128,12 @@ export class Scope<V> {
       : undefined;
   }
 
-  /** Like `LocalReads.read`. Throws KEY_MISSING and KEY_INVALID. */
+  /** Like `LocalReads.read`, but overtakes no write that is being compressed. Throws KEY_MISSING and KEY_INVALID. */
   readLocal(key: string): V | undefined | typeof notLocal {
     requireKey(key);
     const { codec, prefix } = this;
     const { ownReads } = this.host.handle;
-    if (ownReads === undefined) return notLocal;
+    if (ownReads === undefined || this.host.isCompressing) return notLocal;
     return ownReads.read(prefix + key, (value) => codec.decode(value, key));
   }
 
