@@ -12,7 +12,7 @@ import type { Log } from "../telemetry/log.ts";
 export type Interfaces = Readonly<Record<string, readonly NetworkInterfaceInfo[] | undefined>>;
 
 export interface Hosts {
-  /** Empty: chosen automatically. */
+  /** An empty host is chosen automatically. */
   readonly advertiseHost: string;
   readonly peerHost: string;
   /** The store is reached over loopback, but `advertiseHost` was chosen because it is on another machine. */
@@ -37,7 +37,7 @@ export async function chooseHosts(
   route?: () => Promise<StoreRoute>,
 ): Promise<Hosts> {
   const chosen = given.advertiseHost || (isSpecific(given.peerHost) ? given.peerHost : "");
-  const advertiseHost = chosen || withoutZone(await localHostForStore(), interfaces);
+  const advertiseHost = chosen || replaceLinkLocal(await localHostForStore(), interfaces);
   const hostsOf = async (host: string): Promise<Hosts> => ({
     advertiseHost: host,
     peerHost: given.peerHost || (await choosePeerHost(host)),
@@ -94,7 +94,7 @@ export function isSpecific(host: string): boolean {
  * An IPv6 link-local address is only meaningful together with a local network interface, so it is replaced
  * with another address of the same interface.
  */
-function withoutZone(address: string, interfaces: Interfaces): string {
+function replaceLinkLocal(address: string, interfaces: Interfaces): string {
   const [host = ""] = plainAddress(address).split("%");
   if (!isLinkLocal(host)) return host;
   const own = Object.values(interfaces).find((list) => list?.some((info) => info.address === host)) ?? [];
@@ -111,7 +111,7 @@ function isLinkLocal(host: string): boolean {
   return /^fe[89ab]/i.test(host) && isIPv6(host);
 }
 
-/** A port that is only ever reached over loopback isn't opened to the network. */
+/** Chooses the bind address. A port that is advertised only on loopback isn't opened to the network. */
 async function choosePeerHost(advertiseHost: string): Promise<string> {
   if (!isExposed(advertiseHost)) return advertiseHost;
   return (await resolvesOnlyToIPv6(advertiseHost)) ? "::" : "0.0.0.0";

@@ -66,7 +66,10 @@ export class Departure {
     this.#options = options;
   }
 
-  /** Whether a fenced node should rejoin. One that is leaving does so only on standby, or to hand over the last copy of a partition. */
+  /**
+   * Whether a fenced node should rejoin. One that is leaving does so only on standby, or to hand over the last copy of
+   * a partition.
+   */
   get shouldRejoin(): boolean {
     return (
       this.state === "open" || (this.state === "leaving" && (this.isOnStandby || this.#mayHoldLastCopy()))
@@ -92,7 +95,7 @@ export class Departure {
   async standBy(handsOver: boolean): Promise<void> {
     if (this.state !== "open") return await this.#draining;
     const { config, coordinator, membership, runtime } = this.#options;
-    const { about } = inPhase(membership.self, "running");
+    const { about } = withStandbyPhase(membership.self, "running");
     if (config.role === "client") return void membership.announce({ about });
     this.#waitsUntilMs = runtime.monotonicMs() + standbyMsMax;
     if (handsOver) {
@@ -111,7 +114,7 @@ export class Departure {
     const mayLeave = (): boolean =>
       !this.isOnStandby || !membership.leaseHolds || !this.#isNeeded(fitsInOneMember);
     if (leftMs <= 0 || mayLeave()) return;
-    void membership.announce({ about: inPhase(membership.self, "waiting").about });
+    void membership.announce({ about: withStandbyPhase(membership.self, "waiting").about });
     await this.#waitFor(mayLeave, leftMs, "the other applications").catch(() => undefined);
   }
 
@@ -140,7 +143,7 @@ export class Departure {
     return this.#draining;
   }
 
-  /** Drains and leaves the ring; false if it has left it already. */
+  /** Drains and leaves the ring. Returns false if this node has already left or closed. */
   async leave(): Promise<boolean> {
     await this.drain();
     // A drain that found no other node has handed nothing over. One may have joined since.
@@ -151,10 +154,9 @@ export class Departure {
     this.state = "left";
     if (membership.leaseHolds && handBack.isNeeded) await this.#handBack();
     await this.#resign();
-    // Stay up until the map omits this node, so that callers that still route here are told to look up the
-    // new owner.
+    // Stay up until the map omits this node, so that callers that still route here are told to look up the new owner.
     if (config.role === "member" && this.hasOthers()) {
-      // If the others have left meanwhile, nobody writes that map.
+      // If the other members have left meanwhile, no coordinator remains to remove this node from the map.
       const isOver = (): boolean =>
         this.#member === undefined ||
         livingMembers(mapStore.map).every((member) => aboutOf(member).standby === "over");
@@ -167,7 +169,7 @@ export class Departure {
   async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
     if (this.state !== "open") return;
     const { coordinator, membership } = this.#options;
-    const { incarnation, about } = inPhase(membership.self, this.#lastPhase);
+    const { incarnation, about } = withStandbyPhase(membership.self, this.#lastPhase);
     await membership.announce({ about: { ...about, returns: true } });
     await settledWithin(this.#options.runtime, this.#renewBoot(), announceMs);
     coordinator.planNow();
@@ -196,7 +198,7 @@ export class Departure {
     return this.#others().some((member) => acceptsPartitions(member, this.#options.mapStore.map));
   }
 
-  /** Checks both the member records and the map, because either may be out of date here. */
+  /** The other live members, from both the member records and the map, because either may be out of date here. */
   #others(): Member[] {
     const { membership, mapStore } = this.#options;
     // An outsider, or a node whose join was refused, can't receive partitions.
@@ -212,9 +214,8 @@ export class Departure {
   }
 
   /**
-   * Whether this is the last remaining member. Holding the lease doesn't prove that no node has joined since
-   * it was renewed, so the latest map is first read from the store. Poll this until it is true or another
-   * node appears.
+   * Whether this is the last remaining member. Holding the lease doesn't prove that no node has joined since it was
+   * renewed, so the latest map is first read from the store. Poll this until it is true or another node appears.
    */
   #isLast(): boolean {
     const { membership } = this.#options;
@@ -230,17 +231,17 @@ export class Departure {
       const confirmed = (): void => {
         alone.isConfirmed = true;
       };
-      // The next members wait for one that wasn't marked as leaving, and no coordinator may be left to mark it.
+      // Mark this node as leaving in the map, or future members would wait for it. No coordinator may be left to do so.
       const markLeaving = (member: Member): Member =>
         member.incarnation === this.#options.incarnation()
-          ? { ...inPhase(member, aboutOf(membership.self).standby), leaving: true }
+          ? { ...withStandbyPhase(member, aboutOf(membership.self).standby), leaving: true }
           : member;
       this.#options.mapStore.confirm(markLeaving).then(confirmed, () => undefined);
     }
     return this.#alone.isConfirmed;
   }
 
-  /** On standby, the node keeps the replicas that are planned for it. */
+  /** Whether the map shows everything handed over. A node on standby keeps the replicas that are planned for it. */
   #isDrained(): boolean {
     const {
       membership: { self },
@@ -280,7 +281,7 @@ export class Departure {
   async #handOver(phase = this.#lastPhase): Promise<void> {
     const { config, coordinator, incarnation, log, owned, membership } = this.#options;
     try {
-      await membership.announce({ leaving: true, about: inPhase(membership.self, phase).about });
+      await membership.announce({ leaving: true, about: withStandbyPhase(membership.self, phase).about });
       coordinator.planNow();
       const isFenced = (): boolean =>
         this.#member?.incarnation !== incarnation() || membership.isGone(membership.self);
@@ -315,6 +316,9 @@ export class Departure {
   }
 }
 
-function inPhase(member: Member, standby: StandbyPhase | undefined): Member & { readonly about: About } {
+function withStandbyPhase(
+  member: Member,
+  standby: StandbyPhase | undefined,
+): Member & { readonly about: About } {
   return { ...member, about: { ...aboutOf(member), ...(standby && { standby }) } };
 }

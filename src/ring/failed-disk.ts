@@ -1,7 +1,6 @@
 /**
- * Handles the failure of this node's disk. Until the map records that the node has no disk, its partitions
- * could resume from that disk if all their holders died. Meanwhile the node must not acknowledge anything
- * that the disk may lack.
+ * Handles the failure of this node's disk. Until the map records that the node has no disk, its partitions could resume
+ * from that disk if all their holders died. Meanwhile the node must not acknowledge anything that the disk may lack.
  */
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import type { Membership } from "./membership/membership.ts";

@@ -44,9 +44,9 @@ export interface OpenMembership {
 }
 
 /**
- * Connects to the coordination store, and disconnects again if `start` fails. Throws OPTION_INVALID, COORDINATION_REFUSED,
- * COORDINATION_UNAVAILABLE and the errors of `start`, all with option names instead of flags. `storage` applies only to a cache.
- * `signal` aborts startup.
+ * Connects to the coordination store, and disconnects again if `start` fails. Throws OPTION_INVALID,
+ * COORDINATION_REFUSED, COORDINATION_UNAVAILABLE and the errors of `start`, all with option names instead of flags.
+ * `storage` applies only to a cache. `signal` aborts startup.
  */
 export async function startMembership<T>(
   options: MemberOptions,
@@ -65,7 +65,7 @@ export async function startMembership<T>(
   }
 }
 
-/** The first step of {@link startMembership}. */
+/** Validates the options, connects to the coordination store, and chooses the node's addresses and ID. */
 export async function openMembership(
   options: MemberOptions,
   storage: Partial<StorageConfig> = {},
@@ -143,9 +143,7 @@ export function ringBucketOf(
   return startup.until(coordination.name, () => coordination.openBucket(`${clusterName}-ring`));
 }
 
-/**
- * Reads the cluster's partition count, so that a client needn't configure it. Waits until the cluster exists.
- */
+/** Reads the cluster's partition count, so that a client needn't configure it. Waits until the cluster exists. */
 export async function partitionsOf(
   clusterName: string,
   coordination: Coordination,

@@ -27,7 +27,10 @@ import { defaultLog } from "../telemetry/default-log.ts";
 import { guarded, type Log, reworded, silentLog } from "../telemetry/log.ts";
 import { generateNodeId } from "./node-id.ts";
 
-/** A cluster without an external store: every node that is given the same instance, all in one process, is a member of it. */
+/**
+ * A cluster without an external store: every node that is given the same instance, all in one process, is a member of
+ * it.
+ */
 export class Embedded {
   /** The in-memory coordination store. */
   readonly store: MemoryStore = new MemoryStore(systemRuntime);
@@ -35,9 +38,8 @@ export class Embedded {
 brand(Embedded, "Embedded");
 
 /**
- * `docs/api.md` lists defaults and bounds. `advertiseHost` defaults to the
- * address from which this machine reaches the coordination store. An address that doesn't belong to this node
- * is rejected.
+ * `docs/api.md` lists defaults and bounds. `advertiseHost` defaults to the address from which this machine reaches the
+ * coordination store. An address that doesn't belong to this node is rejected.
  */
 export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageConfig>> {
   /**
@@ -45,7 +47,10 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
    * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: nats://localhost:4222.
    */
   readonly coordination?: string | Embedded | undefined;
-  /** In place of `coordination`: a NATS URL, several separated by commas, or an embedded cluster. Default nats://localhost:4222. */
+  /**
+   * In place of `coordination`: a NATS URL, several separated by commas, or an embedded cluster. Default
+   * nats://localhost:4222.
+   */
   readonly nats?: string | Embedded;
   /** Files for authenticating with NATS, in addition to any credentials in the URL. */
   readonly natsFiles?: NatsFiles;
@@ -56,9 +61,8 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   /** Start TLS before the server's greeting, for a server with `handshake_first`. */
   readonly natsTlsFirst?: boolean;
   /**
-   * How peer links are protected: TLS with the cluster secret (`"secret"`, the default), TLS with the
-   * certificates in `tlsFiles` (`"certificate"`), or not at all (`"off"`, the default for loopback links with
-   * a coordination folder).
+   * How peer links are protected: TLS with the cluster secret (`"secret"`, the default), TLS with the certificates in
+   * `tlsFiles` (`"certificate"`), or not at all (`"off"`, the default for loopback links with a coordination folder).
    */
   readonly peerTls?: PeerTls;
   /** This node's certificate, private key and CA bundle. */
@@ -81,7 +85,7 @@ export type StorageConfig = Pick<
   "maxMemoryBytes" | "maxBuffersBytes" | "eviction" | "noEvict" | "membersLost"
 >;
 
-const ofStorage: readonly string[] = [
+const storageOptionNames: readonly string[] = [
   "maxMemoryBytes",
   "maxBuffersBytes",
   "eviction",
@@ -89,7 +93,7 @@ const ofStorage: readonly string[] = [
   "membersLost",
 ] satisfies (keyof StorageConfig)[];
 const configNames = (Object.keys(defaultNodeConfig) as (keyof NodeConfig)[]).filter(
-  (name) => !ofStorage.includes(name),
+  (name) => !storageOptionNames.includes(name),
 ) as (keyof MemberOptions & keyof NodeConfig)[];
 
 /** The names of {@link MemberOptions}, and of the hooks that every ring has. */
@@ -112,7 +116,7 @@ export const memberOptionNames: readonly string[] = [
   "eviction",
 ];
 
-/** The options of a cache or a ring, from any form that 0.1.0 accepted. Throws OPTION_INVALID if `given` is no object. */
+/** Normalizes a cache's or ring's options from any form that 0.1.0 accepted. Throws OPTION_INVALID for a non-object. */
 export function memberOptionsOf<T extends MemberOptions>(
   given: T | null,
   known: readonly string[],
@@ -122,7 +126,7 @@ export function memberOptionsOf<T extends MemberOptions>(
     throw new RingcacheError("OPTION_INVALID", notOptions(given, whose, '{ node: "web-1" }'));
   }
   const options: Record<string, unknown> = { ...pickOptions<object>(given ?? {}, known, whose) };
-  // As in `onOwn: isEnabled && load`.
+  // A falsy hook counts as absent, which allows `onOwn: isEnabled && load`.
   for (const hook of ["onOwn", "onRelease"]) options[hook] ||= undefined;
   for (const name of ["platform", "zone"]) {
     if (typeof options[name] === "number") options[name] = String(options[name]);
@@ -140,13 +144,13 @@ export function memberOptionsOf<T extends MemberOptions>(
     options[name] = parseChoice(options[name], choices) ?? options[name];
   }
   options.advertiseRedisCluster ??= options.advertiseRedis;
-  // A start may be retried after the working directory has changed.
+  // Make a folder's path absolute, because a start may be retried after the working directory has changed.
   const store = storeOf(options);
   if ("path" in store) options.coordination = pathToFileURL(store.path).href;
   return options as T;
 }
 
-/** Throws OPTION_INVALID. */
+/** Validates the options and fills in the defaults. Throws OPTION_INVALID. */
 export function configOf(options: MemberOptions, storage: Partial<StorageConfig>): NodeConfig {
   const { natsFiles, natsTlsFirst = false } = options;
   if (natsFiles !== undefined) {
@@ -162,7 +166,7 @@ export function configOf(options: MemberOptions, storage: Partial<StorageConfig>
   return config;
 }
 
-/** Throws OPTION_INVALID. */
+/** The coordination store that the options select. Throws OPTION_INVALID. */
 export function storeOf({ coordination, nats }: MemberOptions): StoreAddress | Embedded {
   if (coordination === undefined) {
     if (nats instanceof Embedded) return nats;
@@ -175,7 +179,7 @@ export function storeOf({ coordination, nats }: MemberOptions): StoreAddress | E
   const given: unknown = coordination;
   if (typeof given === "string" || given instanceof URL)
     return parseStoreAddress(String(given), "coordination");
-  // Not its value: a database client's configuration contains a password.
+  // Report only the type: the value may be a database client's configuration, which contains a password.
   return refuse(
     `coordination must be a folder's path, a URL or an Embedded, not a value of type ${typeof given}`,
   );
@@ -201,15 +205,17 @@ function checkLinks({ peerTls = "secret", tlsFiles, secretFile = "" }: MemberOpt
   const example = '{ cert: "node.pem", key: "node-key.pem", ca: "ca.pem" }';
   if (tlsFiles !== undefined) checkFiles("tlsFiles", tlsFiles, ["cert", "key", "ca"], example);
   const { cert, key, ca } = tlsFiles ?? {};
-  const isWhole = [cert, key, ca].every((file) => file !== undefined && file !== "");
-  if (isWhole !== (peerTls === "certificate")) {
+  const hasAllFiles = [cert, key, ca].every((file) => file !== undefined && file !== "");
+  if (hasAllFiles !== (peerTls === "certificate")) {
     refuse(`peerTls "certificate" and tlsFiles must be set together; tlsFiles is ${example}`);
   }
 }
 
 const levels = ["debug", "info", "warn", "error"] as const;
 
-/** The application's logger, or the default one. Levels that it lacks are silent. Throws OPTION_INVALID if it has none. */
+/**
+ * The application's logger, or the default one. Levels that it lacks are silent. Throws OPTION_INVALID if it has none.
+ */
 export function loggerOf({ log, ...settings }: MemberOptions): Log {
   return log === undefined ? defaultLog : reworded(checkedLog(log), rewordFor(settings));
 }
@@ -228,11 +234,11 @@ function checkedLog(log: Log): Log {
   });
 }
 
-const texts = configNames.filter((name) => typeof defaultNodeConfig[name] === "string");
+const stringOptionNames = configNames.filter((name) => typeof defaultNodeConfig[name] === "string");
 
 /** Rejects invalid settings now, because they would otherwise cause obscure failures much later. */
 function checkConfig(config: NodeConfig & Record<string, unknown>): void {
-  for (const name of texts) {
+  for (const name of stringOptionNames) {
     if (typeof config[name] !== "string") refuse(`${name} must be a string, not ${described(config[name])}`);
   }
   for (const [name, { pattern, bound }] of Object.entries(bounds.names)) {

@@ -18,7 +18,7 @@ export function generateNodeId(): string {
 }
 
 export interface UnnamedMember {
-  /** Its `node` is the default id. */
+  /** `config.node` is the default ID. */
   readonly config: NodeConfig;
   readonly coordination: Coordination;
   readonly runtime: Runtime;

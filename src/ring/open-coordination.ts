@@ -15,17 +15,16 @@ import type { Startup } from "./startup.ts";
 
 export interface StoreOptions {
   readonly address: StoreAddress;
-  /** For a URL whose credentials can change: its latest value. */
+  /** Returns the store's latest URL, if its credentials can be rotated. */
   readonly currentUrl?: (() => string) | undefined;
-  /** Ignored for other stores. */
   readonly nats: Pick<NatsOptions, "files" | "domain" | "inboxPrefix" | "tlsFirst">;
   readonly runtime: Runtime;
   readonly log: Log;
 }
 
 /**
- * Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. Later errors are passed to
- * `failed`.
+ * Connects to the store. Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. Errors that aren't
+ * thrown are passed to `failed`.
  */
 export async function connectStore(
   { address, currentUrl, nats, runtime, log }: StoreOptions,
@@ -49,7 +48,9 @@ export function checkStoreAddress(address: StoreAddress): string {
 
 const storeNames = { nats: "NATS", postgres: "PostgreSQL", folder: "the coordination folder" } as const;
 
-/** Connects as a step of `startup`, and leaves no connection behind if that ends first. Throws as {@link connectStore}. */
+/**
+ * Connects as a step of `startup`, and leaves no connection behind if that ends first. Throws as {@link connectStore}.
+ */
 export async function openCoordination(options: StoreOptions, startup: Startup): Promise<Coordination> {
   const connecting = connectStore(options, startup.storeFailed);
   try {
@@ -61,7 +62,10 @@ export async function openCoordination(options: StoreOptions, startup: Startup):
   }
 }
 
-/** Nodes that share a folder connect over loopback, where encryption protects nothing. Links are authenticated either way. */
+/**
+ * Nodes that share a folder connect over loopback, where encryption protects nothing. Links are authenticated either
+ * way.
+ */
 export function defaultPeerTls(address: StoreAddress, { advertiseHost, peerHost }: Hosts): PeerTls {
   const isLoopback = [advertiseHost, peerHost].every((host) => host === "" || !isExposed(host));
   return address.kind === "folder" && isLoopback ? "off" : "secret";

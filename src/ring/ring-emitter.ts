@@ -10,16 +10,13 @@ import {
 import { releasedMapOf } from "./partition-map/released-map.ts";
 import type { RingEvents } from "./ring-options.ts";
 
-/**
- * Emits the ring's events. An exception in a listener is logged, and affects neither the ring nor other
- * listeners.
- */
+/** Emits the ring's events. An exception in a listener is logged, and affects neither the ring nor other listeners. */
 export class RingEmitter extends EventEmitter<RingEvents> {
-  readonly #events: Log;
+  readonly #log: Log;
 
   constructor(log: Log) {
     super();
-    this.#events = log;
+    this.#log = log;
   }
 
   /** Emits the events that follow from a new map, and the `"table"` event last. */
@@ -29,11 +26,11 @@ export class RingEmitter extends EventEmitter<RingEvents> {
     for (const member of joined) {
       // Don't log the members that joined before this node.
       if (previous.epoch > 0)
-        this.#events.info({ event: "member-joined", member: member.id, members }, `${member.id} has joined`);
+        this.#log.info({ event: "member-joined", member: member.id, members }, `${member.id} has joined`);
       this.notify("joined", member);
     }
     for (const member of left) {
-      this.#events.info(
+      this.#log.info(
         { event: "member-left", member: member.id, members },
         `${member.id} is no longer a member`,
       );
@@ -43,7 +40,7 @@ export class RingEmitter extends EventEmitter<RingEvents> {
     if (lost.length > 0) {
       const here = lost.filter((partition) => map.assignments[partition]!.owner === nodeId);
       const message = `${lost.length} partitions lost their owner and its entries; ${here.length} start empty here`;
-      this.#events.error({ event: "partitions-lost", partitions: lost, here, epoch: map.epoch }, message);
+      this.#log.error({ event: "partitions-lost", partitions: lost, here, epoch: map.epoch }, message);
       this.notify("lost", lost);
     }
     this.notify("map", map, previous);
@@ -56,10 +53,7 @@ export class RingEmitter extends EventEmitter<RingEvents> {
       try {
         Reflect.apply(listener, this, args);
       } catch (error) {
-        this.#events.error(
-          { event: "listener-failed", of: event, error: messageOf(error) },
-          "a listener threw",
-        );
+        this.#log.error({ event: "listener-failed", of: event, error: messageOf(error) }, "a listener threw");
       }
     }
   }

@@ -40,9 +40,7 @@ export interface RingOptions<R = never> {
   readonly selfWatchingMax?: number;
   /** The state of this node's disk at startup; absent without persistence. */
   readonly disk?: RingDisk;
-  /**
-   * Creates the partition host, which holds and moves the partitions' data. Absent for a ring without data.
-   */
+  /** Creates the partition host, which holds and moves the partitions' data. Absent for a ring without data. */
   readonly host?: (ring: R) => PartitionHost;
 }
 
@@ -57,7 +55,10 @@ export interface RingEvents {
   clients: [clients: readonly Member[]];
   /** Partitions whose owner is gone without having handed them over; their new owners start without its entries. */
   lost: [partitions: number[]];
-  /** For internal listeners: readiness isn't worth waiting for, because all holders have vanished or this node has yielded. */
+  /**
+   * For internal listeners: readiness isn't worth waiting for, because all holders have vanished or this node has
+   * yielded.
+   */
   unavailable: [];
   /** The set of partitions that this node serves has changed. */
   owned: [];

@@ -1,6 +1,5 @@
 /**
- * The resources that a ring needs: its buckets, the cluster settings, the open peer port and this node's
- * member entry.
+ * The resources that a ring needs: its buckets, the cluster settings, the open peer port and this node's member entry.
  */
 
 import { type About, thisRelease } from "../config/release.ts";
@@ -25,7 +24,10 @@ export interface RingParts {
   readonly self: Member;
 }
 
-/** Nothing stays open if it throws: PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED, DEADLINE_EXCEEDED, CLOSED. */
+/**
+ * Opens the buckets and the peer port. Throws PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED,
+ * DEADLINE_EXCEEDED or CLOSED, and then leaves nothing open.
+ */
 export async function openParts(options: RingOptions, startup: Startup): Promise<RingParts> {
   const { config, coordination, runtime, transport, log } = options;
   const { platform: clusterName, partitions } = config;

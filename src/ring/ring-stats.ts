@@ -31,7 +31,7 @@ export function ringStats(map: PartitionMap, owned: number, isCoordinator: boole
 export interface RingDiagnostics {
   /** Milliseconds since the lease was last renewed; infinite before the first time. */
   readonly leaseAgeMs: number;
-  /** Whether this node has been trying in vain to renew its lease, for as long as a lease lasts. */
+  /** Whether this node's attempts to renew its lease have been failing for a whole lease period. */
   readonly isCutOff: boolean;
   readonly owned: OwnedStates;
   /** Counters of ownership changes on this node. */
@@ -40,7 +40,7 @@ export interface RingDiagnostics {
   readonly isStoring: boolean;
   /** For each option that should match on all members, whether it differs. */
   readonly differing: Readonly<Record<string, boolean>>;
-  /** By the other member's id, by how many milliseconds its wall clock is ahead of this node's. */
+  /** How many milliseconds each other member's wall clock is ahead of this node's, by ID. */
   readonly clocksAheadMs: Readonly<Record<string, number>>;
   /** The number of live nodes whose addresses are unreachable from here. */
   readonly suspectedAddresses: number;
@@ -60,9 +60,9 @@ export function ringDiagnostics(services: RingServices, ownership: Ownership): R
   const { problem, watchFailure } = store;
   const { differences } = settings;
   const { id } = membership.self;
-  const refused =
+  const writeWarnings =
     problem === "" ? [] : [`${id} is connected to ${store.name}, but its writes fail: ${problem}`];
-  const deaf =
+  const watchWarnings =
     watchFailure === ""
       ? []
       : [`${id} is connected to ${store.name}, but receives no updates: ${watchFailure}`];
@@ -78,7 +78,7 @@ export function ringDiagnostics(services: RingServices, ownership: Ownership): R
     clocksAheadMs: clocks.aheadMs(),
     suspectedAddresses: addresses.length,
     warnings: [
-      ...[...refused, ...deaf, ...store.warnings, ...addresses],
+      ...[...writeWarnings, ...watchWarnings, ...store.warnings, ...addresses],
       ...services.storeCopy.warnings,
       ...services.succession.warnings,
       ...differences.map(describeDifference),

@@ -65,8 +65,8 @@ export class Ring extends RingEmitter {
   readonly #coordinator: Coordinator;
   readonly #ownership: Ownership;
   readonly #calls: Calls;
-  readonly #own: PartitionsHook[] = [];
-  readonly #release: PartitionsHook[] = [];
+  readonly #onOwnHooks: PartitionsHook[] = [];
+  readonly #onReleaseHooks: PartitionsHook[] = [];
   readonly #departure: Departure;
   readonly #failedDisk: FailedDisk;
   #leaving: Promise<void> | undefined;
@@ -99,7 +99,7 @@ export class Ring extends RingEmitter {
       const refusal = candidacy.refusal || (hasTimedOut ? candidacy.problem : "");
       await ring.#abandon();
       if (refusal === "" || startup.isAborted) throw error;
-      // The error may add advice to the refusal.
+      // Keep an error that already starts with the refusal, because it may add advice.
       if (error instanceof RingcacheError && error.message.startsWith(refusal)) throw error;
       throw new RingcacheError("JOIN_REFUSED", refusal, { cause: error });
     }
@@ -115,8 +115,8 @@ export class Ring extends RingEmitter {
     this.#log = log;
     this.#runtime = runtime;
     this.#closed = options.closed;
-    if (options.onOwn !== undefined) this.#own.push(options.onOwn);
-    if (options.onRelease !== undefined) this.#release.push(options.onRelease);
+    if (options.onOwn !== undefined) this.#onOwnHooks.push(options.onOwn);
+    if (options.onRelease !== undefined) this.#onReleaseHooks.push(options.onRelease);
     const mapStore = new MapStore({
       bucket,
       runtime,
@@ -131,7 +131,8 @@ export class Ring extends RingEmitter {
       this.notify("lease");
       this.#ownership.check();
     };
-    // A node that has yielded gives up its own partitions, but not what it had loaded from its disk.
+    // After yielding, a node offers its retained data only if it has a disk: it gives up its own partitions, but not
+    // the data that it had loaded from the disk.
     const offer = new ReplicaOffer(options.disk, () =>
       this.#services.succession.candidacy.hasYielded && !options.disk ? undefined : host?.retained?.(),
     );
@@ -188,8 +189,8 @@ export class Ring extends RingEmitter {
         log,
         mapStore,
         host,
-        onOwn: () => this.#own,
-        onRelease: () => this.#release,
+        onOwn: () => this.#onOwnHooks,
+        onRelease: () => this.#onReleaseHooks,
         isDead: (member) => this.#services.crashDetector.isDead(member),
         isUnreachable: (member) => this.#services.isolation.shouldDrop(member),
         isBroken: (partition, member) => host?.isBroken(partition, member) === true,
@@ -225,12 +226,12 @@ export class Ring extends RingEmitter {
     this.peers.onLink((peer, event) => this.#services.crashDetector.linkEvent(peer, event));
     startup.cause = () => this.#services.restoreWaitsFor;
     startup.refusal = () => this.#services.succession.candidacy.problem;
-    // Load the member records and the map in parallel. A failure surfaces later, where the records are
-    // awaited.
+    // Load the member records and the map in parallel. A failure surfaces later, where the records are awaited.
     this.#services.membership.startWatch().catch(() => undefined);
     await passStartGate(this.#mapStore, { ...options, startup, saved: options.disk });
-    const isThere = (): boolean => livingMembers(this.map).length > 0;
-    if (this.isClient) await startup.within("a member", this.#waitFor(isThere, startTimeoutMs, "a member"));
+    const hasMembers = (): boolean => livingMembers(this.map).length > 0;
+    if (this.isClient)
+      await startup.within("a member", this.#waitFor(hasMembers, startTimeoutMs, "a member"));
     const { self } = this.#services.membership;
     requireCompatible(this.map, self, this.config.role);
     await startup.within("the members", requireSameKind(this, self));
@@ -265,9 +266,7 @@ export class Ring extends RingEmitter {
     return this.config.node;
   }
 
-  /**
-   * The incarnation under which this node's calls are sent. A fenced node gets a new one before it rejoins.
-   */
+  /** The incarnation under which this node's calls are sent. A fenced node gets a new one before it rejoins. */
   get incarnation(): string {
     return this.peers.self.incarnation;
   }
@@ -285,9 +284,7 @@ export class Ring extends RingEmitter {
     return releasedMapOf(this.map);
   }
 
-  /**
-   * The live clients that this node knows. They aren't in the map, and only members can {@link call} them.
-   */
+  /** The live clients that this node knows. They aren't in the map, and only members can {@link call} them. */
   get clients(): readonly Member[] {
     return this.#services.membership.clients();
   }
@@ -296,9 +293,7 @@ export class Ring extends RingEmitter {
     return this.#coordinator.holder;
   }
 
-  /**
-   * Whether this node's lease is valid and, unless it is a client, the map includes its current incarnation.
-   */
+  /** Whether this node's lease is valid and, unless it is a client, the map includes its current incarnation. */
   get isMember(): boolean {
     const { leaseHolds, self } = this.#services.membership;
     if (this.isClient) return leaseHolds;
@@ -316,8 +311,7 @@ export class Ring extends RingEmitter {
   }
 
   /**
-   * `left`: the node has handed everything over and accepts no partitions, even if a coordinator still
-   * assigns some.
+   * `left`: the node has handed everything over and accepts no partitions, even if a coordinator still assigns some.
    */
   get state(): "open" | "leaving" | "left" | "closed" {
     return this.#departure.state;
@@ -422,13 +416,13 @@ export class Ring extends RingEmitter {
     return this.#ownership.active();
   }
 
-  /** Adds a hook. One that is added after the join isn't called for what this node owns already. */
+  /** Adds an `onOwn` hook. The hook isn't called for partitions that this node already owns. */
   onOwn(hook: PartitionsHook): void {
-    this.#own.push(hook);
+    this.#onOwnHooks.push(hook);
   }
 
   onRelease(hook: PartitionsHook): void {
-    this.#release.push(hook);
+    this.#onReleaseHooks.push(hook);
   }
 
   /** Serves calls of `method`, 1 to 255 bytes of UTF-8; a second handler replaces the first. */
@@ -436,7 +430,10 @@ export class Ring extends RingEmitter {
     this.#calls.handle(method, handler as Handler);
   }
 
-  /** Calls a member by id. Throws NODE_UNKNOWN, METHOD_UNKNOWN, HANDLER_FAILED, PEER_*, LINK_LOST, DEADLINE_EXCEEDED, OVERLOADED, VALUE_TOO_LARGE. */
+  /**
+   * Calls a member by id. Throws NODE_UNKNOWN, METHOD_UNKNOWN, HANDLER_FAILED, PEER_*, LINK_LOST, DEADLINE_EXCEEDED,
+   * OVERLOADED, VALUE_TOO_LARGE.
+   */
   call<R = unknown>(
     node: string,
     method: string,
@@ -447,9 +444,8 @@ export class Ring extends RingEmitter {
   }
 
   /**
-   * Calls the owner of `key`. The handler starts only on a node that serves the partition in that tick.
-   * During a move the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome `unknown` the
-   * handler may have run.
+   * Calls the owner of `key`. The handler starts only on a node that serves the partition in that tick. During a move
+   * the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome `unknown` the handler may have run.
    */
   callOwner<R = unknown>(
     key: string | Uint8Array,
@@ -472,7 +468,7 @@ export class Ring extends RingEmitter {
     return keptAlive(this.#runtime, this.#calls.broadcast(method, payload, timeoutMs));
   }
 
-  /** By how many milliseconds that member's wall clock is ahead of this node's; undefined: not measured yet. */
+  /** How many milliseconds the member's wall clock is ahead of this node's; undefined if not measured yet. */
   aheadMs(incarnation: string): number | undefined {
     const member = this.map.members.find((one) => one.incarnation === incarnation);
     return member && this.#services.clocks.aheadMsOf(member.id);
@@ -518,7 +514,7 @@ export class Ring extends RingEmitter {
   }
 
   /**
-   * For a process that has had a shutdown signal: see `partition-map/standby.ts`. If it `handsOver`, this resolves like
+   * Puts this node on standby after a shutdown signal; see `partition-map/standby.ts`. With `handsOver`, resolves like
    * {@link drain}. Otherwise the node keeps its partitions. Needs `Feature.standby`.
    */
   standBy(handsOver: boolean): Promise<void> {
@@ -529,7 +525,10 @@ export class Ring extends RingEmitter {
     return this.#departure.isOnStandby;
   }
 
-  /** Keeps serving while the applications of other nodes on standby need this one, until 8 s after {@link standBy} at most. */
+  /**
+   * Keeps serving while the applications of other nodes on standby need this one, until 8 s after {@link standBy} at
+   * most.
+   */
   awaitStandbys(fitsInOneMember: boolean): Promise<void> {
     return keptAlive(this.#runtime, this.#departure.awaitStandbys(fitsInOneMember));
   }
@@ -548,9 +547,8 @@ export class Ring extends RingEmitter {
   }
 
   /**
-   * Leaves without a handover. The node stops serving once `drained` has resolved, and gives up its
-   * membership once `saved` has. Other nodes take over the partitions that they have replicas of; the rest
-   * wait for this node's disk.
+   * Leaves without a handover. The node stops serving once `drained` has resolved, and gives up its membership once
+   * `saved` has. Other nodes take over the partitions that they have replicas of; the rest wait for this node's disk.
    */
   async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
     await keptAlive(this.#runtime, this.#departure.withdraw(drained, saved));

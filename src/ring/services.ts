@@ -9,7 +9,7 @@ import type { Log } from "../telemetry/log.ts";
 import { MemberAdmission } from "./coordinator/admission.ts";
 import { Connectivity } from "./coordinator/connectivity.ts";
 import { isCertified } from "./decisions/compatibility.ts";
-import { CrashDetector, nameInStore } from "./health/crash-detector.ts";
+import { CrashDetector, presenceNameOf } from "./health/crash-detector.ts";
 import { Fencing } from "./health/fencing.ts";
 import { Isolation } from "./health/isolation.ts";
 import { Pacer } from "./health/pacer.ts";
@@ -23,7 +23,7 @@ import { memberOfRecord } from "./membership/member-record.ts";
 import { Membership } from "./membership/membership.ts";
 import { ReplicaCapacityCheck } from "./membership/replica-capacity.ts";
 import { SettingsComparison, sharedSettings } from "./membership/shared-settings.ts";
-import { feedSourcesOf } from "./membership/shared-watch.ts";
+import { pollSourcesOf } from "./membership/shared-watch.ts";
 import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
 import { isPredecessor } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
@@ -84,15 +84,13 @@ export interface RingServicesOptions
    * if peer leases aren't enough.
    */
   grantors(partition: number): readonly PeerIdentity[];
-  /** Records of members have changed. */
   membersChanged(): void;
-  /** Records of clients have changed. */
   clientsChanged(): void;
-  /** A peer's crash was proven, or the set of reachable peers has changed. */
+  /** Called when a peer's crash is proven, or the set of reachable peers has changed. */
   peersChanged(): void;
   /** A peer's crash is proven. Called repeatedly while action may still be needed. */
   processIsDead(peer: PeerIdentity): void;
-  /** Requests that were waiting for a lease may be servable again. */
+  /** Called when requests that were waiting for a lease may be servable again. */
   regained(): void;
   fenced(): void;
   beat(): void;
@@ -120,11 +118,8 @@ export class RingServices {
   readonly storeCopy: StoreCopyCheck;
   readonly crashDetector: CrashDetector;
   readonly takeoverDelay: TakeoverDelay;
-  /**
-   * This node's latest incarnation that appeared in a map. Once admitted, an incarnation stops offering its
-   * data.
-   */
-  #joinedAs = "";
+  /** This node's latest incarnation that appeared in a map. Once admitted, an incarnation stops offering its data. */
+  #admittedIncarnation = "";
 
   constructor(options: RingServicesOptions) {
     this.#options = options;
@@ -139,7 +134,7 @@ export class RingServices {
     this.membership = new Membership({
       bucket: members,
       peers,
-      feedSources: () => this.#feedSources(),
+      pollSources: () => this.#pollSources(),
       runtime,
       log,
       heartbeatMs,
@@ -151,8 +146,9 @@ export class RingServices {
         const reach = this.membership.view.reach.encode(this.#heartbeats.reach());
         return refusals.length === 0 ? reach : { ...reach, refusals };
       },
-      disk: () => (this.#joinedAs === this.membership.self.incarnation ? undefined : options.offer()),
-      // The members would leave the restoration to a node that reports a newer map.
+      disk: () =>
+        this.#admittedIncarnation === this.membership.self.incarnation ? undefined : options.offer(),
+      // An outsider reports no map. It may not restore one, but the members would wait for it if its map were newer.
       lastMap: () => (this.isOutsider ? undefined : this.#restorer.lastMap()),
       isStillMember: async () => {
         // Clients aren't in the map, so a client can't tell whether it was declared dead. It rejoins.
@@ -162,7 +158,7 @@ export class RingServices {
         return member?.incarnation === this.membership.self.incarnation && member.dead === "";
       },
       isAlive: async (peer) => {
-        const name = nameInStore(config.platform, peer);
+        const name = presenceNameOf(config.platform, peer);
         const answers = [peers.probe(peer, probeTimeoutMs), options.coordination.seek(name, probeTimeoutMs)];
         return (await Promise.all(answers)).some((answer) => answer === "alive" || answer === "present");
       },
@@ -299,7 +295,7 @@ export class RingServices {
     this.fencing = new Fencing({ ...options, membership, isolation, heartbeats: this.#heartbeats });
   }
 
-  /** See `decisions/eligibility.ts`. */
+  /** Whether this node must neither coordinate nor declare deaths; see `decisions/eligibility.ts`. */
   get isOutsider(): boolean {
     return this.succession.candidacy.isOutsider;
   }
@@ -314,7 +310,9 @@ export class RingServices {
     if (this.#restorer instanceof MapRestorer && this.#restorer.waitsFor !== "")
       return this.#restorer.waitsFor;
     const { newerMap } = mapStore;
-    return newerMap === undefined || this.#joinedAs !== "" ? "" : describeNewerMap(newerMap, config.platform);
+    return newerMap === undefined || this.#admittedIncarnation !== ""
+      ? ""
+      : describeNewerMap(newerMap, config.platform);
   }
 
   /** Writes this node's record. Throws NODE_ID_IN_USE, COORDINATION_REFUSED and the errors of `startup`. */
@@ -323,7 +321,8 @@ export class RingServices {
       await startup.within(`the id ${this.membership.self.id} to be free`, this.membership.start());
     } catch (error) {
       if (!(error instanceof RingcacheError && error.code === "NODE_ID_IN_USE")) throw error;
-      // On a copy of the store, the node that has this id belongs to the original.
+      // The ID may be taken because this store is a copy and its holder runs on the original. If so, report that
+      // instead.
       await startup.within("the members", this.storeCopy.run(false));
       if (this.#options.joinHistory !== undefined)
         await startup.within("the members", this.succession.candidacy.assess());
@@ -336,26 +335,22 @@ export class RingServices {
   /** Must be called with every new map. */
   mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const { id, incarnation } = this.membership.self;
-    if (memberOf(map, id)?.incarnation === incarnation) this.#joinedAs = incarnation;
+    if (memberOf(map, id)?.incarnation === incarnation) this.#admittedIncarnation = incarnation;
     this.succession.mapChanged(map, previous);
     this.membership.view.reach.follow(map);
-    // Otherwise calls to a hung member would wait until their deadlines, although its partitions have new
-    // owners.
+    // Fail the calls to dead members. If one hangs, they would wait out their deadlines despite the new owners.
     for (const member of newlyDead(map, previous)) this.#options.peers.giveUp(member);
     this.#heartbeats.setMembers(this.membership.self, map.members, partners(map, id));
     this.#updateCrashDetector();
     this.crashDetector.pruneProofs(map.members);
   }
 
-  /**
-   * The members to poll for member records. Empty until this node is admitted, so it watches the store
-   * itself.
-   */
-  #feedSources(): readonly Member[] {
+  /** The members to poll for member records. Empty until this node is admitted, so it watches the store itself. */
+  #pollSources(): readonly Member[] {
     const { config, coordinator, selfWatchingMax, mapStore } = this.#options;
     const { id, incarnation } = this.membership.self;
     const isAdmitted = config.role === "client" || memberOf(mapStore.map, id)?.incarnation === incarnation;
-    return isAdmitted ? feedSourcesOf(mapStore.map, coordinator(), selfWatchingMax) : [];
+    return isAdmitted ? pollSourcesOf(mapStore.map, coordinator(), selfWatchingMax) : [];
   }
 
   /** Points the crash detector at the other members and the clients. Clients don't detect crashes. */
@@ -389,10 +384,10 @@ export class RingServices {
    */
   #checkHealth(ranMs: number): boolean {
     const { peersChanged, regained, beat, coordination } = this.#options;
-    const isWhole = this.isolation.check(ranMs) && coordination.status === "connected";
+    const isHealthy = this.isolation.check(ranMs) && coordination.status === "connected";
     if (this.storeCopy.hasPassed) this.#exchange.poll();
     if (!this.membership.leaseHolds) regained();
-    if (this.#heartbeats.unreachable().length === 0) return isWhole;
+    if (this.#heartbeats.unreachable().length === 0) return isHealthy;
     peersChanged();
     // Operations are blocked until the unreachable member's lease expires, so don't wait a whole heartbeat to
     // notice that.

@@ -13,7 +13,10 @@ import { readSettings } from "./partition-map/settings.ts";
 import type { Startup } from "./startup.ts";
 
 const pollMs = 100;
-/** Other nodes need a lease to declare a member dead and another to collect reports; the rest is margin. */
+/**
+ * How many lease periods a conflict may last before the start is refused. Other nodes need one to declare a member dead
+ * and another to collect reports; the rest is margin.
+ */
 const waitLeases = 4;
 
 export interface StartGateOptions {
@@ -25,7 +28,7 @@ export interface StartGateOptions {
   readonly saved: SavedState | undefined;
 }
 
-/** Decides before the data folder is opened, so that a refused start changes no byte of it. Throws as {@link passStartGate}. */
+/** Runs {@link passStartGate} before the data folder is opened, so that a refused start leaves the folder unchanged. */
 export async function precheckStart(options: StartGateOptions): Promise<void> {
   const { config, coordination, runtime, log, startup, saved } = options;
   if (saved?.map === undefined) return;
@@ -43,7 +46,10 @@ export async function precheckStart(options: StartGateOptions): Promise<void> {
   }
 }
 
-/** Starts `mapStore` and waits for a decision. Throws DATA_DIR_FOREIGN, DATA_DIR_OUT_OF_SYNC and the errors of `startup`. */
+/**
+ * Starts `mapStore` and waits for a decision. Throws DATA_DIR_FOREIGN, DATA_DIR_OUT_OF_SYNC and the errors of
+ * `startup`.
+ */
 export async function passStartGate(mapStore: MapStore, options: StartGateOptions): Promise<void> {
   const { config, runtime, startup, saved } = options;
   await startup.within("the partition map", mapStore.start());
@@ -67,14 +73,14 @@ export async function passStartGate(mapStore: MapStore, options: StartGateOption
     if (decision.action === "refuse") throw refusalOf(decision.reason, options);
     const what =
       decision.reason === "recovery-pending"
-        ? `the nodes of cluster ${request?.cluster} to restore it from their data folders${correctionOf(saved, config.platform)}`
+        ? `the nodes of cluster ${request?.cluster} to restore it from their data folders${correctionAdvice(saved, config.platform)}`
         : "a partition map that agrees with the data folder";
     await startup.within(what, sleep(runtime, pollMs));
   }
 }
 
-/** The operator may have mistyped the id. */
-function correctionOf(saved: SavedState | undefined, clusterName: string): string {
+/** Advice on correcting a pending recovery request, in case the operator has mistyped the cluster ID. */
+function correctionAdvice(saved: SavedState | undefined, clusterName: string): string {
   const own = saved?.map?.history?.id;
   const instead = own
     ? `, or \`ringcache recover --cluster ${own} --platform ${clusterName}\` for this folder's cluster`

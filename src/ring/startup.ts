@@ -25,11 +25,11 @@ export class Startup {
   #deadline: Timer;
   /** The deadline, on the monotonic clock. */
   #endsAtMs: number;
-  readonly #over: Promise<never>;
+  readonly #failure: Promise<never>;
   isAborted = false;
   /** The last attempt to use the coordination store has failed. */
   isStoreFailing = false;
-  /** Explains the wait better than the pending step does, unless it returns an empty string. */
+  /** Returns why the partition map is unavailable, or an empty string. Messages prefer this to the pending step. */
   cause: () => string = () => "";
   /** Why the node can't be admitted at present, or an empty string. Startup continues, because that may change. */
   refusal: () => string = () => "";
@@ -47,11 +47,11 @@ export class Startup {
     this.#describe = describe;
     this.#runtime = runtime;
     this.#log = log;
-    this.#over = new Promise((_resolve, reject) => {
+    this.#failure = new Promise((_resolve, reject) => {
       this.#fail = reject;
     });
     // Avoid an unhandled rejection if no step is waiting.
-    this.#over.catch(() => {});
+    this.#failure.catch(() => {});
     this.#timeoutMs = timeoutMs;
     this.#endsAtMs = runtime.monotonicMs() + timeoutMs;
     this.#deadline = this.#armDeadline();
@@ -69,7 +69,7 @@ export class Startup {
     this.isStoreFailing = true;
   };
 
-  /** What the start is waiting for; empty while it does its own work, and once it is over. */
+  /** Describes the step that startup is waiting for; empty during local work, and once startup has ended. */
   get awaited(): string {
     if (this.#isOver || this.#waitsFor === "") return "";
     const cause = this.cause();
@@ -93,7 +93,7 @@ export class Startup {
   /** Settles as `step` does, or rejects as soon as the start can't succeed any more. */
   within<T>(waitsFor: string, step: Promise<T>): Promise<T> {
     this.#waitsFor = waitsFor;
-    return Promise.race([this.#over, step]);
+    return Promise.race([this.#failure, step]);
   }
 
   /** Like {@link within}, but pauses the deadline. For finite local work that logs its own progress. */

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { Peers } from "../../src/peers/peers.ts";
 import { encodeRecord } from "../../src/ring/membership/member-record.ts";
 import { detachStore } from "../../src/ring/recovery/detach.ts";
-import { askForLease } from "../../src/ring/recovery/last-map-wire.ts";
+import { askIfLeased } from "../../src/ring/recovery/last-map-wire.ts";
 import { PeerKind } from "../../src/ring/rpc/calls.ts";
 import { encodeCall } from "../../src/ring/rpc/rpc.ts";
 import type { SimStore } from "../simulation/fakes/sim-store.ts";
@@ -140,7 +140,7 @@ test("an unknown peer gets no reply to any kind of request, except those that gi
   expect(calls).toEqual([]);
   expect(member.events).not.toContain("link-closed");
   expect((await fleet.sim.settle(ask(peerLease, Buffer.of(0, 0, 1, 0)), 1_000))[0]).toBe(0);
-  expect(await fleet.sim.settle(askForLease(peers, address, 1_000), 2_000)).toBe(true);
+  expect(await fleet.sim.settle(askIfLeased(peers, address, 1_000), 2_000)).toBe(true);
   // A member without its store would give a known peer its map.
   member.coordination.cutOff();
   await fleet.wait(100);

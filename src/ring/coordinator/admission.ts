@@ -16,7 +16,7 @@ import type { Refusal } from "../membership/member-record.ts";
 import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { Connectivity } from "./connectivity.ts";
 
-const witnesses = 2;
+const witnessesMin = 2;
 /** The maximum number of members that test a newcomer before it is refused. */
 const witnessesMax = 5;
 const retryDelayMs = backoff({ firstMs: 250, maxMs: 10_000 });
@@ -30,7 +30,7 @@ export interface AdmissionOptions {
   readonly log: Log;
   readonly connectivity: Connectivity;
   self(): Member;
-  /** A newcomer can be admitted or checked again, or {@link MemberAdmission.refusals} has changed. */
+  /** Called when a newcomer can be admitted or checked again, or {@link MemberAdmission.refusals} has changed. */
   changed(): void;
 }
 
@@ -43,7 +43,7 @@ interface Application {
 
 export class MemberAdmission {
   readonly #options: AdmissionOptions;
-  /** By incarnation. */
+  /** The admission state of each newcomer, by incarnation. */
   readonly #applications = new Map<string, Application>();
   #refusals: readonly Refusal[] = [];
 
@@ -56,10 +56,7 @@ export class MemberAdmission {
     return this.#refusals;
   }
 
-  /**
-   * Returns `expected` without the newcomers that haven't passed the admission check yet, and starts their
-   * checks.
-   */
+  /** Returns `expected` without the newcomers that haven't passed the admission check yet, and starts their checks. */
   admit(expected: readonly Member[], map: PartitionMap): Member[] {
     const isKnown = ({ id, incarnation }: Member): boolean => memberOf(map, id)?.incarnation === incarnation;
     const newcomers = new Set(expected.filter((member) => member.dead === "" && !isKnown(member)));
@@ -81,8 +78,7 @@ export class MemberAdmission {
   }
 
   /**
-   * `mismatch` says why the newcomer's release, link protection or kind is incompatible with the cluster, or is
-   * empty.
+   * `mismatch` says why the newcomer's release, link protection or kind is incompatible with the cluster, or is empty.
    */
   #isAdmitted(newcomer: Member, members: readonly Member[], mismatch: string): boolean {
     const { incarnation } = newcomer;
@@ -160,18 +156,18 @@ export class MemberAdmission {
           (error: unknown) =>
             `the connectivity check could not be requested from ${member.id} (${messageOf(error)}). ${connectivity.advice(newcomer, member)}`,
         );
-    const wanted = Math.min(witnesses, members.length);
+    const wanted = Math.min(witnessesMin, members.length);
     const reasons: string[] = [];
-    let met = 0;
-    while (met < wanted && asked.length > 0) {
-      const round = asked.splice(0, wanted - met);
+    let passed = 0;
+    while (passed < wanted && asked.length > 0) {
+      const round = asked.splice(0, wanted - passed);
       const answers = await Promise.all(round.map(ask));
       for (const answer of answers) {
-        if (answer === "") met++;
+        if (answer === "") passed++;
         else reasons.push(answer);
       }
     }
-    return met >= wanted ? "" : reasons[0]!;
+    return passed >= wanted ? "" : reasons[0]!;
   }
 
   #setRefusal({ incarnation }: PeerIdentity, refusal?: Refusal): void {

@@ -5,8 +5,8 @@ import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
-/** Covers connecting in both directions. */
-const meetTimeoutMs = 3_000;
+/** Timeout of a two-way check, which covers the connections in both directions. */
+const checkTimeoutMs = 3_000;
 const dialBackTimeoutMs = 1_500;
 
 const probeDescriptions = {
@@ -17,7 +17,7 @@ const probeDescriptions = {
 
 export interface ConnectivityOptions {
   readonly peers: Pick<Peers, "handle" | "requestPromise" | "probe">;
-  /** See `clusterFlags`. */
+  /** The command-line flags that select this cluster, for the commands that messages suggest. */
   readonly clusterFlags: string;
   self(): PeerAddress;
 }
@@ -37,13 +37,16 @@ export class Connectivity {
     });
   }
 
-  /** Checks the newcomer from this node. Returns an empty string on success, and otherwise the reason without a final period. */
+  /**
+   * Checks the newcomer from this node. Returns an empty string on success, and otherwise the reason without a final
+   * period.
+   */
   async check(newcomer: PeerAddress): Promise<string> {
     const { peers, self } = this.#options;
     const own = self();
     let found: string;
     try {
-      found = String(await peers.requestPromise(newcomer, PeerKind.dialBack, encode(own), meetTimeoutMs));
+      found = String(await peers.requestPromise(newcomer, PeerKind.dialBack, encode(own), checkTimeoutMs));
     } catch (error) {
       // A 0.1.0 node can't dial back, but the handshake has shown that it is reachable.
       if (isUnsupported(error)) return "";
@@ -59,7 +62,7 @@ export class Connectivity {
     const { peers, self } = this.#options;
     if (witness.incarnation === self().incarnation) return await this.check(newcomer);
     try {
-      const timeoutMs = meetTimeoutMs + dialBackTimeoutMs;
+      const timeoutMs = checkTimeoutMs + dialBackTimeoutMs;
       return String(await peers.requestPromise(witness, PeerKind.meet, encode(newcomer), timeoutMs));
     } catch (error) {
       // A 0.1.0 node can't be a witness, so this node checks in its place.
@@ -68,9 +71,9 @@ export class Connectivity {
     }
   }
 
-  /** What an operator can do about a failed check, without a final period. Being a member doesn't make a node the right one. */
-  advice(newcomer: PeerAddress, member: PeerAddress, isTrust = false): string {
-    const suspects = isTrust
+  /** Advises the operator on a failed check, without a final period. Names both nodes, as either may be at fault. */
+  advice(newcomer: PeerAddress, member: PeerAddress, isUntrusted = false): string {
+    const suspects = isUntrusted
       ? "secrets and certificates"
       : "--advertise addresses and the firewalls between them";
     return (
@@ -84,7 +87,7 @@ function isUnsupported(error: unknown): boolean {
   return error instanceof RingcacheError && error.code === "METHOD_UNKNOWN";
 }
 
-/** The address is right, but the two have different secrets or certificates. */
+/** Whether a connection reached the right address, but failed because the secrets or certificates differ. */
 function isTrustError(error: unknown): boolean {
   const cause = isError(error) ? error.cause : undefined;
   return cause instanceof RingcacheError && cause.code === "PEER_UNTRUSTED";

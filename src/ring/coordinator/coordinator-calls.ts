@@ -1,16 +1,14 @@
 /** The RPC methods that members call on the coordinator. */
 import type { PeerIdentity } from "../../peers/messages.ts";
-import type { GatheredChanges, OwnersChanges } from "../ownership/gathered-changes.ts";
+import type { ChangeRequest } from "../ownership/gathered-changes.ts";
 import type { Handler } from "../rpc/rpc.ts";
 import type { Coordinator } from "./coordinator.ts";
 
-/** {@link Coordinator.replan} */
 export const planMethod = "ring.plan";
-/** {@link Coordinator.forget} */
 export const forgetMethod = "ring.forget";
-/** `Upgrade.finish`; since 0.2.0 */
+/** Served since 0.2.0. */
 export const finishUpgradeMethod = "ring.finish-upgrade";
-/** {@link GatheredChanges.add}; since 0.2.0 */
+/** Served since 0.2.0. */
 export const changeMethod = "ring.change";
 
 export function serveCoordinator(
@@ -20,5 +18,5 @@ export function serveCoordinator(
   ring.handle(planMethod, () => coordinator.replan());
   ring.handle(forgetMethod, (member: PeerIdentity) => coordinator.forget(member));
   ring.handle(finishUpgradeMethod, () => coordinator.upgrade.finish());
-  ring.handle(changeMethod, (asked: OwnersChanges) => coordinator.gathered.add(asked));
+  ring.handle(changeMethod, (asked: ChangeRequest) => coordinator.gathered.add(asked));
 }

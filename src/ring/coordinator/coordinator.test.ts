@@ -60,7 +60,7 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
     bucket: members,
     heartbeatMs,
     self,
-    ...{ peers: { call() {}, handle() {} }, feedSources: () => [] },
+    ...{ peers: { call() {}, handle() {} }, pollSources: () => [] },
     isAlive: async () => false,
     changed: () => coordinator.membersChanged(),
     leaseRegained: () => {},

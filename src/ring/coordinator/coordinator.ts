@@ -1,7 +1,6 @@
 /**
- * The coordinator detects dead members and plans partition maps. It is the member that wins the
- * {@link LeaderElection}. Maps are published by compare-and-set, and a member is declared dead only by a
- * compare-and-set on its own record.
+ * The coordinator detects dead members and plans partition maps. It is the member that wins the {@link LeaderElection}.
+ * Maps are published by compare-and-set, and a member is declared dead only by a compare-and-set on its own record.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -20,7 +19,7 @@ import { plan } from "../placement/plan.ts";
 import type { MemberAdmission } from "./admission.ts";
 import { GracePeriods, type GracePeriodsOptions } from "./grace-periods.ts";
 import { LeaderElection } from "./leader-election.ts";
-import { forgetLeavers } from "./leavers.ts";
+import { purgeDepartedNodes } from "./leavers.ts";
 import { logMap } from "./map-log.ts";
 import { Roster } from "./roster.ts";
 
@@ -29,9 +28,7 @@ import { Roster } from "./roster.ts";
  * except for the first.
  */
 const planEveryMs = 100;
-/**
- * Delay before retrying to mark a crashed member dead, when its final renewal made the compare-and-set fail.
- */
+/** Delay before retrying to mark a crashed member dead, when its final renewal made the compare-and-set fail. */
 const markDeadRetryMs = 20;
 
 export interface CoordinatorOptions extends GracePeriodsOptions {
@@ -45,7 +42,7 @@ export interface CoordinatorOptions extends GracePeriodsOptions {
   readonly admission: Pick<MemberAdmission, "admit">;
   /** Whether this node must neither coordinate nor declare deaths; see `decisions/eligibility.ts`. */
   isOutsider?(): boolean;
-  /** See `CrashDetector.closedForMs`. */
+  /** How long ago the member's machine closed its links; see `CrashDetector.closedForMs`. */
   closedForMs?(member: PeerIdentity): number | undefined;
 }
 
@@ -60,7 +57,7 @@ export class Coordinator {
   #plannedAtMs = Number.NEGATIVE_INFINITY;
   #planning = false;
   #planAgain = false;
-  /** Something has changed since the last plan that may call for another. */
+  /** Whether the planner's input may have changed since the last plan. */
   #dirty = true;
   #stopped = false;
   readonly #grace: GracePeriods;
@@ -73,9 +70,9 @@ export class Coordinator {
     const { membership } = options;
     this.#election = new LeaderElection({
       ...options,
-      isProven: (holder) => this.#roster.isProven(holder),
+      isProvenDead: (holder) => this.#roster.isProvenDead(holder),
       markIfDead: (member) => this.#markIfDead(member),
-      isLeftToOthers: () => this.#isLeftToOthers(),
+      hasBetterCandidate: () => this.#hasBetterCandidate(),
       vacant: () => this.planNow(),
       taken: () => {
         this.#dirty = true;
@@ -130,13 +127,12 @@ export class Coordinator {
     if (this.#stopped) return;
     const isChanged = this.#roster.prove(peer);
     const client = this.#options.membership.clients().find((one) => one.incarnation === peer.incarnation);
-    // Any member marks a client dead: that needs no planning, and the others may not have seen the client
-    // exit.
+    // Any member marks a client dead: that needs no planning, and the others may not have seen the client exit.
     if (client !== undefined) {
       void this.#markIfDead(client);
       return;
     }
-    // This is called again for every refused connection attempt.
+    // The crash detector repeats its report for every refused connection, which must not cause a new plan each time.
     if (isChanged) this.#dirty = true;
     if (this.isCoordinator) this.#schedulePlan(0, true);
     else this.tick();
@@ -151,7 +147,7 @@ export class Coordinator {
     }
     const { membership, mapStore } = this.#options;
     // Start the newcomers' admission checks while the plan is delayed.
-    if (!this.#isMapLost()) this.#expected(mapStore.map);
+    if (!this.#isMapLost()) this.#admittedMembers(mapStore.map);
     const someoneDied = mapStore.map.members.some(
       (member) => member.dead === "" && membership.isGone(member),
     );
@@ -165,10 +161,7 @@ export class Coordinator {
     this.tick();
   }
 
-  /**
-   * Like {@link planNow}, but resolves when planning is done, or immediately if another member is the
-   * coordinator.
-   */
+  /** Like {@link planNow}, but resolves when planning is done, or immediately if another member is the coordinator. */
   async replan(): Promise<void> {
     this.#dirty = true;
     if (this.#stopped || !this.#options.membership.leaseHolds) return;
@@ -183,13 +176,13 @@ export class Coordinator {
    */
   async forget({ incarnation }: PeerIdentity): Promise<void> {
     const { mapStore } = this.#options;
-    const isMeant = (member: Member): boolean => member.incarnation === incarnation && member.dead !== "";
-    const member = mapStore.map.members.find(isMeant);
+    const isTarget = (member: Member): boolean => member.incarnation === incarnation && member.dead !== "";
+    const member = mapStore.map.members.find(isTarget);
     if (member === undefined) return;
     this.#roster.prove(member);
     await mapStore.publish((map) => {
-      if (!map.members.some((each) => isMeant(each) && hasDisk(each))) return undefined;
-      const members = map.members.map((each) => (isMeant(each) ? withoutDisk(each) : each));
+      if (!map.members.some((each) => isTarget(each) && hasDisk(each))) return undefined;
+      const members = map.members.map((each) => (isTarget(each) ? withoutDisk(each) : each));
       return { ...map, epoch: map.epoch + 1, members };
     });
     await this.replan();
@@ -198,7 +191,7 @@ export class Coordinator {
   /** Called at every heartbeat, and whenever something suggests that there is work. */
   tick(): void {
     if (this.#stopped || !this.#options.membership.leaseHolds) return;
-    void forgetLeavers(this.#options, this.isCoordinator);
+    void purgeDepartedNodes(this.#options, this.isCoordinator);
     void this.#claim().then(() => {
       if (this.isCoordinator) this.#schedulePlan(0);
     });
@@ -213,7 +206,7 @@ export class Coordinator {
    * A node that is leaving, or isn't admitted yet and may never be, becomes coordinator only if no other
    * member can. Members that are dead but not yet marked so don't count.
    */
-  #isLeftToOthers(): boolean {
+  #hasBetterCandidate(): boolean {
     const { membership, mapStore } = this.#options;
     const { incarnation, leaving } = membership.self;
     const isMember = (member: PeerIdentity): boolean => {
@@ -224,11 +217,15 @@ export class Coordinator {
     if (!leaving && !isNew) return false;
     return membership.living().some((member) => {
       if (member.incarnation === incarnation || !isMember(member)) return false;
-      return (isNew || !member.leaving) && !this.#roster.isProven(member) && !membership.leaseRanOut(member);
+      return (
+        (isNew || !member.leaving) &&
+        !this.#roster.isProvenDead(member) &&
+        !membership.hasLeaseExpired(member)
+      );
     });
   }
 
-  #expected(map: PartitionMap): Member[] {
+  #admittedMembers(map: PartitionMap): Member[] {
     return this.#options.admission.admit(this.#roster.expected(map), map);
   }
 
@@ -259,11 +256,11 @@ export class Coordinator {
         if (!this.#dirty || this.#isMapLost()) continue;
         this.#dirty = false;
         const { mapStore } = this.#options;
-        const wasMap = mapStore.map;
-        await mapStore.publish((map) => this.#next(map));
-        if (mapStore.map === wasMap) continue;
+        const previousMap = mapStore.map;
+        await mapStore.publish((map) => this.#nextMap(map));
+        if (mapStore.map === previousMap) continue;
         this.#plannedAtMs = this.#options.runtime.monotonicMs();
-        logMap(this.#options.log, mapStore.map, wasMap);
+        logMap(this.#options.log, mapStore.map, previousMap);
       } while (this.#planAgain && !this.#stopped);
     } catch (error) {
       this.#dirty = true;
@@ -274,7 +271,7 @@ export class Coordinator {
     }
   }
 
-  #next(map: PartitionMap): PartitionMap | undefined {
+  #nextMap(map: PartitionMap): PartitionMap | undefined {
     const { backups: replicaCount, membership } = this.#options;
     const reports = membership.reports();
     const disks = new Map(reports.flatMap(({ incarnation, disk }) => (disk ? [[incarnation, disk]] : [])));
@@ -286,7 +283,7 @@ export class Coordinator {
       this.#schedulePlan(markDeadRetryMs);
       return undefined;
     }
-    const input = this.#grace.review(map, this.#expected(map), disks, this.#options.mapStore.newerMap);
+    const input = this.#grace.review(map, this.#admittedMembers(map), disks, this.#options.mapStore.newerMap);
     return (
       input && plan(map, input.members, { ...input, replicaCount, disks, separated: separations(reports) })
     );
@@ -298,13 +295,10 @@ export class Coordinator {
     if (isSelf || member.dead !== "" || membership.isGone(member)) return false;
     const hasJustClosed =
       !hasDisk(member) && (closedForMs?.(member) ?? Number.POSITIVE_INFINITY) < 1.5 * leaseMs;
-    return hasJustClosed || membership.seemsGone(member) || membership.leaseRanOut(member);
+    return hasJustClosed || membership.seemsGone(member) || membership.hasLeaseExpired(member);
   }
 
-  /**
-   * The store has no map, but a live member knows one. The lost map must be restored, not replaced with a new
-   * one.
-   */
+  /** The store has no map, but a live member knows one. The lost map must be restored, not replaced with a new one. */
   #isMapLost(): boolean {
     const { membership, mapStore } = this.#options;
     return mapStore.map.epoch === 0 && membership.reports().some(({ lastMap }) => lastMap !== undefined);
@@ -328,19 +322,19 @@ export class Coordinator {
     const { log, membership } = this.#options;
     if (member.incarnation === membership.self.incarnation || membership.isGone(member)) return;
     if (this.#isOutsider) return;
-    const isProven = this.#roster.isProven(member);
+    const isProvenDead = this.#roster.isProvenDead(member);
     const seemsGone = membership.seemsGone(member);
-    if (!isProven && !seemsGone && !membership.leaseRanOut(member)) return;
+    if (!isProvenDead && !seemsGone && !membership.hasLeaseExpired(member)) return;
     const hasLeft = membership.view.seemsToHaveLeft(member);
     if (!(await membership.declareDead(member))) {
-      if (isProven && this.isCoordinator) this.#schedulePlan(markDeadRetryMs);
+      if (isProvenDead && this.isCoordinator) this.#schedulePlan(markDeadRetryMs);
     } else if (hasLeft) {
-      // The compare-and-set has confirmed the deletion, so its partitions needn't wait for it.
+      // The compare-and-set has confirmed that the member deleted its record, so its partitions needn't wait for it.
       this.processIsDead(member);
     } else if (!seemsGone) {
       log.warn(
-        { event: "node-died", member: member.id, proof: isProven ? "process" : "lease" },
-        `${member.id} is dead: ${isProven ? "its process is gone" : "its lease expired"}`,
+        { event: "node-died", member: member.id, proof: isProvenDead ? "process" : "lease" },
+        `${member.id} is dead: ${isProvenDead ? "its process is gone" : "its lease expired"}`,
       );
     }
   }

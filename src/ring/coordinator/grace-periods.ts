@@ -3,7 +3,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { type Absence, allowsRestart, decideHolder, type Verdicts } from "../decisions/partitions.ts";
-import { type DiskReport, hasDisk, returnOf } from "../partition-map/disks.ts";
+import { type DiskReport, hasDisk, retainedDataOf } from "../partition-map/disks.ts";
 import { describeNewerMap, type NewerMap } from "../partition-map/newer-map.ts";
 import {
   aboutOf,
@@ -15,7 +15,7 @@ import {
 } from "../partition-map/partition-map.ts";
 import { isOnStandby } from "../partition-map/standby.ts";
 import { type MemberStates, memberStatesOf } from "../placement/member-states.ts";
-import { lacksReports } from "../placement/resumption.ts";
+import { lacksDiskReports } from "../placement/resumption.ts";
 
 const replanEveryMs = 200;
 
@@ -24,18 +24,18 @@ export interface GracePeriodsOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly backups: number;
-  /** How long a returned disk waits for the other disks. */
+  /** The lease duration, which is also how long a restarted node waits for the other nodes to report their disks. */
   readonly leaseMs: number;
-  /** How long a stopped node with a disk isn't replaced, and a partition waits for a silent holder. */
+  /** How long the planner waits for a stopped node with a disk, or for a silent holder, before replacing it. */
   readonly recoveryWaitMs: number;
-  /** The results of the latest probes, by incarnation. Undefined in a ring without data. */
+  /** The dead holders that the latest probes found missing, by incarnation. Undefined in a ring without data. */
   missing?(): ReadonlyMap<string, Absence> | undefined;
 }
 
 type Reports = ReadonlyMap<string, DiskReport>;
 type PlanInput = Verdicts & { readonly members: readonly Member[]; readonly awaited: ReadonlySet<string> };
 
-/** A process that is killed during its shutdown has been stopped too. */
+/** Whether a dead member announced its return, or was killed on standby while keeping partitions for its disk. */
 function isExpectedBack(member: Member): boolean {
   return aboutOf(member).returns === true || (isOnStandby(member) && hasDisk(member) && !member.leaving);
 }
@@ -43,9 +43,9 @@ function isExpectedBack(member: Member): boolean {
 export class GracePeriods {
   readonly #options: GracePeriodsOptions;
   readonly #replan: () => void;
-  /** By condition, the waits of the current and the previous review. */
+  /** The grace periods of the current review, by condition. One ends when a review no longer notes its condition. */
   #waits = new Map<string, { isOver: boolean }>();
-  #earlier = this.#waits;
+  #previousWaits = this.#waits;
   #timer: Timer | undefined;
 
   constructor(options: GracePeriodsOptions, replan: () => void) {
@@ -53,7 +53,7 @@ export class GracePeriods {
     this.#replan = replan;
   }
 
-  /** Returns undefined while nothing may be planned. */
+  /** Updates the grace periods and returns the planner's input, or undefined while nothing may be planned. */
   review(
     map: PartitionMap,
     expected: readonly Member[],
@@ -61,25 +61,27 @@ export class GracePeriods {
     newer?: NewerMap,
   ): PlanInput | undefined {
     const { leaseMs, log, platform, recoveryWaitMs } = this.#options;
-    [this.#earlier, this.#waits] = [this.#waits, new Map()];
+    [this.#previousWaits, this.#waits] = [this.#waits, new Map()];
     const states = memberStatesOf(map, expected, reports);
     const { folders, returned, survivors } = states;
     // A stopped cluster doesn't restart from a map that is known to be rolled back.
     if (newer && survivors.size === 0 && ![...returned.values()].some((node) => node.with === "memory")) {
       const message = describeNewerMap(newer, platform);
-      if (this.#begins(message)) log.error({ event: "restore-waits", missing: newer.node }, message);
+      if (this.#noteCondition(message)) log.error({ event: "restore-waits", missing: newer.node }, message);
       return void this.#replanLater();
     }
     // The plan that admits a node also resumes its partitions, so restarted nodes wait together for the other disks.
     const isCollecting =
       supports(featureLevelOf(map), Feature.recovery) &&
-      lacksReports(map, states) &&
-      this.#lasts("disks", leaseMs);
+      lacksDiskReports(map, states) &&
+      this.#continueWait("disks", leaseMs);
     const isRestarted = (id: string): boolean => folders.has(id) || returned.get(id)?.with === "disk";
     const members = expected.filter(({ id, dead }) => !isCollecting || dead !== "" || !isRestarted(id));
     const stopped = expected.filter((member) => member.dead !== "" && isExpectedBack(member));
-    const awaited = stopped.map((one) => one.incarnation).filter((one) => this.#lasts(one, recoveryWaitMs));
-    const verdicts = this.#judge(map, memberStatesOf(map, members, reports), reports);
+    const awaited = stopped
+      .map((one) => one.incarnation)
+      .filter((one) => this.#continueWait(one, recoveryWaitMs));
+    const verdicts = this.#classifyHolders(map, memberStatesOf(map, members, reports), reports);
     if (isCollecting || verdicts.paused.size > 0) this.#replanLater();
     return { members, awaited: new Set(awaited), ...verdicts };
   }
@@ -88,7 +90,11 @@ export class GracePeriods {
     this.#timer?.cancel();
   }
 
-  #judge(map: PartitionMap, { dead, survivors }: MemberStates, reports: Reports): Required<Verdicts> {
+  #classifyHolders(
+    map: PartitionMap,
+    { dead, survivors }: MemberStates,
+    reports: Reports,
+  ): Required<Verdicts> {
     const { backups, log, recoveryWaitMs } = this.#options;
     const verdicts = { lost: new Set<string>(), paused: new Set<string>() };
     const missing = this.#options.missing?.();
@@ -99,18 +105,20 @@ export class GracePeriods {
       const { id, incarnation } = member;
       const held = unheld.filter((assignment) => holds(assignment, id));
       if (held.length === 0) continue;
-      const isRejoining = [...reports.values()].some((report) => returnOf(member, report) !== undefined);
+      const isRejoining = [...reports.values()].some(
+        (report) => retainedDataOf(member, report) !== undefined,
+      );
       const verdict = decideHolder({
         ...{ member, isRejoining, absence: missing.get(incarnation) },
-        // This node's option doesn't decide for partitions that have replicas: it may be a stray node.
+        // Existing replicas count even if this node has `backups: 0`, because it may have joined by mistake.
         mayResume: backups > 0 || held.some(({ replicas }) => replicas.length > 0),
-        isFallback: held.every(({ summary }) => summary !== undefined),
-        // A holder that wakes up gets a new period for its admission.
-        hasWaited: !this.#lasts(`${incarnation} ${isRejoining}`, recoveryWaitMs),
+        isHandedBack: held.every(({ summary }) => summary !== undefined),
+        // The key includes `isRejoining`, so a holder that starts to rejoin gets a new grace period for its admission.
+        hasWaited: !this.#continueWait(`${incarnation} ${isRejoining}`, recoveryWaitMs),
         mayGiveUp: map.members.every(allowsRestart),
       });
       if (verdict !== "unknown") verdicts[verdict].add(incarnation);
-      if (verdict === "lost" && this.#begins(`${incarnation} lost`))
+      if (verdict === "lost" && this.#noteCondition(`${incarnation} lost`))
         log.error(
           { event: "members-lost", members: [id] },
           `no sign of ${id}: partitions no longer wait for it`,
@@ -120,14 +128,14 @@ export class GracePeriods {
   }
 
   /** Notes that a condition holds in this review. Returns true if it didn't in the previous one. */
-  #begins(condition: string): boolean {
-    this.#waits.set(condition, this.#earlier.get(condition) ?? { isOver: false });
-    return !this.#earlier.has(condition);
+  #noteCondition(condition: string): boolean {
+    this.#waits.set(condition, this.#previousWaits.get(condition) ?? { isOver: false });
+    return !this.#previousWaits.has(condition);
   }
 
-  /** Whether the wait for a condition is still within `limitMs`. Its end triggers a plan. */
-  #lasts(condition: string, limitMs: number): boolean {
-    const isNew = this.#begins(condition);
+  /** Starts or continues a condition's grace period, and returns whether it still runs. Its end triggers a plan. */
+  #continueWait(condition: string, limitMs: number): boolean {
+    const isNew = this.#noteCondition(condition);
     const wait = this.#waits.get(condition)!;
     const end = (): void => {
       wait.isOver = true;

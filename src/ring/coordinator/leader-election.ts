@@ -27,18 +27,15 @@ export interface LeaderElectionOptions {
   readonly mapStore: Pick<MapStore, "map">;
   /** Reports the outcome of each claim: an error, or none if the store answered. */
   stored?(error?: unknown): void;
-  /** The process is known to be dead. */
-  isProven(holder: PeerIdentity): boolean;
-  /**
-   * Tries to declare the member dead if its lease has expired, its crash is proven, or its record seems to be
-   * gone.
-   */
+  /** Whether the holder's process is known to be dead. */
+  isProvenDead(holder: PeerIdentity): boolean;
+  /** Tries to declare the member dead if its lease has expired, its crash is proven, or its record seems to be gone. */
   markIfDead(member: Member): Promise<void>;
   /** Whether this node should leave the key to a better candidate. */
-  isLeftToOthers(): boolean;
-  /** The key appears to be free, or the store has lost it. */
+  hasBetterCandidate(): boolean;
+  /** Called when the coordinator key appears to be free, or the store has lost it. */
   vacant(): void;
-  /** This node coordinates from now on. */
+  /** Called when this node has become the coordinator. */
   taken(): void;
 }
 
@@ -88,7 +85,7 @@ export class LeaderElection {
           if (key === coordinatorKey) this.#observe(value, revision);
         },
         current: resolve,
-        lost: () => this.#lost(),
+        lost: () => this.#onStoreLoss(),
         ended: reject,
       });
     });
@@ -100,7 +97,7 @@ export class LeaderElection {
     this.#claiming = true;
     try {
       await this.#markHolderDead();
-      await this.#take();
+      await this.#acquireOrRenew();
     } finally {
       this.#claiming = false;
     }
@@ -125,7 +122,7 @@ export class LeaderElection {
   }
 
   /** The store has lost the key. Its holder claims it again, and the other members allow time for that. */
-  #lost(): void {
+  #onStoreLoss(): void {
     const nowMs = this.#options.runtime.monotonicMs();
     this.#revision = 0;
     this.#holderSeenAtMs = nowMs;
@@ -153,25 +150,25 @@ export class LeaderElection {
   }
 
   get #isFree(): boolean {
-    const { isProven, membership, runtime } = this.#options;
+    const { isProvenDead, membership, runtime } = this.#options;
     const holder = this.#holder;
     const isSilent = runtime.monotonicMs() - this.#holderSeenAtMs >= this.#termMs * (1 + clockDriftMax);
     return (
       holder === undefined ||
       isSilent ||
-      isProven(holder) ||
+      isProvenDead(holder) ||
       membership.isGone(holder) ||
       membership.seemsGone(holder)
     );
   }
 
-  async #take(): Promise<void> {
-    const { bucket, isLeftToOthers, log, membership, runtime, stored, taken } = this.#options;
+  async #acquireOrRenew(): Promise<void> {
+    const { bucket, hasBetterCandidate, log, membership, runtime, stored, taken } = this.#options;
     const { id, incarnation } = membership.self;
     const nowMs = runtime.monotonicMs();
     const wasMine = this.#isMine;
     if (wasMine && nowMs - this.#renewedAtMs < this.#termMs / 4) return;
-    if (!wasMine && (!this.#isFree || isLeftToOthers())) {
+    if (!wasMine && (!this.#isFree || hasBetterCandidate())) {
       stored?.();
       return;
     }

@@ -6,7 +6,7 @@ import { markDead } from "../membership/mark-dead.ts";
 import { encodeRecord } from "../membership/member-record.ts";
 import { MembershipView } from "../membership/membership-view.ts";
 import { emptyMap, type Member } from "../partition-map/partition-map.ts";
-import { forgetLeavers } from "./leavers.ts";
+import { purgeDepartedNodes } from "./leavers.ts";
 
 const hourMs = 3_600_000;
 
@@ -38,15 +38,15 @@ test("departed clients are purged from memory and from the store after an hour",
     watch.stop();
     return seen.sort();
   };
-  await forgetLeavers(options, true);
+  await purgeDepartedNodes(options, true);
   expect(await seenAnew()).toEqual(["gone", "lives", "named"]);
   await runtime.advance(hourMs);
-  await forgetLeavers(options, false);
+  await purgeDepartedNodes(options, false);
   expect([view.get("gone"), await seenAnew()]).toEqual([undefined, ["gone", "lives", "named"]]);
   // Another node coordinates, and has seen the removal too.
   view.observe({ key: "gone", value: undefined, revision: 4 });
   await runtime.advance(hourMs);
-  await forgetLeavers(options, true);
+  await purgeDepartedNodes(options, true);
   expect(await seenAnew()).toEqual(["lives", "named"]);
   expect(view.clients().map(({ id }) => id)).toEqual(["lives"]);
 });

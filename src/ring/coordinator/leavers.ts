@@ -12,9 +12,9 @@ import { memberOf } from "../partition-map/partition-map.ts";
  * How long a deletion marker is kept. A node that is disconnected from the store for longer may miss a
  * client's departure, and detects it in `ring/membership/mark-dead.ts`.
  */
-const keptMs = 3_600_000;
+const markerRetentionMs = 3_600_000;
 
-export interface LeaversOptions {
+export interface PurgeOptions {
   readonly log: Log;
   readonly membership: Pick<Membership, "bucket" | "view">;
   readonly mapStore: Pick<MapStore, "map">;
@@ -24,17 +24,17 @@ export interface LeaversOptions {
  * Forgets nodes that left long ago and aren't in the map. With `purgesStore`, which only the coordinator sets,
  * also purges them from the store.
  */
-export async function forgetLeavers(
-  { log, membership, mapStore }: LeaversOptions,
+export async function purgeDepartedNodes(
+  { log, membership, mapStore }: PurgeOptions,
   purgesStore: boolean,
 ): Promise<void> {
   const isNamed = (id: string): boolean => memberOf(mapStore.map, id) !== undefined;
-  const leavers = membership.view.forget(keptMs, isNamed);
+  const leavers = membership.view.forget(markerRetentionMs, isNamed);
   if (!purgesStore) return;
   try {
     for (const { key, revision } of leavers) await membership.bucket.forget(key, revision);
   } catch (error) {
-    // The next coordinator will see them again.
+    // The next coordinator will see the remaining deletion markers and purge them.
     const message = "cannot remove the records of departed clients from the coordination store";
     log.debug({ event: "forget-failed", error: messageOf(error) }, message);
   }

@@ -16,7 +16,7 @@ export function logMap(log: Log, after: PartitionMap, before: PartitionMap): voi
     },
     `partition map ${after.epoch}: ${members} members, ${moves} partitions to move`,
   );
-  const [now, was] = [waitingOf(after), waitingOf(before)];
+  const [now, was] = [countWaitingPartitions(after), countWaitingPartitions(before)];
   if (now.disks > 0 && now.disks !== was.disks) {
     const nodes = after.members.filter((member) => member.dead !== "" && hasDisk(member)).map(({ id }) => id);
     const message = `${now.disks} partitions are waiting for the disks of stopped nodes: start ${nodes.join(", ")}`;
@@ -34,7 +34,7 @@ export function logMap(log: Log, after: PartitionMap, before: PartitionMap): voi
  * Counts the partitions whose dead owner has no successor yet, because a disk may have their data (`disks`)
  * or the owner may still be serving (`silent`).
  */
-function waitingOf({ members, assignments }: PartitionMap): { disks: number; silent: number } {
+function countWaitingPartitions({ members, assignments }: PartitionMap): { disks: number; silent: number } {
   const waiting = { disks: 0, silent: 0 };
   const dead = new Map(
     members.flatMap((member) => (member.dead === "" ? [] : [[member.id, hasDisk(member)]])),

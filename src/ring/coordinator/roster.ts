@@ -29,7 +29,7 @@ export class Roster {
     return true;
   }
 
-  isProven({ incarnation }: PeerIdentity): boolean {
+  isProvenDead({ incarnation }: PeerIdentity): boolean {
     return this.#proofs.has(incarnation);
   }
 
@@ -38,8 +38,8 @@ export class Roster {
     const isLiving = ({ dead }: Member): boolean => dead === "";
     const living = new Set(map.members.filter(isLiving).map((member) => member.incarnation));
     // A member that is missing from a restored map may have joined after that map and still be alive.
-    const isSequel = restoredFrom(map) === restoredFrom(previous);
-    for (const { incarnation } of [...(isSequel ? previous.members : []), ...map.members]) {
+    const isSameHistory = restoredFrom(map) === restoredFrom(previous);
+    for (const { incarnation } of [...(isSameHistory ? previous.members : []), ...map.members]) {
       if (!living.has(incarnation)) addBounded(this.#departed, incarnation, departedMax);
     }
   }
@@ -53,13 +53,13 @@ export class Roster {
     const isNew = (member: Member): boolean => !this.#departed.has(member.incarnation);
     const living = new Map(membership.living().map((member) => [member.id, member]));
     const expected: Member[] = [];
-    const back: Member[] = [];
+    const rejoined: Member[] = [];
     for (const member of map.members) {
       const current = living.get(member.id);
       living.delete(member.id);
       const isGone = membership.isGone(member);
       const isSame = current?.incarnation === member.incarnation;
-      if (member.dead !== "" || isGone) expected.push({ ...member, dead: this.#howDead(member) });
+      if (member.dead !== "" || isGone) expected.push({ ...member, dead: this.#deathStateOf(member) });
       // Keep a member that isn't known to be gone: this node has seen no record of it, or only that of an
       // earlier incarnation or standby phase.
       else if (!isSame || hasEarlierPhase(current, member)) expected.push(member);
@@ -71,17 +71,14 @@ export class Roster {
       }
       // The node has rejoined as another incarnation. Unless the old one is certainly gone, the record could
       // be stale instead.
-      if (isGone && current !== undefined && !isSame && isNew(current)) back.push(current);
+      if (isGone && current !== undefined && !isSame && isNew(current)) rejoined.push(current);
     }
-    return [...expected, ...back, ...[...living.values()].filter(isNew)];
+    return [...expected, ...rejoined, ...[...living.values()].filter(isNew)];
   }
 
-  /**
-   * Without proof of a crash, a member that was declared dead may still be serving under its replicas' peer
-   * leases.
-   */
-  #howDead(member: Member): "gone" | "silent" {
-    return this.isProven(member) || this.#membership.hasEnded(member) ? "gone" : "silent";
+  /** Without proof of a crash, a member that was declared dead may still be serving under its replicas' peer leases. */
+  #deathStateOf(member: Member): "gone" | "silent" {
+    return this.isProvenDead(member) || this.#membership.hasEnded(member) ? "gone" : "silent";
   }
 }
 

@@ -1,7 +1,8 @@
 /**
  * Decides whether a joining node may coordinate, declare members dead and found a cluster. It must be able to when all
- * members have died. But members that have lost the store look the same, so a laptop with production's database URL could
- * take the cluster. A node that has seen running members, and failed to reach them, therefore needs more evidence.
+ * members have died. But members that have lost the store look the same, so a laptop with production's database URL
+ * could take the cluster. A node that has seen running members, and failed to reach them, therefore needs more
+ * evidence.
  */
 
 import { Feature, supports } from "../../config/features.ts";
@@ -23,19 +24,19 @@ export type Eligibility = "candidate" | "majority" | "provisional" | "outsider";
 export interface EligibilityFacts {
   /** The members that the node failed to reach. `ended`: left, or proven to have crashed. `silent`: not renewing. */
   readonly unreached: readonly ("running" | "silent" | "ended" | "removed")[];
-  /** The time since one of those members renewed. */
+  /** The time since any unreached member last renewed its record. */
   readonly quietMs: number;
-  /** The most machines that those members ran on. */
+  /** The highest number of machines on which the unreached members were seen running. */
   readonly memberMachines: number;
-  /** The machines of the running applicants, including this node's. */
+  /** The number of machines with a running applicant, including this node's machine. */
   readonly applicantMachines: number;
   /** Partitions are waiting for this node's disk or memory. */
   readonly hasAwaitedData: boolean;
   /** The node or its data folder has been a member, or it shares the members' coordination folder. */
   readonly isInsider: boolean;
   /**
-   * Set if those members' cluster was provisional. `recent`: it was founded just before this node started, most likely by a
-   * stray node during a deployment.
+   * Set if the unreached members' cluster was provisional. `recent`: the cluster was founded just before this node
+   * started, most likely by a stray node during a deployment.
    */
   readonly provisional: "recent" | "older" | undefined;
 }

@@ -5,10 +5,10 @@ import type { IdentifyResult } from "../../peers/peers.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 
-/** How long a member must be missing before it is given up. Nothing proves that it has stopped. */
+/** How long a member must be missing before it is given up, although nothing proves that it has stopped. */
 export const vanishedMs = 120_000;
-/** The timeout for a member whose connections were closed, as they are when a process ends. */
-const closedMs = 10_000;
+/** Replaces {@link vanishedMs} for a member whose connections were closed, as they are when a process ends. */
+const vanishedAfterCloseMs = 10_000;
 
 /**
  * What a probe suggests about a member whose lease has expired.
@@ -19,12 +19,12 @@ const closedMs = 10_000;
  * - `listening`: the store reports it absent, but its port accepts connections: a long pause, or a proxy.
  * - `unreachable`: its machine may be gone, suspended or cut off.
  */
-export type Sign = "running" | "closed" | "refused" | "listening" | "unreachable";
+export type ProbeFinding = "running" | "closed" | "refused" | "listening" | "unreachable";
 
-/** What a node has seen of the member's links. Undefined if it has never known the member alive, and isn't refused. */
+/** The state of this node's links to a member. Undefined if the member was never seen alive and doesn't refuse them. */
 export type Links = "closed" | "refused" | "silent" | undefined;
 
-export function decideSign(presence: Presence, address: IdentifyResult, links: Links): Sign {
+export function classifyProbe(presence: Presence, address: IdentifyResult, links: Links): ProbeFinding {
   if (presence === "present" || address === "alive") return "running";
   if (presence === "absent" && links === "closed") return "closed";
   if (address === "refused" && (presence === "absent" || links === "refused")) return "refused";
@@ -34,8 +34,8 @@ export function decideSign(presence: Presence, address: IdentifyResult, links: L
 }
 
 export interface Absence {
-  readonly sign: Sign;
-  /** How long every probe has found the member missing. */
+  readonly sign: ProbeFinding;
+  /** How long the probes have found the member missing without interruption. */
   readonly missingMs: number;
 }
 
@@ -49,33 +49,37 @@ export interface HolderFacts {
   readonly absence: Absence | undefined;
   /** An applicant offers the member's memory or disk. */
   readonly isRejoining: boolean;
-  /** The cluster has or wants replicas. Without them, a cache prefers availability. */
+  /** Whether the cluster has or wants replicas. A cache without them restarts partitions rather than wait. */
   readonly mayResume: boolean;
   /** Every partition that waits for the member has been served without it, and was then handed back to its disk. */
-  readonly isFallback: boolean;
+  readonly isHandedBack: boolean;
   /** The partitions have waited for `recoveryWaitMs`. */
   readonly hasWaited: boolean;
   /** Every member in the map {@link allowsRestart}. */
   readonly mayGiveUp: boolean;
 }
 
-/** `lost`: the holder is assumed never to return. `paused`: its memory is worth waiting for. */
+/** Classifies a dead holder. `lost`: assumed never to return. `paused`: may return with its memory, so is awaited. */
 export function decideHolder(facts: HolderFacts): "lost" | "paused" | "unknown" {
   const { absence, hasWaited, isRejoining, member } = facts;
-  const hasVanished = (absence?.missingMs ?? 0) >= (absence?.sign === "closed" ? closedMs : vanishedMs);
-  const isOverdue = hasDisk(member) ? facts.isFallback && hasWaited : hasVanished && facts.mayGiveUp;
+  const hasVanished =
+    (absence?.missingMs ?? 0) >= (absence?.sign === "closed" ? vanishedAfterCloseMs : vanishedMs);
+  const isOverdue = hasDisk(member) ? facts.isHandedBack && hasWaited : hasVanished && facts.mayGiveUp;
   if (isOverdue && !isRejoining) return "lost";
   const mayRun = isRejoining || (member.dead === "silent" && !seemsStopped(absence));
   return mayRun && facts.mayResume && !hasWaited ? "paused" : "unknown";
 }
 
-/** The incarnations for which {@link decideHolder} gave these results. */
+/** The incarnations that {@link decideHolder} has classified as lost or paused. */
 export interface Verdicts {
   readonly lost?: ReadonlySet<string>;
   readonly paused?: ReadonlySet<string>;
 }
 
-/** `holders`: the dead owner and replicas; undefined for one whose ID another process has taken. */
+/**
+ * Decides whether a partition without a live holder waits or restarts; see `Disposition` in `placement/plan.ts`.
+ * `holders` are its dead owner and replicas, with undefined for one whose ID another process has taken.
+ */
 export function decidePartition(
   holders: readonly (Member | undefined)[],
   { lost, paused }: Verdicts,
@@ -88,7 +92,10 @@ export function decidePartition(
   return remaining.some(({ incarnation }) => paused?.has(incarnation)) ? "awaited" : "empty";
 }
 
-/** One member that wants to wait decides for all, so that a stray node with default options can't overrule it. */
+/**
+ * Whether the member lets partitions restart empty when their holders vanish. All members must agree, so that a stray
+ * node with default options can't overrule `membersLost: "wait"`.
+ */
 export function allowsRestart(member: Member): boolean {
   const { kind, level, membersLost } = aboutOf(member);
   return kind === "cache" && supports(level, Feature.lostMembers) && membersLost !== "wait";

@@ -17,8 +17,9 @@ const unreachableMs = 10_000;
 export type Wait = "detection" | "recovery" | "ready";
 
 /**
- * The number of partitions that keep a member from being ready. After `readyTimeoutMs`, only those that a stop could lose.
- * `unlinked`: the live members that it has no link to. Their supervisor may just have killed them.
+ * Counts the partitions that keep a member from being ready. After `readyTimeoutMs`, a partition counts only if
+ * stopping a node could lose it. `unlinked` are the live members to which this one has no link, and which their
+ * supervisor may just have killed.
  */
 export function countUnready(
   map: PartitionMap,

@@ -1,4 +1,7 @@
-/** Whether a node may join, given what its data folder and the coordination store say. Pure; `docs/recovery.md` lists the cases. */
+/**
+ * Whether a node may join, given what its data folder and the coordination store say. Pure; `docs/recovery.md` lists
+ * the cases.
+ */
 import type { SavedState } from "../partition-map/disks.ts";
 import {
   type Assignment,
@@ -12,7 +15,7 @@ import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
 
 export interface StartFacts {
   readonly node: string;
-  /** Undefined: the node has no data folder. */
+  /** The state saved in the node's data folder; undefined if it has no folder. */
   readonly saved: SavedState | undefined;
   /** The partition map in the coordination store, if there is one. */
   readonly map: PartitionMap | undefined;
@@ -43,7 +46,7 @@ export function decideStart({ node, saved, map, request, hasWaited }: StartFacts
       : { action: "refuse", reason: "other-cluster" };
   }
   const action = hasWaited ? "refuse" : "wait";
-  // A replica of the store may only be lagging.
+  // Wait before refusing, because the map may have been read from a lagging replica of the store.
   if (map.epoch < own.epoch) return { action, reason: "nats-older" };
   const member = memberOf(map, node);
   const boot = member && aboutOf(member).disk;

@@ -27,7 +27,7 @@ export function mainComponent(
   members: readonly Reachability[],
   assignments: readonly Holders[] = [],
 ): ReadonlySet<string> {
-  const components = connected(members);
+  const components = connectedComponents(members);
   if (components.length <= 1) return components[0] ?? new Set();
   const byId = new Map(members.map((member) => [member.id, member]));
   const ranked = components.map((component) => {
@@ -56,14 +56,17 @@ export function mainComponent(
  */
 export function separations(members: readonly Reachability[]): ReadonlyMap<string, ReadonlySet<string>> {
   const cutOff = new Map(members.map(({ id, unreachable }) => [id, new Set(unreachable)]));
-  const says = (a: string, b: string): boolean => cutOff.get(a)!.has(b);
-  const linked = (a: string, b: string): boolean => a !== b && !says(a, b) && !says(b, a);
+  const reportsUnreachable = (a: string, b: string): boolean => cutOff.get(a)!.has(b);
+  const linked = (a: string, b: string): boolean =>
+    a !== b && !reportsUnreachable(a, b) && !reportsUnreachable(b, a);
   const ids = [...cutOff.keys()];
   const separated = new Map<string, ReadonlySet<string>>();
   for (const id of ids) {
     const others = ids.filter(
       (other) =>
-        says(id, other) && says(other, id) && ids.some((third) => linked(id, third) && linked(third, other)),
+        reportsUnreachable(id, other) &&
+        reportsUnreachable(other, id) &&
+        ids.some((third) => linked(id, third) && linked(third, other)),
     );
     if (others.length > 0) separated.set(id, new Set(others));
   }
@@ -71,7 +74,7 @@ export function separations(members: readonly Reachability[]): ReadonlyMap<strin
 }
 
 /** The connected components, in the order of their first members. */
-function connected(members: readonly Reachability[]): Set<string>[] {
+function connectedComponents(members: readonly Reachability[]): Set<string>[] {
   const cutOff = new Map(members.map(({ id, unreachable }) => [id, new Set(unreachable)]));
   const linked = (a: string, b: string): boolean => !cutOff.get(a)!.has(b) && !cutOff.get(b)!.has(a);
   const unvisited = new Set(cutOff.keys());
@@ -79,7 +82,7 @@ function connected(members: readonly Reachability[]): Set<string>[] {
   for (const { id } of members) {
     if (!unvisited.delete(id)) continue;
     const component = new Set([id]);
-    // A set that is iterated visits what is added meanwhile.
+    // Breadth-first search: iterating a `Set` also visits the elements that are added during the loop.
     for (const member of component) {
       for (const other of unvisited) {
         if (!linked(member, other)) continue;

@@ -37,7 +37,7 @@ import type { Links } from "../decisions/partitions.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
-/** Long enough for a store client to reconnect after its connection broke. */
+/** The minimum gap between two probes that prove absence. Lets a store client reconnect after a broken connection. */
 const absenceGapMs = 50;
 /** Probes are repeated quickly, because one that the server sent to a dying connection is never answered. */
 const probeEveryMs = 10;
@@ -45,8 +45,7 @@ const probeTimeoutMs = 400;
 /** An inquiry without a result ends after this time. The next refused connection starts a new one. */
 const inquiryMsMax = 500;
 /**
- * Interval of the initial presence probes to a new member. It starts doubling after {@link firstProbesMax}
- * failures.
+ * Interval of the initial presence probes to a new member. It starts doubling after {@link firstProbesMax} failures.
  */
 const firstProbeDelayMs = backoff({ firstMs: 250, maxMs: 60_000 });
 /** The number of unanswered initial probes after which a warning is logged. */
@@ -55,14 +54,13 @@ const warnEveryMs = 60_000;
 /** How long a silent member must refuse connections and be absent from the store before it counts as dead. */
 const lostMs = 120_000;
 /**
- * The most that one check counts towards {@link lostMs}, because this node may have been paused since the
- * previous one.
+ * The most that one check counts towards {@link lostMs}, because this node may have been paused since the previous one.
  */
 const checkMsMax = 5_000;
 /** When a process exits, the kernel closes all its connections within this time. */
 const closeWindowMs = 1_000;
 /** Interval of the probes to a member that has left the map. It doubles after each one. */
-const pursueDelayMs = backoff({ firstMs: 25, maxMs: Number.POSITIVE_INFINITY });
+const formerMemberProbeDelayMs = backoff({ firstMs: 25, maxMs: Number.POSITIVE_INFINITY });
 const proofsMax = 1_024;
 const never = Number.NEGATIVE_INFINITY;
 
@@ -72,7 +70,7 @@ export interface CrashDetectorOptions {
   readonly clusterName: string;
   readonly coordination: Pick<Coordination, "name" | "seek" | "endpoint" | "mayLackPresence">;
   readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
-  /** Where this node listens. */
+  /** The address of this node's peer port. */
   readonly address: Address;
   /** Whether partitions wait on this node until that incarnation is proven dead or its peer lease expires. */
   isAwaited(incarnation: string): boolean;
@@ -92,9 +90,7 @@ interface TrackedPeer {
   /** How the peer's address last rejected a connection; undefined while a link is open. */
   refusal: "refused" | "replaced" | undefined;
   isProbing: boolean;
-  /**
-   * How long the peer has been missing from both its address and the store, and when that was last checked.
-   */
+  /** How long the peer has been missing from both its address and the store, and when that was last checked. */
   missedMs: number;
   checkedAtMs: number;
   /** The peer answered through the store although its address refused connections. */
@@ -103,13 +99,13 @@ interface TrackedPeer {
   warnedAtMs: number;
 }
 
-export function nameInStore(clusterName: string, { incarnation }: PeerIdentity): string {
+export function presenceNameOf(clusterName: string, { incarnation }: PeerIdentity): string {
   return `${clusterName}-${incarnation}`;
 }
 
 export class CrashDetector {
   readonly #options: CrashDetectorOptions;
-  /** By incarnation. */
+  /** The tracked peers, by incarnation. */
   readonly #known = new Map<string, TrackedPeer>();
   /** Incarnations whose processes are known to be dead. */
   readonly #proofs = new Set<string>();
@@ -125,7 +121,7 @@ export class CrashDetector {
         request.reply(Buffer.from(JSON.stringify({ presence: "unknown", server } satisfies PresenceReport)));
         return;
       }
-      void this.#seek({ id: "", incarnation }).then((presence) => {
+      void this.#probePresence({ id: "", incarnation }).then((presence) => {
         request.reply(Buffer.from(JSON.stringify({ presence, server } satisfies PresenceReport)));
       });
     });
@@ -137,7 +133,7 @@ export class CrashDetector {
     for (const [incarnation, known] of this.#known) {
       if (incarnations.has(incarnation)) continue;
       this.#known.delete(incarnation);
-      void this.#pursue(known);
+      void this.#probeFormerMember(known);
     }
     for (const member of members) {
       const known = this.#known.get(member.incarnation);
@@ -145,7 +141,7 @@ export class CrashDetector {
         known.member = member;
         continue;
       }
-      const added = newcomer(member);
+      const added = newTrackedPeer(member);
       this.#known.set(member.incarnation, added);
       void this.#awaitFirstPresence(added);
     }
@@ -175,7 +171,7 @@ export class CrashDetector {
     else known.refusal = event;
     if (known.refusal === undefined) return;
     if (known.isDead) this.#prove(peer);
-    else if (!known.isProbing) void this.#inquire(known);
+    else if (!known.isProbing) void this.#checkForCrash(known);
   }
 
   /** One warning for each live member whose address refuses connections or leads to another node. */
@@ -194,8 +190,8 @@ export class CrashDetector {
   }
 
   /**
-   * How long ago the member's machine closed its links. Undefined if it hasn't, if one has opened since, or if the member
-   * has never answered through the store.
+   * How long ago the member's machine closed its links. Undefined if it hasn't, if one has opened since, or if the
+   * member has never answered through the store.
    */
   closedForMs({ incarnation }: PeerIdentity): number | undefined {
     const { hasAnswered, linkEnd } = this.#known.get(incarnation) ?? {};
@@ -220,17 +216,18 @@ export class CrashDetector {
   async hasExited(peer: PeerAddress & Pick<Member, "about">): Promise<boolean> {
     const { address, coordination, peers, clusterName } = this.#options;
     if (coordination.endpoint.isLocal !== true) return false;
-    if ((await coordination.seek(nameInStore(clusterName, peer), probeTimeoutMs)) !== "absent") return false;
+    if ((await coordination.seek(presenceNameOf(clusterName, peer), probeTimeoutMs)) !== "absent")
+      return false;
     const isReplaced = peer.host === address.host && peer.port === address.port;
     const hasPort = !hasNoAddress(peer);
     if (hasPort && !isReplaced && (await peers.probe(peer, probeTimeoutMs)) !== "refused") return false;
-    await this.#outlast(peer);
+    await this.#awaitNearCacheExpiry(peer);
     if (!hasPort) return true;
-    if (!this.#stopped && !this.isDead(peer)) this.#announce(peer, isReplaced ? "replaced" : "refused");
+    if (!this.#stopped && !this.isDead(peer)) this.#reportCrash(peer, isReplaced ? "replaced" : "refused");
     return true;
   }
 
-  /** Bounds the proofs, keeping those of the partition map's members. */
+  /** Once there are too many crash proofs, drops all but those of `members`, the partition map's members. */
   pruneProofs(members: readonly Member[]): void {
     if (this.#proofs.size > proofsMax) {
       const known = new Set(members.map((member) => member.incarnation));
@@ -247,12 +244,12 @@ export class CrashDetector {
   }
 
   /** Waits until the peer's application can no longer read its near cache. Call it once the evidence is complete. */
-  async #outlast(peer: Pick<Member, "about">): Promise<void> {
+  async #awaitNearCacheExpiry(peer: Pick<Member, "about">): Promise<void> {
     const { lingersMs = 0 } = aboutOf(peer);
     if (lingersMs > 0) await sleep(this.#options.runtime, lingersMs);
   }
 
-  #announce(peer: PeerIdentity, proof: "refused" | "replaced"): void {
+  #reportCrash(peer: PeerIdentity, proof: "refused" | "replaced"): void {
     const { id, incarnation } = peer;
     const known = this.#known.get(incarnation);
     if (known !== undefined) {
@@ -285,7 +282,7 @@ export class CrashDetector {
     const { id, incarnation } = known.member;
     const isCurrent = (): boolean => !this.#stopped && this.#known.get(incarnation) === known;
     for (let attempts = 1; isCurrent(); attempts++) {
-      const presence = await coordination.seek(nameInStore(clusterName, known.member), probeTimeoutMs);
+      const presence = await coordination.seek(presenceNameOf(clusterName, known.member), probeTimeoutMs);
       if (presence === "present") {
         known.hasAnswered = true;
         return;
@@ -306,19 +303,19 @@ export class CrashDetector {
    * Keeps probing a member that another node has declared dead before this one had its own proof. It has left the map,
    * so no link reports on its address any more.
    */
-  async #pursue(known: TrackedPeer): Promise<void> {
+  async #probeFormerMember(known: TrackedPeer): Promise<void> {
     const { isAwaited, peers, runtime } = this.#options;
     const { member } = known;
     for (let probes = 0; !this.#stopped && isAwaited(member.incarnation); probes++) {
       const found = await peers.probe(member, probeTimeoutMs);
       known.refusal = found === "refused" || found === "replaced" ? found : undefined;
       if (found === "alive") known.closedAtMs = never;
-      if (known.refusal !== undefined && !known.isProbing) await this.#inquire(known);
-      await sleep(runtime, pursueDelayMs(probes));
+      if (known.refusal !== undefined && !known.isProbing) await this.#checkForCrash(known);
+      await sleep(runtime, formerMemberProbeDelayMs(probes));
     }
   }
 
-  async #inquire(known: TrackedPeer): Promise<void> {
+  async #checkForCrash(known: TrackedPeer): Promise<void> {
     const { member } = known;
     known.isProbing = true;
     if (this.#isLocal(member) && (await this.hasExited(member))) {
@@ -326,23 +323,23 @@ export class CrashDetector {
       return;
     }
     const askedAtMs = this.#options.runtime.monotonicMs();
-    const presence = await this.#seek(member);
+    const presence = await this.#probePresence(member);
     // A member that answers after closing a link simply no longer needed that link.
     if (presence === "present" && known.closedAtMs <= askedAtMs) known.closedAtMs = never;
     this.#countMissed(known, presence);
-    const isProven = (): boolean =>
+    const isProvenDead = (): boolean =>
       known.refusal !== undefined &&
       ((known.hasAnswered && known.closedAtMs !== never) || known.missedMs >= lostMs);
     const isMissed = presence === "absent" || known.missedMs >= lostMs;
-    const isDead = isMissed && isProven() && (await this.#isAbsentElsewhere(member));
-    if (isDead) await this.#outlast(member);
+    const isDead = isMissed && isProvenDead() && (await this.#isAbsentElsewhere(member));
+    if (isDead) await this.#awaitNearCacheExpiry(member);
     known.isProbing = false;
     // A link may have been opened meanwhile.
     if (this.#stopped || known.refusal === undefined) return;
     if (presence === "present") this.#suspect(known, known.refusal);
     const isTracked =
       this.#known.get(member.incarnation) === known || this.#options.isAwaited(member.incarnation);
-    if (isDead && isProven() && isTracked) this.#announce(member, known.refusal);
+    if (isDead && isProvenDead() && isTracked) this.#reportCrash(member, known.refusal);
   }
 
   #countMissed(known: TrackedPeer, presence: Presence): void {
@@ -359,9 +356,9 @@ export class CrashDetector {
   }
 
   /** Probes the peer through the store. `absent` requires two such results, {@link absenceGapMs} apart. */
-  #seek(peer: PeerIdentity): Promise<Presence> {
+  #probePresence(peer: PeerIdentity): Promise<Presence> {
     const { coordination, clusterName, runtime } = this.#options;
-    const name = nameInStore(clusterName, peer);
+    const name = presenceNameOf(clusterName, peer);
     const startedAtMs = runtime.monotonicMs();
     return new Promise((resolve) => {
       let timer: Timer | undefined;
@@ -435,7 +432,7 @@ function describe({ member, refusal }: TrackedPeer): string {
   return `${member.id} is alive, but ${found} at its advertised address ${formatAddress(member)}: check its --advertise and any firewalls between the nodes`;
 }
 
-function newcomer(member: Member): TrackedPeer {
+function newTrackedPeer(member: Member): TrackedPeer {
   return {
     member,
     hasAnswered: false,

@@ -1,6 +1,6 @@
 /**
- * Decides whether this node may serve, and brings it back as a new incarnation after it was declared dead. A lease is checked in
- * the very tick that relies on it, because event loops stall.
+ * Decides whether this node may serve, and brings it back as a new incarnation after it was declared dead. A lease is
+ * checked in the very tick that relies on it, because event loops stall.
  */
 
 import { backoff } from "../../base/backoff.ts";
@@ -12,15 +12,15 @@ import { formatAddress } from "../../net/addresses.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Membership } from "../membership/membership.ts";
-import { nameInStore } from "./crash-detector.ts";
+import { presenceNameOf } from "./crash-detector.ts";
 import type { Isolation } from "./isolation.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
 /** How often a fenced node checks whether it can reach the others. */
 const rejoinPollMs = 100;
 const rejoinRetryMs = 1_000;
-/** A node that is declared dead again within `soonMs` waits before it rejoins, twice as long each time. */
-const soonMs = 60_000;
+/** A node that is fenced again within this time waits before it rejoins, twice as long each time. */
+const repeatWindowMs = 60_000;
 const rejoinPauseMs = backoff({ firstMs: 1_000, maxMs: 16_000 });
 
 export interface FencingOptions {
@@ -31,7 +31,9 @@ export interface FencingOptions {
   readonly membership: Membership;
   readonly heartbeats: Pick<PeerHeartbeats, "holdsPeerLease" | "revoke">;
   readonly isolation: Pick<Isolation, "mayRejoin">;
-  /** The members whose peer leases together let this node serve the partition without its store lease; empty if none do. */
+  /**
+   * The members whose peer leases together let this node serve the partition without its store lease; empty if none do.
+   */
   grantors(partition: number): readonly PeerIdentity[];
   fenced(): void;
 }
@@ -49,10 +51,7 @@ export class Fencing {
     this.#answerAs(options.membership.self);
   }
 
-  /**
-   * Whether it is certain, for the current tick, that no other node serves this partition, which this node
-   * owns.
-   */
+  /** Whether it is certain, for the current tick, that no other node serves this partition, which this node owns. */
   mayServe(partition: number): boolean {
     if (this.#options.membership.leaseHolds) return true;
     const grantors = this.#options.grantors(partition);
@@ -61,7 +60,7 @@ export class Fencing {
     );
   }
 
-  /** This incarnation was declared dead: its peer leases are void. */
+  /** Stops answering presence probes and voids the held peer leases, because this incarnation was declared dead. */
   fence(): void {
     this.#stopAnswering();
     this.#options.heartbeats.revoke();
@@ -99,11 +98,11 @@ export class Fencing {
   async #backOffIfRepeated(): Promise<void> {
     const { log, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
-    const isAgain = nowMs - this.#fencedAtMs < soonMs + this.#pauseMs;
+    const isRepeated = nowMs - this.#fencedAtMs < repeatWindowMs + this.#pauseMs;
     this.#fencedAtMs = nowMs;
-    if (!isAgain) this.#repeats = 0;
-    this.#pauseMs = isAgain ? rejoinPauseMs(this.#repeats++) : 0;
-    if (!isAgain) return;
+    if (!isRepeated) this.#repeats = 0;
+    this.#pauseMs = isRepeated ? rejoinPauseMs(this.#repeats++) : 0;
+    if (!isRepeated) return;
     const { self } = this.#options.membership;
     const address = formatAddress(self);
     const members = this.#options.membership
@@ -126,6 +125,6 @@ export class Fencing {
   #answerAs(identity: PeerIdentity): void {
     const { config, coordination } = this.#options;
     this.#stopAnswering();
-    this.#stopAnswering = coordination.answerAs(nameInStore(config.platform, identity));
+    this.#stopAnswering = coordination.answerAs(presenceNameOf(config.platform, identity));
   }
 }

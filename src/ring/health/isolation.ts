@@ -1,9 +1,8 @@
 /**
- * Handles network partitions in which all members still reach the coordination store. Each member publishes
- * which peers it can't reach, and the connected group with the most partitions stays ({@link mainComponent}).
- * A node outside that group fences itself, unless it holds a partition that the group lacks. Until then,
- * writes to the partitions that it replicates are blocked, so it must leave soon, and before it would drop
- * the others as unreachable replicas.
+ * Handles network partitions in which all members still reach the coordination store. Each member publishes which peers
+ * it can't reach, and the connected group with the most partitions stays ({@link mainComponent}). A node outside that
+ * group fences itself, unless it holds a partition that the group lacks. Until then, writes to the partitions that it
+ * replicates are blocked, so it must leave soon, and before it would drop the others as unreachable replicas.
  */
 
 import { backoff } from "../../base/backoff.ts";
@@ -22,13 +21,11 @@ const evaluationsMin = 3;
 /** How many heartbeats a node must be outside the main component before it leaves. */
 const outsideHeartbeats = 2;
 /**
- * An older report is no reason to leave, because its author may be dead. This is shorter than
- * {@link outsideHeartbeats}, so every report that keeps a node outside has been renewed during that time.
+ * The maximum age, in heartbeats, of a report that can make this node leave. An older report's author may be dead. Less
+ * than {@link outsideHeartbeats}, so every report that keeps a node outside was renewed during that time.
  */
 const freshHeartbeats = 1.5;
-/**
- * The maximum delay before rejoining. The delay doubles whenever a node is isolated again soon after joining.
- */
+/** The maximum delay before rejoining. The delay doubles whenever a node is isolated again soon after joining. */
 const rejoinMsMax = 60_000;
 
 export interface IsolationOptions {
@@ -39,7 +36,7 @@ export interface IsolationOptions {
   readonly maps: { readonly map: PartitionMap };
   readonly membership: Pick<Membership, "self" | "leaseHolds" | "reports">;
   readonly heartbeats: Pick<PeerHeartbeats, "unreachable" | "unknown" | "isUnreachableFor">;
-  /** This node is cut off from the main component and must fence itself. Called once per incarnation. */
+  /** Called once per incarnation, when this node is cut off from the main component and must fence itself. */
   isolated(): void;
 }
 
@@ -58,12 +55,12 @@ export class Isolation {
    * about to be renewed.
    */
   #insideSinceTick = Number.POSITIVE_INFINITY;
-  /** The main component by all reports. */
+  /** The main component, computed from all reports, including stale ones. */
   #main: ReadonlySet<string> = new Set();
   /** Since when members have been separated from this one, by id. */
   readonly #separatedSinceTick = new Map<string, number>();
   #incarnation = "";
-  #sinceTick = 0;
+  #incarnationStartTick = 0;
   #isolated = false;
   #rejoinTick = 0;
   #rejoins = 0;
@@ -94,25 +91,23 @@ export class Isolation {
    */
   mayRejoin(): boolean {
     if (this.#tick < this.#rejoinTick) return false;
-    // Members without data yield to a node that has it, but only once it has registered.
+    // Members without data yield to a node that has the data, but only once that node has registered.
     if (isWhollyUnavailable(this.#options.maps.map)) return true;
     return this.#component("outside", true).has(this.#options.membership.self.id);
   }
 
   /**
-   * Whether to drop the peer as a replica: it has been unreachable for long enough, and this node is in the
-   * main component. A peer outside that component gets time to leave by itself. A peer inside it stays a
-   * member, so waiting longer is pointless, especially if it reports the broken link too and so isn't merely
-   * slow.
+   * Whether to drop the peer as a replica: it has been unreachable for long enough, and this node is in the main
+   * component. A peer outside that component gets time to leave by itself. A peer inside it stays a member, so waiting
+   * longer is pointless, especially if it reports the broken link too and so isn't merely slow.
    */
   shouldDrop(peer: PeerIdentity): boolean {
     const { heartbeats, heartbeatMs, leaseMs, membership } = this.#options;
     const settleMs = outsideHeartbeats * heartbeatMs;
-    if (!membership.leaseHolds || this.#sinceMs(this.#insideSinceTick) < settleMs) return false;
+    if (!membership.leaseHolds || this.#elapsedMs(this.#insideSinceTick) < settleMs) return false;
     const staysMember = this.#main.has(peer.id);
     const separatedSinceTick = this.#separatedSinceTick.get(peer.id) ?? Number.POSITIVE_INFINITY;
-    // Require two consecutive evaluations: a node that is cut off from all peers may notice them one at a
-    // time.
+    // Require two consecutive evaluations: a node that is cut off from all peers may notice them one at a time.
     if (staysMember && this.#tick > separatedSinceTick) return heartbeats.isUnreachableFor(peer, 0);
     return heartbeats.isUnreachableFor(peer, settleMs + (staysMember ? this.#intervalMs : leaseMs));
   }
@@ -121,14 +116,14 @@ export class Isolation {
   leave(): void {
     const { isolated, leaseMs } = this.#options;
     this.#isolated = true;
-    const soon = this.#sinceMs(this.#sinceTick) < rejoinMsMax;
+    const soon = this.#elapsedMs(this.#incarnationStartTick) < rejoinMsMax;
     this.#rejoins = soon ? this.#rejoins + 1 : 0;
     const delayMs = soon ? backoff({ firstMs: leaseMs, maxMs: rejoinMsMax })(this.#rejoins) : leaseMs;
     this.#rejoinTick = this.#tick + Math.ceil(delayMs / this.#intervalMs);
     isolated();
   }
 
-  #sinceMs(tick: number): number {
+  #elapsedMs(tick: number): number {
     return (this.#tick - tick) * this.#intervalMs;
   }
 
@@ -137,7 +132,7 @@ export class Isolation {
     const { id, incarnation } = membership.self;
     if (incarnation !== this.#incarnation) {
       this.#incarnation = incarnation;
-      this.#sinceTick = this.#tick;
+      this.#incarnationStartTick = this.#tick;
       this.#isolated = false;
     }
     const own = memberOf(maps.map, id);
@@ -161,7 +156,7 @@ export class Isolation {
     }
     this.#outsideSinceTick = Math.min(this.#outsideSinceTick, this.#tick);
     const evaluations = this.#tick - this.#outsideSinceTick + 1;
-    const outsideMs = this.#sinceMs(this.#outsideSinceTick);
+    const outsideMs = this.#elapsedMs(this.#outsideSinceTick);
     if (this.#isolated || evaluations < evaluationsMin || outsideMs < outsideHeartbeats * heartbeatMs) return;
     // Stay if this node holds a partition that the main component lacks.
     if (maps.map.assignments.some((assignment) => holds(assignment, id) && !isHeldBy(assignment, main)))

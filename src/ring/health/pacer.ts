@@ -17,15 +17,15 @@ export class Pacer {
   request(): void {
     if (this.#timer !== undefined) return;
     const waitMs = this.#ranAtMs + this.#intervalMs - this.#runtime.monotonicMs();
-    if (waitMs > 0) this.#timer = this.#runtime.after(waitMs, () => this.#go());
-    else this.#go();
+    if (waitMs > 0) this.#timer = this.#runtime.after(waitMs, () => this.#runNow());
+    else this.#runNow();
   }
 
   stop(): void {
     this.#timer?.cancel();
   }
 
-  #go(): void {
+  #runNow(): void {
     this.#timer = undefined;
     this.#ranAtMs = this.#runtime.monotonicMs();
     this.#run();

@@ -28,7 +28,7 @@ const peerLeasesMax = 4_096;
 /** The maximum number of pings in flight to one member. */
 const pingsMax = 8;
 /** Consecutive failed pings before a member counts as unreachable. */
-const strikesMin = 3;
+const failuresMin = 3;
 
 /** Reply format: u8 whether the peer lease is granted, f64 the responder's wall clock. */
 const answerBytes = 9;
@@ -48,7 +48,7 @@ export interface PeerHeartbeatsOptions {
   readonly heartbeatMs: number;
   /** Whether `from` may get a peer lease: it must be a live member in the latest map. */
   mayGrant(from: PeerIdentity): boolean;
-  /** {@link PeerHeartbeats.unreachable} changed. */
+  /** Called when {@link PeerHeartbeats.unreachable} has changed. */
   changed(): void;
   /**
    * Called after each round of pings with this node's running time since the previous round, so that other
@@ -61,7 +61,7 @@ interface Ping {
   readonly sentAtMs: number;
   readonly sentAtRunMs: number;
   /** The ping has already been counted as failed, or is exempt from that. */
-  judged: boolean;
+  isCounted: boolean;
 }
 
 /** The ping state of one other member. */
@@ -69,14 +69,13 @@ interface PeerState {
   member: Member;
   /** The member shares a partition with this node, which may therefore need its peer lease. */
   isPartner: boolean;
-  /** When the last ping was sent. */
   pingedAtMs: number;
   grantedUntilMs: number;
   readonly pings: Set<Ping>;
   /** Pings that failed since the last answer. */
-  strikes: number;
-  /** When the first of those failed pings was sent, in this node's running time. */
-  firstStrikeRunMs: number;
+  failures: number;
+  /** When the first failed ping since the last answer was sent, in this node's running time. */
+  firstFailureRunMs: number;
   unreachableSinceRunMs: number;
   /** Whether the member has ever answered. */
   reached: boolean;
@@ -88,7 +87,9 @@ export class PeerHeartbeats {
   readonly clocks: Clocks;
   readonly #options: PeerHeartbeatsOptions;
   readonly #intervalMs: number;
-  /** The interval of checks while all earlier calls were answered. By default, the node wakes then anyway: see `wakeEveryMs`. */
+  /**
+   * The check interval while all earlier calls were answered. By default, the node wakes this often (`wakeEveryMs`).
+   */
   readonly #calmIntervalMs: number;
   readonly #request = Buffer.alloc(4);
   readonly #requestedMs: number;
@@ -159,9 +160,7 @@ export class PeerHeartbeats {
     this.#updateUnreachable();
   }
 
-  /**
-   * Whether this incarnation holds a valid peer lease from `peer`. Check it in the tick that relies on it.
-   */
+  /** Whether this incarnation holds a valid peer lease from `peer`. Check it in the tick that relies on it. */
   holdsPeerLease(peer: PeerIdentity): boolean {
     const state = this.#states.get(peer.id);
     return (
@@ -171,17 +170,13 @@ export class PeerHeartbeats {
     );
   }
 
-  /**
-   * When the peer lease granted to that incarnation expires; -Infinity if there is none or it has been
-   * pruned.
-   */
+  /** When the peer lease granted to that incarnation expires; -Infinity if there is none or it has been pruned. */
   grantedUntilMs(incarnation: string): number {
     return this.#grantedLeases.get(incarnation) ?? Number.NEGATIVE_INFINITY;
   }
 
   /**
-   * The latest expiry of the peer leases granted to incarnations that don't match `except`; -Infinity if
-   * there is none.
+   * The latest expiry of the peer leases granted to incarnations that don't match `except`; -Infinity if there is none.
    */
   latestPeerLeaseMs(except: (incarnation: string) => boolean): number {
     let latestMs = Number.NEGATIVE_INFINITY;
@@ -192,15 +187,14 @@ export class PeerHeartbeats {
   }
 
   /**
-   * Voids the peer leases that this node holds, because its incarnation has ended. Those that it granted stay
-   * valid.
+   * Voids the peer leases that this node holds, because its incarnation has ended. Those that it granted stay valid.
    */
   revoke(): void {
     this.#wake();
     for (const state of this.#states.values()) {
       state.grantedUntilMs = Number.NEGATIVE_INFINITY;
       // A reply to the previous incarnation's ping must not give the new one a peer lease.
-      for (const ping of state.pings) ping.judged = true;
+      for (const ping of state.pings) ping.isCounted = true;
       state.pings.clear();
     }
   }
@@ -226,7 +220,7 @@ export class PeerHeartbeats {
   isUnreachableFor(peer: PeerIdentity, ms: number): boolean {
     const state = this.#states.get(peer.id);
     if (state === undefined || state.member.incarnation !== peer.incarnation) return false;
-    return this.#hasRun(state.unreachableSinceRunMs, ms);
+    return this.#hasElapsed(state.unreachableSinceRunMs, ms);
   }
 
   stop(): void {
@@ -242,14 +236,14 @@ export class PeerHeartbeats {
     const delayMs = untilNext(runtime, everyMs);
     this.#timer?.cancel();
     this.#timerDueMs = runtime.monotonicMs() + delayMs;
-    this.#timer = runtime.after(delayMs, () => this.#beat());
+    this.#timer = runtime.after(delayMs, () => this.#runRound());
   }
 
-  #beat(): void {
+  #runRound(): void {
     const { heartbeatMs, leaseMs, peers, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
     // This node has stalled, so replies that arrived meanwhile haven't been read yet.
-    if (nowMs - this.#timerDueMs > leaseMs / 8) this.#discardStrikes();
+    if (nowMs - this.#timerDueMs > leaseMs / 8) this.#discardFailures();
     this.#advanceRunTime();
     this.#isResting = false;
     this.#schedule(this.#isCalm ? this.#calmIntervalMs : this.#intervalMs);
@@ -260,9 +254,9 @@ export class PeerHeartbeats {
     }
     for (const state of this.#states.values()) {
       for (const ping of state.pings) {
-        if (this.#hasRun(ping.sentAtRunMs, leaseMs / 4)) this.#strike(state, ping);
+        if (this.#hasElapsed(ping.sentAtRunMs, leaseMs / 4)) this.#countFailure(state, ping);
       }
-      this.#judge(state);
+      this.#markIfUnreachable(state);
       if ((isHeartbeat && this.#isDue(state)) || !this.#isHealthyAndIdle(state)) this.#ping(state);
     }
     this.#updateUnreachable();
@@ -272,9 +266,7 @@ export class PeerHeartbeats {
     this.#rest();
   }
 
-  /**
-   * A ping may be sent up to half a heartbeat early, because the next opportunity is a whole heartbeat later.
-   */
+  /** A ping may be sent up to half a heartbeat early, because the next opportunity is a whole heartbeat later. */
   #isDue({ isPartner, pingedAtMs }: PeerState): boolean {
     const { heartbeatMs, leaseMs, runtime } = this.#options;
     const restMs = isPartner ? heartbeatMs : leaseMs;
@@ -282,8 +274,8 @@ export class PeerHeartbeats {
   }
 
   /** Whether the member is healthy and idle, so that it needs no ping before one is due. */
-  #isHealthyAndIdle({ grantedUntilMs, isPartner, member, pings, reached, strikes }: PeerState): boolean {
-    if (!reached || strikes > 0 || pings.size > 0) return false;
+  #isHealthyAndIdle({ grantedUntilMs, isPartner, member, pings, reached, failures }: PeerState): boolean {
+    if (!reached || failures > 0 || pings.size > 0) return false;
     const { peers, runtime } = this.#options;
     return (!isPartner || grantedUntilMs > runtime.monotonicMs()) && peers.waitingFor(member) === 0;
   }
@@ -315,18 +307,16 @@ export class PeerHeartbeats {
     this.#ranUntilMs = nowMs;
   }
 
-  /**
-   * Whether `ms` of running time have passed, with a tolerance for timers that fire slightly early or late.
-   */
-  #hasRun(fromRunMs: number, ms: number): boolean {
+  /** Whether `ms` of running time have passed, with a tolerance for timers that fire slightly early or late. */
+  #hasElapsed(fromRunMs: number, ms: number): boolean {
     return this.#runMs - fromRunMs > ms - this.#intervalMs / 2;
   }
 
-  /** This node itself has stalled: silence up to now says nothing about the others. */
-  #discardStrikes(): void {
+  /** Forgets the failed pings after this node has stalled, because they say nothing about the other members. */
+  #discardFailures(): void {
     for (const state of this.#states.values()) {
-      for (const ping of state.pings) ping.judged = true;
-      state.strikes = 0;
+      for (const ping of state.pings) ping.isCounted = true;
+      state.failures = 0;
     }
   }
 
@@ -334,7 +324,7 @@ export class PeerHeartbeats {
     if (state.pings.size >= pingsMax) return;
     const { peers, runtime, leaseMs } = this.#options;
     this.#wake();
-    const ping: Ping = { sentAtMs: runtime.monotonicMs(), sentAtRunMs: this.#runMs, judged: false };
+    const ping: Ping = { sentAtMs: runtime.monotonicMs(), sentAtRunMs: this.#runMs, isCounted: false };
     state.pings.add(ping);
     state.pingedAtMs = ping.sentAtMs;
     peers.call(state.member, PeerKind.peerLease, this.#request, leaseMs, {
@@ -347,8 +337,8 @@ export class PeerHeartbeats {
         if (!state.pings.delete(ping)) return;
         // These errors are local, and say nothing about the peer.
         if (code === "OVERLOADED" || code === "CLOSED") return;
-        this.#strike(state, ping);
-        this.#judge(state);
+        this.#countFailure(state, ping);
+        this.#markIfUnreachable(state);
         this.#updateUnreachable();
       },
     });
@@ -358,7 +348,7 @@ export class PeerHeartbeats {
     // Ignore the reply to a ping that a previous incarnation sent.
     if (!state.pings.delete(ping)) return;
     if (isGranted) state.grantedUntilMs = Math.max(state.grantedUntilMs, ping.sentAtMs + this.#requestedMs);
-    state.strikes = 0;
+    state.failures = 0;
     state.reached = true;
     if (state.unreachableSinceRunMs === never) {
       this.#rest();
@@ -368,15 +358,15 @@ export class PeerHeartbeats {
     this.#updateUnreachable();
   }
 
-  #strike(state: PeerState, ping: Ping): void {
-    if (ping.judged) return;
-    ping.judged = true;
-    if (state.strikes++ === 0) state.firstStrikeRunMs = ping.sentAtRunMs;
+  #countFailure(state: PeerState, ping: Ping): void {
+    if (ping.isCounted) return;
+    ping.isCounted = true;
+    if (state.failures++ === 0) state.firstFailureRunMs = ping.sentAtRunMs;
   }
 
-  #judge(state: PeerState): void {
-    if (state.strikes < strikesMin || state.unreachableSinceRunMs !== never) return;
-    if (this.#hasRun(state.firstStrikeRunMs, this.#options.leaseMs / 2))
+  #markIfUnreachable(state: PeerState): void {
+    if (state.failures < failuresMin || state.unreachableSinceRunMs !== never) return;
+    if (this.#hasElapsed(state.firstFailureRunMs, this.#options.leaseMs / 2))
       state.unreachableSinceRunMs = this.#runMs;
   }
 
@@ -414,8 +404,8 @@ function newPeerState(member: Member): PeerState {
     pingedAtMs: Number.NEGATIVE_INFINITY,
     grantedUntilMs: Number.NEGATIVE_INFINITY,
     pings: new Set(),
-    strikes: 0,
-    firstStrikeRunMs: 0,
+    failures: 0,
+    firstFailureRunMs: 0,
     unreachableSinceRunMs: never,
     reached: false,
   };

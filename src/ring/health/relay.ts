@@ -90,15 +90,13 @@ export class Relay {
       reply: (answer) => {
         if (answer[0] === RelayStatus.answered) handler.reply(answer.subarray(1));
         else if (answer[0] === RelayStatus.refused) handler.failed(unknownRequest(to.id));
-        else handler.failed(lost(to, via, answer[0] === RelayStatus.notSent ? "none" : "unknown"));
+        else handler.failed(relayError(to, via, answer[0] === RelayStatus.notSent ? "none" : "unknown"));
       },
       failed: (error) => handler.failed(error),
     });
   }
 
-  /**
-   * Picks, round-robin, a member that is connected to both this node and `to`; undefined if there is none.
-   */
+  /** Picks, round-robin, a member that is connected to both this node and `to`; undefined if there is none. */
   #pickRelay(to: Member): Member | undefined {
     const { heartbeats, reports, self, map } = this.#options;
     if (!supports(featureLevelOf(map()), Feature.relay)) return undefined;
@@ -113,8 +111,8 @@ export class Relay {
     ]);
     const members = map().members.filter(({ id, incarnation, dead }) => {
       const report = known.get(incarnation);
-      const reachesIt = report !== undefined && !report.unreachable.includes(to.id);
-      return dead === "" && !cut.has(id) && reachesIt && !report.unreachable.includes(self().id);
+      const reachesTarget = report !== undefined && !report.unreachable.includes(to.id);
+      return dead === "" && !cut.has(id) && reachesTarget && !report.unreachable.includes(self().id);
     });
     return members[this.#next++ % Math.max(members.length, 1)];
   }
@@ -126,8 +124,8 @@ export class Relay {
     const to = client(header.peer.id) ?? memberOf(map(), header.peer.id);
     // The caller may not know yet that the target is dead. Nothing would cancel a call made now, so it would
     // hang until its deadline.
-    const lives = to?.incarnation === header.peer.incarnation && to.dead === "";
-    if (to === undefined || !lives || !this.reaches(to)) {
+    const isAlive = to?.incarnation === header.peer.incarnation && to.dead === "";
+    if (to === undefined || !isAlive || !this.reaches(to)) {
       request.reply(Uint8Array.of(RelayStatus.notSent));
       return;
     }
@@ -154,7 +152,7 @@ export class Relay {
   }
 }
 
-function lost(to: PeerIdentity, via: Member, outcome: Outcome): RingcacheError {
+function relayError(to: PeerIdentity, via: Member, outcome: Outcome): RingcacheError {
   const why = `can't reach ${to.id}, and ${via.id} got no answer from it`;
   return new RingcacheError(outcome === "none" ? "PEER_UNREACHABLE" : "LINK_LOST", why, { outcome });
 }

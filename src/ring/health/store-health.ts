@@ -40,9 +40,7 @@ export class StoreHealth {
     return this.#coordination.warnings ?? [];
   }
 
-  /**
-   * Returns a callback for the outcome of each write of one kind: an error, or none if the store answered.
-   */
+  /** Returns a callback for the outcome of each write of one kind: an error, or none if the store answered. */
   writer(name: string): (error?: unknown) => void {
     return (error) => {
       if (error === undefined) this.#failures.delete(name);

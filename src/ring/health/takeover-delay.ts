@@ -14,12 +14,9 @@ export interface TakeoverDelayOptions {
   readonly mapStore: MapStore;
   readonly heartbeats: PeerHeartbeats;
   readonly membership: Membership;
-  /**
-   * Whether peer leases granted before a restart may still matter, because this node resumes partitions from
-   * disk.
-   */
+  /** Whether peer leases granted before a restart may still matter, because this node resumes partitions from disk. */
   readonly mayHaveGranted: boolean;
-  /** The process of this incarnation is known to be dead. */
+  /** Whether the incarnation's process is known to be dead. */
   isDead(incarnation: string): boolean;
 }
 
@@ -43,13 +40,13 @@ export class TakeoverDelay {
       const sinceMs = this.#sinceMs.get(assignment.since) ?? nowMs;
       if (this.#sinceMs.size > rememberedMax) this.#sinceMs.clear();
       this.#sinceMs.set(assignment.since, sinceMs);
-      return Math.max(0, sinceMs + this.#silenceMs - nowMs);
+      return Math.max(0, sinceMs + this.#leaseExpiryMs - nowMs);
     }
     const living = new Set(mapStore.map.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));
     const grantedMs = heartbeats.latestPeerLeaseMs(
       (incarnation) => living.has(incarnation) || isDead(incarnation),
     );
-    const grantedBeforeMs = mayHaveGranted ? this.#startedAtMs + this.#silenceMs : 0;
+    const grantedBeforeMs = mayHaveGranted ? this.#startedAtMs + this.#leaseExpiryMs : 0;
     return Math.max(0, Math.max(grantedMs, grantedBeforeMs) - nowMs);
   }
 
@@ -64,7 +61,7 @@ export class TakeoverDelay {
   }
 
   /** After this long without a renewal, every store lease and peer lease has expired. */
-  get #silenceMs(): number {
+  get #leaseExpiryMs(): number {
     return this.#options.membership.longestLeaseMs * (1 + clockDriftMax);
   }
 }

@@ -11,10 +11,10 @@ export const clockDriftMax = 0.02;
 /** A larger offset causes a warning, because clients' absolute expiry times are off by that much. */
 const skewMsMax = 1_000;
 /** How long a more precise measurement is preferred to newer ones. */
-const goodForMs = 60_000;
+const measurementTtlMs = 60_000;
 
 interface Measurement {
-  /** Negative: behind. */
+  /** How far the peer's clock is ahead of this node's; negative if it is behind. */
   readonly aheadMs: number;
   readonly errorMs: number;
   readonly atMs: number;
@@ -23,7 +23,7 @@ interface Measurement {
 export class Clocks {
   readonly #runtime: Runtime;
   readonly #log: Log;
-  /** By the member's id. */
+  /** The best recent measurement of each member's clock, by ID. */
   readonly #measured = new Map<string, Measurement>();
   #skewed: string[] = [];
 
@@ -41,7 +41,7 @@ export class Clocks {
     const isBetter =
       known === undefined ||
       errorMs <= known.errorMs ||
-      atMs - known.atMs > goodForMs ||
+      atMs - known.atMs > measurementTtlMs ||
       // One of the clocks was set meanwhile.
       Math.abs(aheadMs - known.aheadMs) > errorMs + known.errorMs;
     if (!isBetter) return;
@@ -49,7 +49,7 @@ export class Clocks {
     this.#logSkew();
   }
 
-  /** Drops the measurements of all other members. */
+  /** Drops the measurements of the members that aren't in `ids`. */
   retain(ids: ReadonlySet<string>): void {
     for (const id of this.#measured.keys()) if (!ids.has(id)) this.#measured.delete(id);
     this.#logSkew();
@@ -60,7 +60,7 @@ export class Clocks {
     return this.#measured.get(id)?.aheadMs;
   }
 
-  /** By the member's id, by how many milliseconds its clock is ahead of this node's. */
+  /** How many milliseconds each member's clock is ahead of this node's, by ID. */
   aheadMs(): Readonly<Record<string, number>> {
     return Object.fromEntries([...this.#measured].map(([id, { aheadMs }]) => [id, aheadMs]));
   }
@@ -75,17 +75,17 @@ export class Clocks {
   }
 
   #logSkew(): void {
-    const wrong = [...this.#measured]
+    const skewed = [...this.#measured]
       .filter(([, { aheadMs, errorMs }]) => Math.abs(aheadMs) - errorMs > skewMsMax)
       .map(([id]) => id)
       .sort();
-    if (wrong.join() === this.#skewed.join()) return;
-    this.#skewed = wrong;
-    const aheadMs = Object.fromEntries(wrong.map((id) => [id, Math.round(this.#measured.get(id)!.aheadMs)]));
+    if (skewed.join() === this.#skewed.join()) return;
+    this.#skewed = skewed;
+    const aheadMs = Object.fromEntries(skewed.map((id) => [id, Math.round(this.#measured.get(id)!.aheadMs)]));
     const message =
-      wrong.length === 0
+      skewed.length === 0
         ? "the clocks of all members agree with this node's again"
-        : `the clocks of ${wrong.join(", ")} and of this node differ by more than a second: synchronize them`;
-    this.#log.warn({ event: "clocks-differ", members: wrong, aheadMs }, message);
+        : `the clocks of ${skewed.join(", ")} and of this node differ by more than a second: synchronize them`;
+    this.#log.warn({ event: "clocks-differ", members: skewed, aheadMs }, message);
   }
 }

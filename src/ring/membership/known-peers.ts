@@ -12,7 +12,7 @@ import { isSameProcess } from "./incarnation.ts";
 import { decodeRecord } from "./member-record.ts";
 import type { Membership } from "./membership.ts";
 
-/** A read may be stale, so the watch gets this long to deliver the record. */
+/** How long the watch has to deliver an unknown peer's record, since a direct read may be stale. */
 const lookUpMs = 1_000;
 const pollMs = 20;
 const warnEveryMs = 60_000;
@@ -25,7 +25,9 @@ export interface KnownPeersOptions {
 }
 
 export class KnownPeers implements PeerAccess {
-  /** A node sends these before it has registered. They give an unknown peer neither a lease nor a map. */
+  /**
+   * The requests that a node sends before it has registered. An unknown peer gets neither a lease nor a map by them.
+   */
   readonly publicKinds: readonly number[] = [PeerKind.peerLease, PeerKind.lastMap];
   readonly #options: KnownPeersOptions;
   #warnedAtMs = Number.NEGATIVE_INFINITY;

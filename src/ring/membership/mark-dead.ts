@@ -29,8 +29,7 @@ export async function markDead(
     const made = await bucket.create(key, encodeRecord(mark));
     return made.written ? written(await bucket.remove(key, made.revision)) : undefined;
   }
-  // Another incarnation's record is rewritten unchanged. That is harmless, and success proves that it is the
-  // latest.
+  // Another incarnation's record is rewritten unchanged. That is harmless, and success proves that it is the latest.
   const value = encodeRecord(isOwn || record === undefined ? mark : record);
   const write = revision === 0 ? bucket.create(key, value) : bucket.update(key, value, revision);
   return written(await write, value);

@@ -6,9 +6,9 @@ import type { SharedSettings } from "./shared-settings.ts";
 
 /** A member's reachability report. */
 export interface Reach {
-  /** Ids of the members that it can't reach. */
+  /** IDs of the members that the reporting node can't reach. */
   readonly unreachable: readonly string[];
-  /** Ids of those that it hasn't reached yet. */
+  /** IDs of the members that have never answered the reporting node, but don't count as unreachable yet. */
   readonly unknown: readonly string[];
 }
 
@@ -35,25 +35,20 @@ export interface MemberRecord extends Omit<Member, "dead">, Partial<Reach> {
   readonly cut?: ReachBits;
   /** True in the death record that replaces a member's record when it is declared dead. */
   readonly dead?: boolean;
-  /** Written by the coordinator; absent if there are none. */
+  /** The coordinator's reasons for not admitting nodes; absent if there are none. */
   readonly refusals?: readonly Refusal[];
-  /**
-   * The epoch of the last map that this member knows, and the store generation that it knows of; absent if
-   * none.
-   */
+  /** The epoch of the last map that this member knows, and the store generation that it knows of; absent if none. */
   readonly lastTable?: LastMap;
   /**
    * The member's lease duration. Other nodes wait at least this long before declaring it dead, even if their
    * own lease is shorter.
    */
   readonly leaseMs?: number;
-  /**
-   * The member's values of the options that should match on all nodes; absent in records of older releases.
-   */
+  /** The member's values of the options that should match on all nodes; absent in records of older releases. */
   readonly settings?: SharedSettings;
   /** The partition data that the member offers from before a restart or a pause. */
   readonly disk?: DiskReport;
-  /** Makes every renewal a different value. */
+  /** A counter that makes every renewal a different value. */
   readonly beat: number;
 }
 

@@ -32,10 +32,7 @@ export interface SeenRecord {
   readonly seenAtMs: number;
   /** Incarnations whose records this node has seen being replaced or deleted. */
   readonly past: readonly string[];
-  /**
-   * The incarnation whose death record was the last one under this id and has since been deleted; otherwise
-   * empty.
-   */
+  /** The incarnation whose death record was the last one under this id and has since been deleted; otherwise empty. */
   readonly deletedDeathOf: string;
   /** The value at this revision is unreadable. The other fields keep their previous values. */
   readonly isUnreadable?: boolean;
@@ -49,14 +46,14 @@ export interface MemberReport extends PeerIdentity, Reach {
   readonly settings: SharedSettings | undefined;
   /** The partition data that the member offers from before a restart or a pause. */
   readonly disk: DiskReport | undefined;
-  /** When its last renewal was seen here, on this node's monotonic clock. */
+  /** When the member's last renewal was seen here, on this node's monotonic clock. */
   readonly seenAtMs: number;
 }
 
 export interface MembershipViewOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  /** A member record was added, changed or deleted. Not called for mere renewals, nor for clients. */
+  /** Called when a member's record is added, changed or deleted, but not for mere renewals, nor for clients. */
   changed(): void;
   /** Like `changed`, for the records of clients. */
   clientsChanged?(): void;
@@ -148,8 +145,8 @@ export class MembershipView {
   }
 
   /**
-   * Whether the member was leaving and its record is deleted. That is all that a node sees of members that stopped before
-   * it started. The deletion may be stale, as in {@link seemsGone}.
+   * Whether the member was leaving and its record is deleted. That is all that a node sees of members that stopped
+   * before it started. The deletion may be stale, as in {@link seemsGone}.
    */
   seemsToHaveLeft({ id, incarnation, leaving }: Member): boolean {
     const observation = this.#byId.get(id);
@@ -240,9 +237,7 @@ export class MembershipView {
     if (seen.length === 0 || !seen.every(isClient)) this.#options.changed();
   }
 
-  /**
-   * Remembers the revision of an unreadable record, which the next renewal or death record must overwrite.
-   */
+  /** Remembers the revision of an unreadable record, which the next renewal or death record must overwrite. */
   #markUnreadable({ key, revision }: Change): void {
     const seenAtMs = this.#options.runtime.monotonicMs();
     const known = this.#byId.get(key) ?? { record: undefined, seenAtMs, past: [], deletedDeathOf: "" };
@@ -269,7 +264,7 @@ export class MembershipView {
   }
 }
 
-/** Whether nothing but the renewal differs. */
+/** Whether two records agree in all fields whose changes are reported to listeners. */
 function haveSameContent(a: MemberRecord | undefined, b: MemberRecord | undefined): boolean {
   if (a === b || a === undefined || b === undefined) return a === b;
   return (

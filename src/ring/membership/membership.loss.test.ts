@@ -47,7 +47,7 @@ async function started(self: Member): Promise<Node> {
     heartbeatMs,
     leaseMs,
     self,
-    ...{ peers: { call() {}, handle() {} }, feedSources: () => [] },
+    ...{ peers: { call() {}, handle() {} }, pollSources: () => [] },
     isAlive: async () => false,
     lastMap: () => ({ generation: "g", epoch: 7 }),
     isStillMember: async () => {
@@ -89,7 +89,7 @@ test("after a store wipe, members rewrite their records immediately, keep their 
   }
   for (let i = 0; i < 100; i++) {
     await runtime.advance(heartbeatMs / 10);
-    expect(a.membership.leaseRanOut(member("b"))).toBe(false);
+    expect(a.membership.hasLeaseExpired(member("b"))).toBe(false);
     expect(a.membership.isGone(member("b"))).toBe(false);
     expect(a.membership.seemsGone(member("b"))).toBe(false);
   }
@@ -105,11 +105,11 @@ test("a member that doesn't rewrite its record is declared dead after a full lea
   b.bucket.deaf = true;
   await wipe();
   for (let passedMs = 0; passedMs + 100 < graceMs; passedMs += 100) {
-    expect([passedMs, a.membership.leaseRanOut(member("b"))]).toEqual([passedMs, false]);
+    expect([passedMs, a.membership.hasLeaseExpired(member("b"))]).toEqual([passedMs, false]);
     await runtime.advance(100);
   }
   await runtime.advance(200);
-  expect(a.membership.leaseRanOut(member("b"))).toBe(true);
+  expect(a.membership.hasLeaseExpired(member("b"))).toBe(true);
   expect(b.membership.leaseHolds).toBe(false);
   expect(await a.membership.declareDead(member("b"))).toBe(true);
   b.bucket.cutOff = false;

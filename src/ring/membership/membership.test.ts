@@ -49,7 +49,7 @@ async function node(self: Member, isAlive = false, predecessor = ""): Promise<No
     leaseMs,
     self,
     reach: () => ({ unreachable: made.unreachable, unknown: [] }),
-    ...{ peers: { call() {}, handle() {} }, feedSources: () => [] },
+    ...{ peers: { call() {}, handle() {} }, pollSources: () => [] },
     isAlive: async () => isAlive,
     isPredecessor: ({ incarnation }) => incarnation === predecessor,
     changed: () => void made.changes++,
@@ -325,11 +325,11 @@ describe("detection of another member's expired lease", () => {
     await runtime.advance(10 * heartbeatMs);
     a.bucket.cutOff = true;
     await runtime.advance(graceMs - 1);
-    expect(b.membership.leaseRanOut(member("a"))).toBe(false);
+    expect(b.membership.hasLeaseExpired(member("a"))).toBe(false);
     expect(a.membership.leaseHolds).toBe(false);
     await runtime.advance(1);
-    expect(b.membership.leaseRanOut(member("a"))).toBe(true);
-    expect(b.membership.leaseRanOut(member("never seen"))).toBe(true);
+    expect(b.membership.hasLeaseExpired(member("a"))).toBe(true);
+    expect(b.membership.hasLeaseExpired(member("never seen"))).toBe(true);
   });
 
   test("is suspended while the observer has no lease, and for one lease after it regains it", async () => {
@@ -339,14 +339,14 @@ describe("detection of another member's expired lease", () => {
     a.bucket.cutOff = true;
     b.bucket.cutOff = true;
     await runtime.advance(10 * leaseMs);
-    expect(b.membership.leaseRanOut(member("a"))).toBe(false);
+    expect(b.membership.hasLeaseExpired(member("a"))).toBe(false);
     b.bucket.cutOff = false;
     await runtime.advance(heartbeatMs);
     expect(b.membership.leaseHolds).toBe(true);
     await runtime.advance(2 * heartbeatMs);
-    expect(b.membership.leaseRanOut(member("a"))).toBe(false);
+    expect(b.membership.hasLeaseExpired(member("a"))).toBe(false);
     await runtime.advance(2 * heartbeatMs);
-    expect(b.membership.leaseRanOut(member("a"))).toBe(true);
+    expect(b.membership.hasLeaseExpired(member("a"))).toBe(true);
   });
 
   test("restarts after a gap in the observer's renewals, even if its lease didn't lapse", async () => {
@@ -359,10 +359,10 @@ describe("detection of another member's expired lease", () => {
     b.bucket.cutOff = false;
     await runtime.advance(2.5 * heartbeatMs);
     expect(b.events).toEqual(["regained"]);
-    expect(b.membership.leaseRanOut(member("a"))).toBe(false);
+    expect(b.membership.hasLeaseExpired(member("a"))).toBe(false);
     a.bucket.cutOff = false;
     await runtime.advance(10 * heartbeatMs);
-    expect(b.membership.leaseRanOut(member("a"))).toBe(false);
+    expect(b.membership.hasLeaseExpired(member("a"))).toBe(false);
     expect(a.events).toEqual(["regained", "regained"]);
   });
 
@@ -376,7 +376,7 @@ describe("detection of another member's expired lease", () => {
     b.bucket.cutOff = true;
     for (let i = 0; b.membership.leaseHolds; i++) {
       await runtime.advance(heartbeatMs / 10);
-      expect([i, b.membership.leaseRanOut(member("a"))]).toEqual([i, false]);
+      expect([i, b.membership.hasLeaseExpired(member("a"))]).toEqual([i, false]);
     }
   });
 });

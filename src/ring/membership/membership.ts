@@ -1,12 +1,11 @@
 /**
- * Tracks which nodes are alive, and maintains this node's lease. Every node renews its record in the members
- * bucket by compare-and-set at each heartbeat. A confirmed renewal is a lease, counted from before the
- * request was sent.
+ * Tracks which nodes are alive, and maintains this node's lease. Every node renews its record in the members bucket by
+ * compare-and-set at each heartbeat. A confirmed renewal is a lease, counted from before the request was sent.
  *
- * To declare a node dead, another node waits out its lease on its own monotonic clock, or has proof of its
- * crash. It then overwrites the record at exactly the revision that it last saw. Success proves, however late
- * the watches are, that the node hasn't renewed since and never can. If the node is still running, it finds
- * its record overwritten and rejoins as a new incarnation.
+ * To declare a node dead, another node waits out its lease on its own monotonic clock, or has proof of its crash. It
+ * then overwrites the record at exactly the revision that it last saw. Success proves, however late the watches are,
+ * that the node hasn't renewed since and never can. If the node is still running, it finds its record overwritten and
+ * rejoins as a new incarnation.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -40,39 +39,32 @@ export interface MembershipOptions extends MembershipViewOptions, SharingOptions
   readonly isClient?: boolean;
   /** This node's values of the options that should match on all nodes. */
   readonly settings?: SharedSettings;
-  /**
-   * The reachability report that is published with each renewal. If absent, no member is reported
-   * unreachable.
-   */
+  /** The reachability report that is published with each renewal. If absent, no member is reported unreachable. */
   reach?(): Pick<MemberRecord, "unreachable" | "unknown" | "cut" | "refusals">;
   /** The data on this node's disk, which is published until the node is admitted. */
   disk?(): DiskReport | undefined;
-  /**
-   * Identifies the last map that this node knows. Published with every renewal, in case the store loses the
-   * map.
-   */
+  /** Identifies the last map that this node knows. Published with every renewal, in case the store loses the map. */
   lastMap?(): LastMap | undefined;
   /**
-   * Whether the map lists this incarnation as alive. Called if the store lost the records and this node's
-   * lease has lapsed, because its record then can't show whether it was declared dead. Rejects if the ring is
-   * closed.
+   * Whether the map lists this incarnation as alive. Called if the store lost the records and this node's lease has
+   * lapsed, because its record then can't show whether it was declared dead. Rejects if the ring is closed.
    */
   isStillMember?(): Promise<boolean>;
   /** Whether another incarnation that holds this node's id answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
-  /** Whether the process of that record has certainly ended, as this machine's kernel says. */
+  /** Whether this machine's kernel proves that the record's process has ended. */
   hasExited?(record: MemberRecord): Promise<boolean>;
   /** Whether the record's incarnation has certainly ended, because this node now has its disk. */
   isPredecessor?(record: MemberRecord): boolean;
   /** See `Registration.isOutsider`. */
   isOutsider?(): boolean;
-  /** The lease was renewed after it had lapsed, or for the first time. */
+  /** Called when the lease is first acquired, and when it is renewed after having lapsed. */
   leaseRegained(): void;
-  /** This incarnation was declared dead: nothing may be served under it any more. */
+  /** Called when this incarnation was declared dead or has fenced itself. Nothing may be served under it any more. */
   fenced(): void;
   /** Reports the outcome of each heartbeat: an error, or none if the store answered. */
   stored?(error?: unknown): void;
-  /** After each heartbeat, answered or not. */
+  /** Called after each renewal attempt, whether or not the store answered. */
   beat(): void;
 }
 
@@ -93,15 +85,15 @@ export class Membership {
   #steadySinceMs = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
   #watch: SharedWatch | undefined;
-  #seen: Promise<void> | undefined;
+  #watchReady: Promise<void> | undefined;
   #renewing: Promise<void> | undefined;
   #registering: Promise<void> = Promise.resolve();
   #stopped = false;
   /** The store has this incarnation's record, as far as this node knows. */
   #registered = false;
-  /** The last incarnation that was fenced: an answer to a renewal that comes later gives it no lease. */
-  #fenced = "";
-  /** The records were lost, and it isn't certain yet that this incarnation was not declared dead before. */
+  /** The last incarnation that was fenced. A late reply to one of its renewals must not give it a lease. */
+  #fencedIncarnation = "";
+  /** After the store lost the records: the progress of finding out whether this incarnation had been declared dead. */
   #doubt: "none" | "unresolved" | "asking" = "none";
   #removal: Promise<void> = Promise.resolve();
 
@@ -134,13 +126,13 @@ export class Membership {
 
   /** Starts watching all records, and resolves once the existing ones have been seen. */
   startWatch(): Promise<void> {
-    this.#seen ??= new Promise<void>((resolve, reject) => {
+    this.#watchReady ??= new Promise<void>((resolve, reject) => {
       this.#watch = new SharedWatch({
         ...this.#options,
         self: () => this.#self,
         change: (change) => this.view.observe(change),
         current: resolve,
-        lost: () => this.#lost(),
+        lost: () => this.#onStoreLoss(),
         ended: (error) => {
           this.#options.log.error(
             { event: "members-watch-ended", error: error.message },
@@ -150,7 +142,7 @@ export class Membership {
         },
       });
     });
-    return this.#seen;
+    return this.#watchReady;
   }
 
   /** Registers this node. Throws NODE_ID_IN_USE if a live node has the id. */
@@ -190,10 +182,9 @@ export class Membership {
   }
 
   /**
-   * Fences this incarnation because the other members can't reach it. The order matters: the lease ends
-   * immediately; `fenced` is called and must stop all serving before it returns; only then is the record
-   * deleted, which tells the others that they may take over. Resolves when the store has answered or timed
-   * out. {@link rejoin} waits for that.
+   * Fences this incarnation because the other members can't reach it. The order matters: the lease ends immediately;
+   * `fenced` is called and must stop all serving before it returns; only then is the record deleted, which tells the
+   * others that they may take over. Resolves when the store has answered or timed out. {@link rejoin} waits for that.
    */
   async isolate(): Promise<void> {
     if (this.#stopped || !this.#registered) return;
@@ -206,14 +197,14 @@ export class Membership {
     await this.#removal;
   }
 
-  /** Best effort: without an answer the lease runs out. */
+  /** Deletes this node's record. Best effort: if the store doesn't answer, the lease expires instead. */
   async #removeRecord(): Promise<void> {
     try {
       for (let attempt = 0; attempt < renewalAttempts; attempt++) {
         const { bucket } = this.#options;
         if (this.#revision > 0 && (await bucket.remove(this.#self.id, this.#revision)).written) return;
         // The answer to the last renewal may have been lost.
-        if ((await this.#whoseRecord()) !== "ours") return;
+        if ((await this.#checkRecordOwner()) !== "ours") return;
       }
     } catch (error) {
       this.#options.log.warn(
@@ -281,10 +272,8 @@ export class Membership {
     return this.leaseAgeMs > this.#options.heartbeatMs + this.#options.leaseMs / 4;
   }
 
-  /**
-   * Whether `member` has been silent for longer than its lease, while this node's own renewals were on time.
-   */
-  leaseRanOut(member: PeerIdentity): boolean {
+  /** Whether `member` has been silent for longer than its lease, while this node's own renewals were on time. */
+  hasLeaseExpired(member: PeerIdentity): boolean {
     const nowMs = this.#options.runtime.monotonicMs();
     const observation = this.view.get(member.id);
     const waitMs = this.#waitMs(observation?.record);
@@ -293,8 +282,8 @@ export class Membership {
   }
 
   /**
-   * Marks the incarnation dead on the revision last seen. True: it is dead and can never renew again. Call it only
-   * after its lease ran out, with proof that its process is gone, or if it seems to be gone.
+   * Marks the incarnation dead by compare-and-set on the last seen revision. Returns true if it can never renew again.
+   * Call this only if its lease has expired, its crash is proven, or it {@link seemsGone}.
    */
   async declareDead(member: Member): Promise<boolean> {
     const { bucket, log } = this.#options;
@@ -319,7 +308,7 @@ export class Membership {
   async #register(): Promise<void> {
     const isMine = await claimId(this.#self, {
       ...this.#options,
-      isPast: (record) => record.incarnation === this.#fenced,
+      isPast: (record) => record.incarnation === this.#fencedIncarnation,
       write: (revision) => this.#write(revision),
       waitMs: (record) => this.#waitMs(record),
       isStopped: () => this.#stopped,
@@ -360,7 +349,7 @@ export class Membership {
     if (!result.written) return false;
     this.#revision = result.revision;
     this.#watch?.renewed(result.revision);
-    if (self.incarnation === this.#fenced) return true;
+    if (self.incarnation === this.#fencedIncarnation) return true;
     const lapsed = !this.leaseHolds;
     if (this.#doubt !== "none" && lapsed) {
       void this.#resolveDoubt();
@@ -379,7 +368,7 @@ export class Membership {
   }
 
   /** The store has lost the records. Every member rewrites its own, and gets a full lease to do so. */
-  #lost(): void {
+  #onStoreLoss(): void {
     this.#revision = 0;
     this.view.lost();
     if (Number.isFinite(this.#steadySinceMs)) this.#steadySinceMs = this.#options.runtime.monotonicMs();
@@ -415,7 +404,7 @@ export class Membership {
     this.#timer = runtime.after(untilNext(runtime, heartbeatMs, -earlyMs), () => {
       this.#scheduleBeat();
       this.#missedBeats++;
-      // While the store doesn't answer, beats that wait for one another would pile up.
+      // Skip the heartbeat if a renewal is in flight, or renewals would pile up while the store doesn't answer.
       if (this.#renewing === undefined) void this.renew();
     });
   }
@@ -442,7 +431,7 @@ export class Membership {
         if (isStored || !this.#registered) return;
         // The revision has changed, either by an earlier write of ours whose reply was lost, or because
         // another node marked us dead.
-        const whose = await this.#whoseRecord();
+        const whose = await this.#checkRecordOwner();
         if (!this.#registered) return;
         if (whose === "others") {
           this.#fence();
@@ -460,17 +449,17 @@ export class Membership {
   }
 
   /**
-   * Considers only revisions newer than this node's latest write, because a stale read may show a record from
-   * before this start.
+   * Reads whether the record under this node's ID is still its own, and if so adopts its revision. Considers only
+   * revisions newer than this node's latest write, because a stale read may show a record from before this start.
    */
-  async #whoseRecord(): Promise<"ours" | "others" | "unknown"> {
+  async #checkRecordOwner(): Promise<"ours" | "others" | "unknown"> {
     const { bucket, leaseMs } = this.#options;
     const entry = await bucket.get(this.#self.id);
     const seen = this.view.get(this.#self.id);
     const readIsNewer = entry !== undefined && entry.revision > (seen?.revision ?? 0);
     const revision = readIsNewer ? entry.revision : (seen?.revision ?? 0);
     if (revision <= this.#revision) {
-      // A record that was purged leaves no trace to be seen.
+      // A purged record leaves no deletion marker, so a record that stays missing for long counts as taken away.
       return entry === undefined && this.#revision > 0 && this.leaseAgeMs > purgedAfterLeases * leaseMs
         ? "others"
         : "unknown";
@@ -487,7 +476,7 @@ export class Membership {
   #fence(): void {
     this.#registered = false;
     this.#missedBeats = 0;
-    this.#fenced = this.#self.incarnation;
+    this.#fencedIncarnation = this.#self.incarnation;
     this.#timer?.cancel();
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
     this.#steadySinceMs = Number.POSITIVE_INFINITY;

@@ -1,6 +1,6 @@
 /**
- * Keeps caches and plain rings (`joinRing`) out of each other's clusters. A plain ring can neither receive nor send entries,
- * so partitions that move between the two kinds never arrive.
+ * Keeps caches and plain rings (`joinRing`) out of each other's clusters. A plain ring can neither receive nor send
+ * entries, so partitions that move between the two kinds never arrive.
  */
 
 import { RingcacheError } from "../../base/errors.ts";
@@ -29,7 +29,7 @@ export async function requireSameKind(ring: JoiningRing, self: Member): Promise<
   // A ring's client owns nothing, and only makes calls.
   if (kind === undefined || (kind === "ring" && ring.config.role === "client")) return;
   const members = livingMembers(ring.map);
-  // A link under an id that is taken could displace its holder's.
+  // Make no call if a member has this node's ID, because the new link could displace that member's.
   const mayCall = members.every(({ id }) => id !== self.id);
   const isOtherKind = async (member: Member): Promise<boolean> => {
     const announced = member.about?.kind;

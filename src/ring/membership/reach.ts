@@ -9,23 +9,23 @@ import { featureLevelOf, type PartitionMap } from "../partition-map/partition-ma
 import type { MemberRecord, Reach, ReachBits } from "./member-record.ts";
 
 /** The maximum number of ids that a record lists instead of using bitmaps. */
-const namedMax = 3;
+const listedIdsMax = 3;
 /** The number of recent member lists kept, because nodes receive a new map at different times. */
 const memberListsMax = 8;
 
 export class ReachLists {
   /** The member ids of recent maps, by checksum, newest last. */
   readonly #memberLists = new Map<string, readonly string[]>();
-  #name = "";
-  #hasBits = false;
+  #checksum = "";
+  #usesBitmaps = false;
 
   /** Must be called with every new map, before encoding or decoding. */
   follow(map: PartitionMap): void {
-    this.#hasBits = supports(featureLevelOf(map), Feature.reachBitmaps);
+    this.#usesBitmaps = supports(featureLevelOf(map), Feature.reachBitmaps);
     const ids = map.members.map(({ id }) => id);
-    this.#name = crc32(JSON.stringify(ids)).toString(36);
-    this.#memberLists.delete(this.#name);
-    this.#memberLists.set(this.#name, ids);
+    this.#checksum = crc32(JSON.stringify(ids)).toString(36);
+    this.#memberLists.delete(this.#checksum);
+    this.#memberLists.set(this.#checksum, ids);
     for (const oldest of this.#memberLists.keys()) {
       if (this.#memberLists.size <= memberListsMax) return;
       this.#memberLists.delete(oldest);
@@ -34,12 +34,12 @@ export class ReachLists {
 
   /** Encodes a report for this node's record. */
   encode(reach: Reach): Reach | { readonly cut: ReachBits } {
-    const members = this.#memberLists.get(this.#name);
+    const members = this.#memberLists.get(this.#checksum);
     const { unreachable, unknown } = reach;
-    if (!this.#hasBits || members === undefined || unreachable.length + unknown.length <= namedMax)
+    if (!this.#usesBitmaps || members === undefined || unreachable.length + unknown.length <= listedIdsMax)
       return reach;
-    const bits = (ids: readonly string[]): string => bitsOf(members, ids);
-    return { cut: { members: this.#name, unreachable: bits(unreachable), unknown: bits(unknown) } };
+    const bits = (ids: readonly string[]): string => encodeBitmap(members, ids);
+    return { cut: { members: this.#checksum, unreachable: bits(unreachable), unknown: bits(unknown) } };
   }
 
   /**
@@ -49,12 +49,16 @@ export class ReachLists {
   decode({ cut, unreachable = [], unknown = [] }: MemberRecord): Reach {
     if (cut === undefined) return { unreachable, unknown };
     const members = this.#memberLists.get(cut.members);
-    if (members === undefined) return { unreachable: [], unknown: this.#memberLists.get(this.#name) ?? [] };
-    return { unreachable: namedBy(members, cut.unreachable), unknown: namedBy(members, cut.unknown) };
+    if (members === undefined)
+      return { unreachable: [], unknown: this.#memberLists.get(this.#checksum) ?? [] };
+    return {
+      unreachable: decodeBitmap(members, cut.unreachable),
+      unknown: decodeBitmap(members, cut.unknown),
+    };
   }
 }
 
-function bitsOf(members: readonly string[], ids: readonly string[]): string {
+function encodeBitmap(members: readonly string[], ids: readonly string[]): string {
   const wanted = new Set(ids);
   const bits = Buffer.alloc(Math.ceil(members.length / 8));
   members.forEach((id, i) => {
@@ -63,7 +67,7 @@ function bitsOf(members: readonly string[], ids: readonly string[]): string {
   return bits.toString("base64");
 }
 
-function namedBy(members: readonly string[], text: string): string[] {
+function decodeBitmap(members: readonly string[], text: string): string[] {
   const bits = Buffer.from(text, "base64");
   return members.filter((_, i) => ((bits[i >> 3] ?? 0) & (1 << (i & 7))) !== 0);
 }

@@ -1,7 +1,4 @@
-/**
- * A log of changes to member records, from which this node sends incremental updates to the nodes that poll
- * it.
- */
+/** A log of changes to member records, from which this node sends incremental updates to the nodes that poll it. */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { Change } from "../../coordination/coordination.ts";
@@ -98,10 +95,7 @@ export class RecordLog {
     return { log: this.#name, position: this.#position, generation, records };
   }
 
-  /**
-   * Converts an update into watch changes. Returns undefined if it renews a record that this node doesn't
-   * have.
-   */
+  /** Converts an update into watch changes. Returns undefined if it renews a record that this node doesn't have. */
   changesIn({ records }: RecordUpdates): Change[] | undefined {
     const changes: Change[] = [];
     for (const [key, revision, text] of records) {

@@ -16,7 +16,7 @@ export interface Registration {
   readonly leaseMs: number;
   /** Whether another incarnation that holds the id answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
-  /** Whether the process of that record has certainly ended, as this machine's kernel says. */
+  /** Whether this machine's kernel proves that the record's process has ended. */
   hasExited?(record: MemberRecord): Promise<boolean>;
   /** Writes this node's record over `revision`, or creates it for 0. Returns false on a conflict. */
   write(revision: number): Promise<boolean>;
@@ -25,8 +25,7 @@ export interface Registration {
   /** Whether the record's node has certainly ended, because this one has its disk. */
   isPredecessor?(record: MemberRecord): boolean;
   /**
-   * How long a member must be silent before its lease has certainly run out. `record` is undefined if it is
-   * unreadable.
+   * How long a member must be silent before its lease has certainly run out. `record` is undefined if it is unreadable.
    */
   waitMs(record: MemberRecord | undefined): number;
   /** An outsider must not take the id of a silent member, because that declares it dead. */
@@ -53,20 +52,21 @@ export async function claimId(
       if (record?.dead === true && record.incarnation === incarnation) return false;
       const isOurs = record !== undefined && (record.incarnation === incarnation || isPast(record));
       const isEnded =
-        record !== undefined && (record.dead === true || (!isOurs && (await outlasts(record, registration))));
-      const inTheWay = entry !== undefined && !isEnded && !isOurs;
-      let free = !inTheWay;
-      if (inTheWay) {
+        record !== undefined &&
+        (record.dead === true || (!isOurs && (await waitOutPredecessor(record, registration))));
+      const isTaken = entry !== undefined && !isEnded && !isOurs;
+      let free = !isTaken;
+      if (isTaken) {
         const isFirst = holder === undefined;
         holder ??= { revision: entry.revision, sinceMs: runtime.monotonicMs() };
         // A renewal while we wait proves that the holder is alive.
         const isRenewed = entry.revision > holder.revision;
         if (record === undefined) {
-          if (isRenewed) throw foreign(entry, bucket.name);
-        } else if (isRenewed || (await isAlive(record))) throw idInUse(record);
+          if (isRenewed) throw foreignKeyError(entry, bucket.name);
+        } else if (isRenewed || (await isAlive(record))) throw idInUseError(record);
         // Silence proves nothing, so wait out the lease. If the other members prove a crash, they mark the
         // record dead sooner.
-        free = hasOutwaited(holder.sinceMs, record, registration);
+        free = hasWaitedOutLease(holder.sinceMs, record, registration);
         free ||= record !== undefined && (await hasExited?.(record)) === true;
         if (isFirst && !free) logWait(log, id, record);
       }
@@ -79,7 +79,7 @@ export async function claimId(
   throw new RingcacheError("CLOSED", "the ring was closed");
 }
 
-function hasOutwaited(
+function hasWaitedOutLease(
   sinceMs: number,
   record: MemberRecord | undefined,
   { isOutsider, runtime, waitMs }: Registration,
@@ -87,8 +87,14 @@ function hasOutwaited(
   return runtime.monotonicMs() - sinceMs >= waitMs(record) && isOutsider?.() !== true;
 }
 
-/** Whether the record is a predecessor's. If only its thread has died, this waits until its near cache has lapsed. */
-async function outlasts(record: MemberRecord, { isPredecessor, runtime }: Registration): Promise<boolean> {
+/**
+ * Whether the record is that of this disk's previous node. If so, first waits until that node's near cache has expired,
+ * because only its thread may have died.
+ */
+async function waitOutPredecessor(
+  record: MemberRecord,
+  { isPredecessor, runtime }: Registration,
+): Promise<boolean> {
   if (isPredecessor?.(record) !== true) return false;
   const { lingersMs = 0 } = aboutOf(record);
   if (lingersMs > 0) await sleep(runtime, lingersMs);
@@ -112,12 +118,12 @@ function recordOf({ value }: Entry): MemberRecord | undefined {
   }
 }
 
-function foreign({ key }: Entry, bucket: string): RingcacheError {
+function foreignKeyError({ key }: Entry, bucket: string): RingcacheError {
   const message = `the key ${key} of the bucket ${bucket} is being written but is not a member record: another application uses that bucket, so choose another --platform`;
   return new RingcacheError("COORDINATION_REFUSED", message);
 }
 
-function idInUse(record: MemberRecord): RingcacheError {
+function idInUseError(record: MemberRecord): RingcacheError {
   return new RingcacheError(
     "NODE_ID_IN_USE",
     `node "${record.id}" is already running at ${formatAddress(record)}: choose another node id or stop that one`,

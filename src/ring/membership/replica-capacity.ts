@@ -1,4 +1,4 @@
-/** A replica that has no place doesn't count as missing, so a cluster with too few members or zones gets a warning. */
+/** Warns if a cluster has too few members or zones for its replicas. Unplaceable replicas don't count as missing. */
 import type { Log } from "../../telemetry/log.ts";
 
 type Zoned = readonly { readonly zone: string }[];
@@ -11,7 +11,7 @@ export function canHoldReplicas(members: Zoned, replicaCount: number): boolean {
 }
 
 export class ReplicaCapacityCheck {
-  /** Empty while all replicas can be placed, and for a single node, which is a deployment of its own. */
+  /** Empty while all replicas can be placed, and for a single node, which is a valid deployment without replicas. */
   warnings: readonly string[] = [];
   readonly #replicaCount: number;
   readonly #log: Log;

@@ -5,9 +5,7 @@
 import type { NodeConfig } from "../../config/config.ts";
 import type { Log } from "../../telemetry/log.ts";
 
-/**
- * Values by option name. A member whose release lacks an option omits it, and is left out of that comparison.
- */
+/** Values by option name. A member whose release lacks an option omits it, and is left out of that comparison. */
 export type SharedSettings = Readonly<Record<string, string | number>>;
 
 export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone", "schema"] as const;
@@ -15,7 +13,7 @@ export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone", "s
 /** The maximum number of ids listed for each value of a setting. */
 const idsShownMax = 5;
 
-/** `schema` is `Coordination.applicationSchema`. */
+/** This node's values of the shared settings. `schema` is `Coordination.applicationSchema`. */
 export function sharedSettings(
   { backups, eviction, noEvict = [], zone }: NodeConfig,
   schema?: string,

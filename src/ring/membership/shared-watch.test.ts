@@ -6,7 +6,7 @@ import type { Change, Watch, WatchHandlers } from "../../coordination/coordinati
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import type { CallHandler, PeerAddress, RequestHandler } from "../../peers/messages.ts";
 import type { PartitionMap } from "../partition-map/partition-map.ts";
-import { feedSourcesOf, SharedWatch } from "./shared-watch.ts";
+import { pollSourcesOf, SharedWatch } from "./shared-watch.ts";
 
 const heartbeatMs = 1_000;
 
@@ -39,12 +39,12 @@ const handlers = new Map<string, RequestHandler>();
 const nodes: Node[] = [];
 /** Ids of the nodes that don't answer polls. */
 const silent = new Set<string>();
-let feedSources: string[];
+let pollSources: string[];
 
 beforeEach(() => {
   runtime = new ManualRuntime();
   store = new MemoryStore(runtime);
-  feedSources = ["a", "b"];
+  pollSources = ["a", "b"];
   silent.clear();
 });
 
@@ -91,7 +91,7 @@ async function start(id: string): Promise<Node> {
         runtime,
         heartbeatMs,
         self: () => addressOf(id),
-        feedSources: () => feedSources.map(addressOf),
+        pollSources: () => pollSources.map(addressOf),
       },
       peers: {
         handle: (_, handler) => void handlers.set(id, handler),
@@ -204,7 +204,7 @@ test("the coordinator is the preferred source, and a small cluster has none", ()
   });
   const members = [member("a", true), member("b"), member("c"), member("d")];
   const map = { epoch: 1, members, assignments: [], writer: "" } as PartitionMap;
-  const ids = (coordinator: string, max: number) => feedSourcesOf(map, coordinator, max).map(({ id }) => id);
+  const ids = (coordinator: string, max: number) => pollSourcesOf(map, coordinator, max).map(({ id }) => id);
   expect(ids("c", 3)).toEqual(["c", "b"]);
   expect(ids("a", 3)).toEqual(["b"]);
   expect(ids("c", 4)).toEqual([]);

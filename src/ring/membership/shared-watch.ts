@@ -37,10 +37,9 @@ export interface SharingOptions {
   readonly heartbeatMs: number;
   readonly peers: Pick<Peers, "call" | "handle">;
   /**
-   * The members to poll, in order of preference; may include this node. If empty, this node watches the store
-   * itself.
+   * The members to poll, in order of preference; may include this node. If empty, this node watches the store itself.
    */
-  feedSources(): readonly PeerAddress[];
+  pollSources(): readonly PeerAddress[];
 }
 
 export interface SharedWatchOptions extends SharingOptions, WatchHandlers {
@@ -48,7 +47,7 @@ export interface SharedWatchOptions extends SharingOptions, WatchHandlers {
 }
 
 /** The members to poll: the coordinator, and one fallback. */
-export function feedSourcesOf(
+export function pollSourcesOf(
   map: PartitionMap,
   coordinator: string,
   selfWatchingMax = defaultSelfWatchingMax,
@@ -60,21 +59,21 @@ export function feedSourcesOf(
   return [...staying.filter(({ id }) => id === coordinator), ...others.slice(0, 1)];
 }
 
-interface Waiting {
+interface PendingPoll {
   readonly request: IncomingRequest;
   readonly known: LogCursor;
 }
 
 /** The reply of a node that is shutting down. */
 const shuttingDownReply = Buffer.alloc(0);
-const nothing: LogCursor = { log: "", position: 0 };
+const initialCursor: LogCursor = { log: "", position: 0 };
 
 export class SharedWatch {
   readonly #options: SharedWatchOptions;
   readonly #log: RecordLog;
   readonly #watch: Watch;
-  /** By incarnation. */
-  readonly #waiting = new Map<string, Waiting>();
+  /** The polls that await a reply, by the sender's incarnation. */
+  readonly #waiting = new Map<string, PendingPoll>();
   #replyTimer: { readonly timer: Timer; readonly atMs: number } | undefined;
   #isCurrent = false;
   /** Whether this node polls another member, with its own watch paused. */
@@ -84,7 +83,7 @@ export class SharedWatch {
   /** The member polled last, and this node's position in its log. */
   #source: { readonly incarnation: string; readonly known: LogCursor } | undefined;
   /** By incarnation, until when a source that failed or was late isn't polled. */
-  readonly #silentUntilMs = new Map<string, number>();
+  readonly #avoidedUntilMs = new Map<string, number>();
   #directUntilMs = Number.NEGATIVE_INFINITY;
   /** The oldest renewal of this node's record that the watch or poll hasn't delivered yet. */
   #unseenRenewal: { readonly revision: number; readonly sinceMs: number } | undefined;
@@ -119,11 +118,11 @@ export class SharedWatch {
     const isLate =
       this.#unseenRenewal !== undefined &&
       nowMs - this.#unseenRenewal.sinceMs >= lateHeartbeats * heartbeatMs;
-    if (this.#isPolling && isLate) this.#giveUp();
-    const heard = this.#log.revisionOf(self().id);
-    if (heard < revision) this.#unseenRenewal ??= { revision, sinceMs: nowMs };
+    if (this.#isPolling && isLate) this.#switchSource();
+    const seenRevision = this.#log.revisionOf(self().id);
+    if (seenRevision < revision) this.#unseenRenewal ??= { revision, sinceMs: nowMs };
     // The revision went backwards, so the store has lost writes. Only a direct watch detects that.
-    else if (heard > revision) this.#watchDirectly();
+    else if (seenRevision > revision) this.#watchDirectly();
     if (this.#currentPoll === undefined) this.#poll();
   }
 
@@ -153,47 +152,47 @@ export class SharedWatch {
       return;
     }
     const { incarnation } = peer;
-    const known = this.#source?.incarnation === incarnation ? this.#source.known : nothing;
+    const known = this.#source?.incarnation === incarnation ? this.#source.known : initialCursor;
     this.#source = { incarnation, known };
-    const asking = {};
-    this.#currentPoll = asking;
+    const pollToken = {};
+    this.#currentPoll = pollToken;
     peers.call(peer, PeerKind.records, Buffer.from(JSON.stringify(known)), heartbeatMs, {
       reply: (payload) => {
-        if (this.#currentPoll !== asking) return;
+        if (this.#currentPoll !== pollToken) return;
         if (payload.length === 0) {
-          this.#giveUp();
+          this.#switchSource();
           return;
         }
         this.#currentPoll = undefined;
         this.#applyUpdates(incarnation, JSON.parse(payload.toString("utf8")) as RecordUpdates);
       },
       failed: () => {
-        if (this.#currentPoll === asking) this.#giveUp();
+        if (this.#currentPoll === pollToken) this.#switchSource();
       },
     });
   }
 
   #pickSource(): PeerAddress | undefined {
-    const { runtime, self, feedSources } = this.#options;
+    const { runtime, self, pollSources } = this.#options;
     const nowMs = runtime.monotonicMs();
     if (nowMs < this.#directUntilMs) return undefined;
-    for (const [incarnation, untilMs] of this.#silentUntilMs) {
-      if (untilMs <= nowMs) this.#silentUntilMs.delete(incarnation);
+    for (const [incarnation, untilMs] of this.#avoidedUntilMs) {
+      if (untilMs <= nowMs) this.#avoidedUntilMs.delete(incarnation);
     }
-    const first = feedSources().find(({ incarnation }) => !this.#silentUntilMs.has(incarnation));
+    const first = pollSources().find(({ incarnation }) => !this.#avoidedUntilMs.has(incarnation));
     return first?.incarnation === self().incarnation ? undefined : first;
   }
 
-  #applyUpdates(incarnation: string, news: RecordUpdates): void {
+  #applyUpdates(incarnation: string, updates: RecordUpdates): void {
     if (this.#stopped) return;
-    const changes = this.#log.changesIn(news);
+    const changes = this.#log.changesIn(updates);
     // One of the two nodes hasn't noticed yet that the store lost its data, or this node lacks a record that
     // the update renews.
-    if (news.generation !== this.#options.bucket.generation || changes === undefined) {
-      this.#giveUp();
+    if (updates.generation !== this.#options.bucket.generation || changes === undefined) {
+      this.#switchSource();
       return;
     }
-    this.#source = { incarnation, known: { log: news.log, position: news.position } };
+    this.#source = { incarnation, known: { log: updates.log, position: updates.position } };
     for (const change of changes) this.#onChange(change);
     // A change may have made this node the one that watches.
     if (!this.#isPolling && this.#pickSource() !== undefined) {
@@ -204,13 +203,13 @@ export class SharedWatch {
   }
 
   /** Avoids the current source for a while, and falls back to the next. */
-  #giveUp(): void {
+  #switchSource(): void {
     const { heartbeatMs, runtime } = this.#options;
     this.#currentPoll = undefined;
     this.#unseenRenewal = undefined;
     if (this.#source !== undefined) {
       const untilMs = runtime.monotonicMs() + pauseHeartbeats * heartbeatMs;
-      this.#silentUntilMs.set(this.#source.incarnation, untilMs);
+      this.#avoidedUntilMs.set(this.#source.incarnation, untilMs);
     }
     this.#source = undefined;
     this.#poll();
@@ -229,8 +228,7 @@ export class SharedWatch {
   }
 
   /**
-   * Serves a poll. Any polled node starts watching the store, because it may not know yet that it is the
-   * coordinator.
+   * Serves a poll. Any polled node starts watching the store, because it may not know yet that it is the coordinator.
    */
   #servePoll(request: IncomingRequest): void {
     if (this.#stopped) {
@@ -257,12 +255,13 @@ export class SharedWatch {
     this.#replyTimer = undefined;
     const { generation } = this.#options.bucket;
     /** Encoded replies by log position, since most pollers are at the same one. */
-    const made = new Map<string, Buffer>();
+    const replies = new Map<string, Buffer>();
     for (const { request, known } of this.#waiting.values()) {
       const key = `${known.log} ${known.position}`;
-      const news = made.get(key) ?? Buffer.from(JSON.stringify(this.#log.updatesSince(known, generation)));
-      made.set(key, news);
-      request.reply(news, true);
+      const updates =
+        replies.get(key) ?? Buffer.from(JSON.stringify(this.#log.updatesSince(known, generation)));
+      replies.set(key, updates);
+      request.reply(updates, true);
     }
     this.#waiting.clear();
   }

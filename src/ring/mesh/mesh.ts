@@ -1,10 +1,11 @@
 /**
- * Connects the nodes that take part in pub/sub, whether they are members or clients. The other nodes only introduce these
- * participants to each other and relay their requests. Nothing is sent until a first node starts, and nothing periodically.
+ * Connects the nodes that take part in pub/sub, whether they are members or clients. The other nodes only introduce
+ * these participants to each other and relay their requests. Nothing is sent until a first node starts, and nothing
+ * periodically.
  *
- * A starting participant greets every node that it knows, and later each new member. A greeted node records the sender and
- * replies with the participants that it has recorded. Membership views may lag, but two participants greet a common member, so
- * the later one learns of the earlier one.
+ * A starting participant greets every node that it knows, and later each new member. A greeted node records the sender
+ * and replies with the participants that it has recorded. Membership views may lag, but two participants greet a common
+ * member, so the later one learns of the earlier one.
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
@@ -14,19 +15,19 @@ import { livingMembers, type Member, type PartitionMap } from "../partition-map/
 import { PeerKind } from "../rpc/calls.ts";
 import { Routes } from "./routes.ts";
 
-/** How long a participant is kept that has not appeared among the members or clients. */
+/** How long to keep a participant that hasn't appeared among the members or clients. */
 const unlistedMsMax = 30_000;
 const empty = Buffer.alloc(0);
 
 export interface MeshListener {
-  /** Discovery begins: at the start, and when this node rejoins as a new incarnation. */
+  /** Called when discovery begins: at the start, and when this node rejoins as a new incarnation. */
   started(): void;
-  /** {@link Mesh.isDiscovered} has become true. */
+  /** Called when {@link Mesh.isDiscovered} has become true. */
   discovered(): void;
   added(peer: PeerIdentity): void;
-  /** Requests to it are abandoned. */
+  /** Called when a participant is dropped. Pending requests to that participant are abandoned. */
   removed(peer: PeerIdentity): void;
-  /** A participant's request, which may have been received before. */
+  /** Called with each request from a participant. A retried request may arrive more than once. */
   received(request: IncomingRequest): void;
 }
 
@@ -41,7 +42,7 @@ export interface MeshRing {
 
 interface Participant {
   readonly peer: PeerIdentity;
-  /** When it is dropped unless it is a known member or client. */
+  /** When the participant is dropped, unless it is a known member or client by then. */
   keptUntilMs: number;
 }
 
@@ -126,7 +127,10 @@ export class Mesh {
     if (this.isStarted || this.#participants.size > 0) this.#refresh();
   }
 
-  /** To be called in the tick in which this node becomes a new incarnation, under which no earlier request may be retried. */
+  /**
+   * To be called in the tick in which this node becomes a new incarnation, under which no earlier request may be
+   * retried.
+   */
   restart(): void {
     if (!this.isStarted) return;
     this.#disconnect("passive");
@@ -211,7 +215,7 @@ export class Mesh {
     request.reply(Buffer.from(JSON.stringify(peers)));
   }
 
-  /** Ignores a node that was declared dead: nothing is left here by which its retries could be recognized. */
+  /** Passes a request to the listener, unless the sender was declared dead: its retries can't be deduplicated. */
   #serveRequest(request: IncomingRequest): void {
     this.#add(request.from);
     if (this.isStarted && this.#participants.has(request.from.incarnation)) this.#listener?.received(request);

@@ -1,6 +1,6 @@
 /**
- * Sends a request to any node until it is answered: over the direct link, or through a member. Clients have no links to each
- * other, and any link may be cut. A request may therefore arrive more than once.
+ * Sends a request to any node until it is answered: over the direct link, or through a member. Clients have no links to
+ * each other, and any link may be cut. A request may therefore arrive more than once.
  */
 
 import { backoff } from "../../base/backoff.ts";
@@ -11,9 +11,9 @@ import { hasNoAddress } from "../../peers/return-calls.ts";
 import type { Relay } from "../health/relay.ts";
 import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 
-/** Short, because a cut link may stay silent. It doubles with each round over the routes. */
+/** The timeout of one attempt, which doubles with each round. Short, because a cut link may report no error. */
 const roundTimeoutMs = backoff({ firstMs: 400, maxMs: 6_400 });
-/** Between rounds; doubles likewise. */
+/** The pause between two rounds of attempts over all routes. */
 const roundPauseMs = backoff({ firstMs: 10, maxMs: 1_000 });
 const relaysPerRound = 2;
 /** How long a working relay is preferred to a direct link that has failed. */
@@ -31,15 +31,15 @@ export interface RoutesOptions {
   readonly relay: Pick<Relay, "callThrough" | "reaches">;
   readonly isClient: boolean;
   map(): PartitionMap;
-  /** Undefined if this node has not seen that member or client yet. */
+  /** Looks up a live member or client. Returns undefined if this node hasn't seen it yet. */
   find(incarnation: string): Member | undefined;
-  /** Every route of one round has failed. */
+  /** Called before the next round, when every route of a round has failed. */
   roundFailed(): void;
 }
 
 export interface RoutedRequest {
   readonly kind: number;
-  /** Must not change until the request has ended. */
+  /** The payload is resent on retries, so it must not change until the request has ended. */
   readonly payload: Uint8Array;
   /** `reply` is valid during the call only. It is empty if the node doesn't serve that kind. */
   answered(reply: Buffer): void;
@@ -65,14 +65,17 @@ interface Destination {
 
 export class Routes {
   readonly #options: RoutesOptions;
-  /** By incarnation. */
+  /** The pending requests and preferred relay of each node, by incarnation. */
   readonly #destinations = new Map<string, Destination>();
 
   constructor(options: RoutesOptions) {
     this.#options = options;
   }
 
-  /** Retries until there is an answer, or until {@link retain} drops the node. The returned function abandons the request. */
+  /**
+   * Retries until there is an answer, or until {@link retain} drops the node. The returned function abandons the
+   * request.
+   */
   send(peer: PeerIdentity, request: RoutedRequest): () => void {
     const destination = this.#destinations.get(peer.incarnation) ?? {
       peer,
@@ -99,7 +102,7 @@ export class Routes {
     }
   }
 
-  /** Computes the relays only if the preferred route fails. */
+  /** Yields one round's routes in order of preference. Lazy, so relays are chosen only if the preferred route fails. */
   *#routesTo({ peer, detour }: Destination, round: number): Generator<Route, void> {
     const { find, isClient, relay, runtime } = this.#options;
     const node = find(peer.incarnation);
@@ -113,7 +116,7 @@ export class Routes {
     if (hasLink && !isReached) yield { next: node, isDirect: true };
   }
 
-  /** A random choice, which spreads the load and eventually finds any member that reaches the node. */
+  /** Picks relays at random, which spreads the load and eventually finds any member that reaches the peer. */
   #relaysTo(peer: PeerIdentity, tried: Member | undefined): Member[] {
     const { peers, relay, runtime, map } = this.#options;
     const excluded = [peer.id, peers.self.id, tried?.id];

@@ -19,15 +19,18 @@ export interface ActivationsOptions {
   onOwn(): readonly PartitionsHook[];
   waitMs(assignment: Assignment): number;
   view(): View;
-  /** `OwnershipEpoch.reconciliation` has an outcome to publish. */
+  /** Called when `OwnershipEpoch.reconciliation` has an outcome to publish. */
   reconciled(): void;
-  /** The partition must be served from this tick on. */
+  /** Called when activation is complete. The partition must be served from this tick on. */
   activated(ownershipEpoch: OwnershipEpoch): void;
 }
 
 export class Activations {
   readonly #options: ActivationsOptions;
-  /** Partitions that must wait because their previous owner may still be serving them, or their assignment has a summary. */
+  /**
+   * Partitions that must wait because their previous owner may still be serving them, or their assignment has a
+   * summary.
+   */
   readonly #waiting = new Set<OwnershipEpoch>();
   #timer: Timer | undefined;
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { a, b, c, d, member, Owner } from "../../../tests/support/ring/owner.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { GatheredChanges, type OwnersChanges } from "./gathered-changes.ts";
+import { type ChangeRequest, GatheredChanges } from "./gathered-changes.ts";
 
 /** Enough additional members to make the cluster count as large. */
 const others = ["e", "f", "g", "h", "i"].map((id) => member(id));
@@ -20,7 +20,7 @@ beforeEach(async () => {
 afterEach(() => node.stop());
 
 /** A change request from b, the owner of partition 1. */
-function askedByB(epoch: number, writer: string): OwnersChanges {
+function askedByB(epoch: number, writer: string): ChangeRequest {
   const { since } = node.planner.map.assignments[1]!;
   return { base: { epoch, writer }, owner: b, changes: [{ partition: 1, since, kind: "add", member: c }] };
 }

@@ -16,13 +16,12 @@ import type { PartitionMap } from "../partition-map/partition-map.ts";
 import { type Change, reconfigure } from "./reconfigure.ts";
 
 /**
- * Delay from the first change to the publication. Operations on a partition that is being handed over wait
- * meanwhile.
+ * Delay from the first change to the publication. Operations on a partition that is being handed over wait meanwhile.
  */
 const gatherMs = 10;
 
 /** An owner's changes to its partitions, based on the map `base`. */
-export interface OwnersChanges {
+export interface ChangeRequest {
   readonly base: MapName;
   readonly owner: PeerIdentity;
   readonly changes: readonly Change[];
@@ -37,13 +36,13 @@ export interface GatheredChangesOptions {
 export class GatheredChanges {
   readonly #options: GatheredChangesOptions;
   /** Each owner's latest request, by id. */
-  #requests = new Map<string, OwnersChanges>();
+  #requests = new Map<string, ChangeRequest>();
 
   constructor(options: GatheredChangesOptions) {
     this.#options = options;
   }
 
-  add(asked: OwnersChanges): void {
+  add(asked: ChangeRequest): void {
     if (this.#requests.size === 0) this.#options.runtime.after(gatherMs, () => void this.#publish());
     this.#requests.set(asked.owner.id, asked);
   }
@@ -63,7 +62,7 @@ export class GatheredChanges {
 }
 
 /** Applies all requests that are based on `base`. Returns undefined if nothing changes. */
-function mergeChanges(base: PartitionMap, all: readonly OwnersChanges[]): PartitionMap | undefined {
+function mergeChanges(base: PartitionMap, all: readonly ChangeRequest[]): PartitionMap | undefined {
   let next: PartitionMap | undefined;
   for (const asked of all) {
     if (!sameName(asked.base, base)) continue;

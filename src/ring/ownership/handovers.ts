@@ -54,7 +54,7 @@ interface Step {
 export class Handovers {
   readonly #options: HandoversOptions;
   readonly #ready = new Set<OwnershipEpoch>();
-  #awake = false;
+  #isRunning = false;
   #stopped = false;
 
   constructor(options: HandoversOptions) {
@@ -74,8 +74,9 @@ export class Handovers {
     } else ownershipEpoch.movesSinceMs ??= this.#options.runtime.monotonicMs();
     if (handover !== undefined) {
       // This node is still the owner in a newer map, so the change that it sent wasn't applied.
-      if (handover.sentOn !== undefined && view.map.epoch > handover.sentOn) handover.sentOn = undefined;
-      if (handover.sentOn !== undefined || handover.to.incarnation === to?.incarnation) return;
+      if (handover.sentOnEpoch !== undefined && view.map.epoch > handover.sentOnEpoch)
+        handover.sentOnEpoch = undefined;
+      if (handover.sentOnEpoch !== undefined || handover.to.incarnation === to?.incarnation) return;
       this.#cancel(ownershipEpoch);
     }
     const begins =
@@ -83,7 +84,7 @@ export class Handovers {
       ownershipEpoch.pause === undefined &&
       to !== undefined &&
       // The partition would stay sealed until the replicas to be dropped have left the assignment.
-      view.dropsOf(ownershipEpoch, assignment).length === 0;
+      view.replicasToDrop(ownershipEpoch, assignment).length === 0;
     if (begins) this.#ready.add(ownershipEpoch);
     else this.#ready.delete(ownershipEpoch);
   }
@@ -99,8 +100,8 @@ export class Handovers {
 
   /** Starts at the end of the tick, so that handovers which become ready together are batched. */
   start(): void {
-    if (this.#awake || this.#stopped || this.#ready.size === 0 || this.#options.isStuck()) return;
-    this.#awake = true;
+    if (this.#isRunning || this.#stopped || this.#ready.size === 0 || this.#options.isStuck()) return;
+    this.#isRunning = true;
     this.#options.runtime.soon(() => void this.#run());
   }
 
@@ -116,14 +117,11 @@ export class Handovers {
         await this.#handOver(batch);
       }
     } finally {
-      this.#awake = false;
+      this.#isRunning = false;
     }
   }
 
-  /**
-   * A batch has a single target, so that an unresponsive target doesn't keep other targets' partitions
-   * sealed.
-   */
+  /** A batch has a single target, so that an unresponsive target doesn't keep other targets' partitions sealed. */
   #nextBatch(): Step[] {
     let to: Member | undefined;
     const batch: Step[] = [];
@@ -146,14 +144,14 @@ export class Handovers {
     const { hooks, host, onRelease, publish, runtime } = this.#options;
     const draining = steps.flatMap((step) => {
       const drained = host?.drain?.(step.ownershipEpoch.partition);
-      return drained === undefined ? [] : [this.#await(step, drained)];
+      return drained === undefined ? [] : [this.#awaitOrFail(step, drained)];
     });
     if (draining.length > 0) await Promise.all(draining);
     if (this.#stopped) return;
     const batch = steps.filter(isCurrent);
     for (const { ownershipEpoch } of batch) ownershipEpoch.state = "sealed";
     await Promise.all(
-      batch.map((step) => host && this.#await(step, host.seal(step.ownershipEpoch.partition))),
+      batch.map((step) => host && this.#awaitOrFail(step, host.seal(step.ownershipEpoch.partition))),
     );
 
     const release = onRelease();
@@ -177,7 +175,7 @@ export class Handovers {
     await Promise.all(handing.map(({ end }) => end));
   }
 
-  async #await(step: Step, work: Promise<void>): Promise<void> {
+  async #awaitOrFail(step: Step, work: Promise<void>): Promise<void> {
     try {
       // Stop waiting if the handover is cancelled: the partition may be sealed again before `work` settles.
       await Promise.race([within(this.#options.runtime, sealMsMax, work), step.end]);
@@ -192,7 +190,7 @@ export class Handovers {
    */
   #cancelIfUnsent(step: Step): void {
     if (this.#stopped || !isCurrent(step)) return;
-    if (step.handover.sentOn === undefined)
+    if (step.handover.sentOnEpoch === undefined)
       this.#fail(step, new Error("the partition map can't be changed now"));
     else this.#options.runtime.after(sealMsMax, () => this.#cancelIfUnsent(step));
   }
@@ -246,7 +244,7 @@ function begin(ownershipEpoch: OwnershipEpoch, to: Member, sealedAtMs: number): 
   const end = new Promise<void>((resolve) => {
     ended = resolve;
   });
-  const handover: Handover = { to, sealedAtMs, phase: "sealing", sentOn: undefined, ended };
+  const handover: Handover = { to, sealedAtMs, phase: "sealing", sentOnEpoch: undefined, ended };
   ownershipEpoch.handover = handover;
   return { ownershipEpoch, handover, end };
 }

@@ -9,7 +9,7 @@ import type { Log } from "../../telemetry/log.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { isLarge, type PartitionMap } from "../partition-map/partition-map.ts";
 import { waitUntil } from "../partition-map/wait.ts";
-import type { OwnersChanges } from "./gathered-changes.ts";
+import type { ChangeRequest } from "./gathered-changes.ts";
 import { type Change, reconfigure } from "./reconfigure.ts";
 
 const retryDelayMs = 100;
@@ -34,8 +34,8 @@ export interface OwnerChangesOptions {
    */
   changesOf(base: PartitionMap): readonly Change[];
   /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
-  gather(asked: OwnersChanges): Promise<void>;
-  /** From this tick on, `map` may become the successor of `base`. */
+  gather(asked: ChangeRequest): Promise<void>;
+  /** Called before `map` is sent. From this tick on, it may become the successor of `base`. */
   sent(map: PartitionMap, base: PartitionMap): void;
   /** Called after each publication attempt. */
   decided(): void;
@@ -43,8 +43,8 @@ export interface OwnerChangesOptions {
 
 export class OwnerChanges {
   readonly #options: OwnerChangesOptions;
-  #awake = false;
-  #sinceMs: number | undefined;
+  #isRunning = false;
+  #publishingSinceMs: number | undefined;
   #stopped = false;
 
   constructor(options: OwnerChangesOptions) {
@@ -53,13 +53,16 @@ export class OwnerChanges {
 
   /** Whether the store has been unresponsive for a while, so that a new map would take long. */
   get isStuck(): boolean {
-    return this.#sinceMs !== undefined && this.#options.runtime.monotonicMs() - this.#sinceMs > stuckMs;
+    return (
+      this.#publishingSinceMs !== undefined &&
+      this.#options.runtime.monotonicMs() - this.#publishingSinceMs > stuckMs
+    );
   }
 
   /** Call this when there may be changes to publish. Changes from the same tick are batched. */
   wake(): void {
-    if (this.#awake || this.#stopped) return;
-    this.#awake = true;
+    if (this.#isRunning || this.#stopped) return;
+    this.#isRunning = true;
     this.#options.runtime.soon(() => void this.#run());
   }
 
@@ -69,34 +72,31 @@ export class OwnerChanges {
 
   async #run(): Promise<void> {
     const { decided, log, runtime, mapStore } = this.#options;
-    for (let requests = 0; !this.#stopped && this.#next(mapStore.map) !== undefined; ) {
-      this.#sinceMs = runtime.monotonicMs();
+    for (let requests = 0; !this.#stopped && this.#nextMap(mapStore.map) !== undefined; ) {
+      this.#publishingSinceMs = runtime.monotonicMs();
       try {
-        if (requests < requestsMax && (await this.#gather())) requests++;
+        if (requests < requestsMax && (await this.#publishViaCoordinator())) requests++;
         else {
           requests = 0;
-          await mapStore.publish((base) => this.#change(base));
+          await mapStore.publish((base) => this.#prepareToSend(base));
         }
       } catch (error) {
         if (this.#stopped || (error instanceof RingcacheError && error.code === "CLOSED")) break;
         log.error({ event: "publish-failed", error: messageOf(error) }, "publishing a partition map failed");
         await sleep(runtime, retryDelayMs * (1 + runtime.random()));
       }
-      this.#sinceMs = undefined;
+      this.#publishingSinceMs = undefined;
       if (!this.#stopped) decided();
     }
-    this.#sinceMs = undefined;
-    this.#awake = false;
+    this.#publishingSinceMs = undefined;
+    this.#isRunning = false;
   }
 
-  /**
-   * Publishes through the coordinator. Returns false if no newer map arrived, so this node must publish one
-   * itself.
-   */
-  async #gather(): Promise<boolean> {
+  /** Publishes through the coordinator. Returns false if no newer map arrived, so this node must publish one itself. */
+  async #publishViaCoordinator(): Promise<boolean> {
     const { changesOf, gather, runtime, self, mapStore } = this.#options;
     const base = mapStore.map;
-    if (!isLarge(base) || mapStore.isRestoring || this.#change(base) === undefined) return false;
+    if (!isLarge(base) || mapStore.isRestoring || this.#prepareToSend(base) === undefined) return false;
     const { epoch, writer } = base;
     const { id, incarnation } = self();
     const changes = changesOf(base).map((change) => {
@@ -112,15 +112,15 @@ export class OwnerChanges {
     );
   }
 
-  #next(base: PartitionMap): PartitionMap | undefined {
+  #nextMap(base: PartitionMap): PartitionMap | undefined {
     const { changesOf, self } = this.#options;
     const changes = changesOf(base);
     return changes.length === 0 ? undefined : reconfigure(base, self(), changes);
   }
 
   /** Builds the next map and marks its changes as sent. */
-  #change(base: PartitionMap): PartitionMap | undefined {
-    const map = this.#stopped ? undefined : this.#next(base);
+  #prepareToSend(base: PartitionMap): PartitionMap | undefined {
+    const map = this.#stopped ? undefined : this.#nextMap(base);
     if (map !== undefined) this.#options.sent(map, base);
     return map;
   }

@@ -1,7 +1,6 @@
 /**
- * The state of one period as a partition's owner, and the work that the map requires of that owner. Which
- * members to sync, drop or hand over to is always derived from the latest map and never cached, because any
- * map may change it.
+ * The state of one period as a partition's owner, and the work that the map requires of that owner. Which members to
+ * sync, drop or hand over to is always derived from the latest map and never cached, because any map may change it.
  */
 
 import type { Timer } from "../../base/runtime.ts";
@@ -24,13 +23,12 @@ export interface ReplicaSync {
   readonly to: Member;
   /** `"synced"`: the target is up to date and required for every write, but the map doesn't list it yet. */
   state: "waiting" | "running" | "synced" | "pausing" | "ended";
-  /** See {@link SyncRank}. */
   rank: SyncRank;
   /**
    * The epoch of the map on which adding this replica was last attempted. Set while the outcome is unknown,
    * that is, until a newer map arrives.
    */
-  sentOn: number | undefined;
+  sentOnEpoch: number | undefined;
   /** Failed attempts so far, and the back-off after the last one. */
   failures: number;
   pause: Timer | undefined;
@@ -43,10 +41,10 @@ export interface Handover {
   readonly sealedAtMs: number;
   phase: "sealing" | "releasing" | "handing";
   /**
-   * Like {@link ReplicaSync.sentOn}. While it is set the partition stays sealed, because another node may
+   * Like {@link ReplicaSync.sentOnEpoch}. While it is set the partition stays sealed, because another node may
    * already own it.
    */
-  sentOn: number | undefined;
+  sentOnEpoch: number | undefined;
   /** Signals that the handover has completed or been cancelled. */
   ended(): void;
 }
@@ -57,7 +55,7 @@ export interface OwnershipEpoch {
   /** The assignment's `since`. A map with a different value ends this ownership epoch. */
   readonly since: number;
   state: "opening" | "active" | "sealed" | "over";
-  /** The comparison with the assignment's summary, and then the change that follows from it. */
+  /** `running` while the data is compared with the assignment's summary, and then the kind of change to publish. */
   reconciliation?: "running" | "resume" | "restart";
   /** The term and replicas last passed to the host, and the number of such updates. */
   term: number;
@@ -65,7 +63,7 @@ export interface OwnershipEpoch {
   replicaUpdates: number;
   /** `owned`: `onOwn` is running or has run. `released`: `onRelease` is running or has run. */
   hooks: "none" | "owned" | "released";
-  /** By the target's id. */
+  /** The replica syncs in progress, by the target's ID. */
   readonly syncs: Map<string, ReplicaSync>;
   handover: Handover | undefined;
   /** The handover was cancelled, but the host stays sealed until `onOwn` has run again. */
@@ -76,11 +74,11 @@ export interface OwnershipEpoch {
   failures: number;
   pause: Timer | undefined;
   /**
-   * Ids of the replicas whose drop was attempted on the map of epoch `dropsSentOn`. See
-   * {@link ReplicaSync.sentOn}.
+   * Ids of the replicas whose drop was attempted on the map of epoch `dropsSentOnEpoch`. See
+   * {@link ReplicaSync.sentOnEpoch}.
    */
   readonly dropsSent: Set<string>;
-  dropsSentOn: number;
+  dropsSentOnEpoch: number;
 }
 
 export function newOwnershipEpoch(partition: number, since: number): OwnershipEpoch {
@@ -99,7 +97,7 @@ export function newOwnershipEpoch(partition: number, since: number): OwnershipEp
     failures: 0,
     pause: undefined,
     dropsSent: new Set(),
-    dropsSentOn: -1,
+    dropsSentOnEpoch: -1,
   };
 }
 
@@ -109,7 +107,7 @@ export interface Health {
   isUnreachable(member: PeerIdentity): boolean;
   /** Whether the replica reports that it doesn't have the partition. */
   isBroken(partition: number, member: PeerIdentity): boolean;
-  /** This node's lease holds: without it, it may be declared dead at any time. */
+  /** Whether this node's store lease is valid. Without one, the node may be declared dead at any time. */
   isLeased(): boolean;
 }
 
@@ -156,10 +154,9 @@ export class View {
   }
 
   /** The replicas to drop from the assignment now, as the map lists them. */
-  dropsOf(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
+  replicasToDrop(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
     const named = assignment.replicas.flatMap((id) => this.#members.get(id) ?? []);
-    // Holders that are stopped together all stay in the assignment; see `areAllStopping` in
-    // `ring/placement/plan.ts`.
+    // Holders that are stopped together all stay in the assignment; see `areAllStopping` in `ring/placement/plan.ts`.
     const self = this.#members.get(this.#self.id);
     if (self !== undefined && isStopping(self) && named.every(isStopping)) return [];
     const replicas = this.replicasOf(ownershipEpoch, assignment);
@@ -173,7 +170,7 @@ export class View {
     if (ownershipEpoch.state !== "active" || assignment.incoming !== "") return [];
     // Drop a surplus replica only once all wanted replicas are in place.
     if (!assignment.wanted.every((id) => assignment.replicas.includes(id))) return [];
-    // And only while this node has its lease: if no replicas are wanted, the previous owner is the only other
+    // Keep surplus replicas while this node has no lease: if none are wanted, the previous owner is the only other
     // holder.
     if (!this.#health.isLeased()) return [];
     return named.filter(({ id }) => !assignment.wanted.includes(id));
@@ -187,7 +184,7 @@ export class View {
   }
 
   /** The members that need a replica sync, the incoming owner first. */
-  missingOf(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
+  membersToSync(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
     if (ownershipEpoch.state !== "active") return [];
     // Leave the remaining syncs to the next owner, unless the handover is failing.
     if (this.successorOf(assignment) !== undefined && ownershipEpoch.failures === 0) return [];

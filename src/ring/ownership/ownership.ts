@@ -17,9 +17,9 @@ import type { Log } from "../../telemetry/log.ts";
 import { MoveCounters } from "../../telemetry/metrics/moves.ts";
 import type { OwnedStates } from "../../telemetry/metrics/snapshot.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import type { Assignment, Member, PartitionMap } from "../partition-map/partition-map.ts";
+import { type Assignment, holds, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Activations } from "./activations.ts";
-import type { OwnersChanges } from "./gathered-changes.ts";
+import type { ChangeRequest } from "./gathered-changes.ts";
 import { Handovers } from "./handovers.ts";
 import { Hooks, type PartitionsHook } from "./hooks.ts";
 import { OwnerChanges } from "./owner-changes.ts";
@@ -34,11 +34,11 @@ export interface OwnershipOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly mapStore: MapStore;
-  /** Undefined: there is no data, and every step succeeds at once. */
+  /** Undefined in a ring without data, where every step of a sync or handover succeeds at once. */
   readonly host: PartitionHost | undefined;
   onOwn(): readonly PartitionsHook[];
   onRelease(): readonly PartitionsHook[];
-  /** Partitions this node serves have changed. */
+  /** Called when the set of partitions that this node serves has changed. */
   changed(): void;
   /** Whether the member's crash is proven. */
   isDead(member: PeerIdentity): boolean;
@@ -54,10 +54,10 @@ export interface OwnershipOptions {
    * empty state to the intact replicas.
    */
   hasLeft(): boolean;
-  /** This node's lease holds: without it, it may be declared dead at any time. */
+  /** Whether this node's store lease is valid. Without one, the node may be declared dead at any time. */
   isLeased(): boolean;
   /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
-  gather(asked: OwnersChanges): Promise<void>;
+  gather(asked: ChangeRequest): Promise<void>;
   /** The remaining takeover delay for an assignment with `wait`, or 0. Called again after that time. */
   waitMs(assignment: Assignment): number;
 }
@@ -134,8 +134,7 @@ export class Ownership {
   }
 
   /**
-   * Whether the partition is activating, active or sealed here. Its operations are routed here, but may have
-   * to wait.
+   * Whether the partition is activating, active or sealed here. Its operations are routed here, but may have to wait.
    */
   holds(partition: number): boolean {
     return this.#ownershipEpochs[partition] !== undefined;
@@ -147,7 +146,6 @@ export class Ownership {
     );
   }
 
-  /** How many partitions are in each state. */
   states(): OwnedStates {
     const states = { opening: 0, active: 0, sealed: 0 };
     for (const ownershipEpoch of this.#ownershipEpochs) {
@@ -169,7 +167,7 @@ export class Ownership {
     const ownershipEpoch = this.#ownershipEpochs[partition];
     if (ownershipEpoch?.state !== "active") return [];
     if (ownershipEpoch.replicas.every(({ id }) => ownershipEpoch.dropsSent.has(id))) return [];
-    const added = [...ownershipEpoch.syncs.values()].filter((sync) => sync.sentOn !== undefined);
+    const added = [...ownershipEpoch.syncs.values()].filter((sync) => sync.sentOnEpoch !== undefined);
     return added.length === 0
       ? ownershipEpoch.replicas
       : [...ownershipEpoch.replicas, ...added.map((sync) => sync.to)];
@@ -215,9 +213,7 @@ export class Ownership {
     this.#notifyChanged();
   }
 
-  /**
-   * Stops, and runs `onRelease` for the partitions that this node still owns, after any hooks in progress.
-   */
+  /** Stops, and runs `onRelease` for the partitions that this node still owns, after any hooks in progress. */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#activations.stop();
@@ -256,7 +252,7 @@ export class Ownership {
   #review(ownershipEpoch: OwnershipEpoch): void {
     const assignment = this.#view.assignmentOf(ownershipEpoch);
     if (assignment === undefined) return;
-    if (ownershipEpoch.dropsSentOn < this.#view.map.epoch) ownershipEpoch.dropsSent.clear();
+    if (ownershipEpoch.dropsSentOnEpoch < this.#view.map.epoch) ownershipEpoch.dropsSent.clear();
     if (assignment.term !== ownershipEpoch.term) {
       ownershipEpoch.replicas = this.#view.replicasOf(ownershipEpoch, assignment);
       ownershipEpoch.term = assignment.term;
@@ -293,14 +289,13 @@ export class Ownership {
   }
 
   /**
-   * Ends an ownership epoch, either by a map in which this node is alive (`isMember`) or by its death. Only
-   * the owner itself gives a partition away while it is alive. So if a handover was sent, it has succeeded,
-   * even if the partition has moved on since, and the map may rely on this node as a replica. Otherwise the
-   * local data is invalid.
+   * Ends an ownership epoch, either by a map in which this node is alive (`isMember`) or by its death. Only the owner
+   * itself gives a partition away while it is alive. So if a handover was sent, it has succeeded, even if the partition
+   * has moved on since, and the map may rely on this node as a replica. Otherwise the local data is invalid.
    */
   #lose(ownershipEpoch: OwnershipEpoch, isMember: boolean, map: PartitionMap | undefined): void {
     const { partition, state } = ownershipEpoch;
-    const handed = isMember && ownershipEpoch.handover?.sentOn !== undefined;
+    const handed = isMember && ownershipEpoch.handover?.sentOnEpoch !== undefined;
     ownershipEpoch.state = "over";
     this.#ownershipEpochs[partition] = undefined;
     this.#activations.endOwnershipEpoch(ownershipEpoch);
@@ -336,7 +331,7 @@ export class Ownership {
       const changes: Change[] = [];
       if (assignment.summary !== undefined && reconciliation !== "running")
         changes.push({ partition, since, kind: reconciliation, member: this.#self });
-      for (const member of this.#view.dropsOf(ownershipEpoch, assignment)) {
+      for (const member of this.#view.replicasToDrop(ownershipEpoch, assignment)) {
         // Waiting for a process that has ended would only delay the failover.
         const hasEnded = member.dead === "gone" || this.#options.isDead(member);
         if (hasEnded || this.#options.host?.mayDrop?.(partition, member) !== false)
@@ -356,16 +351,13 @@ export class Ownership {
     for (const { ownershipEpoch, assignment: was } of this.#current()) {
       const assignment = map.assignments[ownershipEpoch.partition]!;
       if (assignment === was) continue;
-      for (const id of was.replicas) if (!namesHolder(assignment, id)) ownershipEpoch.dropsSent.add(id);
-      ownershipEpoch.dropsSentOn = base.epoch;
+      for (const id of was.replicas) if (!holds(assignment, id)) ownershipEpoch.dropsSent.add(id);
+      ownershipEpoch.dropsSentOnEpoch = base.epoch;
       for (const sync of ownershipEpoch.syncs.values())
-        if (sync.state === "synced" && assignment.replicas.includes(sync.to.id)) sync.sentOn = base.epoch;
+        if (sync.state === "synced" && assignment.replicas.includes(sync.to.id))
+          sync.sentOnEpoch = base.epoch;
       if (assignment.owner !== was.owner && ownershipEpoch.handover !== undefined)
-        ownershipEpoch.handover.sentOn = base.epoch;
+        ownershipEpoch.handover.sentOnEpoch = base.epoch;
     }
   }
-}
-
-function namesHolder(assignment: Assignment, id: string): boolean {
-  return assignment.owner === id || assignment.replicas.includes(id);
 }

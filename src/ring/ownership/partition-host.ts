@@ -1,7 +1,4 @@
-/**
- * The interface through which the ring controls partition data. A plain ring has no host; the cache provides
- * one.
- */
+/** The interface through which the ring controls partition data. A plain ring has no host; the cache provides one. */
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Assignment, Member } from "../partition-map/partition-map.ts";
 import type { Position } from "../partition-map/position.ts";
@@ -40,15 +37,16 @@ export interface PartitionHost {
    */
   syncReplica(partition: number, to: Member): Promise<void>;
   /**
-   * Cancels a running or completed sync, because `to` won't become a replica. Does nothing if there is no
-   * such sync.
+   * Cancels a running or completed sync, because `to` won't become a replica. Does nothing if there is no such sync.
    */
   forget(partition: number, to: Member): void;
-  /** Before {@link seal}: starts no new multi-step work until {@link unseal}. Resolves when such work has ended; undefined if there is none. */
+  /**
+   * Called before {@link seal}. The host starts no new multi-step work until {@link unseal}. Resolves when the running
+   * work has ended; returns undefined if there is none.
+   */
   drain?(partition: number): Promise<void> | undefined;
   /**
-   * Queues operations from this tick on, and resolves when every replica is up to date. Waits as
-   * {@link ready} does.
+   * Queues operations from this tick on, and resolves when every replica is up to date. Waits as {@link ready} does.
    */
   seal(partition: number): Promise<void>;
   /** Resumes serving after {@link seal}. */
@@ -56,8 +54,7 @@ export interface PartitionHost {
   /** This node no longer owns the partition. Unacknowledged operations have an unknown outcome. */
   release(partition: number, how: Release): void;
   /**
-   * By partition, the position of the data retained from before this incarnation, from which the partition
-   * may resume.
+   * By partition, the position of the data retained from before this incarnation, from which the partition may resume.
    */
   retained?(): ReadonlyMap<number, Position>;
   /**
@@ -66,8 +63,8 @@ export interface PartitionHost {
    */
   summarize?(partition: number, sizeBytes: number): Promise<string | undefined>;
   /**
-   * Before activation: removes what the summarized copy lacked, on the disk too. Resolves to false if that fails, as
-   * when the difference is too large to decode.
+   * Called before activation. Removes the entries that the summarized copy lacked, from the disk too. Resolves to false
+   * if that fails, as when the difference is too large to decode.
    */
   reconcile?(partition: number, summary: string): Promise<boolean>;
   /** Whether the partitions that this node owns have no entries. */
@@ -77,8 +74,6 @@ export interface PartitionHost {
    * `Ring.backupsChanged` once it may. If absent, drops are always allowed.
    */
   mayDrop?(partition: number, replica: PeerIdentity): boolean;
-  /**
-   * Whether that replica reports that it doesn't have the partition, so that it must be dropped from the map.
-   */
+  /** Whether that replica reports that it doesn't have the partition, so that it must be dropped from the map. */
   isBroken(partition: number, replica: PeerIdentity): boolean;
 }

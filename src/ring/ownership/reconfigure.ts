@@ -1,8 +1,7 @@
 /**
- * Applies an owner's changes to its own assignments. Only a live owner adds or drops replicas or hands a
- * partition over, so it always knows every replica that could be promoted. (This is PacificA's
- * reconfiguration by the primary: Lin et al., "PacificA: Replication in Log-Based Distributed Storage
- * Systems", 2008.)
+ * Applies an owner's changes to its own assignments. Only a live owner adds or drops replicas or hands a partition
+ * over, so it always knows every replica that could be promoted. (This is PacificA's reconfiguration by the primary:
+ * Lin et al., "PacificA: Replication in Log-Based Distributed Storage Systems", 2008.)
  */
 import type { PeerIdentity } from "../../peers/messages.ts";
 import {

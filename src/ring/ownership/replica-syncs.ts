@@ -1,6 +1,5 @@
 /**
- * Schedules and retries the replica syncs of this node's partitions, both to incoming owners and to missing
- * replicas.
+ * Schedules and retries the replica syncs of this node's partitions, both to incoming owners and to missing replicas.
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
@@ -13,7 +12,10 @@ import type { PartitionHost } from "./partition-host.ts";
 import { retryDelayMs } from "./retry-delay.ts";
 
 const concurrentSyncsMax = 8;
-/** Caps the back-off after a refusal for lack of room at about a second: asking is cheap, and room may appear at any time. */
+/**
+ * Caps the back-off after a refusal for lack of room at about a second: asking is cheap, and room may appear at any
+ * time.
+ */
 const noRoomRetriesMax = 3;
 
 export interface ReplicaSyncsOptions {
@@ -21,13 +23,13 @@ export interface ReplicaSyncsOptions {
   readonly log: Log;
   readonly host: PartitionHost | undefined;
   readonly counters: MoveCounters;
-  /** A sync has completed, so its target should be added to the map as a replica. */
+  /** Called when a sync has completed, so that its target is added to the map as a replica. */
   synced(ownershipEpoch: OwnershipEpoch): void;
 }
 
 export class ReplicaSyncs {
   readonly #options: ReplicaSyncsOptions;
-  /** By rank. */
+  /** The queues of waiting syncs, indexed by {@link SyncRank}. */
   readonly #waiting: readonly Set<ReplicaSync>[] = [new Set(), new Set(), new Set()];
   readonly #running = new Set<ReplicaSync>();
   #stopped = false;
@@ -43,12 +45,12 @@ export class ReplicaSyncs {
   review(ownershipEpoch: OwnershipEpoch, assignment: Assignment, view: View): void {
     for (const sync of [...ownershipEpoch.syncs.values()]) {
       // A newer map shows whether the addition was applied.
-      if (sync.sentOn !== undefined && view.map.epoch > sync.sentOn) sync.sentOn = undefined;
+      if (sync.sentOnEpoch !== undefined && view.map.epoch > sync.sentOnEpoch) sync.sentOnEpoch = undefined;
       if (assignment.replicas.includes(sync.to.id)) this.#end(sync);
-      else if (sync.sentOn === undefined && !view.isWanted(assignment, sync.to)) this.#cancel(sync);
+      else if (sync.sentOnEpoch === undefined && !view.isWanted(assignment, sync.to)) this.#cancel(sync);
     }
     let copies = view.stayingCopies(assignment);
-    for (const to of view.missingOf(ownershipEpoch, assignment)) {
+    for (const to of view.membersToSync(ownershipEpoch, assignment)) {
       const sync = ownershipEpoch.syncs.get(to.id) ?? this.#add(ownershipEpoch, to);
       sync.rank = Math.min(copies++, assignment.incoming === to.id ? 1 : 2) as SyncRank;
       if (sync.state === "waiting") this.#enqueue(sync);
@@ -61,7 +63,7 @@ export class ReplicaSyncs {
    */
   endOwnershipEpoch(ownershipEpoch: OwnershipEpoch, map: PartitionMap | undefined): void {
     for (const sync of [...ownershipEpoch.syncs.values()]) {
-      if (sync.sentOn === undefined) this.#cancel(sync);
+      if (sync.sentOnEpoch === undefined) this.#cancel(sync);
       else if (map !== undefined && !holdsPartition(map, ownershipEpoch.partition, sync.to))
         this.#cancel(sync);
       else this.#end(sync);
@@ -95,7 +97,7 @@ export class ReplicaSyncs {
       to,
       state: "waiting",
       rank: 2,
-      sentOn: undefined,
+      sentOnEpoch: undefined,
       failures: 0,
       pause: undefined,
     };
@@ -137,7 +139,7 @@ export class ReplicaSyncs {
   #retry(sync: ReplicaSync, error: unknown): void {
     const { log, runtime } = this.#options;
     const { partition } = sync.ownershipEpoch;
-    // The receiver reports a lack of room, once for all partitions.
+    // A lack of room isn't logged here, because the receiver reports it once for all partitions.
     if (isNoRoom(error)) sync.failures = Math.min(sync.failures, noRoomRetriesMax);
     else {
       log.warn(

@@ -9,13 +9,16 @@ export interface Claim {
   readonly awaited: readonly string[];
 }
 
-/** Rejects with the errors of the store. */
+/** Reads a cluster's claim, if it has one. Rejects with the errors of the store. */
 export async function readClaim(bucket: Bucket, cluster: string): Promise<Claim | undefined> {
   const entry = await bucket.get(keyOf(cluster));
   return entry && decode(entry.value);
 }
 
-/** Adds to the stored claim and returns the result. One attempt, which may lose to another node's. Rejects with the errors of the store. */
+/**
+ * Adds `awaited` to the stored claim and returns the result. Tries one compare-and-set, which another node may win.
+ * Rejects with the errors of the store.
+ */
 export async function addClaim(
   bucket: Bucket,
   cluster: string,

@@ -1,8 +1,7 @@
 /**
- * How the ring tracks nodes' disks. A partition whose owner and replicas have all died waits for one of their
- * disks, since each has every acknowledged write. The cluster knows a disk by the boot ID with which its node
- * last became a member. The disk records all its boot IDs since then, so an older image restored from a
- * backup can be detected.
+ * How the ring tracks nodes' disks. A partition whose owner and replicas have all died waits for one of their disks,
+ * since each has every acknowledged write. The cluster knows a disk by the boot ID with which its node last became a
+ * member. The disk records all its boot IDs since then, so an older image restored from a backup can be detected.
  */
 
 import { aboutOf, type Member, type PartitionMap } from "./partition-map.ts";
@@ -14,7 +13,7 @@ export interface DiskReport {
   readonly boots: readonly string[];
   /** The partitions that the node has completely, as a base64 bitmap. */
   readonly partitions: string;
-  /** With `Feature.recovery`: their positions, as written by `encodePositions`. */
+  /** With `Feature.recovery`: the positions of the offered partitions, as written by `encodePositions`. */
   readonly positions?: string;
   /** With `Feature.recovery`: the earlier incarnations of this process, whose memory it still has. */
   readonly incarnations?: readonly string[];
@@ -23,13 +22,11 @@ export interface DiskReport {
 }
 
 export interface FolderReport {
-  /**
-   * The epoch up to which `ringcache recover --cluster` has accepted the folders as they are; otherwise 0.
-   */
+  /** The epoch up to which `ringcache recover --cluster` has accepted the folders as they are; otherwise 0. */
   readonly recoveredEpoch: number;
 }
 
-/** What a data folder remembers of its cluster. */
+/** The cluster state that is saved in a data folder. */
 export interface SavedState {
   readonly boots: readonly string[];
   /** The last map that this node knew as a member. It is used if the store has lost the map. */
@@ -50,7 +47,7 @@ export interface RingDisk extends SavedState {
 }
 
 /** Where a returning node still has the data of its previous incarnation. */
-export type Return = "memory" | "disk";
+export type RetainedData = "memory" | "disk";
 
 export function diskReport(boots: readonly string[], has: Iterable<number>, partitions: number): DiskReport {
   const bits = Buffer.alloc(Math.ceil(partitions / 8));
@@ -68,14 +65,14 @@ export function isStopping(member: Member): boolean {
   return aboutOf(member).returns === true && hasDisk(member);
 }
 
-/** Undefined: the reporting node has neither the memory nor the disk of that member. */
-export function returnOf(was: Member, report: DiskReport | undefined): Return | undefined {
+/** Whether the reporting node has the memory or the disk of the member `was`; undefined if it has neither. */
+export function retainedDataOf(was: Member, report: DiskReport | undefined): RetainedData | undefined {
   if (report?.incarnations?.includes(was.incarnation)) return "memory";
   const { disk } = aboutOf(was);
   return disk !== undefined && report?.boots.includes(disk) ? "disk" : undefined;
 }
 
-/** The returned function gives undefined for a partition that the node doesn't have. */
+/** Returns a lookup of the report's position for a partition, which is undefined if the node doesn't have it. */
 export function positionsIn(report: DiskReport): (partition: number) => Position | undefined {
   const bits = Buffer.from(report.partitions, "base64");
   const positions = decodePositions(report.positions ?? "");

@@ -1,11 +1,10 @@
 /**
- * Stores each map as a delta from a base map (see `map-wire.ts`). Bases are kept under keys that watches
- * skip. Watching nodes therefore receive only deltas, and a node that starts later or has missed the base
- * needs two reads.
+ * Stores each map as a delta from a base map (see `map-wire.ts`). Bases are kept under keys that watches skip. Watching
+ * nodes therefore receive only deltas, and a node that starts later or has missed the base needs two reads.
  *
- * Invariant: the store always has the base of its current map. A base is therefore stored before any map
- * refers to it. Its key is reused {@link keysMax} epochs later, which is safe because no map builds on a base
- * older than {@link ageMax} epochs.
+ * Invariant: the store always has the base of its current map. A base is therefore stored before any map refers to it.
+ * Its key is reused {@link keysMax} epochs later, which is safe because no map builds on a base older than
+ * {@link ageMax} epochs.
  */
 
 import { backoff } from "../../base/backoff.ts";
@@ -22,9 +21,8 @@ const keysMax = 16;
 const storeAttemptsMax = 3;
 const ageMax = 12;
 /**
- * A larger delta should get a newer base. That costs the store one full map and saves every node the
- * accumulated delta. The trade-off is about the same for any cluster size, since each node has a few dozen
- * partitions.
+ * A larger delta should get a newer base. That costs the store one full map and saves every node the accumulated delta.
+ * The trade-off is about the same for any cluster size, since each node has a few dozen partitions.
  */
 const deltaBytesMax = 1_024;
 /** Rebasing is randomized so that concurrent publishers don't all write a new base. */
@@ -57,7 +55,7 @@ export class MapBases {
   /** Must be called when this node adopts a published map. */
   follow(map: PartitionMap): void {
     this.#recent.push(map);
-    // Otherwise each map would retain its base, and that base its own, indefinitely.
+    // Unlink the oldest map from its base, or the chain of bases would never be garbage-collected.
     if (this.#recent.length > recentMax) this.#baseOf.delete(this.#recent.shift()!);
   }
 
@@ -75,13 +73,13 @@ export class MapBases {
     if (!supports(featureLevelOf(next), Feature.mapDeltas) || !this.#recent.includes(present))
       return encodeMap(next);
     // A map that adds members gets a fresh base, so that newcomers are sure to find it.
-    const isSame = next.members.length <= present.members.length;
+    const hasNoMoreMembers = next.members.length <= present.members.length;
     const base = this.#baseOf.get(present);
-    const mayStay = base !== undefined && isSame && next.epoch - base.epoch <= ageMax;
-    const value = mayStay ? this.#encodeDelta(next, base) : undefined;
+    const mayKeepBase = base !== undefined && hasNoMoreMembers && next.epoch - base.epoch <= ageMax;
+    const value = mayKeepBase ? this.#encodeDelta(next, base) : undefined;
     const isShort = value !== undefined && value.length <= deltaBytesMax;
     if (value !== undefined && (isShort || this.#runtime.random() > rebaseChance)) return value;
-    if (await this.#storeBase(present, mayStay)) return this.#encodeDelta(next, present);
+    if (await this.#storeBase(present, mayKeepBase)) return this.#encodeDelta(next, present);
     return value ?? encodeMap(next);
   }
 
@@ -147,7 +145,7 @@ export class MapBases {
     for (let fetches = 0; fetches < fetchesMax && !this.#closed; ) {
       try {
         const entry = await this.#bucket.get(keyFor(name));
-        const map = entry && mapOf(entry.value);
+        const map = entry && tryDecodeMap(entry.value);
         if (map !== undefined && sameName(map, name)) return map;
         const latest = await this.#bucket.get(mapKey);
         if (latest !== undefined && latest.revision > revision) return undefined;
@@ -161,9 +159,8 @@ export class MapBases {
   }
 
   /**
-   * Stores the map as a base, and returns whether it is known to be there. `canWait` means that the old base
-   * is still usable. A conflict then ends the attempt without a read, since the other writer may well have
-   * stored the same base.
+   * Stores the map as a base, and returns whether it is known to be there. `canWait` means that the old base is still
+   * usable. A conflict then ends the attempt without a read, since the other writer may well have stored the same base.
    */
   async #storeBase(map: PartitionMap, canWait: boolean): Promise<boolean> {
     const key = keyFor(map);
@@ -178,9 +175,9 @@ export class MapBases {
         if (canWait) return false;
         const entry = await this.#bucket.get(key);
         this.#revisions.set(key, entry?.revision ?? 0);
-        const there = entry && mapOf(entry.value);
-        if (there !== undefined && sameName(there, map)) return true;
-        if (there !== undefined && there.epoch >= map.epoch) return false;
+        const stored = entry && tryDecodeMap(entry.value);
+        if (stored !== undefined && sameName(stored, map)) return true;
+        if (stored !== undefined && stored.epoch >= map.epoch) return false;
       }
       return false;
     } catch {
@@ -194,7 +191,7 @@ export function keyFor({ epoch }: Pick<MapName, "epoch">): string {
   return `${quietPrefix}table-${epoch % keysMax}`;
 }
 
-function mapOf(value: Uint8Array): PartitionMap | undefined {
+function tryDecodeMap(value: Uint8Array): PartitionMap | undefined {
   try {
     return decodeMap(value);
   } catch {

@@ -1,11 +1,10 @@
 /**
- * This node's view of the published partition map, and the only way to change it: compare-and-set on its
- * revision.
+ * This node's view of the published partition map, and the only way to change it: compare-and-set on its revision.
  *
  * If the store loses its data, the last known map stays in force, and nothing is published until this node
- * ({@link MapStore.writeBack}) or another has restored it. The restored epoch is far above any that may have
- * been lost, so epochs keep increasing for every node. A map that was deleted or overwritten externally is
- * restored in the same way.
+ * ({@link MapStore.writeBack}) or another has restored it. The restored epoch is far above any that may have been lost,
+ * so epochs keep increasing for every node. A map that was deleted or overwritten externally is restored in the same
+ * way.
  */
 
 import { backoff } from "../../base/backoff.ts";
@@ -33,11 +32,11 @@ import { decodeRecoveryRequest, type RecoveryRequest, recoveryKey } from "./reco
 /** Delay between retries while the store doesn't answer or returns stale reads. */
 const retryDelayMs = backoff({ firstMs: 20, maxMs: 500 });
 /**
- * After this many unconfirmed writes, every retry waits. A folder that can't be synced stores each write and fails at
- * once, which would otherwise occupy the event loop for good.
+ * After this many unconfirmed writes, every retry is delayed. In a coordination folder where fsync fails, each write is
+ * stored and fails at once, so immediate retries would starve the event loop.
  */
 const unconfirmedMax = 8;
-/** More maps than could have been published without any live node seeing one of them. */
+/** A restoration raises the epoch by this much: more than could have been published unseen by any live node. */
 const restoredEpochStep = 1_000;
 
 export interface MapStoreOptions {
@@ -59,7 +58,7 @@ export interface LossListener {
    * is undefined if the loss predates this node's start and the map comes from its disk.
    */
   lost(why: string | undefined): void;
-  /** The new map rolls back maps that this node has seen and may have acted on. */
+  /** Called when a new map rolls back maps that this node has seen and may have acted on. */
   rolledBack(): void;
 }
 
@@ -80,18 +79,15 @@ export class MapStore {
   #attempts = 0;
   #watch: Watch | undefined;
   #closed = false;
-  /** Publications of this node run one after the other: they would only conflict with each other. */
+  /** Serializes this node's publications, because concurrent ones would only conflict with each other. */
   #queue: Promise<void> = Promise.resolve();
   /** Set while the store lacks the map. `ended` resolves once it is restored. */
   #restoration: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
   #restorations = 0;
   /** The map comes from this node's disk. The store may have one after all, if its first answer was stale. */
   #isFromDisk = false;
-  /**
-   * A stored value that the restoration must overwrite, such as the map of a node that started on the empty
-   * store.
-   */
-  #intruder = { revision: 0, epoch: 0 };
+  /** A stored value that the restoration must overwrite, such as the map of a node that started on the empty store. */
+  #valueToOverwrite = { revision: 0, epoch: 0 };
   /** The last revision that overwrote or deleted the map in an otherwise intact store; 0 if none did. */
   #overwrittenAt = 0;
 
@@ -149,7 +145,7 @@ export class MapStore {
           else if (change.key === newerMapKey) this.#newerMap = decodeNewerMap(change.value);
         },
         current: () => void this.#reading.then(resolve, reject),
-        lost: () => this.#lost(),
+        lost: () => this.#onStoreLoss(),
         ended: (error) => {
           this.#options.log.error(
             { event: "table-watch-ended", error: error.message },
@@ -243,14 +239,13 @@ export class MapStore {
   }
 
   /**
-   * Writes this node's map back to a store that has lost it, unless another node already has. The caller must
-   * be sure that no live node knows a newer map. Makes one attempt; {@link isRestoring} shows whether another
-   * is needed.
+   * Writes this node's map back to a store that has lost it, unless another node already has. The caller must be sure
+   * that no live node knows a newer map. Makes one attempt; {@link isRestoring} shows whether another is needed.
    */
   async writeBack(): Promise<void> {
     if (!this.isRestoring || this.#closed) return;
     const { bucket, history, log } = this.#options;
-    const { revision, epoch } = this.#intruder;
+    const { revision, epoch } = this.#valueToOverwrite;
     const map = {
       ...this.#map,
       epoch: Math.max(this.#map.epoch, epoch, this.recoveryRequest?.epoch ?? 0) + restoredEpochStep,
@@ -297,10 +292,7 @@ export class MapStore {
     this.#replace(map);
   }
 
-  /**
-   * The stored map as far as this node knows, encoded for a peer that is at `epoch`; undefined if it isn't
-   * newer.
-   */
+  /** The stored map as far as this node knows, encoded for a peer that is at `epoch`; undefined if it isn't newer. */
   published(epoch: number): { value: Uint8Array; revision: number; generation: string } | undefined {
     const { generation } = this;
     if (this.isRestoring || this.#revision === 0 || generation === "") return undefined;
@@ -325,7 +317,7 @@ export class MapStore {
       while (this.#restoration !== undefined && !this.#closed) await this.#restoration.ended;
       if (this.#closed) throw new RingcacheError("CLOSED", "the ring was closed");
       const base = this.#revision;
-      const life = this.#storeLosses;
+      const storeLosses = this.#storeLosses;
       const next = change(this.#map);
       if (next === undefined) return;
       assertSuccessor(next, this.#map);
@@ -333,9 +325,8 @@ export class MapStore {
       const { id = this.#options.history, restoredFrom = 0 } = history ?? {};
       const map = { ...next, writer: this.#nextWriter(), ...withHistory({ id, restoredFrom }) };
       const value = await this.#bases.encode(map, this.#map);
-      // The store may have lost its data meanwhile, in which case the same revision number means something
-      // else.
-      if (life !== this.#storeLosses || base !== this.#revision || this.isRestoring) continue;
+      // The store may have lost its data meanwhile, in which case the same revision number means something else.
+      if (storeLosses !== this.#storeLosses || base !== this.#revision || this.isRestoring) continue;
       try {
         const result =
           base === 0
@@ -366,7 +357,7 @@ export class MapStore {
     }
   }
 
-  /** Looks for a revision newer than `base`; false if none could be had. */
+  /** Reads the stored map if necessary, and returns whether this node then knows a revision newer than `base`. */
   async #catchUp(base: number): Promise<boolean> {
     if (this.#revision > base) return true;
     try {
@@ -382,13 +373,13 @@ export class MapStore {
     return this.#revision > base;
   }
 
-  #lost(): void {
+  #onStoreLoss(): void {
     this.#storeLosses++;
     this.recoveryRequest = undefined;
     this.#newerMap = undefined;
     this.#bases.forget();
     this.#revision = 0;
-    this.#intruder = { revision: 0, epoch: 0 };
+    this.#valueToOverwrite = { revision: 0, epoch: 0 };
     this.#overwrittenAt = 0;
     // A node that has seen no map has nothing to restore.
     if (this.#closed || this.#map.epoch === 0) return;
@@ -411,7 +402,7 @@ export class MapStore {
       return;
     }
     this.#revision = 0;
-    this.#intruder = { revision, epoch };
+    this.#valueToOverwrite = { revision, epoch };
     this.#overwrittenAt = revision;
     this.#beginRestoration(`the coordination store no longer has the latest partition map: ${why}`);
   }
@@ -435,26 +426,30 @@ export class MapStore {
     this.#restoration = undefined;
   }
 
-  /** `value` is undefined if the key was deleted. */
+  /** Decodes and applies a new revision of the map's key. `value` is undefined if the key was deleted. */
   #adopt(value: Uint8Array | undefined, revision: number): void {
     if (!this.#isNew(revision)) return;
     const found = value === undefined ? "it was removed" : this.#bases.read(value, revision);
-    if (found instanceof Promise) this.#reading = this.#takeLater(found, revision);
-    else this.#take(found, revision);
+    if (found instanceof Promise) this.#reading = this.#applyWhenDecoded(found, revision);
+    else this.#applyDecoded(found, revision);
   }
 
-  async #takeLater(found: Promise<PartitionMap | string | undefined>, revision: number): Promise<void> {
-    const life = this.#storeLosses;
+  async #applyWhenDecoded(
+    found: Promise<PartitionMap | string | undefined>,
+    revision: number,
+  ): Promise<void> {
+    const storeLosses = this.#storeLosses;
     const [map] = await Promise.all([found, this.#reading]);
-    if (map !== undefined && life === this.#storeLosses && this.#isNew(revision)) this.#take(map, revision);
+    if (map !== undefined && storeLosses === this.#storeLosses && this.#isNew(revision))
+      this.#applyDecoded(map, revision);
   }
 
   #isNew(revision: number): boolean {
-    return revision > Math.max(this.#revision, this.#intruder.revision) && !this.#closed;
+    return revision > Math.max(this.#revision, this.#valueToOverwrite.revision) && !this.#closed;
   }
 
-  /** `found` is the map at that revision, or the reason why there is none. */
-  #take(found: PartitionMap | string, revision: number): void {
+  /** Adopts a decoded map, or handles it as an overwrite. If `found` is a string, it says why there is no valid map. */
+  #applyDecoded(found: PartitionMap | string, revision: number): void {
     const isMap = typeof found !== "string";
     const epoch = isMap ? found.epoch : 0;
     const known = this.#map;
@@ -462,7 +457,7 @@ export class MapStore {
     if (this.#restoration !== undefined && !isRestored) {
       // All nodes must agree on the revision in `generation`, and some may have seen only this one.
       if (this.#overwrittenAt > 0) this.#handleOverwrite("it was overwritten again", revision, epoch);
-      else this.#intruder = { revision, epoch };
+      else this.#valueToOverwrite = { revision, epoch };
       return;
     }
     if (!isMap || (epoch <= known.epoch && !isRestored)) {
@@ -492,10 +487,7 @@ export class MapStore {
     for (const listener of [...this.#listeners]) listener(map, previous);
   }
 
-  /**
-   * Whether this map ends the restoration: it was restored by a node that knew the lost history, or was never
-   * lost.
-   */
+  /** Whether this map ends the restoration: it was restored by a node that knew the lost history, or was never lost. */
   #isRestored(map: PartitionMap): boolean {
     const { epoch, history } = this.#map;
     const later = (map.history?.restoredFrom ?? 0) - (history?.restoredFrom ?? 0);

@@ -1,10 +1,9 @@
 /**
- * The map's encoding in the store, on disk and between nodes. It is JSON, so `nats kv get` can show it, and
- * refers to members by index, so 16,384 assignments fit in one NATS message.
+ * The map's encoding in the store, on disk and between nodes. It is JSON, so `nats kv get` can show it, and refers to
+ * members by index, so 16,384 assignments fit in one NATS message.
  *
- * A map can be encoded as a delta from an earlier one, its *base*. Changing a few partitions then takes a few
- * hundred bytes, regardless of cluster size. Any map can be the base, because the delta doesn't depend on the
- * maps in between.
+ * A map can be encoded as a delta from an earlier one, its *base*. Changing a few partitions then takes a few hundred
+ * bytes, regardless of cluster size. Any map can be the base, because the delta doesn't depend on the maps in between.
  */
 import { type Assignment, type Member, namedIn, type PartitionMap, redisAddressOf } from "./partition-map.ts";
 

@@ -1,6 +1,7 @@
 /**
- * The record that a starting node leaves in the ring bucket when its folder has a newer partition map than the coordination store. Without it, nodes
- * that had stopped earlier would agree with the old map and serve their stale disks.
+ * The record that a starting node leaves in the ring bucket when its folder has a newer partition map than the
+ * coordination store. Without it, nodes that had stopped earlier would agree with the old map and serve their stale
+ * disks.
  */
 import { Feature, supports } from "../../config/features.ts";
 import type { Bucket } from "../../coordination/coordination.ts";
@@ -23,7 +24,7 @@ export function describeNewerMap({ node, cluster }: NewerMap, clusterName: strin
   return `the data folder of ${node} has a newer partition map than the coordination store. Stop all nodes, run \`${command}\` with the store's address, and start them again`;
 }
 
-/** One attempt, which may lose to another node's. Rejects with the errors of the store. */
+/** Records that the node's folder has a newer map. Tries one compare-and-set, and rejects with the store's errors. */
 export async function announceNewerMap(bucket: Bucket, node: string, saved: PartitionMap): Promise<void> {
   if (!supports(featureLevelOf(saved), Feature.recovery)) return;
   const value = Buffer.from(JSON.stringify({ node, cluster: saved.history?.id, epoch: saved.epoch }));

@@ -1,7 +1,6 @@
 /**
- * The partition map: the cluster's agreed list of members, and each partition's owner and replicas. It is
- * published under one key of the ring bucket by compare-and-set. All values are immutable, so a change
- * creates a new map.
+ * The partition map: the cluster's agreed list of members, and each partition's owner and replicas. It is published
+ * under one key of the ring bucket by compare-and-set. All values are immutable, so a change creates a new map.
  */
 
 import { type About, firstReleases, isAboutLike } from "../../config/release.ts";
@@ -16,7 +15,9 @@ export interface Member extends PeerAddress {
   readonly redis?: string;
   /** Failure zone; empty if none is named. */
   readonly zone: string;
-  /** A leaving member keeps what it owns until it has been handed over, and gets nothing new, unless it is on standby. */
+  /**
+   * A leaving member keeps what it owns until it has been handed over, and gets nothing new, unless it is on standby.
+   */
   readonly leaving: boolean;
   /**
    * Empty while the member is alive. A dead member stays in the map while an assignment names it. It is
@@ -24,37 +25,30 @@ export interface Member extends PeerAddress {
    * it may still serve under its replicas' peer leases.
    */
   readonly dead: "" | "gone" | "silent";
-  /** May be absent; use {@link aboutOf}. */
+  /** The member's release metadata, which may be absent. Read it with {@link aboutOf}. */
   readonly about?: About;
 }
 
 export interface Assignment {
   /** The id of the member that serves the partition; empty before the first assignment. */
   readonly owner: string;
-  /**
-   * Ids of the replicas, which hold every write that the owner has acknowledged. Never includes the owner.
-   */
+  /** Ids of the replicas, which hold every write that the owner has acknowledged. Never includes the owner. */
   readonly replicas: readonly string[];
   /** The epoch at which the owner or the replicas last changed. */
   readonly term: number;
   /** The epoch at which the current ownership began. Messages from an earlier ownership epoch are invalid. */
   readonly since: number;
-  /**
-   * How the owner acquired the partition: without data, by a handover, or as a replica of an owner that died.
-   */
+  /** How the owner acquired the partition: without data, by a handover, or as a replica of an owner that died. */
   readonly came: "empty" | "handover" | "promotion";
-  /**
-   * The previous owner may still be serving under peer leases, so the new one must wait until they have
-   * expired.
-   */
+  /** The previous owner may still be serving under peer leases, so the new one must wait until they have expired. */
   readonly wait: boolean;
   /** The planned next owner; empty if the current one stays. */
   readonly incoming: string;
   /** Ids of the planned replicas, for after any planned move. The owner adds and drops replicas to match. */
   readonly wanted: readonly string[];
   /**
-   * Present if the partition was handed back to the owner's disk, which may be outdated. The owner clears the summary after
-   * reconciling its data, and serves only then. See `ring/recovery/hand-back.ts`.
+   * Present if the partition was handed back to the owner's disk, which may be outdated. The owner clears the summary
+   * after reconciling its data, and serves only then. See `ring/recovery/hand-back.ts`.
    */
   readonly summary?: string;
   /** Fields added by a later release, if any. They are preserved unchanged. */
@@ -63,28 +57,24 @@ export interface Assignment {
 
 export interface PartitionMap {
   /**
-   * Increases by one with every published map, and by more when a lost map is restored. 0 until the first is
-   * published.
+   * Increases by one with every published map, and by more when a lost map is restored. 0 until the first is published.
    */
   readonly epoch: number;
   /** In the order in which they joined. Ids are unique. */
   readonly members: readonly Member[];
   readonly assignments: readonly Assignment[];
-  /**
-   * The publisher and its attempt number, which distinguish a node's own unacknowledged write from another
-   * node's.
-   */
+  /** The publisher and its attempt number, which distinguish a node's own unacknowledged write from another node's. */
   readonly writer: string;
   /**
    * Added by {@link MapStore} on publication. Absent in the empty map of epoch 0, in maps published without a
    * cluster id, and in handwritten ones. An unpublished plan or change need not carry it.
    */
   readonly history?: History;
-  /** What members may send to each other and store: see {@link featureLevelOf}. Only the coordinator raises it. */
+  /** Limits the features that members may use; see {@link featureLevelOf}. Only the coordinator raises the level. */
   readonly featureLevel?: number;
   /** Settings that override each node's own options: see `cache/runtime-config.ts`. Needs `Feature.configOverrides`. */
   readonly overrides?: Overrides;
-  /** Fields that a later release adds; kept as they are. Absent: none. */
+  /** Fields added by a later release, if any, which are preserved unchanged. */
   readonly later?: Readonly<Record<string, unknown>>;
 }
 
@@ -118,9 +108,7 @@ export function follows(map: PartitionMap, known: PartitionMap): boolean {
   return map.epoch > known.epoch && !isDifferentCluster(map.history, known.history);
 }
 
-/**
- * Whether the map rolls back `known`: it belongs to another cluster, or was restored from an earlier epoch.
- */
+/** Whether the map rolls back `known`: it belongs to another cluster, or was restored from an earlier epoch. */
 export function rollsBack(map: PartitionMap, known: PartitionMap): boolean {
   const from = map.history?.restoredFrom ?? 0;
   const isRestored = from !== (known.history?.restoredFrom ?? 0);
@@ -147,20 +135,21 @@ export function emptyMap(partitions: number): PartitionMap {
   };
 }
 
-/** Every member supports this level, and nodes that don't can't join. */
+/** The cluster's feature level. Every member supports it, and nodes that don't can't join. */
 export function featureLevelOf({ featureLevel }: PartitionMap): number {
   return featureLevel ?? firstReleases.level;
 }
 
 /**
- * Missing or invalid metadata counts as that of the first releases, so it never causes a map or record to be
- * rejected.
+ * Missing or invalid metadata counts as that of the first releases, so it never causes a map or record to be rejected.
  */
 export function aboutOf({ about }: Pick<Member, "about">): About {
   return isAboutLike(about) ? about : firstReleases;
 }
 
-/** The Redis Cluster address under both of its names, so that 0.1.0 and later nodes keep each other in their slot maps. */
+/**
+ * The Redis Cluster address under both of its names, so that 0.1.0 and later nodes keep each other in their slot maps.
+ */
 export function redisAddressOf(member: RedisAddress): RedisAddress {
   const address = member.redisCluster ?? member.redis;
   return typeof address === "string" && address !== "" ? { redisCluster: address, redis: address } : {};
@@ -191,16 +180,14 @@ export function namedIn(assignment: Assignment, id: string): boolean {
   );
 }
 
-/** With more members, owners publishing their changes separately would produce too many maps. */
+/** Above this many members, owners that published their changes separately would produce too many maps. */
 const smallMembersMax = 8;
 
 export function isLarge({ members }: PartitionMap): boolean {
   return members.length > smallMembersMax;
 }
 
-/**
- * The ids of all current and planned holders of the partitions that this member holds or is planned to hold.
- */
+/** The ids of all current and planned holders of the partitions that this member holds or is planned to hold. */
 export function partners({ assignments }: PartitionMap, id: string): Set<string> {
   const found = new Set<string>();
   for (const assignment of assignments) {
@@ -211,7 +198,7 @@ export function partners({ assignments }: PartitionMap, id: string): Set<string>
   return found;
 }
 
-/** Every partition has a living owner and none is on the move. */
+/** Whether every partition has a live owner and no planned move. */
 export function isStable(map: PartitionMap): boolean {
   const living = livingIds(map);
   return map.assignments.every((assignment) => living.has(assignment.owner) && assignment.incoming === "");
@@ -235,9 +222,7 @@ export function underReplicated(map: PartitionMap): number[] {
   });
 }
 
-/**
- * The partitions that are moving or under-replicated. While there are any, one more failure may lose entries.
- */
+/** The partitions that are moving or under-replicated. While there are any, one more failure may lose entries. */
 export function incompletePartitions(map: PartitionMap): number[] {
   const lacking = new Set(underReplicated(map));
   return map.assignments.flatMap((assignment, partition) =>
@@ -290,15 +275,13 @@ export function isDrained(map: PartitionMap, { id, incarnation }: PeerIdentity):
 
 /** How many partitions each member serves, those that serve none included. */
 export function partitionsByOwner(map: PartitionMap): Record<string, number> {
-  // Not an object: an id may be `__proto__`.
+  // Count in a `Map` rather than an object, because an ID may be `__proto__`.
   const counts = new Map(map.members.map((member) => [member.id, 0]));
   for (const { owner } of map.assignments) if (owner !== "") counts.set(owner, (counts.get(owner) ?? 0) + 1);
   return Object.fromEntries(counts);
 }
 
-/**
- * Whether the member list or any member's details may have changed since `previous`. Compares by identity.
- */
+/** Whether the member list or any member's details may have changed since `previous`. Compares by identity. */
 export function membersDiffer({ members }: PartitionMap, previous: PartitionMap): boolean {
   return (
     members.length !== previous.members.length ||
@@ -324,9 +307,7 @@ export function newlyDead(map: PartitionMap, previous: PartitionMap): Member[] {
   return map.members.filter(({ dead, incarnation }) => dead !== "" && living.has(incarnation));
 }
 
-/**
- * The partitions whose assignments may have changed since `previous`. Exact for consecutively published maps.
- */
+/** The partitions whose assignments may have changed since `previous`. Exact for consecutively published maps. */
 export function changedPartitions(map: PartitionMap, previous: PartitionMap): number[] {
   const changed: number[] = [];
   for (let partition = 0; partition < map.assignments.length; partition++)

@@ -5,8 +5,8 @@
 
 export interface Position {
   /**
-   * The latest ownership epoch (`Assignment.since`) whose owner this replica has matched. 0: unknown, stored below
-   * level 3.
+   * The latest ownership epoch (`Assignment.since`) whose owner this replica has matched. 0 if unknown, because the
+   * replica was stored without `Feature.recovery`.
    */
   readonly epoch: number;
   readonly lsn: number;
@@ -14,16 +14,19 @@ export interface Position {
 
 export const unknownPosition: Position = { epoch: 0, lsn: 0 };
 
-/** Positive if `a` is newer. A later epoch beats a higher lsn: the excess writes of a failed owner were never acknowledged. */
+/**
+ * Positive if `a` is newer. A later epoch beats a higher lsn: the excess writes of a failed owner were never
+ * acknowledged.
+ */
 export function comparePositions(a: Position, b: Position): number {
   const areEpochsKnown = a.epoch !== 0 && b.epoch !== 0;
   return (areEpochsKnown ? a.epoch - b.epoch : 0) || a.lsn - b.lsn;
 }
 
-/** u16 partition, u48 epoch, u48 lsn. */
+/** The size of an encoded position: u16 partition, u48 epoch, u48 LSN. */
 const entryBytes = 14;
 
-/** Base64; 300 KiB for the maximum of 16,384 partitions, which fits in a NATS message. */
+/** Encodes positions as base64. The maximum of 16,384 partitions takes 300 KiB, which fits in a NATS message. */
 export function encodePositions(positions: ReadonlyMap<number, Position>): string {
   const bytes = Buffer.alloc(positions.size * entryBytes);
   let at = 0;

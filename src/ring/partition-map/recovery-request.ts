@@ -6,7 +6,7 @@ const format = 1;
 export interface RecoveryRequest {
   /** The cluster (`History.id`) whose partition map is to be restored from the data folders. */
   readonly cluster: string;
-  /** The cluster whose map was removed for it; empty if there was none. Its folders may join, and their data goes to the attic. */
+  /** The cluster whose map this request removed, or empty. Its nodes may join, but their data goes to the attic. */
   readonly replaces: string;
   /**
    * The epoch of the removed map. The restored one gets a higher epoch, so that versions and fencing tokens

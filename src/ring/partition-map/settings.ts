@@ -33,9 +33,8 @@ export async function readSettings(
 }
 
 /**
- * Reads the cluster's settings, or creates them. Returns undefined if another node is creating them, so
- * retry. Throws PARTITIONS_MISMATCH and store errors; after the latter, the next call shows whether the
- * settings were stored.
+ * Reads the cluster's settings, or creates them. Returns undefined if another node is creating them, so retry. Throws
+ * PARTITIONS_MISMATCH and store errors; after the latter, the next call shows whether the settings were stored.
  */
 export async function agreeOnSettings(
   bucket: Bucket,

@@ -1,6 +1,7 @@
 /**
- * A node is on *standby* from its process's shutdown signal until that process ends. Its application still uses the cache,
- * and so may others that had the same signal. A leaving member on standby therefore holds what no other member can.
+ * A node is on *standby* from its process's shutdown signal until that process ends. Its application still uses the
+ * cache, and so may others that had the same signal. A leaving member on standby therefore holds what no other member
+ * can.
  */
 import { standbyPhases } from "../../config/release.ts";
 import { hasDisk } from "./disks.ts";
@@ -17,7 +18,10 @@ export function hasEarlierPhase(record: Member, member: Member): boolean {
   return rankOf(record) < rankOf(member);
 }
 
-/** A member on standby without a disk doesn't stand in for disks, which would be outdated when it ends. */
+/**
+ * Whether the member may be assigned partitions: it isn't leaving, or is on standby. A leaving member without a disk is
+ * excluded while the map lists disks, because those would be outdated when its process ends.
+ */
 export function acceptsPartitions(member: Member, map: PartitionMap): boolean {
   return !member.leaving || (isOnStandby(member) && (hasDisk(member) || !map.members.some(hasDisk)));
 }

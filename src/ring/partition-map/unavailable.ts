@@ -1,10 +1,10 @@
 /** Partitions whose owner and replicas are all dead, and which therefore wait for one of them. */
-import { type DiskReport, returnOf } from "./disks.ts";
+import { type DiskReport, retainedDataOf } from "./disks.ts";
 import { holdersOf, isHeldBy, livingMembers, type Member, type PartitionMap } from "./partition-map.ts";
 
 export interface Unavailable {
   readonly partitions: readonly number[];
-  /** The dead members that hold them. */
+  /** The dead owners and replicas of the unavailable partitions. */
   readonly holders: readonly Member[];
 }
 
@@ -25,6 +25,6 @@ export function isWhollyUnavailable(map: PartitionMap): boolean {
 }
 
 /** Whether a joining node with this report has the memory or the disk of one of `members`. */
-export function returnsAsOneOf(members: readonly Member[], report: DiskReport | undefined): boolean {
-  return members.some((member) => returnOf(member, report) !== undefined);
+export function hasDataOfAny(members: readonly Member[], report: DiskReport | undefined): boolean {
+  return members.some((member) => retainedDataOf(member, report) !== undefined);
 }

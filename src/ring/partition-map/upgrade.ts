@@ -25,19 +25,14 @@ export function withInitialLevel(map: PartitionMap): PartitionMap {
   return { ...map, featureLevel: commonLevel(map.members) };
 }
 
-/**
- * The next map, at the highest level that all members and clients support; undefined if it is already there.
- */
-function raised(map: PartitionMap, clients: readonly Member[]): PartitionMap | undefined {
+/** The next map, at the highest level that all members and clients support; undefined if it is already there. */
+function withRaisedLevel(map: PartitionMap, clients: readonly Member[]): PartitionMap | undefined {
   const featureLevel = commonLevel([...map.members, ...clients]);
   const rises = map.members.length > 0 && featureLevel > featureLevelOf(map);
   return rises ? { ...map, epoch: map.epoch + 1, featureLevel } : undefined;
 }
 
-/**
- * Throws UPGRADE_INCOMPLETE if the members support different feature levels. Pass the `about` of
- * `Ring.inside`.
- */
+/** Throws UPGRADE_INCOMPLETE if the members support different feature levels. Pass the `about` of `Ring.inside`. */
 export function requireUpgraded(members: readonly Member[], about: (member: Member) => About): void {
   const highest = members.reduce((level, member) => Math.max(level, about(member).level), 0);
   const older = members.filter((member) => about(member).level < highest);
@@ -74,11 +69,11 @@ export class Upgrade {
     this.#timer = undefined;
   }
 
-  /** Raises the level as far as all members allow, and resolves with what it is then. */
+  /** Raises the feature level as far as all members and clients allow, and resolves with the resulting level. */
   async finish(): Promise<number> {
     const { clients, log, mapStore } = this.#options;
     const before = featureLevelOf(mapStore.map);
-    await mapStore.publish((map) => raised(map, clients()));
+    await mapStore.publish((map) => withRaisedLevel(map, clients()));
     const level = featureLevelOf(mapStore.map);
     if (level > before) {
       log.info(
@@ -89,10 +84,10 @@ export class Upgrade {
     return level;
   }
 
-  /** To be called whenever the clients have changed. */
+  /** Restarts the one-hour wait if the attainable level has changed. Must be called when the clients change. */
   check(): void {
     const { clients, mapStore } = this.#options;
-    const level = raised(mapStore.map, clients())?.featureLevel ?? 0;
+    const level = withRaisedLevel(mapStore.map, clients())?.featureLevel ?? 0;
     if (level === this.#level) return;
     this.stop();
     this.#level = level;

@@ -9,10 +9,7 @@ import { ownerShares } from "./shares.ts";
 /** The member index that means "none". */
 export const noMember = -1;
 
-/**
- * The planner's working state: the live members and, per partition, the indexes of the members assigned to
- * it.
- */
+/** The planner's working state: the live members and, per partition, the indexes of the members assigned to it. */
 export interface Layout {
   readonly members: readonly Member[];
   /** The current owner; `noMember` if the partition must restart empty. */
@@ -21,7 +18,7 @@ export interface Layout {
   readonly target: Int32Array;
   /** The replicas, which could take over without a data transfer. */
   readonly replicas: (readonly number[])[];
-  /** Partitions that are blocked on something else, and don't count towards any member's share. */
+  /** 1 for each partition that waits for its holders, and so doesn't count towards any member's share. */
   readonly excluded: Uint8Array;
 }
 
@@ -75,7 +72,7 @@ function isMoving({ owner, target }: Layout, partition: number): boolean {
   return target[partition] !== owner[partition];
 }
 
-/** First cancels moves from an owner below its share to a member above its share, which saves a transfer. */
+/** Cancels moves from an owner below its share to a member above its share, which saves a transfer. */
 function cancelMoves(layout: Layout, surplus: Int32Array): void {
   const { owner, target } = layout;
   for (let partition = 0; partition < target.length; partition++) {
@@ -89,17 +86,14 @@ function cancelMoves(layout: Layout, surplus: Int32Array): void {
   }
 }
 
-/**
- * Next, gives surplus partitions to replicas that are below their share, which needs a handover but no
- * transfer.
- */
+/** Gives surplus partitions to replicas that are below their share, which needs a handover but no transfer. */
 function giveToReplicas(layout: Layout, surplus: Int32Array, moving: boolean): void {
   const { target, replicas } = layout;
   // Iterate from the end, so that a member's remaining partitions tend to form one range of slots.
   for (let partition = target.length - 1; partition >= 0; partition--) {
     const from = target[partition]!;
     if (from === noMember || surplus[from]! <= 0 || isMoving(layout, partition) !== moving) continue;
-    const to = replicaThatLacks(replicas[partition]!, surplus);
+    const to = replicaFurthestBelowShare(replicas[partition]!, surplus);
     if (to === noMember) continue;
     target[partition] = to;
     surplus[from]!--;
@@ -119,14 +113,11 @@ function releaseSurplus(layout: Layout, surplus: Int32Array, moving: boolean): v
   }
 }
 
-/**
- * Assigns the partitions without a target, preferring replicas. Their number equals the members' total
- * deficit.
- */
+/** Assigns the partitions without a target, preferring replicas. Their number equals the members' total deficit. */
 function assign({ target, replicas, excluded }: Layout, surplus: Int32Array): void {
   for (let partition = 0; partition < target.length; partition++) {
     if (target[partition] !== noMember || excluded[partition] === 1) continue;
-    const to = replicaThatLacks(replicas[partition]!, surplus);
+    const to = replicaFurthestBelowShare(replicas[partition]!, surplus);
     if (to === noMember) continue;
     target[partition] = to;
     surplus[to]!++;
@@ -141,7 +132,7 @@ function assign({ target, replicas, excluded }: Layout, surplus: Int32Array): vo
 }
 
 /** The replica that is furthest below its share. A leaving member's surplus is 0, so it is never chosen. */
-function replicaThatLacks(replicas: readonly number[], surplus: Int32Array): number {
+function replicaFurthestBelowShare(replicas: readonly number[], surplus: Int32Array): number {
   let best = noMember;
   for (const i of replicas) if (surplus[i]! < (best === noMember ? 0 : surplus[best]!)) best = i;
   return best;

@@ -6,7 +6,10 @@ export function hasNamedZones(members: readonly Member[]): boolean {
   return members.some((member) => member.zone !== "");
 }
 
-/** Per member, the number of its domain, below twice the number of members. One without a zone is alone in its domain. */
+/**
+ * Each member's failure domain, as a number below twice the member count. If only other members name a zone, a member
+ * is alone in its domain.
+ */
 export function domainsOf(members: readonly Member[]): Int32Array {
   const byZone = hasNamedZones(members);
   const numbers = new Map<string, number>();
@@ -19,8 +22,8 @@ export function domainsOf(members: readonly Member[]): Int32Array {
 }
 
 /**
- * The members without disks, if they shouldn't replicate to each other, so that every partition reaches a disk. Empty if that
- * would overload the members with disks, or keep a partition's copies on one of several machines.
+ * The members without disks, if they shouldn't replicate to each other, so that every partition reaches a disk. Empty
+ * if that would overload the members with disks, or keep a partition's copies on one of several machines.
  */
 export function disklessOf(members: readonly Member[]): Set<Member> {
   const staying = members.filter(({ leaving }) => !leaving);

@@ -1,10 +1,12 @@
 /**
- * Balances ownership without changing which members hold a partition. After a restart, the node that stopped last owns too
- * much, and may share few partitions with the one that stopped first. A direct move would then need memory for a further
- * copy, so ownership is passed along a chain of holders instead, like an augmenting path in bipartite matching.
+ * Balances ownership without changing which members hold a partition. After a restart, the node that stopped last owns
+ * too much, and may share few partitions with the one that stopped first. A direct move would then need memory for a
+ * further copy, so ownership is passed along a chain of holders instead, like an augmenting path in bipartite matching.
  */
 
-/** By receiver, the partitions that one member could hand over. Those that it has already given away are removed lazily. */
+/**
+ * By receiver, the partitions that one member could hand over. Those that it has already given away are removed lazily.
+ */
 type Offers = Map<number, number[]>;
 
 /**
@@ -42,7 +44,9 @@ export function giveAlongChains(
   }
 }
 
-/** A breadth-first search for a member with a deficit. `receives`: the partition through which each member was reached. */
+/**
+ * A breadth-first search for a member with a deficit. `receives`: the partition through which each member was reached.
+ */
 function shortestChain(
   giver: number,
   offers: readonly Offers[],

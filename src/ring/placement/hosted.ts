@@ -26,10 +26,7 @@ export class Hosted {
     else list.partitions.push(partition);
   }
 
-  /**
-   * The member's lists. Partitions whose data it doesn't have come first, because giving them up wastes
-   * nothing.
-   */
+  /** The member's lists. Partitions whose data it doesn't have come first, because giving them up wastes nothing. */
   of(i: number): PartitionList[] {
     return [...this.#lists[i]!].sort(([a], [b]) => a - b).map(([, list]) => list);
   }

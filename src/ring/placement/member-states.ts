@@ -3,8 +3,8 @@ import {
   type DiskReport,
   type FolderReport,
   positionsIn,
-  type Return,
-  returnOf,
+  type RetainedData,
+  retainedDataOf,
 } from "../partition-map/disks.ts";
 import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
 import type { Position } from "../partition-map/position.ts";
@@ -18,7 +18,7 @@ export interface Offer {
 
 /** A newcomer that has the data of the map's member with the same id. */
 export interface Returned extends Offer {
-  readonly with: Return;
+  readonly with: RetainedData;
 }
 
 /** The states of the map's current and prospective members. */
@@ -30,13 +30,13 @@ export interface MemberStates {
   readonly dead: ReadonlyMap<string, Member>;
   /** Live and dead members, as the next map will list them. */
   readonly all: readonly Member[];
-  /** By id. */
+  /** By ID, the newcomers that have the memory or disk of the map's member with that ID. */
   readonly returned: ReadonlyMap<string, Returned>;
   /** By id, the newcomers that have started on a data folder of this cluster, however old. */
   readonly folders: ReadonlyMap<string, Offer & FolderReport>;
 }
 
-/** `disks`: by incarnation. */
+/** Classifies `members` against the current map. `disks` holds the joining nodes' reports, by incarnation. */
 export function memberStatesOf(
   map: PartitionMap,
   members: readonly Member[],
@@ -57,7 +57,7 @@ export function memberStatesOf(
     } else if (member.dead === "") {
       if (isSame) survivors.set(member.id, living.length);
       const report = isSame ? undefined : disks?.get(member.incarnation);
-      const how = was && returnOf(was, report);
+      const how = was && retainedDataOf(was, report);
       const offer = report && { index: living.length, positionOf: positionsIn(report) };
       if (offer && how) returned.set(member.id, { ...offer, with: how });
       if (offer && report.folder) folders.set(member.id, { ...report.folder, ...offer });

@@ -1,23 +1,22 @@
 /**
- * Chooses each partition's replicas. This is a pure search that starts from the current placement, so that it
- * changes little, and then balances the replica counts through chains of exchanges.
+ * Chooses each partition's replicas. This is a pure search that starts from the current placement, so that it changes
+ * little, and then balances the replica counts through chains of exchanges.
  *
- * A partition gets the configured number of replicas, or as many as there are eligible members. Eligible
- * members aren't leaving, aren't the owner, and aren't in the owner's named zone. Replicas are spread over as
- * many zones as possible, and a member without a zone counts as its own zone. A member that the owner can't
- * reach is used only if there are too few others.
+ * A partition gets the configured number of replicas, or as many as there are eligible members. Eligible members aren't
+ * leaving, aren't the owner, and aren't in the owner's named zone. Replicas are spread over as many zones as possible,
+ * and a member without a zone counts as its own zone. A member that the owner can't reach is used only if there are too
+ * few others.
  *
- * If no member names a zone, each machine counts as one, but only as a preference: members on the owner's
- * machine are used if there are too few elsewhere.
+ * If no member names a zone, each machine counts as one, but only as a preference: members on the owner's machine are
+ * used if there are too few elsewhere.
  *
- * Replica counts differ by at most one if no zones are named and either all members or none share a machine.
- * Otherwise, no member has two more replicas than another that could take one of them. With one replica per
- * partition, chains of exchanges never conflict, so the result is as even as the zones allow (least sum of
- * squares). A placement that already satisfies this isn't changed. The search is bounded, and the next plan
- * continues an unfinished one.
+ * Replica counts differ by at most one if no zones are named and either all members or none share a machine. Otherwise,
+ * no member has two more replicas than another that could take one of them. With one replica per partition, chains of
+ * exchanges never conflict, so the result is as even as the zones allow (least sum of squares). A placement that
+ * already satisfies this isn't changed. The search is bounded, and the next plan continues an unfinished one.
  *
- * If memory limits differ, the same search balances the ratio of all copies, owned ones included, to memory.
- * A replica is moved if the receiver's ratio after the move is lower than the giver's was before.
+ * If memory limits differ, the same search balances the ratio of all copies, owned ones included, to memory. A replica
+ * is moved if the receiver's ratio after the move is lower than the giver's was before.
  */
 
 import type { Member } from "../partition-map/partition-map.ts";
@@ -31,9 +30,7 @@ import { weightsOf } from "./shares.ts";
 const extraProbesMax = 8;
 /** How many of the partitions shared by two members are examined first. If that finds nothing, all are. */
 const firstProbesMax = 32;
-/**
- * Limit on comparisons per plan, about 50 ms of work. Only a large ring with very unequal zones reaches it.
- */
+/** Limit on comparisons per plan, about 50 ms of work. Only a large ring with very unequal zones reaches it. */
 const effortMax = 4_000_000;
 
 /** Candidates for a replica, best first. A rank is used only if those before it have too few members. */
@@ -44,9 +41,7 @@ export interface PlacementInput {
   readonly members: readonly Member[];
   /** The planned owner, never a leaving member. A partition with `noMember` gets no replicas. */
   readonly target: Int32Array;
-  /**
-   * The members that have the data and so need no transfer: the current owner, or `noMember`, and the replicas.
-   */
+  /** The members that have the data and so need no transfer: the current owner, or `noMember`, and the replicas. */
   readonly owner: Int32Array;
   readonly replicas: readonly (readonly number[])[];
   /** The replicas planned so far; `noMember` for one that is no longer eligible. */
@@ -56,7 +51,7 @@ export interface PlacementInput {
    * `plan.ts`. If absent, all can.
    */
   readonly areSeparated?: ((i: number, other: number) => boolean) | undefined;
-  /** Absent: every member has room. */
+  /** The members' refusals for lack of memory. If absent, every member has room. */
   readonly room?: Room | undefined;
 }
 
@@ -72,8 +67,7 @@ export function place(
   const placement = new Placement(input, replicaCount);
   placement.placeMissing();
   if (input.room !== undefined) placement.replaceRefusers(input.room);
-  // Repeat until a fresh search finds nothing, so that the next plan, which starts from this result, changes
-  // nothing.
+  // Repeat until a fresh search finds nothing, so that the next plan, which starts from this result, changes nothing.
   while (rebalances && placement.rebalance());
   return placement.wanted;
 }
@@ -93,10 +87,7 @@ class Placement {
   readonly #zonesMatter: boolean;
   readonly #load: Int32Array;
   readonly #weight: Float64Array;
-  /**
-   * The current search tree: each member would replace `#from` at partition `#at`. `noMember` if it wasn't
-   * reached.
-   */
+  /** The current search tree: each member would replace `#from` at partition `#at`. `noMember` if it wasn't reached. */
   readonly #from: Int32Array;
   readonly #at: Int32Array;
   #effort = 0;
@@ -117,7 +108,7 @@ class Placement {
     this.#at = new Int32Array(count);
     this.#findHolders(replicaCount, hasNamedZones(members));
     this.wanted = input.wanted.map((wanted, partition) =>
-      this.#isFit(partition, wanted) ? wanted : this.#keepable(partition, wanted),
+      this.#isValidPlacement(partition, wanted) ? wanted : this.#replicasToKeep(partition, wanted),
     );
     for (const wanted of this.wanted) for (const i of wanted) this.#load[i]!++;
     const weights = weightsOf(members);
@@ -135,7 +126,8 @@ class Placement {
   }
 
   /**
-   * Visits every pair of members, which is a million for a thousand members, so the loops allocate nothing.
+   * Computes which members may hold each owner's replicas. The loops allocate nothing, because they visit every pair of
+   * members, which is a million pairs for a thousand members.
    */
   #findHolders(replicaCount: number, isZoned: boolean): void {
     const { areSeparated } = this.#input;
@@ -182,7 +174,10 @@ class Placement {
     }
   }
 
-  /** Replaces members that have refused a partition: by one that has its data, or else by the emptiest that may have room. */
+  /**
+   * Replaces members that have refused a partition: by one that has its data, or else by the emptiest that may have
+   * room.
+   */
   replaceRefusers(room: Room): void {
     const members = [...this.#staying.keys()];
     this.#input.target.forEach((target, partition) => {
@@ -205,14 +200,13 @@ class Placement {
   }
 
   /**
-   * Moves replicas from the most loaded members to less loaded ones, one at a time, each along the shortest
-   * chain of exchanges (breadth-first, as in min-cost flow). Returns true if any was moved and the effort
-   * limit wasn't reached.
+   * Moves replicas from the most loaded members to less loaded ones, one at a time, each along the shortest chain of
+   * exchanges (breadth-first, as in min-cost flow). Returns true if any was moved and the effort limit wasn't reached.
    */
   rebalance(): boolean {
     let hosted: Hosted | undefined;
     const stuck = this.#load.map((_, i) => (this.#staying[i] ? 0 : 1));
-    let passed = false;
+    let hasMoved = false;
     for (;;) {
       let start = noMember;
       let least = Number.POSITIVE_INFINITY;
@@ -221,20 +215,19 @@ class Placement {
         least = Math.min(least, this.#nextRatio(i));
         if (stuck[i] === 0 && (start === noMember || this.#ratio(i) > this.#ratio(start))) start = i;
       }
-      if (start === noMember || least >= this.#ratio(start)) return passed;
-      hosted ??= this.#hosted();
+      if (start === noMember || least >= this.#ratio(start)) return hasMoved;
+      hosted ??= this.#buildIndex();
       let search = this.#search(start, least, hosted, firstProbesMax);
       if (search.to === noMember) search = this.#search(start, least, hosted, Number.POSITIVE_INFINITY);
       if (this.#effort > effortMax) return false;
-      // The members reached can't shed a replica either, since their ratios are no higher than that of
-      // `start`.
+      // The members reached can't shed a replica either, since their ratios are no higher than that of `start`.
       if (search.to === noMember) for (const i of search.reached) stuck[i] = 1;
-      else if (this.#applyExchanges(start, search.to, hosted)) passed = true;
+      else if (this.#applyExchanges(start, search.to, hosted)) hasMoved = true;
       else stuck[start] = 1;
     }
   }
 
-  #isFit(partition: number, wanted: readonly number[]): boolean {
+  #isValidPlacement(partition: number, wanted: readonly number[]): boolean {
     const target = this.#input.target[partition]!;
     if (target === noMember) return wanted.length === 0;
     if (wanted.length !== this.#size[target]) return false;
@@ -250,7 +243,7 @@ class Placement {
    * The current and planned holders that are eligible as replicas, in as many zones as possible, preferring
    * those with the data.
    */
-  #keepable(partition: number, wanted: readonly number[]): number[] {
+  #replicasToKeep(partition: number, wanted: readonly number[]): number[] {
     const { target, owner, replicas } = this.#input;
     const to = target[partition]!;
     const kept: number[] = [];
@@ -300,15 +293,15 @@ class Placement {
     return zones;
   }
 
-  #hosted(): Hosted {
+  #buildIndex(): Hosted {
     const hosted = new Hosted(this.#count);
     this.wanted.forEach((wanted, partition) => {
-      for (const i of wanted) this.#host(hosted, i, partition);
+      for (const i of wanted) this.#addToIndex(hosted, i, partition);
     });
     return hosted;
   }
 
-  #host(hosted: Hosted, i: number, partition: number): void {
+  #addToIndex(hosted: Hosted, i: number, partition: number): void {
     const { target, owner, replicas } = this.#input;
     const hasData = owner[partition] === i || replicas[partition]!.includes(i);
     hosted.add(i, target[partition]!, hasData, partition);
@@ -348,7 +341,7 @@ class Placement {
           if (to !== noMember && left-- === 0) return { to, reached };
           this.#effort += this.#count;
           if (this.#effort > effortMax) return { to: noMember, reached };
-          const { found, others } = this.#reach(partition, wanted, from, start, reached);
+          const { found, others } = this.#expandSearch(partition, wanted, from, start, reached);
           if (found !== noMember && (to === noMember || this.#nextRatio(found) < this.#nextRatio(to)))
             to = found;
           if (to !== noMember && this.#nextRatio(to) === leastRatio) return { to, reached };
@@ -365,7 +358,13 @@ class Placement {
    * lowest ratio, if that would stay below the ratio of `start`. `others` is true if another partition of the
    * same target might reach more members.
    */
-  #reach(partition: number, wanted: readonly number[], from: number, start: number, reached: number[]) {
+  #expandSearch(
+    partition: number,
+    wanted: readonly number[],
+    from: number,
+    start: number,
+    reached: number[],
+  ) {
     const target = this.#input.target[partition]!;
     const needsNewZone = this.#needsNewZone(target, wanted, from);
     const base = target * this.#count;
@@ -404,7 +403,7 @@ class Placement {
       this.wanted[partition] = wanted.map((other) => (other === from ? i : other));
       i = from;
     }
-    for (const step of before) this.#host(hosted, step.to, step.partition);
+    for (const step of before) this.#addToIndex(hosted, step.to, step.partition);
     this.#load[start]!--;
     this.#load[to]!++;
     return true;

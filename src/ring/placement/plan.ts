@@ -24,17 +24,14 @@ import { balance, type Layout, noMember } from "./balance.ts";
 import { disklessOf } from "./failure-domains.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
 import { type PlacementInput, place } from "./placement.ts";
-import { resumersOf } from "./resumption.ts";
+import { resumeCandidatesOf } from "./resumption.ts";
 import { Room, redirectOwners } from "./room.ts";
 import { weightsOf } from "./shares.ts";
 
 export interface PlanOptions extends Verdicts {
   /** Synchronous replicas per partition, not counting the owner. */
   readonly replicaCount: number;
-  /**
-   * By id, the members that a member can't reach and therefore can't replicate to; see
-   * `ring/health/components.ts`.
-   */
+  /** By id, the members that a member can't reach and therefore can't replicate to; see `ring/health/components.ts`. */
   readonly separated?: ReadonlyMap<string, ReadonlySet<string>>;
   /** By incarnation, the data that joining nodes have on their disks. */
   readonly disks?: ReadonlyMap<string, DiskReport>;
@@ -57,15 +54,15 @@ type Disposition = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awa
 /**
  * Returns the next map, or undefined if the current one needs no change. The caller sets its `writer`.
  *
- * `members` are the nodes that should be in the map now, in join order, plus the map's members that have
- * died. Members are matched by both id and incarnation. A member of the map that is missing from `members`,
- * or whose id another incarnation has taken, is gone. A member that is dead or gone in the map stays so. Dead
- * members remain in the map while an assignment names them as owner or replica, or they are expected back.
+ * `members` are the nodes that should be in the map now, in join order, plus the map's members that have died. Members
+ * are matched by both id and incarnation. A member of the map that is missing from `members`, or whose id another
+ * incarnation has taken, is gone. A member that is dead or gone in the map stays so. Dead members remain in the map
+ * while an assignment names them as owner or replica, or they are expected back.
  *
- * The result is balanced: counted by final owner (`incoming`, else `owner`) and excluding orphans, all live
- * members that aren't leaving have their shares (`shares.ts`). It is also minimal: no balanced plan changes
- * the final owner of fewer partitions that have a live or promoted owner. See `placement.ts` for replicas. The exceptions
- * are members without room (`room.ts`) and nodes that return with their disks (`handover-chains.ts`).
+ * The result is balanced: counted by final owner (`incoming`, else `owner`) and excluding orphans, all live members
+ * that aren't leaving have their shares (`shares.ts`). It is also minimal: no balanced plan changes the final owner of
+ * fewer partitions that have a live or promoted owner. See `placement.ts` for replicas. The exceptions are members
+ * without room (`room.ts`) and nodes that return with their disks (`handover-chains.ts`).
  */
 export function plan(
   map: PartitionMap,
@@ -84,9 +81,9 @@ export function plan(
   const away = [...states.dead.values()].filter(
     ({ incarnation }) => options.awaited?.has(incarnation) === true,
   );
-  const isOpen = (target: number, partition: number): boolean =>
+  const needsTarget = (target: number, partition: number): boolean =>
     target === noMember && layout.excluded[partition] === 0;
-  const isInGracePeriod = away.length > 0 && !layout.target.some(isOpen);
+  const isInGracePeriod = away.length > 0 && !layout.target.some(needsTarget);
   const eligible = withStandbys(
     [...states.living, ...(isInGracePeriod ? away : [])],
     options.replicaCount + 1,
@@ -111,14 +108,14 @@ export function plan(
   let changed = false;
   const assignments = map.assignments.map((assignment, partition) => {
     const target = idOf(layout.target[partition]!);
-    const owned = ownedAssignment(assignment, dispositions[partition]!, partition, layout, states, epoch);
+    const owned = withLiveOwner(assignment, dispositions[partition]!, partition, layout, states, epoch);
     const isSame = !isInGracePeriod && wanted[partition] === wantedBefore[partition];
     // A partition that waits keeps its planned replicas, because it is on their disks.
     const planned =
       isInGracePeriod && layout.excluded[partition] === 1
         ? wantedBefore[partition]!.filter((i) => isStayingDisk(eligible[i]!) && idOf(i) !== owned.owner)
         : wanted[partition]!;
-    const next = aimedAssignment(owned, target, isSame ? assignment.wanted : planned.map(idOf));
+    const next = withPlannedHolders(owned, target, isSame ? assignment.wanted : planned.map(idOf));
     if (next !== assignment) changed = true;
     named.add(next.owner);
     for (const id of next.replicas) named.add(id);
@@ -142,7 +139,8 @@ function separationOf(
   if (separated !== undefined && separated.size > 0)
     return (i, other) => separated.get(members[i]?.id ?? "")?.has(members[other]?.id ?? "") === true;
   const diskless = disklessOf(members);
-  // Several replicas are spread over failure domains instead. Coordinators of two releases must agree on the placement.
+  // With more than one replica, spreading over failure domains takes precedence over reaching a disk. The feature check
+  // makes coordinators of two releases agree on the placement.
   if (diskless.size === 0 || replicaCount > 1 || !supports(featureLevelOf(map), Feature.handBack))
     return undefined;
   return (i, other) => diskless.has(members[i]!) && diskless.has(members[other]!);
@@ -159,7 +157,7 @@ function dispositionOf(
   if (assignment.owner === "") return "empty";
   if (assignment.replicas.some((id) => survivors.has(id)))
     return areAllStopping(assignment, states) ? "orphan" : "promoted";
-  if (resumersOf(assignment, partition, states).length > 0) return "restored";
+  if (resumeCandidatesOf(assignment, partition, states).length > 0) return "restored";
   const holders = holdersOf(assignment).map((id) => dead.get(id));
   return decidePartition(holders, verdicts);
 }
@@ -222,7 +220,7 @@ function layoutOf(map: PartitionMap, states: MemberStates, dispositions: readonl
       target[partition] = stays(incoming) ? incoming : stays(present) ? present : noMember;
     }
     const disposition = dispositions[partition];
-    if (disposition === "restored") return resumersOf(assignment, partition, states);
+    if (disposition === "restored") return resumeCandidatesOf(assignment, partition, states);
     const candidates = indexesOf(assignment.replicas, states);
     if (disposition === "promoted") return candidates;
     return [...candidates, ...disksWith(partition, states)];
@@ -289,16 +287,13 @@ function promote(
   });
 }
 
-/** The survivors among `ids`. */
+/** The indexes in `living` of the survivors among `ids`. */
 function indexesOf(ids: readonly string[], { survivors }: MemberStates): number[] {
   return ids.flatMap((id) => survivors.get(id) ?? []);
 }
 
-/**
- * Gives the assignment a live owner if possible. Returns the same object if its owner and replicas don't
- * change.
- */
-function ownedAssignment(
+/** Gives the assignment a live owner if possible. Returns the same object if its owner and replicas don't change. */
+function withLiveOwner(
   assignment: Assignment,
   disposition: Disposition,
   partition: number,
@@ -323,9 +318,9 @@ function ownedAssignment(
     case "stays": {
       // The owner drops dead replicas itself. But an id that a new incarnation has taken must go now, because
       // that node has no data.
-      const isStill = (id: string): boolean => survivors.has(id) || dead.has(id);
-      if (assignment.replicas.every(isStill)) return assignment;
-      const replicas = assignment.replicas.filter(isStill);
+      const isSameIncarnation = (id: string): boolean => survivors.has(id) || dead.has(id);
+      if (assignment.replicas.every(isSameIncarnation)) return assignment;
+      const replicas = assignment.replicas.filter(isSameIncarnation);
       // The owner didn't make this change, and may still rely on its last replica's peer lease. Its successor
       // must therefore wait.
       return { ...assignment, replicas, term: epoch, wait: assignment.wait || replicas.length === 0 };
@@ -362,7 +357,7 @@ function ownedAssignment(
 }
 
 /** Sets the assignment's `incoming` and `wanted`. Returns the same object if they don't change. */
-function aimedAssignment(assignment: Assignment, target: string, wanted: readonly string[]): Assignment {
+function withPlannedHolders(assignment: Assignment, target: string, wanted: readonly string[]): Assignment {
   const incoming = target === assignment.owner ? "" : target;
   const isSame =
     wanted === assignment.wanted ||

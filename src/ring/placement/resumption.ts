@@ -10,19 +10,23 @@ interface Candidate {
 }
 
 /** The joining nodes with the newest data, as indexes in {@link MemberStates.living}. */
-export function resumersOf(assignment: Assignment, partition: number, states: MemberStates): number[] {
+export function resumeCandidatesOf(
+  assignment: Assignment,
+  partition: number,
+  states: MemberStates,
+): number[] {
   const named = assignedReplicas(assignment, partition, states);
   const others = replicasIn(states.folders.values(), partition);
-  return newest([...named, ...others.filter(competes(assignment, named, states))]).map(
+  return newest([...named, ...others.filter(nonHolderFilter(assignment, named, states))]).map(
     ({ node }) => node.index,
   );
 }
 
 /** Whether some partition would resume, or restart empty, while a disk that may be newer hasn't reported. */
-export function lacksReports(map: PartitionMap, states: MemberStates): boolean {
+export function lacksDiskReports(map: PartitionMap, states: MemberStates): boolean {
   if (states.returned.size === 0 && states.folders.size === 0) return false;
   return map.assignments.some((assignment, partition) => {
-    if (holdersOf(assignment).some((id) => states.survivors.has(id)) || hasOnlyPaused(assignment, states))
+    if (holdersOf(assignment).some((id) => states.survivors.has(id)) || hasPausedHolder(assignment, states))
       return false;
     const [best] = newest(assignedReplicas(assignment, partition, states));
     if (awaitsDisk(assignment, states))
@@ -32,9 +36,7 @@ export function lacksReports(map: PartitionMap, states: MemberStates): boolean {
   });
 }
 
-/**
- * The data offered by the assignment's own holders, from the disks or processes by which the map knows them.
- */
+/** The data offered by the assignment's own holders, from the disks or processes by which the map knows them. */
 function assignedReplicas(
   assignment: Assignment,
   partition: number,
@@ -49,25 +51,25 @@ function assignedReplicas(
  * writes, so it never stands in for a missing holder unless the operator says so. It does beat a holder's
  * data that is even older, which must have been rolled back.
  */
-function competes(
+function nonHolderFilter(
   assignment: Assignment,
   named: Candidate[],
   states: MemberStates,
 ): (other: Candidate) => boolean {
   const [best] = newest(named);
   const isComparable = ({ epoch }: Position): boolean => epoch !== 0 && epoch <= assignment.since;
-  if (hasOnlyPaused(assignment, states)) return () => false;
+  if (hasPausedHolder(assignment, states)) return () => false;
   if (best !== undefined) {
     return ({ position }) =>
       [position, best.position].every(isComparable) && comparePositions(position, best.position) > 0;
   }
-  // A summary reveals the outdated entries of any disk.
+  // With a summary, any disk may resume the partition, because the summary reveals its outdated entries.
   return () =>
     (assignment.summary !== undefined || isRecovered(assignment, states)) && !awaitsDisk(assignment, states);
 }
 
-/** A holder that only paused has every acknowledged write. */
-function hasOnlyPaused(assignment: Assignment, { returned }: MemberStates): boolean {
+/** Whether a holder has returned with its memory. Such a holder was only paused, and has every acknowledged write. */
+function hasPausedHolder(assignment: Assignment, { returned }: MemberStates): boolean {
   return holdersOf(assignment).some((id) => returned.get(id)?.with === "memory");
 }
 
@@ -75,7 +77,7 @@ function awaitsDisk(assignment: Assignment, { dead }: MemberStates): boolean {
   return holdersOf(assignment).some((id) => dead.has(id) && hasDisk(dead.get(id)!));
 }
 
-/** The operator has told a holder to continue from a folder other than the one that the map names. */
+/** Whether an operator's recovery lets a holder continue from a folder other than the one that the map names. */
 function isRecovered(assignment: Assignment, { folders, returned }: MemberStates): boolean {
   return holdersOf(assignment).some(
     (id) => !returned.has(id) && assignment.since <= (folders.get(id)?.recoveredEpoch ?? 0),

@@ -5,14 +5,14 @@
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 import { type Layout, noMember } from "./balance.ts";
 
-/** A member that has refused this many partitions is full. Fewer may only be unusually large. */
+/** A member counts as full after refusing this many partitions. With fewer, those partitions may just be large. */
 const fullFromRefusals = 8;
 
 export class Room {
   readonly #refused: readonly ReadonlySet<number>[];
   readonly #holders: Pick<Layout, "owner" | "replicas">;
 
-  /** Undefined if no member has refused anything. */
+  /** Collects the members' refusals. Returns undefined if there are none. */
   static of(members: readonly Member[], holders: Pick<Layout, "owner" | "replicas">): Room | undefined {
     const refused = members.map((member) => {
       const partitions = aboutOf(member).refused;
@@ -26,25 +26,28 @@ export class Room {
     this.#holders = holders;
   }
 
-  /** Whether an assignment should be taken away. One that wasn't refused stays even on a full member: its sync may be running. */
+  /**
+   * Whether the member has refused the partition and lacks its data, so that it should be planned elsewhere. Other
+   * partitions stay planned even for a full member, because their syncs may be running.
+   */
   refuses(member: number, partition: number): boolean {
     return this.#refused[member]!.has(partition) && !this.holds(member, partition);
   }
 
-  /** Whether a new assignment may succeed. */
+  /** Whether the member may have room for the partition, or already holds it. */
   accepts(member: number, partition: number): boolean {
     const refused = this.#refused[member]!;
     return (refused.size < fullFromRefusals && !refused.has(partition)) || this.holds(member, partition);
   }
 
-  /** A member that has the data needs no room for it. */
+  /** Whether the member already has the partition's data, and so needs no room for it. */
   holds(member: number, partition: number): boolean {
     const { owner, replicas } = this.#holders;
     return owner[partition] === member || replicas[partition]!.includes(member);
   }
 }
 
-/** Changes the targets that lack room. `before`: the targets before they were balanced. */
+/** Replaces the planned owners that lack room. `before` holds the planned owners from before balancing. */
 export function redirectOwners(layout: Layout, before: Int32Array, room: Room): void {
   const { members, owner, target, replicas } = layout;
   const staying = members.flatMap(({ leaving }, i) => (leaving ? [] : [i]));

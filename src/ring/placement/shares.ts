@@ -25,8 +25,7 @@ function limitOf(member: Member): number | undefined {
 export type Preference = (member: number, share: number) => number;
 
 /**
- * Per member, how many of `count` partitions it should own. At least one member must stay; leaving members
- * get none.
+ * Per member, how many of `count` partitions it should own. At least one member must stay; leaving members get none.
  */
 export function ownerShares(
   members: readonly Member[],

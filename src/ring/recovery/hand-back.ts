@@ -1,7 +1,8 @@
 /**
  * A member without a disk may outlive those that have one, as a job outlives the web workers. When it stops last, the
- * disks are no longer in the assignments, and may have entries that were deleted since. The member therefore *hands back*
- * each partition to the disk that last held it, with a summary by which that disk's node finds its outdated entries.
+ * disks are no longer in the assignments, and may have entries that were deleted since. The member therefore *hands
+ * back* each partition to the disk that last held it, with a summary by which that disk's node finds its outdated
+ * entries.
  */
 import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
@@ -20,9 +21,9 @@ import {
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
 
-/** For the summaries of all partitions together. The map must fit in one message of the store. */
+/** The size budget for all partitions' summaries together, because the map must fit in one message of the store. */
 const summariesBytes = 128 * 1024;
-/** With more partitions, even the smallest summaries would exceed that message. */
+/** With more partitions than this, even the smallest summaries wouldn't fit in one message of the store. */
 const partitionsMax = 4_096;
 
 export interface HandBackOptions {
@@ -35,17 +36,17 @@ export interface HandBackOptions {
   self(): PeerIdentity;
 }
 
-/** By partition. A summary is valid only for the term in which it was made. */
+/** The summaries by partition. Each is valid only for the term in which it was made. */
 type Summaries = Map<number, { readonly term: number; readonly summary: string | undefined }>;
 
 export class HandBack {
   readonly #options: HandBackOptions;
-  /** By partition, the latest holder with a disk, as the last map that listed it described it. */
+  /** By partition, the last known member entry of its most recent holder with a disk. */
   readonly #lastDisks = new Map<number, Member>();
 
   constructor(options: HandBackOptions) {
     this.#options = options;
-    options.mapStore.subscribe((map, previous) => this.#remember(map, previous));
+    options.mapStore.subscribe((map, previous) => this.#trackDisks(map, previous));
   }
 
   get isNeeded(): boolean {
@@ -58,20 +59,20 @@ export class HandBack {
     return [...this.#lastDisks.keys()].some((partition) => holds(map.assignments[partition]!, member!.id));
   }
 
-  /** Call this once the node has stopped serving for good. Waits while the store is unavailable. */
+  /** Hands the partitions back, waiting while the store is unavailable. The node must have stopped serving for good. */
   async run(): Promise<void> {
     const { host, log, mapStore } = this.#options;
     const summaries: Summaries = new Map();
-    const lacking = (map: PartitionMap): number[] =>
+    const unsummarized = (map: PartitionMap): number[] =>
       this.#stranded(map).filter((one) => summaries.get(one)?.term !== map.assignments[one]!.term);
     while (this.isNeeded) {
       const { map } = mapStore;
-      for (const partition of lacking(map)) {
+      for (const partition of unsummarized(map)) {
         const summary = await host?.summarize?.(partition, summariesBytes / map.assignments.length);
         summaries.set(partition, { term: map.assignments[partition]!.term, summary });
       }
       await mapStore.publish((base) =>
-        this.isNeeded && lacking(base).length === 0 ? this.#next(base, summaries) : undefined,
+        this.isNeeded && unsummarized(base).length === 0 ? this.#nextMap(base, summaries) : undefined,
       );
     }
     const owners = mapStore.map.assignments.flatMap(({ owner, summary }) => (summary ? [owner] : []));
@@ -83,7 +84,7 @@ export class HandBack {
     );
   }
 
-  #remember(map: PartitionMap, previous: PartitionMap): void {
+  #trackDisks(map: PartitionMap, previous: PartitionMap): void {
     if (this.#lastDisks.size === 0 && !map.members.some(hasDisk)) return;
     const members = new Map(map.members.map((member) => [member.id, member]));
     for (const partition of lostPartitions(map, previous)) this.#lastDisks.delete(partition);
@@ -110,8 +111,11 @@ export class HandBack {
     });
   }
 
-  /** The map also marks this node as gone, so that it isn't promoted, and any other holder knows that it is the last. */
-  #next(map: PartitionMap, summaries: Summaries): PartitionMap {
+  /**
+   * Builds the map that assigns the stranded partitions to their disks. The map also marks this node as gone, so that
+   * it isn't promoted, and any remaining holder knows that it is the last.
+   */
+  #nextMap(map: PartitionMap, summaries: Summaries): PartitionMap {
     const epoch = map.epoch + 1;
     const { id } = this.#options.self();
     const members = map.members.map((one): Member => (one.id === id ? { ...one, dead: "gone" } : one));

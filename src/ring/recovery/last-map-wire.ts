@@ -4,7 +4,7 @@ import type { Peers } from "../../peers/peers.ts";
 import type { LastMap } from "../membership/member-record.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
-/** From 0.4.0, `unknown` is followed by 1 if the member holds its lease. Older releases read only the first byte. */
+/** A reply's first byte. Since 0.4.0, 1 follows `unknown` if the member holds its lease; older releases ignore that. */
 export const MapAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;
 
 export function showsLease(answer: Buffer): boolean {
@@ -12,7 +12,7 @@ export function showsLease(answer: Buffer): boolean {
 }
 
 /** Whether the member holds a lease in its own store. Undefined if it doesn't answer. */
-export function askForLease(
+export function askIfLeased(
   peers: Pick<Peers, "requestPromise">,
   member: PeerAddress,
   timeoutMs: number,

@@ -1,13 +1,12 @@
 /**
- * Restores the partition map to a coordination store that has lost its data. Any member may write back its
- * last known map, but only if no live member knows a newer one, under which another owner could be serving a
- * partition.
+ * Restores the partition map to a coordination store that has lost its data. Any member may write back its last known
+ * map, but only if no live member knows a newer one, under which another owner could be serving a partition.
  *
- * Each member therefore asks the others directly, and also publishes its epoch in its member record. The
- * answer of a member that has noticed the loss is final, because it can receive no more maps from the old
- * store. A member that neither answers nor is known to be dead is awaited for a full lease. One that runs on
- * another store is awaited until it moves to this one ({@link StrayMembers}). If a newer map was rolled back
- * anyway, {@link MapStore} reports that on the nodes that knew it, which fence themselves.
+ * Each member therefore asks the others directly, and also publishes its epoch in its member record. The answer of a
+ * member that has noticed the loss is final, because it can receive no more maps from the old store. A member that
+ * neither answers nor is known to be dead is awaited for a full lease. One that runs on another store is awaited until
+ * it moves to this one ({@link StrayMembers}). If a newer map was rolled back anyway, {@link MapStore} reports that on
+ * the nodes that knew it, which fence themselves.
  */
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -19,7 +18,7 @@ import type { Log } from "../../telemetry/log.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { LastMap } from "../membership/member-record.ts";
 import type { Membership } from "../membership/membership.ts";
-import { hasDisk, returnOf } from "../partition-map/disks.ts";
+import { hasDisk, retainedDataOf } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { encodeMap } from "../partition-map/map-wire.ts";
 import type { Member } from "../partition-map/partition-map.ts";
@@ -49,7 +48,7 @@ export interface MapRestorerOptions {
   >;
   /** Whether this node is currently disconnected from the store. */
   isCutOff(): boolean;
-  /** The process of this incarnation is known to be dead. */
+  /** Whether the peer's process is known to be dead. */
   isDead(peer: PeerIdentity): boolean;
   /** Whether this node knows the peer from its own store. */
   isKnown(peer: PeerIdentity): boolean;
@@ -64,7 +63,7 @@ export class MapRestorer {
   /** Incarnations whose latest answer was that they know of no loss and hold their lease. */
   readonly #leased = new Set<string>();
   readonly #strays: StrayMembers;
-  /** Why the map isn't written back, once that has taken a lease. */
+  /** The reason why the map isn't written back. Set only after the restoration has waited for one lease period. */
   #waitsFor = "";
   /** The cluster's settings, as far as this node knows. */
   #settings: Settings;
@@ -74,7 +73,7 @@ export class MapRestorer {
    * Whether this node's lease was valid when it noticed the loss. If so, it was a member and can have missed
    * only the very latest maps.
    */
-  #wasCurrent = false;
+  #wasLeasedAtLoss = false;
   #loggedAtMs = Number.NEGATIVE_INFINITY;
   #running = false;
   #stopped = false;
@@ -105,7 +104,7 @@ export class MapRestorer {
         this.#settings = found;
         peers.setSecret(found.secret);
       },
-      corrupted: () => void this.#putSettingsBack(),
+      corrupted: () => void this.#retryRestoreSettings(),
     });
   }
 
@@ -114,7 +113,7 @@ export class MapRestorer {
     this.#watch?.stop();
   }
 
-  /** What the restoration is waiting for, and what an operator can do; empty if nothing. */
+  /** The reason why the restoration is blocked, with advice for the operator; empty if it isn't blocked. */
   get waitsFor(): string {
     return this.#options.mapStore.isRestoring ? this.#waitsFor : "";
   }
@@ -133,7 +132,7 @@ export class MapRestorer {
 
   #begin(why: string | undefined): void {
     const { log, membership, runtime, mapStore } = this.#options;
-    this.#wasCurrent = membership.leaseHolds && (this.#wasCurrent || !this.#running);
+    this.#wasLeasedAtLoss = membership.leaseHolds && (this.#wasLeasedAtLoss || !this.#running);
     this.#generation = mapStore.generation;
     this.#sinceMs = runtime.monotonicMs();
     this.#confirmed.clear();
@@ -164,7 +163,7 @@ export class MapRestorer {
       if (!mapStore.isRestoring) return;
       const isReady = await this.#restoreSettings();
       await this.#askOthers();
-      void this.#strays.check(this.#missing());
+      void this.#strays.check(this.#unconfirmed());
       if (isReady && this.#mayWriteBack()) await mapStore.writeBack();
       if (mapStore.isRestoring) await sleep(runtime, retryMs * (1 + runtime.random()));
     }
@@ -175,7 +174,7 @@ export class MapRestorer {
     return mayRestore() && (await restoreSettings(bucket, this.#settings, log));
   }
 
-  async #putSettingsBack(): Promise<void> {
+  async #retryRestoreSettings(): Promise<void> {
     const { runtime } = this.#options;
     while (!this.#stopped && !(await this.#restoreSettings())) {
       await sleep(runtime, retryMs * (1 + runtime.random()));
@@ -188,7 +187,7 @@ export class MapRestorer {
     return mapStore.map.members.filter(({ id, dead }) => dead === "" && id !== membership.self.id);
   }
 
-  #missing(): Member[] {
+  #unconfirmed(): Member[] {
     return this.#others().filter((member) => !this.#confirmed.has(member.incarnation));
   }
 
@@ -197,8 +196,9 @@ export class MapRestorer {
     const generation = this.#generation;
     for (const { incarnation, lastMap } of membership.reports())
       if (lastMap?.generation === generation && this.#isNotNewer(lastMap)) this.#confirmed.add(incarnation);
-    for (const member of this.#others()) if (this.#isBack(member)) this.#confirmed.add(member.incarnation);
-    const asked = this.#missing();
+    for (const member of this.#others())
+      if (this.#hasRejoined(member)) this.#confirmed.add(member.incarnation);
+    const asked = this.#unconfirmed();
     const answers = await Promise.all(
       asked.map(async (member) => this.#hasEnded(member) || (await this.#ask(member))),
     );
@@ -218,10 +218,10 @@ export class MapRestorer {
   }
 
   /** Whether the member has rejoined with its data, and reports no newer map. */
-  #isBack(member: Member): boolean {
+  #hasRejoined(member: Member): boolean {
     return this.#options.membership.reports().some(({ id, disk, lastMap }) => {
       const isNotNewer = lastMap?.generation === this.#generation && this.#isNotNewer(lastMap);
-      return id === member.id && isNotNewer && returnOf(member, disk) !== undefined;
+      return id === member.id && isNotNewer && retainedDataOf(member, disk) !== undefined;
     });
   }
 
@@ -256,8 +256,7 @@ export class MapRestorer {
   #answer(request: IncomingRequest): void {
     const { isCutOff, isKnown, membership, mapStore } = this.#options;
     const { generation, epoch } = JSON.parse(request.payload.toString("utf8")) as LastMap;
-    // A disconnected node's answer is final too: it receives no maps, and discards late deliveries from the
-    // old store.
+    // A disconnected node's answer is final too: it receives no maps, and discards late deliveries from the old store.
     const isFinal = (mapStore.isRestoring && mapStore.generation === generation) || isCutOff();
     const isNewer = mapStore.map.epoch > epoch;
     if (!isFinal || (isNewer && !isKnown(request.from)))
@@ -281,7 +280,7 @@ export class MapRestorer {
         this.#waitsFor = `${ahead.id} has a newer map and has yet to restore it: see its log`;
       return false;
     }
-    const missing = this.#missing();
+    const missing = this.#unconfirmed();
     if (missing.length === 0) return true;
     if (nowMs - this.#sinceMs < waitMs || !this.#strays.isKnown) return false;
     const strays = missing.filter((member) => this.#strays.includes(member));
@@ -289,7 +288,7 @@ export class MapRestorer {
       this.#logBlocked(strays, this.#describeStrays(strays));
       return false;
     }
-    if (this.#wasCurrent || this.#hasQuorum(this.#others().length + 1, missing)) return true;
+    if (this.#wasLeasedAtLoss || this.#hasQuorum(this.#others().length + 1, missing)) return true;
     if (mapStore.isRecoveryRequested && nowMs - this.#sinceMs >= requestedWaitLeases * leaseMs) return true;
     const remedy = mapStore.isRecoveryRequested ? "" : `. Start those nodes. ${this.#lastResort}`;
     this.#logBlocked(

@@ -1,4 +1,4 @@
-/** `ringcache remove`: makes members leave that can be reached only through the coordination store. */
+/** `ringcache remove`: tells members to leave through the coordination store, as they may be unreachable otherwise. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
@@ -10,7 +10,7 @@ import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-
 import {
   openStoredCluster,
   put,
-  recordsOf,
+  readRecords,
   renewedWithinLease,
   type StoredCluster,
 } from "./stored-cluster.ts";
@@ -57,13 +57,13 @@ function requireMember(map: PartitionMap, id: string): Member {
   throw new RingcacheError("NODE_UNKNOWN", `There is no member "${id}". Members: ${known}.`);
 }
 
-/** Takes a lease, unless their records are gone. */
+/** Finds the members that still renew their records. Waits one lease period, unless none has a live record. */
 async function runningAmong(
   members: readonly Member[],
   cluster: StoredCluster,
   runtime: Runtime,
 ): Promise<Member[]> {
-  const records = (await recordsOf(cluster.members)).filter(
+  const records = (await readRecords(cluster.members)).filter(
     ({ record }) =>
       record.dead !== true &&
       members.some(({ incarnation }) => isSameProcess(incarnation, record.incarnation)),

@@ -25,7 +25,7 @@ export class ReplicaOffer {
     this.#incarnations = [...this.#incarnations, incarnation].slice(-incarnationsMax);
   }
 
-  /** Undefined: there is nothing to offer. */
+  /** Builds the report for this node's record. Returns undefined if the node has no data to offer. */
   report(map: PartitionMap, request: RecoveryRequest | undefined): DiskReport | undefined {
     const replicas = this.#retained() ?? new Map<number, Position>();
     const hasPositions = supports(featureLevelOf(map), Feature.recovery) && replicas.size > 0;

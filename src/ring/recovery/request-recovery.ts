@@ -3,7 +3,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";
 import { type Bucket, type Coordination, type Entry, quietPrefix } from "../../coordination/coordination.ts";
-import { nameInStore } from "../health/crash-detector.ts";
+import { presenceNameOf } from "../health/crash-detector.ts";
 import { isClient } from "../membership/member-record.ts";
 import { readClaim } from "../partition-map/claim.ts";
 import { mapKey } from "../partition-map/map-bases.ts";
@@ -15,12 +15,12 @@ import {
   recoveryKey,
 } from "../partition-map/recovery-request.ts";
 import {
-  parsed,
   put,
-  recordsOf,
+  readRecords,
   renewedWithinLease,
   requireWritten,
   type StoredRecord,
+  tryDecode,
 } from "./stored-cluster.ts";
 
 const seekTimeoutMs = 2_000;
@@ -48,8 +48,9 @@ export async function requireKnownCluster(
 }
 
 /**
- * Removes the partition map and the member records, and records which cluster is to be restored. Touches no cache data, and can be
- * repeated after a failure. Throws COORDINATION_REFUSED while a member is running, and the errors of the store.
+ * Removes the partition map and the member records, and records which cluster is to be restored. Touches no cache data,
+ * and can be repeated after a failure. Throws COORDINATION_REFUSED while a member is running, and the errors of the
+ * store.
  */
 export async function requestRecovery(
   coordination: Coordination,
@@ -63,7 +64,7 @@ export async function requestRecovery(
   const [map, before] = [await ring.get(mapKey), await ring.get(recoveryKey)];
   const partitionMap = storedMapIn(map);
   const earlier = decodeRecoveryRequest(before?.value);
-  const isPending = map === undefined || isSame(map, await ring.get(removedMapKey));
+  const isPending = map === undefined || hasSameValue(map, await ring.get(removedMapKey));
   const request = encodeRecoveryRequest({
     cluster,
     replaces: partitionMap?.history?.id ?? earlier?.replaces ?? "",
@@ -75,14 +76,13 @@ export async function requestRecovery(
   await put(ring, recoveryKey, request, before);
   const newer = await ring.get(newerMapKey);
   if (newer !== undefined) requireWritten(await ring.remove(newerMapKey, newer.revision));
-  // Last: a node that found neither a map nor the request would found a new cluster.
+  // Remove the map last: a node that found neither a map nor the request would found a new cluster.
   if (map !== undefined) requireWritten(await ring.remove(mapKey, map.revision));
 }
 
 /**
- * Withdraws a request that no node has executed, and restores the map that it removed. Returns the requested
- * cluster, or undefined if no request is pending. Throws as {@link requestRecovery}, and can be repeated like
- * it.
+ * Withdraws a request that no node has executed, and restores the map that it removed. Returns the requested cluster,
+ * or undefined if no request is pending. Throws as {@link requestRecovery}, and can be repeated like it.
  */
 export async function cancelRecovery(
   coordination: Coordination,
@@ -93,7 +93,7 @@ export async function cancelRecovery(
   const stored = await ring.get(recoveryKey);
   const [map, removed] = [await ring.get(mapKey), await ring.get(removedMapKey)];
   const request = decodeRecoveryRequest(stored?.value);
-  if (request === undefined || (map !== undefined && !isSame(map, removed))) return undefined;
+  if (request === undefined || (map !== undefined && !hasSameValue(map, removed))) return undefined;
   await requireStopped(
     coordination,
     clusterName,
@@ -115,11 +115,11 @@ async function requireStopped(
   members: Bucket,
   runtime: Runtime,
 ): Promise<StoredRecord[]> {
-  const records = (await recordsOf(members)).filter(({ record }) => !isClient(record));
+  const records = (await readRecords(members)).filter(({ record }) => !isClient(record));
   let running: string[] = [];
   const undecided: StoredRecord[] = [];
   for (const stored of records) {
-    const presence = await coordination.seek(nameInStore(clusterName, stored.record), seekTimeoutMs);
+    const presence = await coordination.seek(presenceNameOf(clusterName, stored.record), seekTimeoutMs);
     if (presence === "unknown" && coordination.mayLackPresence === true) undecided.push(stored);
     else if (presence !== "absent") running.push(stored.record.id);
   }
@@ -131,11 +131,11 @@ async function requireStopped(
   );
 }
 
-/** A map that is stored as a delta has its epoch and history too. */
+/** Parses a stored map for its epoch and history. Needs no base, because a delta has both fields too. */
 function storedMapIn(entry: Entry | undefined): Partial<PartitionMap> | undefined {
-  return parsed<Partial<PartitionMap>>(entry, (value) => JSON.parse(Buffer.from(value).toString("utf8")));
+  return tryDecode<Partial<PartitionMap>>(entry, (value) => JSON.parse(Buffer.from(value).toString("utf8")));
 }
 
-function isSame(entry: Entry, other: Entry | undefined): boolean {
+function hasSameValue(entry: Entry, other: Entry | undefined): boolean {
   return other !== undefined && Buffer.compare(entry.value, other.value) === 0;
 }

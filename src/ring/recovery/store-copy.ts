@@ -13,7 +13,7 @@ import type { Coordination } from "../../coordination/coordination.ts";
 import { formatAddress } from "../../net/addresses.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { nameInStore } from "../health/crash-detector.ts";
+import { presenceNameOf } from "../health/crash-detector.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
 import { watchRenewals } from "../membership/renewals.ts";
@@ -21,10 +21,10 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 import { unavailableIn } from "../partition-map/unavailable.ts";
 import { PeerKind } from "../rpc/calls.ts";
-import { askForLease } from "./last-map-wire.ts";
+import { askIfLeased } from "./last-map-wire.ts";
 
 const pollMs = 100;
-/** A member resets the link of an unknown peer, so one unanswered round doesn't mean that it has stopped. */
+/** The unanswered rounds after which the check ends. One is too few, as members reset the links of unknown peers. */
 const unansweredMax = 3;
 const noPayload = Buffer.alloc(0);
 
@@ -42,12 +42,12 @@ export class StoreCopyCheck {
   readonly #options: StoreCopyCheckOptions;
   #hasPassed = false;
   #isStopped = false;
-  /** Found after startup. */
+  /** A member that {@link recheck} found running on another store after startup. */
   #stray: Member | undefined;
 
   constructor(options: StoreCopyCheckOptions) {
     this.#options = options;
-    // Only the requests of known peers get this far.
+    // An empty reply is enough, because only the requests of known peers reach a handler.
     options.peers.handle(PeerKind.recognize, (request) => request.reply(noPayload));
   }
 
@@ -57,8 +57,8 @@ export class StoreCopyCheck {
   }
 
   /**
-   * Resolves when a member is known to use this store, or none is running within reach. Throws COORDINATION_REFUSED for a
-   * copy. `isRegistered`: the store has this node's record, so that the members can recognize it.
+   * Resolves when a member is known to use this store, or none is running within reach. Throws COORDINATION_REFUSED for
+   * a copy. `isRegistered`: the store has this node's record, so that the members can recognize it.
    */
   async run(isRegistered: boolean): Promise<void> {
     const { mapStore, membership } = this.#options;
@@ -81,8 +81,8 @@ export class StoreCopyCheck {
   }
 
   /**
-   * To be called at every heartbeat, because the original may have been out of reach at startup. A member that is dead in
-   * this store can hold a lease only in another.
+   * To be called at every heartbeat, because the original may have been out of reach at startup. A member that is dead
+   * in this store can hold a lease only in another.
    */
   async recheck(): Promise<void> {
     const { config, log, mapStore, peers, runtime } = this.#options;
@@ -90,7 +90,7 @@ export class StoreCopyCheck {
     if (silent.length === 0) this.#stray = undefined;
     if (silent.length === 0 || this.#stray !== undefined) return;
     const member = silent[Math.floor(runtime.random() * silent.length)]!;
-    if (!(await askForLease(peers, member, config.leaseMs)) || this.#stray !== undefined) return;
+    if (!(await askIfLeased(peers, member, config.leaseMs)) || this.#stray !== undefined) return;
     this.#stray = member;
     log.error({ event: "store-copy", member: member.id }, this.warnings[0]!);
   }
@@ -99,7 +99,7 @@ export class StoreCopyCheck {
     this.#isStopped = true;
   }
 
-  /** Spares an ordinary start the wait for a renewal. False proves nothing. */
+  /** Whether the member evidently uses this store, which saves waiting for its next renewal. False proves nothing. */
   async #sharesStore(member: Member, isRegistered: boolean): Promise<boolean> {
     const { config, coordination, peers } = this.#options;
     if (isRegistered && supports(aboutOf(member).level, Feature.knownPeers)) {
@@ -108,9 +108,9 @@ export class StoreCopyCheck {
         () => false,
       );
     }
-    // A folder's presence covers the whole machine, including the nodes of other folders.
+    // A coordination folder reports presence for the whole machine, including the nodes of other folders.
     if (coordination.endpoint.isLocal === true) return false;
-    return (await coordination.seek(nameInStore(config.platform, member), config.leaseMs)) === "present";
+    return (await coordination.seek(presenceNameOf(config.platform, member), config.leaseMs)) === "present";
   }
 
   /** Returns a member that renews its record in another store. */
@@ -127,7 +127,7 @@ export class StoreCopyCheck {
       await sleep(runtime, pollMs);
     }
     if (!mapStore.isRestoring || hasRenewed()) return undefined;
-    // Restoring the map could undo `ringcache detach`.
+    // Fail the start instead of restoring the map, which could undo `ringcache detach`.
     throw new RingcacheError(
       "COORDINATION_UNAVAILABLE",
       "The partition map was removed during startup. Start this node again.",
@@ -139,7 +139,7 @@ export class StoreCopyCheck {
     const { config, peers } = this.#options;
     return new Promise((resolve) => {
       const ask = async (member: Member): Promise<void> => {
-        if (await askForLease(peers, member, config.leaseMs)) resolve(member);
+        if (await askIfLeased(peers, member, config.leaseMs)) resolve(member);
       };
       void Promise.all(members.map(ask)).then(() => resolve(undefined));
     });

@@ -46,9 +46,9 @@ export function unknownCluster(clusterName: string, location: string): Ringcache
 }
 
 /** The readable records of members and clients. */
-export async function recordsOf(members: Bucket): Promise<StoredRecord[]> {
-  return (await entriesOf(members)).flatMap((entry) => {
-    const record = parsed(entry, decodeRecord);
+export async function readRecords(members: Bucket): Promise<StoredRecord[]> {
+  return (await readEntries(members)).flatMap((entry) => {
+    const record = tryDecode(entry, decodeRecord);
     return record === undefined ? [] : [{ ...entry, record }];
   });
 }
@@ -62,7 +62,10 @@ export async function put(
   requireWritten(await (before ? bucket.update(key, value, before.revision) : bucket.create(key, value)));
 }
 
-/** Waits out the longest lease. A member that is only paused loses its record, and so is fenced when it resumes. */
+/**
+ * Waits for the longest lease among `records`, and returns the keys of those that changed meanwhile. A paused member
+ * looks stopped. If the caller removes its record, it is fenced when it resumes.
+ */
 export async function renewedWithinLease(
   members: Bucket,
   records: readonly StoredRecord[],
@@ -88,8 +91,8 @@ export function requireWritten({ written }: WriteResult): void {
   );
 }
 
-/** Undefined if the entry is absent or malformed, which must not prevent a recovery. */
-export function parsed<T>(entry: Entry | undefined, decode: (value: Uint8Array) => T): T | undefined {
+/** Decodes an entry. Returns undefined if it is absent or malformed, which must not prevent a recovery. */
+export function tryDecode<T>(entry: Entry | undefined, decode: (value: Uint8Array) => T): T | undefined {
   try {
     return entry && decode(entry.value);
   } catch {
@@ -97,7 +100,7 @@ export function parsed<T>(entry: Entry | undefined, decode: (value: Uint8Array) 
   }
 }
 
-export function entriesOf(bucket: Bucket): Promise<Entry[]> {
+export function readEntries(bucket: Bucket): Promise<Entry[]> {
   const entries = new Map<string, Entry>();
   return new Promise((resolve, reject) => {
     const watch = bucket.watch({

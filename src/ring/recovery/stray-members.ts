@@ -26,13 +26,13 @@ export interface StrayMembersOptions {
 
 export class StrayMembers {
   readonly #options: StrayMembersOptions;
-  /** By id: since when each has answered without a break. */
+  /** By ID, since when each stray member has answered every probe. */
   #answeringSinceMs = new Map<string, number>();
   /** Ids of members with a disk that have run elsewhere. The store keeps them across restarts of this node. */
   #awaited = new Set<string>();
   #checkedAtMs = Number.NEGATIVE_INFINITY;
   #isChecking = false;
-  /** False until the store has answered, because it may name awaited members. */
+  /** Whether the cluster's claim has been read from the store. Until then, the awaited members may be incomplete. */
   isKnown = false;
 
   constructor(options: StrayMembersOptions) {
@@ -74,7 +74,7 @@ export class StrayMembers {
 
   async #probe(missing: readonly Member[], nowMs: number): Promise<void> {
     const { leaseMs, mapStore } = this.#options;
-    const answers = await Promise.all(missing.map((member) => this.#answers(member)));
+    const answers = await Promise.all(missing.map((member) => this.#answersAsStray(member)));
     const answering = missing.filter((_, i) => answers[i]);
     this.#answeringSinceMs = new Map(
       answering.map(({ id }) => [id, this.#answeringSinceMs.get(id) ?? nowMs]),
@@ -98,7 +98,7 @@ export class StrayMembers {
     }
   }
 
-  async #answers(member: Member): Promise<boolean> {
+  async #answersAsStray(member: Member): Promise<boolean> {
     const { holdsLease, leaseMs, membership, peers, mapStore } = this.#options;
     const found = await peers.identify(member, leaseMs / checksPerLease);
     const isHere = ({ id, host, port }: Member): boolean =>
@@ -108,9 +108,10 @@ export class StrayMembers {
     if (view.living().some((one) => isHere(one) && view.get(one.id)!.revision > 0)) return false;
     // A member that has merely failed to notice the loss can't renew its lease.
     if (found === "alive") return mapStore.isFromDisk || holdsLease(member);
-    // The process may be a proxy, or a node that waits for this recovery.
+    // During a requested recovery, another process at the address may be a proxy, or a node that awaits the recovery.
     if (mapStore.isRecoveryRequested) return false;
-    // A node that starts on an empty store makes a new secret.
+    // A rejected handshake may come from the member itself, since a node that starts on an empty store makes a new
+    // secret.
     return found === "replaced" || (found === "rejected" && mapStore.isFromDisk);
   }
 }

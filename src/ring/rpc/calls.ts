@@ -51,7 +51,7 @@ export type BroadcastResult =
   | { readonly node: string; readonly ok: true; readonly payload: unknown }
   | { readonly node: string; readonly ok: false; readonly error: Error };
 
-/** What calls need of the ring. */
+/** The part of the ring that {@link Calls} uses. */
 export interface CallRing {
   readonly nodeId: string;
   readonly peers: Peers;

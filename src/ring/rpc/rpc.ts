@@ -1,7 +1,6 @@
 /**
- * Encoding and dispatch of calls between the members of a ring. A payload is raw bytes or any JSON value. A
- * call to a key's owner includes the partition, so that a former owner refuses it and the caller retries with
- * the new one.
+ * Encoding and dispatch of calls between the members of a ring. A payload is raw bytes or any JSON value. A call to a
+ * key's owner includes the partition, so that a former owner refuses it and the caller retries with the new one.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
@@ -18,14 +17,14 @@ export type Handler<P = unknown, R = unknown> = (payload: P, context: CallContex
 const Kind = { none: 0, bytes: 1, json: 2 } as const;
 export const RpcStatus = { ok: 0, methodUnknown: 1, handlerFailed: 2, notOwner: 3 } as const;
 const noPartition = 0xffff_ffff;
-/** UTF-8 bytes of a method's name. */
+/** The maximum length of a method's name, in UTF-8 bytes. */
 export const methodSizeBytesMax = 255;
 const callHeaderBytes = 6;
 /** The maximum payload of a call or reply, so that it fits in a peer message together with its header. */
 export const rpcPayloadSizeBytesMax: number = payloadSizeBytesMax - callHeaderBytes - methodSizeBytesMax;
 
-/** Throws VALUE_TOO_LARGE before any copy is made. */
-function payloadParts(payload: unknown): [kind: number, bytes: Uint8Array] {
+/** Encodes a payload as its kind and its bytes. Throws VALUE_TOO_LARGE before any copy is made. */
+function encodePayload(payload: unknown): [kind: number, bytes: Uint8Array] {
   if (payload === undefined) return [Kind.none, Buffer.alloc(0)];
   if (payload instanceof Uint8Array) {
     checkSize(payload.length);
@@ -44,18 +43,18 @@ function checkSize(sizeBytes: number): void {
   throw new RingcacheError("VALUE_TOO_LARGE", message);
 }
 
-function payloadOf(kind: number, bytes: Buffer): unknown {
+function decodePayload(kind: number, bytes: Buffer): unknown {
   if (kind === Kind.bytes) return Buffer.from(bytes);
   return kind === Kind.json ? JSON.parse(bytes.toString("utf8")) : undefined;
 }
 
-/** u8 payload kind, u32 partition, u8 method length, method, payload. */
+/** Format: u8 payload kind, u32 partition, u8 method length, method, payload. */
 export function encodeCall(method: string, payload: unknown, partition: number = noPartition): Buffer {
   const name = Buffer.from(method);
   if (name.length === 0 || name.length > methodSizeBytesMax) {
     throw new RingcacheError("FIELD_INVALID", `a method name must be 1 to ${methodSizeBytesMax} bytes`);
   }
-  const [kind, bytes] = payloadParts(payload);
+  const [kind, bytes] = encodePayload(payload);
   const frame = Buffer.allocUnsafe(callHeaderBytes + name.length + bytes.length);
   frame.writeUInt8(kind, 0);
   frame.writeUInt32BE(partition, 1);
@@ -66,7 +65,7 @@ export function encodeCall(method: string, payload: unknown, partition: number =
 }
 
 function encodeAnswer(status: number, payload: unknown): Buffer {
-  const [kind, bytes] = payloadParts(payload);
+  const [kind, bytes] = encodePayload(payload);
   const frame = Buffer.allocUnsafe(2 + bytes.length);
   frame.writeUInt8(status, 0);
   frame.writeUInt8(kind, 1);
@@ -84,7 +83,7 @@ export function decodeAnswer(
   node: string,
 ): { notOwner: boolean; payload: unknown } {
   const status = frame[0];
-  const payload = payloadOf(frame[1] ?? Kind.none, frame.subarray(2));
+  const payload = decodePayload(frame[1] ?? Kind.none, frame.subarray(2));
   if (status === RpcStatus.methodUnknown) {
     throw new RingcacheError("METHOD_UNKNOWN", `node "${node}" has no handler for "${method}"`);
   }
@@ -129,7 +128,10 @@ export class Handlers {
   async #answer(request: IncomingRequest, handler: Handler, kind: number, payload: Buffer): Promise<void> {
     let answer: Buffer;
     try {
-      answer = encodeAnswer(RpcStatus.ok, await handler(payloadOf(kind, payload), { from: request.from.id }));
+      answer = encodeAnswer(
+        RpcStatus.ok,
+        await handler(decodePayload(kind, payload), { from: request.from.id }),
+      );
     } catch (error) {
       answer = encodeAnswer(RpcStatus.handlerFailed, messageOf(error));
     }

@@ -1,7 +1,7 @@
 /** Checks a joining node's connections with the members, and keeps the evidence for {@link decideEligibility}. */
 import { sleep } from "../../base/runtime.ts";
 import type { About } from "../../config/release.ts";
-import { provisionalOf } from "../decisions/claimants.ts";
+import { provisionalMarkOf } from "../decisions/claimants.ts";
 import {
   countMachines,
   decideEligibility,
@@ -12,11 +12,11 @@ import { isSameProcess } from "../membership/incarnation.ts";
 import type { RemovedMembers } from "../membership/removed-members.ts";
 import { watchRenewals } from "../membership/renewals.ts";
 import { aboutOf, holds, includes, livingMembers, type Member } from "../partition-map/partition-map.ts";
-import { returnsAsOneOf, unavailableIn } from "../partition-map/unavailable.ts";
-import { askForLease } from "../recovery/last-map-wire.ts";
+import { hasDataOfAny, unavailableIn } from "../partition-map/unavailable.ts";
+import { askIfLeased } from "../recovery/last-map-wire.ts";
 import type { Context } from "./context.ts";
 
-/** One renewal could be the last of a member that has just crashed, delivered late. */
+/** The renewals that prove unreachable members to be running. A single one could be a crashed member's, seen late. */
 const renewalsMin = 2;
 const roundsPerHeartbeat = 4;
 /** Up to this age, a provisional cluster counts as recent. */
@@ -26,24 +26,24 @@ const recentMs = 300_000;
 interface Unreached extends Pick<EligibilityFacts, "memberMachines" | "provisional"> {
   readonly members: readonly Member[];
   readonly seenAtMs: number;
-  /** Remembered, because the next coordinator overwrites a deleted record with a death record. */
+  /** The members seen to have left or crashed. Kept because a coordinator turns deleted records into death records. */
   readonly ended: Set<Member>;
 }
 
-/** What a node remembers from one attempt to join to the next. */
+/** The evidence about unreachable members that a node keeps across its attempts to join. */
 export interface JoinHistory {
   unreached?: Unreached | undefined;
   outsider?: About["outsider"];
 }
 
 export class Candidacy {
-  /** This node has left the cluster to others, and hasn't been admitted since. */
+  /** Whether this node has yielded the cluster to other nodes, and hasn't been admitted since. */
   hasYielded = false;
   isStopped = false;
   /** Why a coordinator has refused this node; empty if none has. */
   refusal = "";
   readonly #context: Context;
-  readonly #removals: RemovedMembers;
+  readonly #removedMembers: RemovedMembers;
   readonly #history: JoinHistory;
   /** Whether a member has renewed since the last failed check. */
   #hasRenewed: (() => boolean) | undefined;
@@ -51,9 +51,9 @@ export class Candidacy {
   #wasMember = false;
   #isWatching = false;
 
-  constructor(context: Context, removals: RemovedMembers, history: JoinHistory = {}) {
+  constructor(context: Context, removedMembers: RemovedMembers, history: JoinHistory = {}) {
     this.#context = context;
-    this.#removals = removals;
+    this.#removedMembers = removedMembers;
     this.#history = history;
   }
 
@@ -64,7 +64,7 @@ export class Candidacy {
   /** Why this node is an outsider, and what an operator can do; empty if it isn't one. */
   get problem(): string {
     if (!this.isOutsider) return "";
-    const member = this.#history.unreached!.members.find((one) => !this.#removals.includes(one))!;
+    const member = this.#history.unreached!.members.find((one) => !this.#removedMembers.includes(one))!;
     const { self } = this.#context.membership;
     return (
       `${self.id} has seen running members that it has no two-way connection with, so it can't join them. ` +
@@ -72,28 +72,31 @@ export class Candidacy {
     );
   }
 
-  /** Checks the members until this node is one. Call it when the node has registered, and when it is fenced. */
+  /** Repeats the two-way check until this node is admitted. Call it after registering, and when the node is fenced. */
   async watch(): Promise<void> {
     if (this.#isWatching || this.#context.config.role === "client") return;
     this.#isWatching = true;
-    // An ordinary join is over before the first round.
+    // Wait before the first check, so that an ordinary join finishes without one.
     while (await this.#waitForRound()) await this.#check();
     this.#isWatching = false;
   }
 
-  /** Collects the evidence for the next attempt, when this one fails before the node has registered. */
+  /** Collects evidence of unreachable members for the next join attempt, when this one fails before registering. */
   async assess(): Promise<void> {
     const { config, runtime } = this.#context;
     const untilMs = runtime.monotonicMs() + 2 * config.leaseMs;
     while (!this.isOutsider && runtime.monotonicMs() < untilMs) {
       const members = this.#members();
       if (members.length === 0 || (await this.#answering(members)).length > 0) return;
-      this.#failed();
+      this.#noteFailedCheck();
       if (!(await this.#waitForRound())) return;
     }
   }
 
-  /** Must be called when member records have changed. A former coordinator's may have an outdated refusal. */
+  /**
+   * Updates {@link refusal}. Must be called when member records have changed. Refusals are ignored once this node is
+   * admitted, because a former coordinator's record may have an outdated one.
+   */
   reviewRefusals(): void {
     const { log, mapStore, membership } = this.#context;
     const reports = includes(mapStore.map, membership.self) ? [] : membership.reports();
@@ -107,24 +110,24 @@ export class Candidacy {
     const { mapStore, membership, runtime } = this.#context;
     const { outsider, unreached } = this.#history;
     const { id, host } = livingMembers(mapStore.map)[0] ?? {};
-    // Processes on a provisional founder's machine inherit its mark, in case they outlive it.
+    // Processes on a provisional founder's machine copy its `about.outsider`, in case they outlive the founder.
     if (id !== membership.self.id)
-      this.#mark(host === membership.self.host ? provisionalOf(mapStore.map) : undefined);
+      this.#announceOutsider(host === membership.self.host ? provisionalMarkOf(mapStore.map) : undefined);
     else if (this.#eligibility() === "provisional")
-      this.#mark({ ...outsider!, foundedAtMs: runtime.wallMs() });
-    else if (unreached !== undefined) this.#mark(undefined);
+      this.#announceOutsider({ ...outsider!, foundedAtMs: runtime.wallMs() });
+    else if (unreached !== undefined) this.#announceOutsider(undefined);
     this.#wasMember = true;
     this.hasYielded = false;
-    this.#forget();
+    this.#forgetUnreached();
   }
 
   /** Makes this node an outsider, because these members are running and out of reach. */
-  exclude(members: readonly Member[]): void {
+  becomeOutsider(members: readonly Member[]): void {
     const { log, mapStore, runtime } = this.#context;
     const wasOutsider = this.isOutsider;
     const { outsider, unreached } = this.#history;
     const sinceMs = outsider?.sinceMs ?? runtime.wallMs();
-    const foundedAtMs = this.hasYielded ? undefined : provisionalOf(mapStore.map)?.foundedAtMs;
+    const foundedAtMs = this.hasYielded ? undefined : provisionalMarkOf(mapStore.map)?.foundedAtMs;
     const isRecent =
       (unreached === undefined || unreached.provisional === "recent") &&
       sinceMs - (foundedAtMs ?? 0) < recentMs;
@@ -134,7 +137,7 @@ export class Candidacy {
       memberMachines: Math.max(countMachines(members), isNewCluster ? 0 : (unreached?.memberMachines ?? 0)),
       provisional: foundedAtMs === undefined ? undefined : isRecent ? "recent" : "older",
     };
-    this.#mark({ sinceMs });
+    this.#announceOutsider({ sinceMs });
     if (!wasOutsider && this.isOutsider)
       log.error({ event: "outsider", members: members.map(({ id }) => id) }, this.problem);
   }
@@ -147,14 +150,14 @@ export class Candidacy {
     return decideEligibility(mapStore.map, membership.self, {
       ...unreached,
       unreached: unreached.members.map((member) => {
-        if (this.#removals.includes(member)) return "removed";
+        if (this.#removedMembers.includes(member)) return "removed";
         if (membership.seemsGone(member) || crashDetector.isDead(member)) unreached.ended.add(member);
         if (unreached.ended.has(member)) return "ended";
-        return membership.isGone(member) || membership.leaseRanOut(member) ? "silent" : "running";
+        return membership.isGone(member) || membership.hasLeaseExpired(member) ? "silent" : "running";
       }),
       quietMs: runtime.monotonicMs() - unreached.seenAtMs,
       applicantMachines: countMachines(this.#running()),
-      hasAwaitedData: returnsAsOneOf(unavailableIn(mapStore.map).holders, report),
+      hasAwaitedData: hasDataOfAny(unavailableIn(mapStore.map).holders, report),
       isInsider:
         (this.#wasMember && !this.hasYielded) ||
         report?.folder !== undefined ||
@@ -162,7 +165,7 @@ export class Candidacy {
     });
   }
 
-  #mark(outsider: About["outsider"]): void {
+  #announceOutsider(outsider: About["outsider"]): void {
     const { membership } = this.#context;
     if (JSON.stringify(outsider) === JSON.stringify(this.#history.outsider)) return;
     this.#history.outsider = outsider;
@@ -173,7 +176,7 @@ export class Candidacy {
     return !this.isStopped && !includes(this.#context.mapStore.map, this.#context.peers.self);
   }
 
-  /** Returns false if no more rounds are needed. */
+  /** Sleeps until the next round of checks, and returns whether this node is still joining. */
   async #waitForRound(): Promise<boolean> {
     const { config, runtime } = this.#context;
     await sleep(runtime, config.heartbeatMs / (this.isOutsider ? 1 : roundsPerHeartbeat));
@@ -192,18 +195,19 @@ export class Candidacy {
     const witness = nodes.length === 0 ? undefined : nodes[Math.floor(runtime.random() * nodes.length)];
     const why = witness ? await connectivity.checkFrom(witness, self).catch(() => undefined) : "no answer";
     if (!this.#isJoining || why === undefined) return;
-    if (why !== "") return this.#failed();
-    this.#mark(undefined);
-    this.#forget();
+    if (why !== "") return this.#noteFailedCheck();
+    this.#announceOutsider(undefined);
+    this.#forgetUnreached();
   }
 
-  #failed(): void {
+  #noteFailedCheck(): void {
     const members = this.#members();
-    if (members.length > 0 && this.#hasRenewed?.() && ++this.#renewals >= renewalsMin) this.exclude(members);
+    if (members.length > 0 && this.#hasRenewed?.() && ++this.#renewals >= renewalsMin)
+      this.becomeOutsider(members);
     this.#hasRenewed = watchRenewals(this.#context.membership.view, members);
   }
 
-  #forget(): void {
+  #forgetUnreached(): void {
     this.#history.unreached = undefined;
     this.#hasRenewed = undefined;
     this.#renewals = 0;
@@ -217,18 +221,19 @@ export class Candidacy {
       (member) =>
         !isSameProcess(member.incarnation, membership.self.incarnation) &&
         !membership.isGone(member) &&
-        (!this.hasYielded || (!provisionalOf(map) && map.assignments.some((one) => holds(one, member.id)))),
+        (!this.hasYielded ||
+          (!provisionalMarkOf(map) && map.assignments.some((one) => holds(one, member.id)))),
     );
   }
 
   #running(): Member[] {
     const { membership } = this.#context;
-    return membership.living().filter((node) => !membership.leaseRanOut(node));
+    return membership.living().filter((node) => !membership.hasLeaseExpired(node));
   }
 
   async #answering(nodes: readonly Member[]): Promise<Member[]> {
     const { config, peers } = this.#context;
-    const answers = await Promise.all(nodes.map((node) => askForLease(peers, node, config.leaseMs / 4)));
+    const answers = await Promise.all(nodes.map((node) => askIfLeased(peers, node, config.leaseMs / 4)));
     return nodes.filter((_, i) => answers[i] !== undefined);
   }
 }

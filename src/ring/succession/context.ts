@@ -9,7 +9,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { DiskReport } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 
-/** The sources from which this folder collects the evidence for `ring/decisions/`. */
+/** The services from which the succession checks collect the evidence for `ring/decisions/`. */
 export interface Context {
   readonly config: NodeConfig;
   readonly coordination: Pick<Coordination, "endpoint" | "name" | "route" | "seek">;

@@ -6,21 +6,24 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import { isExposed } from "../../net/addresses.ts";
-import { provisionalOf } from "../decisions/claimants.ts";
-import { nameInStore } from "../health/crash-detector.ts";
+import { provisionalMarkOf } from "../decisions/claimants.ts";
+import { presenceNameOf } from "../health/crash-detector.ts";
 import { livingMembers, type Member } from "../partition-map/partition-map.ts";
 import type { Candidacy } from "./candidacy.ts";
 import type { Context } from "./context.ts";
 
 const pollMs = 300;
 const probeTimeoutMs = 1_000;
-/** A member that has just stopped also refuses connections, and its last signs of life may arrive late. */
+/**
+ * The signs of life needed from a member that is missing at loopback. A member that has just stopped also refuses
+ * connections, and its last signs of life may arrive late.
+ */
 const confirmations = 3;
 
 export class LoopbackCheck {
   readonly #context: Context;
   readonly #candidacy: Candidacy;
-  /** By incarnation: the members that aren't at loopback here, and how often they have shown since that they run. */
+  /** The members that weren't found at a loopback address, by incarnation, with their signs of life since then. */
   readonly #suspects = new Map<string, { seenAtMs: number | undefined; signs: number }>();
 
   constructor(context: Context, candidacy: Candidacy) {
@@ -56,14 +59,16 @@ export class LoopbackCheck {
     }
   }
 
-  /** Nobody tests a client's connectivity. One member is enough: those that use loopback share a machine. */
+  /** Checks a client, which gets no admission check. One member is enough, as members on loopback share a machine. */
   async #checkAsClient(): Promise<void> {
     const [member] = livingMembers(this.#context.mapStore.map);
     if (member === undefined) return;
     while (await this.#check(member, member.host)) await sleep(this.#context.runtime, pollMs);
   }
 
-  /** Looks for `member` at `host`, if that is loopback. Returns whether it is missing there, but shows a sign of life. */
+  /**
+   * Looks for `member` at `host`, if that is loopback. Returns whether it is missing there, but shows a sign of life.
+   */
   async #check(member: Member, host: string): Promise<boolean> {
     if (isExposed(host)) return false;
     const { config, peers, coordination } = this.#context;
@@ -73,7 +78,7 @@ export class LoopbackCheck {
       this.#suspects.delete(incarnation);
       return false;
     }
-    const presence = await coordination.seek(nameInStore(config.platform, member), probeTimeoutMs);
+    const presence = await coordination.seek(presenceNameOf(config.platform, member), probeTimeoutMs);
     // Behind a transaction pooler there is no presence, so a renewal counts too.
     const seenAtMs = this.#context.membership
       .reports()
@@ -82,18 +87,22 @@ export class LoopbackCheck {
     const isRunning = presence === "present" || (seenAtMs !== undefined && seenAtMs !== known.seenAtMs);
     const signs = known.signs + Number(isRunning);
     this.#suspects.set(incarnation, { seenAtMs, signs });
-    if (signs >= confirmations && this.#givesUp()) throw this.#refusal(member);
+    if (signs >= confirmations && this.#decideToAbort()) throw this.#refusalError(member);
     return isRunning;
   }
 
-  /** The next attempt must know that members are running. The node stays registered if they may yield to it. */
-  #givesUp(): boolean {
+  /**
+   * Returns whether the start should fail. First records that members are running, for the next attempt to join. The
+   * node stays registered if their cluster is provisional, because they may yield to it.
+   */
+  #decideToAbort(): boolean {
     if (this.#context.config.role === "client") return true;
-    if (this.#candidacy.refusal !== "") this.#candidacy.exclude(livingMembers(this.#context.mapStore.map));
-    return this.#candidacy.isOutsider && !provisionalOf(this.#context.mapStore.map);
+    if (this.#candidacy.refusal !== "")
+      this.#candidacy.becomeOutsider(livingMembers(this.#context.mapStore.map));
+    return this.#candidacy.isOutsider && !provisionalMarkOf(this.#context.mapStore.map);
   }
 
-  #refusal(member: Member): RingcacheError {
+  #refusalError(member: Member): RingcacheError {
     const { self } = this.#context.membership;
     const ids = [member, self].filter(({ host }) => !isExposed(host)).map(({ id }) => id);
     const message =

@@ -1,6 +1,6 @@
 /** Probes the dead members that partitions are waiting for. */
-import { type Absence, allowsRestart, decideSign, type Sign } from "../decisions/partitions.ts";
-import { nameInStore } from "../health/crash-detector.ts";
+import { type Absence, allowsRestart, classifyProbe, type ProbeFinding } from "../decisions/partitions.ts";
+import { presenceNameOf } from "../health/crash-detector.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { livingMembers, type Member } from "../partition-map/partition-map.ts";
 import { isWhollyUnavailable, unavailableIn } from "../partition-map/unavailable.ts";
@@ -10,7 +10,7 @@ const probeTimeoutMs = 2_000;
 const namesMax = 5;
 
 export class MissingMembers {
-  /** By incarnation; omits the members that show a sign of life. */
+  /** The members that the latest probes found missing, by incarnation. */
   current: ReadonlyMap<string, Absence> = new Map();
   readonly #context: Context;
   #probedAtMs = 0;
@@ -25,7 +25,11 @@ export class MissingMembers {
     const { clusterFlags, config, mapStore, membership } = this.#context;
     const living = livingMembers(mapStore.map);
     // Without a member, nothing declares the others dead, so the map still looks healthy.
-    if (config.role === "client" && living.length > 0 && living.every((one) => membership.leaseRanOut(one)))
+    if (
+      config.role === "client" &&
+      living.length > 0 &&
+      living.every((one) => membership.hasLeaseExpired(one))
+    )
       return "No member is renewing its lease. If all members have stopped, start new ones";
     const { partitions, holders } = unavailableIn(mapStore.map);
     if (partitions.length === 0) return "";
@@ -44,13 +48,13 @@ export class MissingMembers {
     if (this.#isProbing) return false;
     const { config, coordinates, mapStore, membership, runtime } = this.#context;
     // Without a surviving holder, every new member needs the evidence to decide on its readiness.
-    const isTotal = isWhollyUnavailable(mapStore.map) && config.role === "member";
-    const holders = isTotal || coordinates() ? unavailableIn(mapStore.map).holders : [];
+    const isTotalOutage = isWhollyUnavailable(mapStore.map) && config.role === "member";
+    const holders = isTotalOutage || coordinates() ? unavailableIn(mapStore.map).holders : [];
     const members = holders.filter((holder) => !hasDisk(holder));
     if (members.length + this.current.size === 0) return false;
     this.#isProbing = true;
     if (this.current.size === 0) this.#probedAtMs = runtime.monotonicMs();
-    const signs = await Promise.all(members.map((member) => this.#signOf(member)));
+    const signs = await Promise.all(members.map((member) => this.#probeMember(member)));
     this.#isProbing = false;
     const elapsedMs = runtime.monotonicMs() - this.#probedAtMs;
     this.#probedAtMs += elapsedMs;
@@ -65,12 +69,12 @@ export class MissingMembers {
     return next.size > 0;
   }
 
-  async #signOf(member: Member): Promise<Sign> {
+  async #probeMember(member: Member): Promise<ProbeFinding> {
     const { config, coordination, crashDetector, peers } = this.#context;
     const [presence, address] = await Promise.all([
-      coordination.seek(nameInStore(config.platform, member), probeTimeoutMs),
+      coordination.seek(presenceNameOf(config.platform, member), probeTimeoutMs),
       peers.identify(member, probeTimeoutMs),
     ]);
-    return decideSign(presence, address, crashDetector.linksOf(member));
+    return classifyProbe(presence, address, crashDetector.linksOf(member));
   }
 }

@@ -1,4 +1,7 @@
-/** Runs the checks on which the succession of members depends, and takes this node out of the cluster when it yields or is removed. */
+/**
+ * Runs the checks on which the succession of members depends, and takes this node out of the cluster when it yields or
+ * is removed.
+ */
 import type { Bucket } from "../../coordination/coordination.ts";
 import { warnUnlessLogged } from "../../telemetry/default-log.ts";
 import type { Isolation } from "../health/isolation.ts";
@@ -15,7 +18,7 @@ export interface SuccessionOptions extends Context {
   readonly isolation: Isolation;
   /** Absent if the node makes only one attempt to join. */
   readonly joinHistory?: JoinHistory | undefined;
-  /** A probe has found members missing. */
+  /** Called when a round of probes has found members missing. */
   missed(): void;
   /** Hands all partitions over, and keeps this node from rejoining. */
   drain(): Promise<void>;
@@ -26,15 +29,15 @@ export class Succession {
   readonly missing: MissingMembers;
   readonly loopback: LoopbackCheck;
   readonly #options: SuccessionOptions;
-  readonly #removals: RemovedMembers;
+  readonly #removedMembers: RemovedMembers;
   readonly #yielding: Yielding;
-  /** Empty unless an operator has removed this node. */
+  /** The warning that an operator has removed this node; otherwise empty. */
   #removalNotice = "";
 
   constructor(options: SuccessionOptions) {
     this.#options = options;
-    this.#removals = new RemovedMembers(options.bucket, () => void this.#leaveIfRemoved());
-    this.candidacy = new Candidacy(options, this.#removals, options.joinHistory);
+    this.#removedMembers = new RemovedMembers(options.bucket, () => void this.#leaveIfRemoved());
+    this.candidacy = new Candidacy(options, this.#removedMembers, options.joinHistory);
     this.missing = new MissingMembers(options);
     this.loopback = new LoopbackCheck(options, this.candidacy);
     this.#yielding = new Yielding(options);
@@ -63,7 +66,7 @@ export class Succession {
   }
 
   stop(): void {
-    this.#removals.stop();
+    this.#removedMembers.stop();
     this.candidacy.isStopped = true;
   }
 
@@ -73,13 +76,13 @@ export class Succession {
     this.#options.log.error({ event: "founder-yields", members }, message);
     warnUnlessLogged(this.#options.log, message, "JOIN_REFUSED");
     this.candidacy.hasYielded = true;
-    this.candidacy.exclude(claimants);
+    this.candidacy.becomeOutsider(claimants);
     this.#options.isolation.leave();
   }
 
   async #leaveIfRemoved(): Promise<void> {
     const { drain, log, membership } = this.#options;
-    if (this.isRemoved || !this.#removals.includes(membership.self)) return;
+    if (this.isRemoved || !this.#removedMembers.includes(membership.self)) return;
     this.#removalNotice = `${membership.self.id} was removed from the cluster with \`ringcache remove\`, and rejoins only if it is restarted`;
     log.error({ event: "removed" }, this.#removalNotice);
     this.candidacy.isStopped = true;

@@ -1,4 +1,6 @@
-/** Finds the applicants to which this member must leave the cluster: claimants that keep running and stay unreachable. */
+/**
+ * Finds the applicants to which this member must leave the cluster: claimants that keep running and stay unreachable.
+ */
 import { decideClaimants } from "../decisions/claimants.ts";
 import { isSameProcess } from "../membership/incarnation.ts";
 import { watchRenewals } from "../membership/renewals.ts";

@@ -9,7 +9,7 @@ export const persistence = {
   promoteStaleDisk: [
     {
       file: "ring/placement/resumption.ts",
-      code: "newest([...named, ...others.filter(competes(assignment, named, states))])",
+      code: "newest([...named, ...others.filter(nonHolderFilter(assignment, named, states))])",
       becomes: "named.length === 0 ? others : $&",
     },
   ],
@@ -17,7 +17,7 @@ export const persistence = {
   ignorePositions: [
     {
       file: "ring/placement/resumption.ts",
-      code: "newest([...named, ...others.filter(competes(assignment, named, states))])",
+      code: "newest([...named, ...others.filter(nonHolderFilter(assignment, named, states))])",
       becomes: "named",
     },
   ],

@@ -9,7 +9,7 @@ export const ring = {
   unsealByTimer: [
     {
       file: "ring/ownership/ownership.ts",
-      code: "ownershipEpoch.handover.sentOn = base.epoch;",
+      code: "ownershipEpoch.handover.sentOnEpoch = base.epoch;",
       becomes: `$& this.#options.runtime.after(300, () => {
           if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#resumeServing(ownershipEpoch);
         });`,
@@ -75,13 +75,13 @@ export const ring = {
   ],
   /** A compare-and-set without an answer is taken as failed. */
   timeoutIsFailure: [
-    { file: "ring/membership/membership.ts", within: "#whoseRecord", becomes: 'return "others";' },
+    { file: "ring/membership/membership.ts", within: "#checkRecordOwner", becomes: 'return "others";' },
     { file: "ring/partition-map/map-store.ts", code: "unconfirmed++;", becomes: "return;" },
     {
       file: "ring/ownership/ownership.ts",
       code: "() => this.check()",
       becomes: `() => {
-          for (const { ownershipEpoch: { handover } } of this.#current()) if (handover) handover.sentOn = undefined;
+          for (const { ownershipEpoch: { handover } } of this.#current()) if (handover) handover.sentOnEpoch = undefined;
           this.check();
         }`,
     },

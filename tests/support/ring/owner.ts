@@ -4,7 +4,7 @@
  */
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
 import type { PeerIdentity } from "../../../src/peers/messages.ts";
-import type { OwnersChanges } from "../../../src/ring/ownership/gathered-changes.ts";
+import type { ChangeRequest } from "../../../src/ring/ownership/gathered-changes.ts";
 import type { PartitionsHook } from "../../../src/ring/ownership/hooks.ts";
 import { Ownership } from "../../../src/ring/ownership/ownership.ts";
 import type { PartitionHost, Release } from "../../../src/ring/ownership/partition-host.ts";
@@ -133,7 +133,7 @@ export class Owner {
   isLeased = true;
   hasLeft = false;
   /** Sends an owner's changes to the coordinator, as in a large cluster. */
-  gather: (asked: OwnersChanges) => Promise<void> = () =>
+  gather: (asked: ChangeRequest) => Promise<void> = () =>
     Promise.reject(new Error("there is no coordinator"));
   readonly bucket: FaultyBucket;
   readonly mapStore: MapStore;
