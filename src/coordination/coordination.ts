@@ -101,7 +101,7 @@ export interface BucketOptions {
    */
   readonly leaseMs?: number;
   /** Keys that are renewed continually. Their latest writes may be lost if all writers lose power. */
-  readonly unsyncedKeys?: readonly string[];
+  readonly volatileKeys?: readonly string[];
   /** Whether an update only renews the value. Watches may receive renewals later than other changes. */
   readonly isRenewal?: (before: Uint8Array, after: Uint8Array) => boolean;
 }

@@ -36,7 +36,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const { leaseMs } = config;
   const members = await open(`${clusterName}-members`, { leaseMs, isRenewal: isRenewalOf });
   const bucket = await open(`${clusterName}-ring`, {
-    unsyncedKeys: [coordinatorKey],
+    volatileKeys: [coordinatorKey],
     isRenewal: isRenewalOf,
   });
   const isClient = config.role === "client";

@@ -125,11 +125,11 @@ export class FolderBucket implements Bucket {
 
   async #write(key: string, edit: Edit, isExpected: Condition): Promise<WriteResult> {
     requireKey(key);
-    const { leaseMs, root, unsyncedKeys = [] } = this.#options;
+    const { leaseMs, root, volatileKeys = [] } = this.#options;
     const revisions = this.#revisions;
     try {
       const result = this.#compareAndSet(key, edit, isExpected);
-      if (!result.written || leaseMs !== undefined || unsyncedKeys.includes(key)) return result;
+      if (!result.written || leaseMs !== undefined || volatileKeys.includes(key)) return result;
       await syncFolder(revisions.path);
       this.#requireGeneration(revisions);
       return result;
