@@ -1,4 +1,7 @@
-/** A fixed-window rate limiter that has no native implementation, against a real redis-server, driven as in `redis.mjs`. */
+/**
+ * A fixed-window rate limiter that has no native implementation, against a real redis-server, driven as in `redis.mjs`.
+ * Each argument and `redis.call` crosses between WebAssembly and JavaScript.
+ */
 import { createHash } from "node:crypto";
 import { load, pair, startRedisServer } from "./redis.mjs";
 import { measure } from "./support/compare.mjs";

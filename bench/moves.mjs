@@ -4,6 +4,9 @@
  * baseline is a Redis full sync of the same entries at its fastest: no compression, and no waiting for other
  * replicas. The three cases alternate and are compared by time per megabyte. Meanwhile, 500 gets per second
  * go to both nodes, or to the Redis primary.
+ *
+ * Slow gets coincide with full garbage collections on the receiver. Node's socket buffers trigger one for about every
+ * 35 MB received, and no public API reuses them on an accepted TLS connection.
  */
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";

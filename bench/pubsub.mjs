@@ -1,6 +1,7 @@
 /**
  * Pub/sub on three nodes with default settings, against one redis-server. Publishers connect to the first node, and each
  * node has one subscriber. A measurement ends when every subscriber has received every message.
+ * Three processes handle each message and two match each pattern, against one for Redis.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";

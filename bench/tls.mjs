@@ -1,5 +1,5 @@
 /**
- * The cost of TLS.
+ * The cost of TLS. `node:tls` costs more per read and write than a GET does, so pipelining matters.
  * - ringcache's Redis server against redis-server, both driven by `redis-benchmark --tls`, as in `redis.mjs`.
  * - `GET /health` over HTTPS against HTTP, with 64 keep-alive connections.
  * - A routed get over links secured with the cluster secret or with certificates, against unencrypted links.

@@ -6,6 +6,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { findProgram } from "../../scripts/programs.mjs";
 import { freePort, startProgram } from "./processes.mjs";
 
 const readyMsMax = 10_000;
@@ -98,7 +99,7 @@ export const serverNames = Object.keys(servers);
 /** The version of that server, or undefined if it isn't installed. */
 export function versionOf(name) {
   const [flag, pattern] = servers[name].version;
-  const { stdout, stderr } = spawnSync(name, [flag], { encoding: "latin1" });
+  const { stdout, stderr } = spawnSync(findProgram(name) ?? name, [flag], { encoding: "latin1" });
   return pattern.exec(`${stdout}${stderr}`)?.[1];
 }
 
@@ -106,7 +107,7 @@ export function versionOf(name) {
 export async function growthOf(name, entries, keyOf, value) {
   const { args, usesPort = false, before, set, after, count } = servers[name];
   const port = usesPort ? await freePort() : undefined;
-  const program = startProgram(name, (folder) => args(folder, port));
+  const program = startProgram(findProgram(name), (folder) => args(folder, port));
   try {
     const socket = await connected(port ?? `${program.folder}/socket`, program);
     // Read from the start: a server that acknowledges every write stalls if its replies aren't consumed.
