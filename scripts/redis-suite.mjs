@@ -20,7 +20,7 @@ const units = [
 /** A test that is silent for longer is considered hung. */
 const silentMsMax = 600_000;
 
-/** Tests that fail because of a difference documented in docs/redis.md, each with the reason. */
+/** Tests that fail because of a difference documented in docs/reference/redis.md, each with the reason. */
 const differences = [
   [
     /^Lazy Expire - (fields are|HLEN|verify)|HSCAN with mostly expired|RENAME hash with fields|converts to ht and active/,

@@ -5,62 +5,90 @@ import { fileURLToPath } from "node:url";
 
 export const root = fileURLToPath(new URL("..", import.meta.url));
 
-const docs = (...names: string[]): string[] => names.map((name) => `docs/${name}.md`);
+const pagesIn = (folder: string, names: string[]): string[] =>
+  names.map((name) => `docs/${folder}/${name}.md`);
 
-/** The menu: files of the repository, by group. */
+/** The menu: files of the repository, by section. */
 export const menu: Readonly<Record<string, readonly string[]>> = {
-  Usage: [
-    "README.md",
-    ...docs(
-      "tutorial",
-      "concepts",
-      "library",
-      "query-cache",
-      "query-results",
-      "recipes",
-      "redis",
-      "migrating",
-      "http",
-      "ring",
-    ),
-  ],
-  Operations: docs(
-    "deployment",
+  Start: ["README.md", ...pagesIn("start", ["tutorial", "concepts", "is-it-for-me"])],
+  Guides: pagesIn("guides", [
+    "caching",
+    "queries",
+    "query-results",
+    "sessions",
+    "rate-limits",
+    "locks",
+    "express-and-fastify",
+    "nestjs",
+    "nextjs",
+    "nuxt",
+    "fetch",
+    "testing",
+    "deploying",
+    "hosting",
+    "servers",
+    "redis-clients",
+    "migrating",
+  ]),
+  Operations: pagesIn("operations", [
+    "sizing",
     "coordination",
-    "nats",
-    "postgres",
+    "network",
+    "monitoring",
     "security",
-    "memory",
-    "scaling",
     "persistence",
     "backups",
-    "upgrades",
-    "monitoring",
-    "traces",
-    "failures",
     "recovery",
-  ),
-  Reference: docs("api", "redis-commands", "options", "errors", "logs", "metrics", "benchmarks"),
-  Internals: docs(
-    "architecture",
-    "internals/ring",
-    "internals/folder",
-    "internals/postgres",
-    "internals/query-cache",
-    "internals/requests",
-    "internals/thread",
-    "internals/transactions",
-    "internals/scripts",
-    "internals/pubsub",
-    "internals/replication",
-    "internals/storage",
-    "internals/persistence",
-    "internals/protocols",
-  ),
-  Project: [
-    "CONTRIBUTING.md",
-    ...docs("testing", "dependencies"),
+    "upgrading",
+  ]),
+  Troubleshooting: ["docs/troubleshooting.md"],
+  Reference: [
+    ...pagesIn("reference", [
+      "api",
+      "library",
+      "lifecycle",
+      "adapter-api",
+      "adapters",
+      "query-cache",
+      "ring",
+      "options",
+      "http",
+      "redis",
+      "redis-commands",
+      "import-export",
+      "memory",
+      "data-folders",
+      "failures",
+      "postgres",
+      "nats",
+      "errors",
+      "logs",
+      "metrics",
+      "alerts",
+      "traces",
+    ]),
     "CHANGELOG.md",
+  ],
+  Explanation: pagesIn("explanation", ["guarantees", "benchmarks"]),
+  Contributing: [
+    "CONTRIBUTING.md",
+    "docs/contributing/architecture.md",
+    ...pagesIn("contributing/internals", [
+      "ring",
+      "folder",
+      "postgres",
+      "query-cache",
+      "requests",
+      "thread",
+      "transactions",
+      "scripts",
+      "pubsub",
+      "replication",
+      "storage",
+      "persistence",
+      "protocols",
+    ]),
+    ...pagesIn("contributing", ["succession", "testing", "dependencies"]),
     "SECURITY.md",
     "CODE_OF_CONDUCT.md",
   ],
@@ -68,7 +96,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
 
 export const files: readonly string[] = Object.values(menu).flat();
 
-/** Where the site has a file of the repository. Those in `docs` lie at the top there, beside `SECURITY.md`, which therefore has another name. */
+/** The path of a repository file on the site, whose root holds the contents of `docs`. */
 export function pageOf(file: string): string {
   if (file === "README.md") return "index.md";
   if (file === "SECURITY.md") return "reporting.md";

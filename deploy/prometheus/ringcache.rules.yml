@@ -1,4 +1,4 @@
-# Alerting rules for ringcache. docs/monitoring.md describes the response to each.
+# Alerting rules for ringcache. docs/reference/alerts.md describes the response to each.
 # They expect the nodes to be scraped as the job "ringcache", and one cluster per value of the label `cluster`, if you set one.
 groups:
   - name: ringcache

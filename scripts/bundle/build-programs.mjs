@@ -98,7 +98,7 @@ function literalOf(chunks) {
  */
 function moduleOf(name, literal) {
   const fileName = `thread/${name}-program.js`;
-  const header = "// The thread of sharedCache executes this text. See docs/dependencies.md.";
+  const header = "// The thread of sharedCache executes this text. See docs/contributing/dependencies.md.";
   const source = `${header}\nexport function ${name}Program() {\nreturn ${literal};\n}\n`;
   return { fileName, source: withPositions(fileName, source) };
 }

@@ -62,7 +62,7 @@ export const rules = {
         only: `nodeId coordinator clients featureLevel stats table isMember state
           partitionFor nodeFor nodeForPartition ownsKey serves holds ownedPartitions onOwn onRelease
           handle call callOwner broadcast waitForNodes waitForPartitions rebalance drain close stop`,
-        others: "Internal. Use the members that `docs/ring.md` lists.",
+        others: "Internal. Use the members that `docs/reference/ring.md` lists.",
       },
       members: { join: "Use `joinRing`.", map: "Use `table`." },
     },

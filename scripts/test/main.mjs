@@ -132,7 +132,7 @@ if (!isListing && plan.runs.length > 0) {
   const isCi = !["", "0", "false"].includes(process.env.CI ?? "");
   const { lines, ok } = summarize(results, { tier, isCi });
   if (results.length === 0)
-    console.log(`\nNo test of the ${tier} tier matches. docs/testing.md lists the tiers.`);
+    console.log(`\nNo test of the ${tier} tier matches. docs/contributing/testing.md lists the tiers.`);
   // The end of the output may be all that is kept of a run.
   console.log(`\n${[...notes, ...lines].join("\n")}`);
   process.exitCode = ok ? 0 : 1;

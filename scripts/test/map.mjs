@@ -34,7 +34,7 @@ const tls = inTests("security", "tls/", "credentials/rotation", "credentials/sec
 const monitoring = ["tests/operations/monitoring/", "tests/cli/status"];
 const packaging = ["tests/package/"];
 const houseRules = ["tests/repository/tidy", "tests/docs/reference-pages", "tests/package/public-api"];
-const pages = [...houseRules, ...inTests("docs", "site", "examples")];
+const pages = [...houseRules, ...inTests("docs", "site", "manual", "benchmark-page", "examples")];
 const runbooks = [...inTests("docs", "runbooks", "recovery-runbooks"), "tests/coordination/new-store"];
 const tutorial = inTests("docs", "tutorial", "shop");
 const applications = ["tests/library/", "tests/adapters/session", ...inTests("docs", "recipes/", "tutorial")];
@@ -128,7 +128,7 @@ export const suitesByPath = {
   "src/testing.ts": ["src/testing", "src/adapters/", ...packaging],
   "src/users/": ["src/users/", security, "tests/http/dashboard/login", compatibility],
 
-  "README.md": [...pages, "tests/package/install", "tests/docs/walkthrough"],
+  "README.md": [...pages, ...queryRecipes, ...inTests("docs", "runbooks", "walkthrough")],
   "CHANGELOG.md": pages,
   "CODE_OF_CONDUCT.md": pages,
   "CONTRIBUTING.md": pages,
@@ -140,15 +140,19 @@ export const suitesByPath = {
     "tests/security/documentation",
     "tests/operations/deploy/",
   ],
-  "docs/http.md": ["src/http/documentation", `${compatibility}surface`],
-  "docs/nats.md": ["tests/coordination/nats/refusals", "tests/security/credentials/rotation"],
-  "docs/postgres.md": ["tests/coordination/postgres/refusals", "tests/security/credentials/rotation"],
-  "docs/upgrades.md": [deployments],
-  "docs/recipes.md": [...applications, "tests/adapters/next/"],
-  "docs/query-cache.md": [...queryRecipes, "tests/query-cache/schema-tools"],
-  "docs/query-results.md": queryRecipes,
-  "docs/tutorial.md": tutorial,
-  "site/": ["tests/docs/site"],
+  "docs/reference/http.md": ["src/http/documentation", `${compatibility}surface`],
+  "docs/reference/nats.md": ["tests/coordination/nats/refusals", "tests/security/credentials/rotation"],
+  "docs/reference/postgres.md": [
+    "tests/coordination/postgres/refusals",
+    "tests/security/credentials/rotation",
+  ],
+  "docs/operations/upgrading.md": [deployments],
+  "docs/guides/": [...applications, "tests/package/install", "tests/adapters/next/"],
+  "docs/guides/queries.md": [...queryRecipes, "tests/query-cache/schema-tools"],
+  "docs/guides/query-results.md": queryRecipes,
+  "docs/start/tutorial.md": tutorial,
+  "site/": pages,
+  "bench/results.json": ["tests/docs/benchmark-page"],
   "examples/": [...pages, ...tutorial, ...deployedExamples],
   "deploy/": [...inTests("operations", "deploy/", "monitoring/metrics"), deployments],
   "bench/": ["tests/repository/bench"],

@@ -1,5 +1,5 @@
 // @ts-check
-/** Turns the arguments of `main.mjs` into what it runs. `docs/testing.md` describes them. */
+/** Turns the arguments of `main.mjs` into what it runs. `docs/contributing/testing.md` describes them. */
 import { commitOf } from "../revision.mjs";
 import { fail } from "../setup.mjs";
 import { changedPaths, touchedFiles } from "./changes.mjs";

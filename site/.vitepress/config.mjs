@@ -53,6 +53,16 @@ const style = `
   .VPDoc .container { max-width: 1400px !important; }
 `;
 
+function itemOf(file) {
+  const text = file === "README.md" ? "Overview" : /^# (.*)$/m.exec(textOf(file))[1];
+  return { text, link: `/${pageOf(file)}` };
+}
+
+function sectionOf([text, group]) {
+  if (group.length === 1) return { text, link: itemOf(group[0]).link, items: [] };
+  return { text, items: group.map(itemOf), collapsed: text !== "Start" && text !== "Guides" };
+}
+
 export default defineConfig({
   title: name,
   description,
@@ -76,13 +86,11 @@ export default defineConfig({
   },
   themeConfig: {
     search: { provider: "local" },
-    outline: [2, 3],
-    sidebar: Object.entries(menu).map(([text, group]) => ({
+    nav: ["Guides", "Troubleshooting", "Reference"].map((text) => ({
       text,
-      items: group.map((file) => ({
-        text: file === "README.md" ? "Overview" : /^# (.*)$/m.exec(textOf(file))[1],
-        link: `/${pageOf(file)}`,
-      })),
+      link: itemOf(menu[text][0]).link,
     })),
+    outline: [2, 3],
+    sidebar: Object.entries(menu).map(sectionOf),
   },
 });

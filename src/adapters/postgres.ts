@@ -1,4 +1,4 @@
-/** `ringcache/postgres`: cached queries that PostgreSQL invalidates. `docs/internals/query-cache.md` describes the mechanism. */
+/** `ringcache/postgres`: cached queries that PostgreSQL invalidates. `docs/contributing/internals/query-cache.md` describes the mechanism. */
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
 import { described, requireFunction, requireOptions } from "../config/options.ts";

@@ -42,7 +42,7 @@ export interface RingcacheDriver {
   dispose(): Promise<void>;
 }
 
-/** Nitro expects a driver as the default export. The methods can't use `this`, because unstorage calls them unbound. */
+/** Creates the driver. It is the default export, as Nitro expects, and its methods work unbound, as unstorage calls them. */
 export default function ringcacheDriver(options: RingcacheDriverOptions = {}): RingcacheDriver {
   // A Nitro mount also names its `driver` among the options.
   const { base: mountBase, ttl, driver: _, ...rest }: RingcacheDriverOptions & { driver?: string } = options;

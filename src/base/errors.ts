@@ -3,7 +3,7 @@ import { brand } from "./brand.ts";
 
 /**
  * Every error that a user can encounter, with its stable code, its HTTP status and its meaning.
- * `docs/errors.md` is generated from it.
+ * `docs/reference/errors.md` is generated from it.
  */
 export const errorTable = {
   // Invalid or unauthorized requests.

@@ -1,6 +1,9 @@
 /** Options of a node after validation; `bounds.ts` has their bounds. */
 export interface NodeConfig {
-  /** The node's ID, unique in the cluster. A data folder keeps its first ID. */
+  /**
+   * The node's ID. One that is taken fails with NODE_ID_IN_USE, so an old and a new process can't share it. A data folder
+   * keeps its first ID.
+   */
   readonly node: string;
   /** A `"member"` stores entries. A `"client"` stores none, so no data moves when it starts or stops. */
   readonly role: Role;
@@ -17,7 +20,7 @@ export interface NodeConfig {
   readonly peerPort: number;
   /**
    * The host at which other nodes reach this one. Empty: derived from the bind address and the coordination
-   * store's address.
+   * store's address. A wrong one fails with PORT_UNUSABLE or JOIN_REFUSED.
    */
   readonly advertiseHost: string;
   /**
@@ -59,7 +62,7 @@ export interface NodeConfig {
   readonly requestDeadlineMs: number;
   /** How often a node renews its lease. */
   readonly heartbeatMs: number;
-  /** How long a node may be unresponsive before it is declared dead. At least two heartbeats. */
+  /** How long a node may be unresponsive before it is declared dead. At least two heartbeats. May differ between nodes. */
   readonly leaseMs: number;
   /**
    * How long startup may take, from connecting to the coordination store until the node is admitted to the
@@ -70,7 +73,7 @@ export interface NodeConfig {
   readonly drainTimeoutMs: number;
   /**
    * Restart grace period: how long the cluster waits before it replaces a stopped node that has its entries
-   * on disk.
+   * on disk, or an unresponsive one with the last copy of a partition.
    */
   readonly recoveryWaitMs: number;
   /** Default: `restart`. A ring without a cache always waits. */

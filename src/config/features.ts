@@ -1,6 +1,6 @@
 /**
  * Every feature that an earlier release lacks, with the feature level that introduced it. A released level never
- * changes. `docs/internals/protocols.md` explains how to add a feature.
+ * changes. `docs/contributing/internals/protocols.md` explains how to add a feature.
  */
 const levels = {
   // Release 0.2.0

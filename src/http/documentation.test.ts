@@ -29,8 +29,8 @@ const measures: Measures = {
   },
 };
 
-describe("docs/http.md", () => {
-  const page = readFileSync(new URL("../../docs/http.md", import.meta.url), "utf8");
+describe("docs/reference/http.md", () => {
+  const page = readFileSync(new URL("../../docs/reference/http.md", import.meta.url), "utf8");
 
   it("lists the correct HTTP status for every error code", () => {
     const rows = [...page.matchAll(/^\| (\d{3}) \| (.*) \|$/gm)].flatMap(([, status, codes]) =>

@@ -224,9 +224,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Invalidates all entries with any of the tags, at a cost that depends on the matching entries. Tags are global: it
-   * affects all namespaces. Once it resolves, no read returns those entries again. Rejects if a partition is
-   * unreachable; retrying is safe.
+   * Invalidates all entries with any of the tags, in all namespaces. It visits every partition, even if no entry has
+   * a tag, so it costs much more than `delete`. Once it resolves, no read returns those entries again. Rejects if a
+   * partition is unreachable; retrying is safe.
    */
   invalidateTag(tag: string | readonly string[], options?: InvalidateOptions): Promise<void> {
     return this.#keptAlive(invalidateTag(this.#scope, tag, options));

@@ -26,7 +26,7 @@ export const createCacheOptionNames: readonly string[] = [...nodeOptionNames, ..
 const joinModes = ["wait", "background"] as const;
 
 /**
- * Most applications should use `sharedCache`; `docs/library.md` lists the exceptions. Starts a cache node on this
+ * Most applications should use `sharedCache`; `docs/reference/library.md` lists the exceptions. Starts a cache node on this
  * thread and resolves once it has joined the ring. Call `bindToProcess`, or `close` before exiting, to hand over its
  * data. Throws OPTION_INVALID, COORDINATION_UNAVAILABLE, COORDINATION_REFUSED, NODE_ID_IN_USE, PARTITIONS_MISMATCH,
  * PORT_UNUSABLE, and DEADLINE_EXCEEDED if it hasn't joined within `startTimeoutMs`. With `data`, also throws

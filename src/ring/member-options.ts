@@ -38,7 +38,7 @@ export class Embedded {
 brand(Embedded, "Embedded");
 
 /**
- * `docs/api.md` lists defaults and bounds. `advertiseHost` defaults to the address from which this machine reaches the
+ * `docs/reference/api.md` lists defaults and bounds. `advertiseHost` defaults to the address from which this machine reaches the
  * coordination store. An address that doesn't belong to this node is rejected.
  */
 export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageConfig>> {
@@ -52,7 +52,7 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
    * nats://localhost:4222.
    */
   readonly nats?: string | Embedded;
-  /** Files for authenticating with NATS, in addition to any credentials in the URL. */
+  /** The paths `{ creds, nkey, ca, cert, key }` for NATS, read for each connection. They add to any credentials in the URL. */
   readonly natsFiles?: NatsFiles;
   /** The JetStream domain, if JetStream is behind a leaf node. */
   readonly natsDomain?: string;
@@ -65,11 +65,11 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
    * `tlsFiles` (`"certificate"`), or not at all (`"off"`, the default for loopback links with a coordination folder).
    */
   readonly peerTls?: PeerTls;
-  /** This node's certificate, private key and CA bundle. */
+  /** The paths `{ cert, key, ca }` of this node's certificate, private key and CA bundle, reloaded on change. */
   readonly tlsFiles?: CertificateFiles;
-  /** A file with the peer link secret, which overrides the secret in the coordination store. */
+  /** A file with the peer link secret, which overrides the secret in the coordination store. Reloaded on change. */
   readonly secretFile?: string;
-  /** A pino-compatible logger. Default: only lasting faults are reported, as process warnings. */
+  /** A pino-compatible logger, whose exceptions become warnings. Default: only lasting faults are reported, as process warnings. */
   readonly log?: Log;
   /** @deprecated Use `advertiseRedisCluster`. */
   readonly advertiseRedis?: string;

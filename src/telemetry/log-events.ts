@@ -1,6 +1,6 @@
 /**
  * The catalog of all log events, with the stable name, level, fields and meaning of each. The compiler checks
- * every {@link Log} call against it, and a test keeps `docs/logs.md` in step with it. A field whose name ends
+ * every {@link Log} call against it, and a test keeps `docs/reference/logs.md` in step with it. A field whose name ends
  * in `?` is optional.
  */
 export type LogLevel = "debug" | "info" | "warn" | "error";

@@ -1,4 +1,4 @@
-/** The steps of `docs/coordination.md` that move a cluster from one coordination store to another. */
+/** The steps of `docs/operations/coordination.md` that move a cluster from one coordination store to another. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -112,7 +112,7 @@ describe.concurrent("a new NATS server", () => {
     let store = await newNats(context);
     const withDisks = await start(pair, undefined, store);
     expect(await valuesAt(withDisks[0]!)).toEqual(keys);
-    const [backup, restore] = printedCommands("coordination.md", "Moving to another store");
+    const [backup, restore] = printedCommands("operations/coordination.md", "Moving to another store");
     let running = withDisks;
     for (const label of ["first", "second"]) {
       const values = await changeAll(running[0]!, label);

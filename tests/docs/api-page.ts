@@ -1,4 +1,4 @@
-/** Generates `docs/api.md` from the library's built type declarations and their doc comments. */
+/** Generates `docs/reference/api.md` from the library's built type declarations and their doc comments. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { withDeprecations } from "../../scripts/bundle/public-api.mjs";
@@ -69,6 +69,7 @@ function memberLines(members: readonly Member[]): string[] {
 
 /** Replaces declarations that are too long to show, or that only refer to a constant which isn't exported. */
 const summaries: Readonly<Record<string, string>> = {
+  MembersLostPolicy: '= "restart" | "wait"',
   errorTable: ": Record<ErrorCode, { readonly status: number; readonly meaning: string }>",
   EvictionPolicy: `= ${evictionPolicies.map((policy) => `"${policy}"`).join(" | ")}`,
 };
@@ -82,18 +83,18 @@ const details: Readonly<Record<string, string>> = {
 - \`near\` is off by default, and there is no Redis server for \`redisUrl()\`.
 - \`coordination\` defaults to \`"nats://localhost:4222"\`.
 - An unnamed member, also of \`joinRing\`, takes the ID \`node-1\` if that is free and the cluster has no \`ringcache start\` servers.
-- It opens only \`data.dir\` itself, not the subfolders of a [pool](persistence.md#a-pool-of-workers).
+- It opens only \`data.dir\` itself, not the subfolders of a [pool](data-folders.md#a-pool-of-workers).
 - It still accepts \`nats\`, \`maxMemoryBytes\` and \`advertiseRedis\`, the deprecated names of \`coordination\`, \`maxMemory\` and \`advertiseRedisCluster\`.`,
 };
 
-function declarationOf(name: string, source: string): Member & { readonly members: Member[] } {
-  const start = String.raw`^${comment}export (?:declare )?(class|interface|type|function|const) ${name}\b`;
+export function declarationOf(name: string, source: string): Member & { readonly members: Member[] } {
+  const start = String.raw`^${comment}(?:export |declare |default )+(class|interface|type|function|const) ${name}\b`;
   // A declaration ends before the next unindented line or at the end of the file.
   const found = new RegExp(`${start}([\\s\\S]*?)(?=\\n(?:/|export|declare|$(?![\\s\\S])))`, "m").exec(source);
   if (found === null) throw new Error(`${name} isn't declared where it is exported from`);
   const [, commented, kind, rest] = found as unknown as [string, string | undefined, string, string];
   const isOpen = kind === "class" || kind === "interface";
-  const whole = isOpen ? source.slice(found.index).match(/^export[^{]*\{\n([\s\S]*?)^\}/m) : null;
+  const whole = isOpen ? source.slice(found.index).match(/^(?:export|declare)[^{]*\{\n([\s\S]*?)^\}/m) : null;
   const head = isOpen ? rest.slice(0, rest.indexOf("{")) : (summaries[name] ?? rest);
   return {
     name,
@@ -103,7 +104,7 @@ function declarationOf(name: string, source: string): Member & { readonly member
   };
 }
 
-function chapterOf({ name, declaration, text, members }: ReturnType<typeof declarationOf>): string[] {
+export function chapterOf({ name, declaration, text, members }: ReturnType<typeof declarationOf>): string[] {
   const advice = adviceOf(text);
   if (advice !== undefined) return [`## ${name}`, "", `**Deprecated.** ${advice}`, ""];
   return [
@@ -196,7 +197,8 @@ export function apiPage(root: string): string {
     "# API reference",
     "",
     "Import these declarations from `ringcache`. `sharedCache`, `Cache` and their main options come first; the rest is in",
-    "alphabetical order. See the [library guide](library.md) for concepts and the [recipes](recipes.md) for examples.",
+    "alphabetical order. The [guides](../guides/caching.md) have examples, and [Library behaviour](library.md) the exact rules.",
+    "The other entry points are in the [adapter API](adapter-api.md) and [the ring](ring.md).",
     "",
     "Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",
     "",

@@ -4,6 +4,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { files, menu } from "../../site/pages.ts";
 import { freePort } from "../support/free-port.ts";
 import { Cluster, Program, settled } from "../support/processes/node-process.ts";
 import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
@@ -11,7 +12,7 @@ import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 // Inside the package, so that importing `ringcache` resolves to the build.
 const folder = join(root, ".artefacts", "documentation");
-const pages = ["README.md", "docs/library.md", "docs/recipes.md", "docs/ring.md"];
+const pages = files.filter((file) => !menu.Contributing!.includes(file));
 
 interface Block {
   readonly name: string;
@@ -25,6 +26,9 @@ const blocks = pages.flatMap((page) => {
     return { name: `${page.replace(/\W+/g, "-")}-${line}`, text: match[1]! };
   });
 });
+
+const needsServers = ({ text }: Block): boolean => text.includes('role: "client"');
+const standalone = blocks.filter((block) => !needsServers(block));
 
 let nats: NatsServer;
 beforeAll(async () => {
@@ -47,7 +51,7 @@ test.each(["NATS", "a folder"])(
   },
   (store) => {
     const coordination = store === "NATS" ? nats.url : join(folder, ".ringcache");
-    for (const { name, text } of blocks) {
+    for (const { name, text } of standalone) {
       // Give each block its own cluster name.
       const own = `coordination: ${JSON.stringify(coordination)}, platform: ${JSON.stringify(name)}, `;
       const here = text
@@ -55,7 +59,7 @@ test.each(["NATS", "a folder"])(
         .replace(/((?:shared|create)Cache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
       writeFileSync(join(folder, `${name}.ts`), here);
     }
-    expect(runBlocks(blocks)).toMatch(/^5 from /m);
+    expect(runBlocks(standalone)).toMatch(/^5 from /m);
   },
 );
 
@@ -90,24 +94,20 @@ test("the README's first example runs as two processes that share a value", asyn
   expect(first.program.stderr + second.program.stderr).toBe("");
 });
 
-test("the README's examples run in order, on the cluster that it starts", { timeout: 300_000 }, async () => {
-  const server = await startNatsServer();
-  const cluster = new Cluster(server.url);
-  onTestFinished(() => cluster.end().then(() => server.stop()));
+test("the guide's client replaces a value that the command has stored on three servers", {
+  timeout: 300_000,
+}, async () => {
+  const cluster = new Cluster(join(folder, "servers"));
+  onTestFinished(() => cluster.end());
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((node) => cluster.start(node)));
   await settled(nodes);
   const cli = (...args: string[]) =>
     run("dist/cli/main.js", ...args, "--url", `http://127.0.0.1:${nodes[0]!.httpPort}`);
   expect(cli("set", "user:1", "Alice", "--ttl", "60").status).toBe(0);
-  const examples = blocks.filter(({ name }) => name.startsWith("README"));
-  for (const { name, text } of examples) {
-    // Only the server's address and the folder's place differ from the page.
-    const here = text
-      .replace("nats://localhost:4222", server.url)
-      .replace("./.ringcache", join(folder, "readme"));
-    writeFileSync(join(folder, `${name}.ts`), here);
-  }
-  expect(runBlocks(examples)).toBe("{ name: 'Alice' }\n{ name: 'Bob' }\n");
+  const examples = blocks.filter(needsServers);
+  for (const { name, text } of examples)
+    writeFileSync(join(folder, `${name}.ts`), text.replace("./.ringcache", cluster.nats));
+  expect(runBlocks(examples)).toBe("{ name: 'Bob' }\n");
   await settled(nodes);
   expect(cli("get", "user:1").output).toContain('{"name":"Bob"}');
 });

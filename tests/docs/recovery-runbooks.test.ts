@@ -26,7 +26,7 @@ const ready = (node: NodeProcess) =>
 
 /** Returns the outcome of the last command. `flag` is added to `restore`. */
 async function restoreAttic({ shell }: Deployment, id: string, node: NodeProcess, flag = "") {
-  const [inspect, restore] = printedCommands("recovery.md", "The attic").map((line) =>
+  const [inspect, restore] = printedCommands("operations/recovery.md", "The attic").map((line) =>
     line.replaceAll("DIR", id),
   );
   expect(await shell(inspect!)).toMatchObject({ code: 0 });
@@ -152,7 +152,7 @@ describe.concurrent("disks", () => {
     const node = nodes[0]!;
     const owners = await Promise.all(keys.map((key) => node.http.request("GET", `/owner?key=${key}`)));
     await nodes[2]!.kill();
-    const [list, giveUp] = printedCommands("recovery.md", "Giving up a lost disk");
+    const [list, giveUp] = printedCommands("operations/recovery.md", "Giving up a lost disk");
     await eventually(
       () => shell(list!, node),
       ({ code, text }) => code === 1 && text.includes("waiting for node-3"),
@@ -186,7 +186,7 @@ describe.concurrent("backups", () => {
   test("a backup restores every value into another cluster", async (context) => {
     const { nodes, shell, start } = await deploy(context, ["node-1"]);
     const [other] = await start(["other-1"], ["--platform", "other"]);
-    for (const line of printedCommands("backups.md", "Backups")) {
+    for (const line of printedCommands("operations/backups.md", "Backups")) {
       const local = line
         .replace("http://node-1:8080", urlOf(nodes[0]!))
         .replace("http://other-1:8080", urlOf(other!));
@@ -203,7 +203,7 @@ describe.concurrent("backups", () => {
   test("a different --partitions is refused with an explanation, and the documented procedure changes the count", async (context) => {
     const members = ids.slice(0, 2);
     const { nodes, path, shell, spawn, start } = await deploy(context, members, ["--partitions", "64"]);
-    const [backup, restore] = printedCommands("backups.md", "Changing the partition count");
+    const [backup, restore] = printedCommands("operations/backups.md", "Changing the partition count");
     expect(await shell(backup!.replace("URL", urlOf(nodes[0]!)))).toMatchObject({ code: 0 });
     await stopAll(nodes);
     const refused = spawn("node-1", ["--data", path("node-1"), "--partitions", "256"]);

@@ -1,8 +1,8 @@
 /** Keeps the generated pages equal to their sources. Regenerate them with `npx vitest run tests/docs/reference-pages.test.ts -u`. */
 import { readFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { parseAst } from "rolldown/parseAst";
 import { expect, test } from "vitest";
+import { root, textOf } from "../../site/pages.ts";
 import { errorTable } from "../../src/base/errors.ts";
 import { type Option, optionNames, options } from "../../src/cli/args/options.ts";
 import { sharedCacheOptionNames } from "../../src/library/shared-cache.ts";
@@ -11,6 +11,7 @@ import { type LogEventEntry, logEvents } from "../../src/telemetry/log-events.ts
 import { processMetrics } from "../../src/telemetry/metrics/process.ts";
 import { queryMetrics } from "../../src/telemetry/metrics/query-metrics.ts";
 import { metricTable } from "../../src/telemetry/metrics/table.ts";
+import { adapterChapters, entryPoints } from "./adapter-api-page.ts";
 import { apiPage } from "./api-page.ts";
 
 const generatedFrom = (source: string): string =>
@@ -34,7 +35,7 @@ const commandGroups: Readonly<Record<string, string>> = {
   cluster: "Cluster",
 };
 
-test("docs/redis-commands.md lists every command of the Redis server", async () => {
+test("docs/reference/redis-commands.md lists every command of the Redis server", async () => {
   // A container such as CLIENT has no handler; its subcommands are listed instead.
   const commands = Object.entries(commandDefinitions)
     .filter(([, { handle }]) => handle !== undefined)
@@ -62,10 +63,10 @@ test("docs/redis-commands.md lists every command of the Redis server", async () 
     "",
     ...sections,
   ].join("\n");
-  await expect(page).toMatchFileSnapshot("../../docs/redis-commands.md");
+  await expect(page).toMatchFileSnapshot("../../docs/reference/redis-commands.md");
 });
 
-test("docs/errors.md is the table of errors", async () => {
+test("docs/reference/errors.md is the table of errors", async () => {
   const rows = Object.entries(errorTable).map(
     ([code, { status, meaning }]) => `| \`${code}\` | ${status} | ${meaning} |`,
   );
@@ -83,10 +84,10 @@ test("docs/errors.md is the table of errors", async () => {
     ...rows,
     "",
   ].join("\n");
-  await expect(page).toMatchFileSnapshot("../../docs/errors.md");
+  await expect(page).toMatchFileSnapshot("../../docs/reference/errors.md");
 });
 
-test("docs/logs.md is the table of log events", async () => {
+test("docs/reference/logs.md is the table of log events", async () => {
   const rows = Object.entries(logEvents).map(([event, entry]) => {
     const { level, fields, meaning }: LogEventEntry = entry;
     const described = Object.entries(fields).map(([name, what]) => `\`${name.replace("?", "")}\`: ${what}`);
@@ -115,8 +116,9 @@ test("docs/logs.md is the table of log events", async () => {
     "",
     "Without a `log`, the library emits one process warning for each kind of lasting fault, such as a failed disk, an expiring",
     "certificate, or a loaded value that can't be stored. An outage counts after 30 s, and a failure that is retried counts if it keeps recurring.",
-    "A failed join, a dead thread and unconfirmed writes at exit warn even with a `log`. The warnings' `name` is `RingcacheWarning`.",
+    "A failed join, a dead thread and unconfirmed writes at exit warn even with a `log`. These warnings have the `name` `RingcacheWarning`.",
     'Node prints them to stderr, and passes them to `process.on("warning")`.',
+    "[Troubleshooting](../troubleshooting.md#warning-codes) explains each code.",
     "",
     "## Events",
     "",
@@ -131,7 +133,7 @@ test("docs/logs.md is the table of log events", async () => {
     ...rows,
     "",
   ].join("\n");
-  await expect(page).toMatchFileSnapshot("../../docs/logs.md");
+  await expect(page).toMatchFileSnapshot("../../docs/reference/logs.md");
 });
 
 /** One row of the options page. */
@@ -154,9 +156,11 @@ function optionRow(name: string, option: Option<unknown>): string {
   return `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`.replaceAll("|  |", "| |");
 }
 
-test("docs/options.md is the table of options", async () => {
+test("docs/reference/options.md is the table of options", async () => {
   const page = [
-    "# Options",
+    "# Command-line options",
+    "",
+    "`ringcache --help` lists the commands. The library has [its own options](api.md#sharedcacheoptions).",
     "",
     "Write an option as `--name VALUE` or `--name=VALUE`, with one dash or two. If an option is repeated, the last value wins.",
     "The command line overrides environment variables, and an empty variable counts as unset. Everything after `--` is a",
@@ -171,7 +175,7 @@ test("docs/options.md is the table of options", async () => {
     "",
     "**A flag that has no effect**, such as `--fsync` without `--data`, causes a warning on stderr. One that leaves the target",
     "or the permissions in doubt, such as `--url` with `--coordination`, is a usage error, although `recover` only warns. See",
-    "[Connecting a command](monitoring.md#connecting-a-command).",
+    "[Connecting a command](../operations/monitoring.md#connecting-a-command).",
     "",
     "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",
     "trailing line break is removed. An unknown `RINGCACHE_` variable causes a warning on stderr.",
@@ -197,10 +201,10 @@ test("docs/options.md is the table of options", async () => {
     ...optionNames.map((name) => optionRow(name, options[name])),
     "",
   ].join("\n");
-  await expect(page).toMatchFileSnapshot("../../docs/options.md");
+  await expect(page).toMatchFileSnapshot("../../docs/reference/options.md");
 });
 
-test("docs/metrics.md is the table of metrics", async () => {
+test("docs/reference/metrics.md is the table of metrics", async () => {
   const cell = (words: string): string => words.replaceAll("|", "\\|");
   const head = ["| metric | labels | description | advice |", "|---|---|---|---|"];
   const chapters = Object.entries({ ...metricTable, "Cached queries": queryMetrics }).flatMap(
@@ -225,8 +229,8 @@ test("docs/metrics.md is the table of metrics", async () => {
     "# Metrics",
     "",
     "Every node serves these metrics in the Prometheus text format at `GET /metrics`. Labels never contain keys or client",
-    "addresses. For alerts and dashboards, see [Monitoring](monitoring.md). The metrics of cached queries appear only in",
-    "`cache.metrics()` of a process that has a [query cache](query-cache.md).",
+    "addresses. For alerts and dashboards, see [Monitoring](../operations/monitoring.md). The metrics of cached queries appear only in",
+    "`cache.metrics()` of a process that has a [query cache](../guides/queries.md).",
     "",
     generatedFrom("src/telemetry/metrics/"),
     "",
@@ -241,23 +245,23 @@ test("docs/metrics.md is the table of metrics", async () => {
     ...ofProcess,
     "",
   ].join("\n");
-  await expect(page).toMatchFileSnapshot("../../docs/metrics.md");
+  await expect(page).toMatchFileSnapshot("../../docs/reference/metrics.md");
 });
 
-test("docs/api.md has one section for each export of the package, types included", () => {
+test("docs/reference/api.md has one section for each export of the package, types included", () => {
   const read = (path: string): string => readFileSync(new URL(path, import.meta.url), "utf8");
   const exported = parseAst(read("../../src/index.ts"), { lang: "ts" }).body.flatMap((statement) => {
     if (statement.type !== "ExportNamedDeclaration" || statement.declaration !== null)
       throw new Error("src/index.ts must list its exports by name");
     return statement.specifiers.map(({ exported }) => ("name" in exported ? exported.name : exported.value));
   });
-  const sections = [...read("../../docs/api.md").matchAll(/^## (.+)$/gm)].map(([, name]) => name);
+  const sections = [...read("../../docs/reference/api.md").matchAll(/^## (.+)$/gm)].map(([, name]) => name);
   expect(exported).toContain("createCache");
   expect(sections.sort()).toEqual(exported.sort());
 });
 
 test("the API reference describes every option that sharedCache accepts, the common ones first", () => {
-  const page = apiPage(fileURLToPath(new URL("../..", import.meta.url)));
+  const page = apiPage(root);
   const chapter = page.split(/^## /m).find((text) => text.startsWith("SharedCacheOptions\n"))!;
   const namesIn = (text: string) => [...text.matchAll(/^- `(\w+)\??: [^`]+`: \S/gm)].map(([, name]) => name);
   expect(namesIn(chapter).sort()).toEqual([...sharedCacheOptionNames].sort());
@@ -268,14 +272,28 @@ test("the API reference describes every option that sharedCache accepts, the com
 });
 
 test("the API reference omits internal members, and gives the replacement for deprecated names", () => {
-  const page = apiPage(fileURLToPath(new URL("../..", import.meta.url)));
+  const page = apiPage(root);
   expect(page).not.toMatch(/serveScripts|tryRead|`sign\b|@deprecated/);
   expect(page).toContain("| `close` | Simulates a crash. Use `cache.close()`");
   expect(page).toContain("## NodeSnapshot\n\n**Deprecated.**");
 });
 
-test("docs/api.md matches the library's type declarations", async () => {
-  await expect(apiPage(fileURLToPath(new URL("../..", import.meta.url)))).toMatchFileSnapshot(
-    "../../docs/api.md",
-  );
+test("docs/reference/api.md matches the library's type declarations", async () => {
+  await expect(apiPage(root)).toMatchFileSnapshot("../../docs/reference/api.md");
+});
+
+test("docs/reference/adapter-api.md matches the type declarations of every adapter", async () => {
+  const exported = Object.keys(JSON.parse(textOf("package.json")).exports).map((path) => path.slice(2));
+  expect([...Object.keys(entryPoints), "", "ring", "package.json"].sort()).toEqual(exported.sort());
+  const page = [
+    "# Adapter API",
+    "",
+    "These are the functions and options of each adapter. A store also has the methods that its framework defines.",
+    "[Adapter behaviour](adapters.md) and [Query cache](query-cache.md) have the exact rules.",
+    "",
+    generatedFrom("src/adapters/"),
+    "",
+    ...adapterChapters(root),
+  ].join("\n");
+  await expect(page).toMatchFileSnapshot("../../docs/reference/adapter-api.md");
 });

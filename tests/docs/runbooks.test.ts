@@ -1,4 +1,4 @@
-/** The procedures of docs/security.md, deployment.md and upgrades.md, with the commands as printed. */
+/** The procedures of the manual for running, securing and restarting servers, with the commands as printed. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import { connect } from "@nats-io/transport-node";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { expectEntries, writeEntries } from "../support/clients/numbered-entries.ts";
 import { freePort } from "../support/free-port.ts";
-import { Cluster, type NodeProcess, settled } from "../support/processes/node-process.ts";
+import { Cluster, type NodeProcess, Program, settled } from "../support/processes/node-process.ts";
 import { commandsOf, inlineCommand, Shell, sectionOf } from "../support/runbook.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
 
@@ -29,8 +29,37 @@ const urlOf = ({ httpPort }: NodeProcess): string => `http://127.0.0.1:${httpPor
 const startAs = (command: string): Promise<NodeProcess> =>
   cluster.add(shell.spawn(command, { node: "node-1", nats: cluster.nats })).serving();
 
+test.each([
+  [
+    "../README.md",
+    "Three servers",
+    /"value":"Alice".*Alice\n.*"owner":"node-.*"deleted":true.*"node_id":"node-1"/s,
+  ],
+  ["guides/servers.md", "Running servers", /"success":true.*Alice\n/s],
+])("the three servers of %s share a key", async (page, heading, expected) => {
+  const nats = await startNatsServer();
+  onTestFinished(() => nats.stop());
+  const ports = new Map<string, number>();
+  for (const port of ["8081", "8082", "8083", "6381", "6382", "6383"]) ports.set(port, await freePort());
+  const commands = commandsOf(page, heading)
+    .filter((line) => !line.startsWith("nats-server"))
+    .map((line) => line.replace("npx ", "").replace(/(808|638)\d/g, (port) => String(ports.get(port))));
+  for (const [i, command] of commands.slice(0, 3).entries()) {
+    const args = command.replace("./.ringcache", join(dir, "store")).split(" ").slice(1);
+    const store = args.includes("--coordination") ? [] : ["--nats", nats.url];
+    const server = new Program([...args, ...store]);
+    onTestFinished(async () => void (await server.kill()));
+    await expect
+      .poll(async () => (await fetch(`http://localhost:${ports.get(`808${i + 1}`)}/ready`)).ok)
+      .toBe(true);
+  }
+  const output = await shell.succeed(["set -e", ...commands.slice(3)].join("\n"));
+  expect(output).toMatch(expected);
+  expect(output).toMatch(/^state +healthy$/m);
+});
+
 test("adding users gives each the permissions that the manual describes", async () => {
-  const commands = commandsOf("security.md", "Users");
+  const commands = commandsOf("operations/security.md", "Users");
   writeFileSync(join(dir, "password.txt"), "from-file\n");
   for (const command of commands.slice(0, -1)) await shell.succeed(command, "as-typed\n");
   shell.placeholders[":6379"] = "127.0.0.1:0";
@@ -45,7 +74,7 @@ test("adding users gives each the permissions that the manual describes", async 
 });
 
 test("a node serves TLS with a development certificate, and renews it without a restart", async () => {
-  const [make, start, status] = commandsOf("security.md", "TLS") as [string, string, string];
+  const [make, start, status] = commandsOf("operations/security.md", "TLS") as [string, string, string];
   await shell.succeed(make);
   const node = await startAs(start);
   shell.placeholders["8080"] = String(node.httpPort);
@@ -65,7 +94,7 @@ test("the peer secret moves from NATS to a file, and is then replaced", async ()
   await writeEntries(nodes[0]!, 1);
 
   // What the two `nats kv` commands do.
-  const bucket = inlineCommand("security.md", "Between nodes", "nats kv ls").split(" ").at(-1);
+  const bucket = inlineCommand("operations/security.md", "Between nodes", "nats kv ls").split(" ").at(-1);
   const admin = await connect({ servers: nats.url });
   onTestFinished(() => admin.close());
   const { streams } = await jetstreamManager(admin);
@@ -81,7 +110,9 @@ test("the peer secret moves from NATS to a file, and is then replaced", async ()
     nodes[i] = await start(id, "--secret-file", file);
     await nodes[i].logged("ready");
   }
-  const fresh = (await shell.succeed(inlineCommand("security.md", "Between nodes", "openssl"))).trim();
+  const fresh = (
+    await shell.succeed(inlineCommand("operations/security.md", "Between nodes", "openssl"))
+  ).trim();
   for (const [step, lines] of [[old, fresh], [fresh, old], [fresh]].entries()) {
     writeFileSync(file, `${lines.join("\n")}\n`);
     for (const node of nodes) {
@@ -104,8 +135,10 @@ test("nodes with disks are removed one after the other, and the last has every v
   for (const [round, node] of leaving.entries()) {
     await writeEntries(node, round);
     shell.placeholders.URL = urlOf(node);
-    await shell.succeed(inlineCommand("deployment.md", "Stopping a node", "ringcache drain"));
-    said.push(await shell.succeed(inlineCommand("deployment.md", "Stopping a node", "ringcache rebalance")));
+    await shell.succeed(inlineCommand("guides/servers.md", "Stopping a node", "ringcache drain"));
+    said.push(
+      await shell.succeed(inlineCommand("guides/servers.md", "Stopping a node", "ringcache rebalance")),
+    );
     expect((await node.exited).code).toBe(0);
     await expectEntries(last, round);
   }
@@ -116,7 +149,7 @@ test("nodes with disks are removed one after the other, and the last has every v
 });
 
 test("systemd's ExecStartPost paces a rolling restart, and ends when the node has exited", async () => {
-  const [, wait] = /^ExecStartPost=(.*)$/m.exec(sectionOf("upgrades.md", "Rolling restarts"))!;
+  const [, wait] = /^ExecStartPost=(.*)$/m.exec(sectionOf("operations/upgrading.md", "Rolling restarts"))!;
   const startUnit = async (id: string, ...args: string[]) => {
     const http = `127.0.0.1:${await freePort()}`;
     const node = cluster.spawn(id, { http, args });

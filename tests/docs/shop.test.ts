@@ -10,7 +10,9 @@ import { Program } from "../support/processes/node-process.ts";
 import { root } from "../support/upstream.ts";
 
 const waitMs = 90_000;
-const script = /^npm run example -- (\S+)$/m.exec(readFileSync(join(root, "docs/tutorial.md"), "utf8"))![1]!;
+const script = /^npm run example -- (\S+)$/m.exec(
+  readFileSync(join(root, "docs/start/tutorial.md"), "utf8"),
+)![1]!;
 
 async function workerOf(page: Page): Promise<number> {
   const text = await page.locator("#connection", { hasText: "Connected" }).textContent();

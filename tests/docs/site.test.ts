@@ -2,6 +2,7 @@
  * Checks the documentation's menu and links. The site builder (`npm run docs`) also detects dead links, but
  * isn't installed for tests.
  */
+import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
@@ -47,14 +48,28 @@ test("every link in the documentation points to an existing file and heading", (
   expect(dead.map(({ file, link }) => `${file}: ${link}`)).toEqual([]);
 });
 
+test("every page and heading that a message, comment or deployment file names exists", () => {
+  const pattern = `("[A-Z][A-Za-z ]+" in (ringcache's )?.?)?docs/[a-z/-]+[.]md(#[a-z-]+)?`;
+  const args = ["grep", "-Eoh", pattern, "--", ".", ":!*.md"];
+  const mentions = execFileSync("git", args, { cwd: root, encoding: "utf8" }).trim().split("\n");
+  expect(mentions).toContain('"Queues" in docs/guides/redis-clients.md');
+  const dead = mentions.filter((mention) => {
+    const [, heading = "", path, anchor = anchorOf(heading)] = /^(?:"(.*)".*)?(docs[^#]+)(?:#(.*))?/.exec(
+      mention,
+    )!;
+    return !files.includes(path!) || (anchor !== "" && !anchorsIn(path!).includes(anchor));
+  });
+  expect(dead).toEqual([]);
+});
+
 test("site links point to the page, or to GitHub for files that aren't pages", () => {
-  expect(siteLink("docs/http.md", "../README.md#limits", {})).toBe("/#limits");
-  expect(siteLink("README.md", "docs/http.md", {})).toBe("/http.md");
-  expect(siteLink("docs/http.md", "#ready", {})).toBe("#ready");
-  expect(siteLink("docs/http.md", "https://nats.io/", {})).toBe("https://nats.io/");
-  expect(siteLink("docs/deployment.md", "../deploy/Dockerfile", {})).toBeUndefined();
+  expect(siteLink("docs/reference/http.md", "../../README.md#limits", {})).toBe("/#limits");
+  expect(siteLink("README.md", "docs/reference/http.md", {})).toBe("/reference/http.md");
+  expect(siteLink("docs/reference/http.md", "#ready", {})).toBe("#ready");
+  expect(siteLink("docs/reference/http.md", "https://nats.io/", {})).toBe("https://nats.io/");
+  expect(siteLink("docs/guides/deploying.md", "../../deploy/Dockerfile", {})).toBeUndefined();
   const env = { GITHUB_REPOSITORY: "somebody/cache", GITHUB_SHA: "abc" };
-  expect(siteLink("docs/deployment.md", "../deploy/Dockerfile", env)).toBe(
+  expect(siteLink("docs/guides/deploying.md", "../../deploy/Dockerfile", env)).toBe(
     "https://github.com/somebody/cache/blob/abc/deploy/Dockerfile",
   );
 });

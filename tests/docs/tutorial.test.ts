@@ -1,5 +1,5 @@
 /**
- * Follows docs/tutorial.md with the page's own files and commands. Only the ports differ, and the packages are linked
+ * Follows docs/start/tutorial.md with the page's own files and commands. Only the ports differ, and the packages are linked
  * instead of installed, so their commands run without `npx`. `tests/package` covers the installation.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
@@ -13,7 +13,7 @@ import { Shell } from "../support/runbook.ts";
 import { PostgresServer } from "../support/servers/postgres.ts";
 import { installProject, root } from "../support/upstream.ts";
 
-const page = readFileSync(join(root, "docs/tutorial.md"), "utf8");
+const page = readFileSync(join(root, "docs/start/tutorial.md"), "utf8");
 const waitMs = 90_000;
 
 /** Executes the page's `sh` blocks in order, in a folder of its own. */

@@ -171,7 +171,7 @@ test("local counters don't retain the strings that their keys were sliced from",
 });
 
 test("the rate limit recipe sends few requests for its general limit, allowed or denied, and one for each login", async () => {
-  const [app] = await twoProcesses(recipe("Rate limits and feature flags"));
+  const [app] = await twoProcesses(recipe("Rate limits in Express"));
   const origin = await app.listen();
   const costOf = async (count: number, method: string, path: string, status: number): Promise<number> => {
     const before = await app.operations();

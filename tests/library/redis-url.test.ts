@@ -273,7 +273,7 @@ test("BullMQ gets an error that names the recipe, and stores no part of a job", 
   // BullMQ warns about the eviction policy.
   const warn = vi.spyOn(console, "warn").mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
-  const advice = /BullMQ needs streams.*PostgreSQL backend, see "Queues" in docs\/recipes.md/;
+  const advice = /BullMQ needs streams.*PostgreSQL backend, see "Queues" in docs\/guides\/redis-clients.md/;
   const options = { connection: { url }, prefix: "jobs" };
   const queue = new Queue("mail", options);
   await expect(queue.add("welcome", {})).rejects.toThrow(advice);

@@ -42,8 +42,8 @@ describe.each([
   ["git", fromGit],
   ["tarball", fromTarball],
 ])("%s installation", (source, project) => {
-  test("runs the README's example", async () => {
-    const example = /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8"))![1]!;
+  test("runs the first example of the caching guide", async () => {
+    const example = /```ts\n(.*?)```/s.exec(readFileSync(join(root, "docs/guides/caching.md"), "utf8"))![1]!;
     writeFileSync(join(project, "example.mjs"), (await transform(example, { loader: "ts" })).code);
     const output = await run(project, process.execPath, ["example.mjs"], { FORCE_COLOR: "0" });
     expect(output).toBe("{ name: 'Alice' }\n");

@@ -16,12 +16,10 @@ const filesIn = (name: string): string[] =>
 const entryPoints = Object.keys(JSON.parse(read("package.json")).exports)
   .filter((path) => !path.endsWith(".json"))
   .map((path) => `ringcache${path.slice(1)}`);
-/** The pages that teach. The reference, upgrade notes, measurements and contributor pages have to name everything. */
+/** The pages that teach. The API reference and the contributor pages have to name everything. */
 const manual = [
   "README.md",
-  ...filesIn("docs").filter((path) =>
-    /^docs\/(?!api|upgrades|benchmarks|architecture|testing)[\w-]+\.md$/.test(path),
-  ),
+  ...filesIn("docs").filter((path) => /^docs\/(?!reference\/api|contributing\/).+\.md$/.test(path)),
 ];
 const examples = filesIn("examples").filter(
   (path) => path.endsWith(".mjs") && !path.includes("node_modules"),
@@ -156,7 +154,7 @@ test("one paragraph of the manual mentions createCache, and no example does", ()
       .filter((text) => !text.startsWith("#") && /createCache(?! as createManager)/.test(text))
       .map(() => path),
   );
-  expect(mentions).toEqual(["docs/library.md"]);
+  expect(mentions).toEqual(["docs/reference/library.md"]);
 });
 
 test("every near object in the manual and the examples sets frozen", () => {

@@ -1,4 +1,4 @@
-/** A file system that forgets what wasn't synced, as a machine does that loses its power: LazyFS over FUSE. `docs/testing.md` says how to build it. */
+/** A file system that forgets what wasn't synced, as a machine does that loses its power: LazyFS over FUSE. `docs/contributing/testing.md` says how to build it. */
 import { execFileSync, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";

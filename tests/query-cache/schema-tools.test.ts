@@ -1,4 +1,4 @@
-/** Tools that make the database match a model, with and without the settings of docs/query-cache.md. */
+/** Tools that make the database match a model, with and without the settings of docs/guides/queries.md. */
 import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";

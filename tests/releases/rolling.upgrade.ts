@@ -62,7 +62,7 @@ async function replace(stage: Stage, endpoint: Endpoint, script?: string): Promi
   await begin(stage, endpoint, script);
 }
 
-/** As `docs/upgrades.md` advises: a busy 0.1.0 node closes connections with unread requests when it stops. */
+/** As the changelog advises: a busy 0.1.0 node closes connections with unread requests when it stops. */
 async function takeOutOfRotation(endpoint: Endpoint): Promise<void> {
   endpoint.state = "leaving";
   await expect.poll(() => endpoint.pending).toBe(0);

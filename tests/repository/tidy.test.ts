@@ -116,8 +116,8 @@ test("no folder of tests or scripts has more than 25 files", () => {
   expect([...new Set(parents)].filter(isCrowded)).toEqual([]);
 });
 
-test("tests holds only the folders that docs/testing.md lists, and the recorded costs", () => {
-  const page = readFileSync(join(root, "docs", "testing.md"), "utf8");
+test("tests holds only the folders that docs/contributing/testing.md lists, and the recorded costs", () => {
+  const page = readFileSync(join(root, "docs", "contributing", "testing.md"), "utf8");
   const listed = [...page.matchAll(/^\| `([a-z-]+)\/` \|/gm)].map((match) => match[1]);
   const found = new Set(sourcesUnder("tests", /^[^.]/).map(({ path }) => path.split("/")[1]));
   expect([...found].sort()).toEqual([...listed, "costs.json"].sort());
@@ -380,7 +380,7 @@ test("no type error is suppressed", () => {
 /** Splits identifiers, so that a pattern for a word also finds it inside a name. */
 const wordsOf = (text: string): string => text.replace(/([a-z\d])([A-Z])/g, "$1 $2").replaceAll("_", " ");
 
-/** The glossary in `docs/architecture.md` has the terms to use instead. */
+/** The glossary in `docs/contributing/architecture.md` has the terms to use instead. */
 const retiredWords =
   /\b(door|(door)?keeper|lineage|receipt|reign|office|standing|sighting|contacts|burial|bur(y|ied|ies)|onlooker|absences|landing|piece|tidier|outlet|patience|defect|planted|near cop(y|ie))s?\b/i;
 /** These have ordinary meanings elsewhere, so they are refused only in the identifiers of the core. */
@@ -466,14 +466,15 @@ test("the logged events are exactly those in the event table", () => {
   expect([...new Set(logged)].sort()).toEqual(Object.keys(logEvents).sort());
 });
 
-test("docs/upgrades.md is the only manual page that names a release or a feature level", () => {
+test("the manual leaves releases and feature levels to the changelog", () => {
   // The internals describe the level gates, and the reference pages are generated from the source.
-  const exempt = /^docs\/(internals\/|(upgrades|api|options|errors|logs|metrics)\.md)/;
+  const exempt =
+    /^docs\/(contributing\/(internals\/|succession)|reference\/(api|options|errors|logs|metrics)\.md)/;
   const release = /(?<![\d.])0\.[1-9]\d*\.[\dx]+(?!\.?\d)|\blevel(\]\([^)]*\))?\s+\d/gi;
   // The table and the list of tested Redis clients give the versions of other packages.
   const otherPackage = /^\|[^|\n]+\| [\d.]+ \||^- (Python|Rust): .*/gm;
   const releasesIn = (text: string) => text.replace(otherPackage, "").match(release) ?? [];
-  expect(releasesIn("From 0.4.0. Below [feature level](upgrades.md)\n6. Not 10.0.1.2.")).toHaveLength(2);
+  expect(releasesIn("From 0.4.0. Below [feature level](upgrading.md)\n6. Not 10.0.1.2.")).toHaveLength(2);
   const readme = { path: "README.md", text: readFileSync(join(root, "README.md"), "utf8") };
   const found = [readme, ...sourcesUnder("docs", /\.md$/)]
     .filter(({ path }) => !exempt.test(path))
@@ -481,12 +482,12 @@ test("docs/upgrades.md is the only manual page that names a release or a feature
   expect(found).toEqual([]);
 });
 
-test("docs/dependencies.md gives the reason for every dependency, and for no other", () => {
+test("docs/contributing/dependencies.md gives the reason for every dependency, and for no other", () => {
   const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
     dependencies: Record<string, string>;
     devDependencies: Record<string, string>;
   };
-  const page = readFileSync(join(root, "docs", "dependencies.md"), "utf8");
+  const page = readFileSync(join(root, "docs", "contributing", "dependencies.md"), "utf8");
   const rows = [...page.matchAll(/^\| `([^|]+)` \| \S.* \|$/gm)];
   const listed = rows.flatMap((match) => match[1]!.split("`, `"));
   const wanted = Object.keys({ ...manifest.dependencies, ...manifest.devDependencies });

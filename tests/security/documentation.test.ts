@@ -1,8 +1,8 @@
-/** Checks that docs/security.md links to existing tests for each network interface. */
+/** Checks that docs/contributing/testing.md links to existing tests for each network interface. */
 import { existsSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 
-const page = new URL("../../docs/security.md", import.meta.url);
+const page = new URL("../../docs/contributing/testing.md", import.meta.url);
 
 test("each cell of the security matrix links to an existing test, or says why there is none", () => {
   const rows = readFileSync(page, "utf8")

@@ -1,9 +1,9 @@
 /** A sample request for every HTTP route. */
 import { readFileSync } from "node:fs";
 
-/** Every request in docs/http.md, with sample values for its placeholders. */
+/** Every request in docs/reference/http.md, with sample values for its placeholders. */
 export const requests = [
-  ...readFileSync(new URL("../../docs/http.md", import.meta.url), "utf8").matchAll(
+  ...readFileSync(new URL("../../docs/reference/http.md", import.meta.url), "utf8").matchAll(
     /`(GET|POST|PUT|DELETE) (\/[^`]*)`(?=[^|]*\|)/g,
   ),
 ].map(([, method, path]) => ({

@@ -1,5 +1,5 @@
-/** The code blocks of docs/recipes.md, and of the recipes that end the pages on cached queries. */
-import { readFileSync } from "node:fs";
+/** The recipes: code blocks of the guides that run as printed. */
+import { menu, textOf } from "../../site/pages.ts";
 
 export interface Recipe {
   readonly heading: string;
@@ -23,12 +23,13 @@ function parse(page: string): Recipe[] {
   return blocks;
 }
 
-const read = (name: string): string => readFileSync(new URL(`../../docs/${name}`, import.meta.url), "utf8");
+/** These guides have commands and fragments, rather than whole programs. */
+const procedures = /(deploying|hosting|servers|migrating)\.md$/;
 
-export const recipes: readonly Recipe[] = [
-  read("recipes.md"),
-  ...["query-cache.md", "query-results.md"].map((name) => read(name).replace(/.*?^(?=## Recipes$)/ms, "")),
-].flatMap(parse);
+export const recipes: readonly Recipe[] = menu
+  .Guides!.filter((file) => !procedures.test(file))
+  .map(textOf)
+  .flatMap(parse);
 
 /** Call it with literals: `tests/docs/recipes/recipe-coverage.test.ts` searches for them. */
 export function recipe(heading: string, index = 0): string {

@@ -1,4 +1,4 @@
-/** Splits the cases of a test file between the tiers that `docs/testing.md` describes. */
+/** Splits the cases of a test file between the tiers that `docs/contributing/testing.md` describes. */
 
 /** `npm test` runs every `step`th case, and the full tier adds the rest. */
 export function casesOfTier<T>(cases: readonly T[], step: number): T[] {

@@ -1,4 +1,4 @@
-/** The table of session lifetimes in docs/recipes.md. The store's `ttl` is 30 minutes, and its `slack` 0 unless a test sets it. */
+/** The table of session lifetimes in docs/reference/adapters.md. The store's `ttl` is 30 minutes, and its `slack` 0 unless a test sets it. */
 import { describe, expect, test } from "vitest";
 import {
   addToCart,

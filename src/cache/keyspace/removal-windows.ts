@@ -1,6 +1,6 @@
 /**
  * The removals that have reached this node, but perhaps not yet all others. A load that begins in such a window may read
- * an entry that the removal is about to delete. See "Nested loads" in `docs/internals/requests.md`.
+ * an entry that the removal is about to delete. See "Nested loads" in `docs/contributing/internals/requests.md`.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 

@@ -1,6 +1,6 @@
 /**
  * Encodes slot locks as requests. Each is an atomic batch whose first operation names the lock: see
- * `docs/internals/transactions.md`.
+ * `docs/contributing/internals/transactions.md`.
  */
 import { slotCount, slotOf } from "../../ring/partition-map/slots.ts";
 import {

@@ -1,4 +1,4 @@
-/** Runs work on several partitions in isolation, by two-phase locking of slots: see `docs/internals/transactions.md`. */
+/** Runs work on several partitions in isolation, by two-phase locking of slots: see `docs/contributing/internals/transactions.md`. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";

@@ -1,5 +1,5 @@
 /**
- * Defines every command and option. The parser, validation, help and `docs/options.md` are all derived from
+ * Defines every command and option. The parser, validation, help and `docs/reference/options.md` are all derived from
  * these definitions. A flag overrides its environment variable, which overrides the default.
  */
 

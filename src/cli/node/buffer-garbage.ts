@@ -1,5 +1,5 @@
 /**
- * Keeps discarded buffers from taking a server beyond the container size in `docs/memory.md`. A large value passes through
+ * Keeps discarded buffers from taking a server beyond the container size in `docs/operations/sizing.md`. A large value passes through
  * several buffers outside the heap. V8 starts a collection only after 64 MB of them, and about as much again accumulates
  * before it ends. Close to that size, the collection is therefore started earlier, and very close to it, run at once.
  */

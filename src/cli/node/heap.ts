@@ -56,7 +56,7 @@ export function fixHeapGrowth(): void {
   if (maySet(/--heap.growing.percent/)) setFlagsFromString("--heap-growing-percent=200");
 }
 
-/** Keeps garbage within the container size that `docs/memory.md` gives, for the rest of the process's life. */
+/** Keeps garbage within the container size that `docs/operations/sizing.md` gives, for the rest of the process's life. */
 export function limitGarbage(runtime: Runtime, budget: BufferBudget, memoryLimitBytes: () => number): void {
   padTransitBuffers();
   const buffers = new BufferGarbage(

@@ -99,7 +99,7 @@ function refusalMessage(error: Error, location: string): string | undefined {
     return `NATS at ${location} rejected a request (${error.message}): ${matched[1]}.`;
   if (error instanceof natsErrors.PermissionViolationError) {
     const verb = error.operation === "publish" ? "publish" : "subscribe";
-    return `NATS at ${location} doesn't permit this user to ${verb} to "${error.subject}": see docs/nats.md for the required permissions.`;
+    return `NATS at ${location} doesn't permit this user to ${verb} to "${error.subject}": see docs/reference/nats.md for the required permissions.`;
   }
   if (
     error instanceof natsErrors.AuthorizationError ||

@@ -26,7 +26,7 @@ const remediesByState: Readonly<Record<string, string>> = {
   [SqlState.invalidPassword]: checkCredentials,
   [SqlState.invalidAuthorization]: "check the user and the TLS parameters in the URL, and pg_hba.conf",
   [SqlState.unknownDatabase]: checkDatabase,
-  [SqlState.insufficientPrivilege]: "grant the privileges that docs/postgres.md lists",
+  [SqlState.insufficientPrivilege]: "grant the privileges that docs/reference/postgres.md lists",
   [SqlState.unknownColumn]: "another table has the name of ringcache's; set ringcache_schema in the URL",
   [SqlState.diskFull]: "free disk space on the server",
 };

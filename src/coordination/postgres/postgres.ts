@@ -1,4 +1,4 @@
-/** Coordination through PostgreSQL 13 or newer. `docs/internals/postgres.md` describes the mechanism. */
+/** Coordination through PostgreSQL 13 or newer. `docs/contributing/internals/postgres.md` describes the mechanism. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { plainAddress } from "../../net/addresses.ts";

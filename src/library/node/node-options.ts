@@ -84,7 +84,7 @@ export interface NodeOptions extends MemberOptions {
    * disabled, except with `sharedCache`.
    */
   readonly near?: false | NearOptions;
-  /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Default: `"s3-fifo"`. */
+  /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Use the same on all nodes. Default: `"s3-fifo"`. */
   readonly eviction?: EvictionPolicy;
   /** Glob patterns of keys that are never evicted, like `--no-evict` of a server. Must match on all members. */
   readonly noEvict?: readonly string[];

@@ -4,7 +4,7 @@
  */
 
 export const bullMqAdvice =
-  'BullMQ needs streams and blocking commands, which ringcache lacks: use its PostgreSQL backend, see "Queues" in docs/recipes.md';
+  'BullMQ needs streams and blocking commands, which ringcache lacks: use its PostgreSQL backend, see "Queues" in docs/guides/redis-clients.md';
 
 /** Workers wait on a queue's marker key, and listeners on its events. */
 const waitingCommand = /^(bzpopmin .*:marker|xread .*:events) /i;

@@ -1,4 +1,4 @@
-/** A Redis server's scripts: its cache, and the places where they run. See `docs/internals/scripts.md`. */
+/** A Redis server's scripts: its cache, and the places where they run. See `docs/contributing/internals/scripts.md`. */
 import { keptAlive, sleep } from "../../base/runtime.ts";
 import { aboutOf, type Member, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Call } from "../execution/call.ts";

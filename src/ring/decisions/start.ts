@@ -1,5 +1,5 @@
 /**
- * Whether a node may join, given what its data folder and the coordination store say. Pure; `docs/recovery.md` lists
+ * Whether a node may join, given what its data folder and the coordination store say. Pure; `docs/reference/data-folders.md` lists
  * the cases.
  */
 import type { SavedState } from "../partition-map/disks.ts";

@@ -1,5 +1,5 @@
 /**
- * Every metric that a node exposes. The reference in `docs/metrics.md` is generated from this list. Labels
+ * Every metric that a node exposes. The reference in `docs/reference/metrics.md` is generated from this list. Labels
  * never contain keys or clients, so the number of series is fixed, apart from those per peer and per
  * namespace, which are bounded.
  */

@@ -1,6 +1,6 @@
 /**
  * Three full nodes under a kernel memory limit, with far more data in flight than `--max-buffers`. Clients must wait and
- * see no errors, and each node must stay within the container size in `docs/memory.md`.
+ * see no errors, and each node must stay within the container size in `docs/operations/sizing.md`.
  */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -62,9 +62,9 @@ afterAll(async () => {
   await nats.stop();
 });
 
-/** The permissions block from docs/nats.md. */
+/** The permissions block from docs/reference/nats.md. */
 function documentedPermissions(): string {
-  const page = readFileSync(new URL("../../../docs/nats.md", import.meta.url), "utf8");
+  const page = readFileSync(new URL("../../../docs/reference/nats.md", import.meta.url), "utf8");
   return /^permissions \{[^`]*^\}/m.exec(page)![0];
 }
 

@@ -213,7 +213,7 @@ describe("privileges", () => {
   });
 
   test("the manual shows the same setup SQL as the error message", () => {
-    const page = readFileSync(new URL("../../../docs/postgres.md", import.meta.url), "utf8");
+    const page = readFileSync(new URL("../../../docs/reference/postgres.md", import.meta.url), "utf8");
     expect(page).toContain(setupSql("ringcache", "app"));
   });
 

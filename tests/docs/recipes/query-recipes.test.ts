@@ -1,4 +1,4 @@
-/** The recipes of docs/query-cache.md and docs/query-results.md, as printed, in two processes. */
+/** The recipes of docs/guides/queries.md and docs/guides/query-results.md, as printed, in two processes. */
 import { execFile } from "node:child_process";
 import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,6 +8,7 @@ import { beforeEach, expect, test } from "vitest";
 import { installDevelopmentTools, projectWith } from "../../support/processes/development-project.ts";
 import { filesOf, recipe } from "../../support/recipes.ts";
 import { beforeAllWith } from "../../support/requirements.ts";
+import { sectionOf } from "../../support/runbook.ts";
 import { PostgresServer } from "../../support/servers/postgres.ts";
 import { driver, twoProcessesIn } from "./recipe-process.ts";
 
@@ -54,7 +55,7 @@ function projectFor(text: string, files: Record<string, string> = {}): string {
   const project = projectWith(tools, {
     "package.json": '{ "type": "module" }',
     "app.mjs": `${text}import { cache } from "./queries.mjs";${driver}`,
-    ...filesOf(recipe("Recipes")),
+    ...filesOf(recipe("Caching computed results")),
     ...files,
   });
   symlinkSync(join(tools, ".bin"), join(project, "node_modules", ".bin"));
@@ -97,10 +98,20 @@ async function expectToFollowDatabase(project: string): Promise<void> {
   await expect.poll(() => one.evaluate("rename(1, 'Mug').catch(String)")).toBeUndefined();
 }
 
-test("a preloaded file caches the queries of an unchanged application", async () => {
+/** The README's lines, with the cache that its first example creates. */
+const readmeFile = `// cache.mjs
+  import { sharedCache } from "ringcache";
+  const cache = sharedCache({ coordination: "./.ringcache" });
+  ${/```js\n(.*?)```/s.exec(sectionOf("../README.md", "Automatic queries"))![1]!.replace('"users"', '"products"')}
+  export { cache, queries };`;
+
+test.each([
+  ["guide", recipe("Caching SQL queries")],
+  ["README", readmeFile],
+])("the file of the %s caches the queries of an unchanged application", async (_, text) => {
   await postgres.sql(`${createTable}; INSERT INTO products VALUES (1, 7, 'Kettle')`);
   const project = projectFor("", {
-    ...filesOf(recipe("Without changing the application")),
+    ...filesOf(text),
     "app.mjs": `import pg from "pg"; import { cache, queries } from "./cache.mjs";
       const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL }).on("error", () => {});${driver}`,
   });
@@ -116,7 +127,7 @@ test("a preloaded file caches the queries of an unchanged application", async ()
 
 test("queries through pg follow the database", async () => {
   await postgres.sql(createTable);
-  await expectToFollowDatabase(projectFor(recipe("pg")));
+  await expectToFollowDatabase(projectFor(recipe("Caching computed results", 1)));
 });
 
 test("queries through Drizzle follow the database after a migration with installSql() and a later push", async () => {

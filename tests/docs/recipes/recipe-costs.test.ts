@@ -22,7 +22,7 @@ async function expectCost(app: RecipeProcess, use: string | (() => Promise<unkno
 }
 
 test("cached queries send nothing, even while another process invalidates other tags", async () => {
-  const [app, other] = await twoProcesses(recipe("Caching queries and API calls"));
+  const [app, other] = await twoProcesses(recipe("Namespaces and tags"));
   const use = async () => {
     await other.evaluate('names.invalidateTag("org:8")');
     await app.evaluate('names.getOrSet("1", () => selectName("1"), { tags: ["org:7"] })');
@@ -56,11 +56,11 @@ test("a session without a library is read without a message, and updated with tw
 });
 
 test.each([
-  ["feature flags", recipe("Rate limits and feature flags", 1), 'flags.get("shop")', 0],
+  ["feature flags", recipe("Changing a value"), 'flags.get("shop")', 0],
   ["a lock", recipe("Locks"), '(await cache.lock("job", { ttl: "30s" })).release()', 2],
-  ["cache-manager", recipe("Keyv, cache-manager and NestJS"), 'manager.wrap("price", async () => 12)', 0],
-  ["NestJS", recipe("Keyv, cache-manager and NestJS", 1), 'app.get(Cache).wrap("price", async () => 12)', 0],
-  ["unstorage", recipe("Nuxt, Nitro and unstorage"), 'storage.getItem("greeting")', 0],
+  ["cache-manager", recipe("cache-manager"), 'manager.wrap("price", async () => 12)', 0],
+  ["NestJS", recipe("NestJS"), 'app.get(Cache).wrap("price", async () => 12)', 0],
+  ["unstorage", recipe("unstorage"), 'storage.getItem("greeting")', 0],
 ])("the recipe for %s sends no more than it must", async (_, text, use, operations) => {
   const [app] = await twoProcesses(text);
   await expectCost(app, use, operations);
@@ -70,7 +70,7 @@ test("a cached HTTP response is served without a message", async () => {
   const server = createServer((_, response) => response.setHeader("cache-control", "max-age=3600").end());
   onTestFinished(() => server.close().closeAllConnections());
   await once(server.listen(0, "127.0.0.1"), "listening");
-  const [app] = await twoProcesses(recipe("Responses to HTTP requests"));
+  const [app] = await twoProcesses(recipe("Caching fetch responses"));
   await expectCost(
     app,
     `(await fetch("http://127.0.0.1:${(server.address() as AddressInfo).port}/")).text()`,

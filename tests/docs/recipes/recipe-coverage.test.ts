@@ -18,6 +18,7 @@ test("every code block of the recipes is used by an application test", () => {
     .join();
   const calls = recipes.map(({ heading, index }) => `recipe("${heading}"${index === 0 ? "" : `, ${index}`})`);
   expect(calls).not.toEqual([]);
+  expect([...new Set(calls)]).toEqual(calls);
   expect(calls.filter((call) => !tests.includes(call))).toEqual([]);
 });
 

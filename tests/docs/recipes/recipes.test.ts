@@ -1,8 +1,9 @@
-/** The behaviour of the blocks in docs/recipes.md. Those of Next.js and Nitro run in the tests that build such servers. */
+/** The behaviour of the blocks in the guides. Those of Next.js and Nitro run in the tests that build such servers. */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { type AddressInfo, connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
+import { freePort } from "../../support/free-port.ts";
 import { recipe } from "../../support/recipes.ts";
 import { projectOf, RecipeProcess, twoProcesses } from "./recipe-process.ts";
 
@@ -22,8 +23,59 @@ async function expectTtl(app: RecipeProcess, write: string, key: string, minMs: 
   expect(expiresAt - beforeMs).toBeLessThan(maxMs + 2 * elapsedMs + 1_000);
 }
 
+test("the first recipe loads a value and removes it", async () => {
+  const app = new RecipeProcess(projectOf(recipe("Caching values")));
+  expect([await app.output(), await app.keys()]).toEqual(["{ name: 'Alice' }\n", []]);
+});
+
+test("the token recipe takes its TTL from the loaded value", async () => {
+  const startMs = Date.now();
+  const app = new RecipeProcess(projectOf(recipe("Stale values and refreshing")));
+  const { expiresAt } = await app.evaluate<{ expiresAt: number }>('cache.entry("token")');
+  expect(expiresAt).toBeGreaterThan(startMs + 289_000);
+  expect(expiresAt).toBeLessThan(Date.now() + 291_000);
+});
+
+test.each([
+  ["Express", recipe("An Express server")],
+  ["Fastify", recipe("A Fastify server")],
+])("the %s server shares a value, and hands it over on SIGTERM", async (_, text) => {
+  const project = projectOf(text);
+  const start = async () => {
+    const port = await freePort();
+    const app = new RecipeProcess(project, [`PORT=${port}`]);
+    await app.output();
+    return {
+      program: app.program,
+      product: async () => (await fetch(`http://localhost:${port}/products/1`)).json(),
+    };
+  };
+  const old = await start();
+  const product = { id: "1", loadedBy: old.program.pid };
+  expect(await old.product()).toEqual(product);
+  const next = await start();
+  old.program.signal("SIGTERM");
+  expect(await old.program.exited).toEqual({ code: 0, signal: null });
+  expect([await next.product(), old.program.stderr]).toEqual([product, ""]);
+});
+
+test("the rateLimit recipe counts the calls of all processes", async () => {
+  const [one, other] = await twoProcesses(recipe("Rate limits"));
+  expect([await one.output(), await other.output()]).toEqual(["true 2\n", "true 1\n"]);
+});
+
+test("the daily job runs once, also if its process has crashed since", async () => {
+  // A fixed date, so that the test passes at midnight too.
+  const [one, other] = await twoProcesses(recipe("Running a job once").replace("new Date()", "new Date(0)"));
+  const run = 'runDaily("mail", () => cache.increment("runs"))';
+  await one.evaluate(run);
+  await one.program.kill();
+  await other.evaluate(run);
+  expect(await other.evaluate('cache.get("runs")')).toBe(1);
+});
+
 test("the query recipe shares loaded values, serves stale ones and invalidates everywhere", async () => {
-  const [one, other] = await twoProcesses(recipe("Caching queries and API calls"));
+  const [one, other] = await twoProcesses(recipe("Namespaces and tags"));
   expect(await one.output()).toMatch(/^user 1\n.*'2' => 'user 2'.*'3' => 'user 3'/s);
   expect(await one.evaluate('Promise.all([names.has("1"), names.has("2")])')).toEqual([false, false]);
   await expectTtl(
@@ -97,7 +149,7 @@ test("the recipe without a session library keeps concurrent changes and a logout
 
 test("the rate limit recipe counts each limit separately, over all processes", async () => {
   const origins = await Promise.all(
-    (await twoProcesses(recipe("Rate limits and feature flags"))).map((app) => app.listen()),
+    (await twoProcesses(recipe("Rate limits in Express"))).map((app) => app.listen()),
   );
   const allowed = async (count: number, method: string, path: string): Promise<number> => {
     const responses = await Promise.all(
@@ -114,8 +166,8 @@ test("the rate limit recipe counts each limit separately, over all processes", a
 });
 
 const rateLimitRecipes = [
-  ["Express 4", recipe("Rate limits and feature flags").replace('from "express"', 'from "express4"')],
-  ["Express 5", recipe("Rate limits and feature flags")],
+  ["Express 4", recipe("Rate limits in Express").replace('from "express"', 'from "express4"')],
+  ["Express 5", recipe("Rate limits in Express")],
   ["Fastify", recipe("Rate limits in Fastify")],
 ];
 
@@ -161,7 +213,7 @@ test.each(rateLimitRecipes)(
 );
 
 test("the feature flag recipe keeps concurrent changes", async () => {
-  const apps = await twoProcesses(recipe("Rate limits and feature flags", 1));
+  const apps = await twoProcesses(recipe("Changing a value"));
   await Promise.all([..."abcd"].map((flag, i) => apps[i % 2]!.evaluate(`enable("${flag}")`)));
   expect(await apps[0].evaluate('flags.get("shop")')).toEqual({
     newCheckout: true,
@@ -188,8 +240,8 @@ test("the test recipe expires its entry without waiting", async () => {
 });
 
 test.each([
-  ["cache-manager", recipe("Keyv, cache-manager and NestJS"), "manager"],
-  ["NestJS", recipe("Keyv, cache-manager and NestJS", 1), "app.get(Cache)"],
+  ["cache-manager", recipe("cache-manager"), "manager"],
+  ["NestJS", recipe("NestJS"), "app.get(Cache)"],
 ])("the %s recipe shares values and removals", async (_, text, manager) => {
   const [one, other] = await twoProcesses(text);
   expect(await one.output()).toMatch(/12\n$/);
@@ -200,7 +252,7 @@ test.each([
 });
 
 test("the unstorage recipe shares items under its base, with its default TTL", async () => {
-  const [one, other] = await twoProcesses(recipe("Nuxt, Nitro and unstorage"));
+  const [one, other] = await twoProcesses(recipe("unstorage"));
   expect(await one.output()).toBe("{ text: 'Hello' }\n");
   await expectTtl(one, 'storage.setItem("item", [1])', "unstorage:app:item", 3_600_000);
   expect(await other.evaluate('storage.getItem("item")')).toEqual([1]);
@@ -208,7 +260,7 @@ test("the unstorage recipe shares items under its base, with its default TTL", a
 
 test("the Nuxt recipe gives Nitro the configuration that the Nitro server is tested with", () => {
   const configOf = (text: string): unknown => new Function(text.replace("export default", "return"))();
-  expect(configOf(recipe("Nuxt, Nitro and unstorage", 2))).toEqual({
+  expect(configOf(recipe("Nuxt, Nitro and unstorage"))).toEqual({
     nitro: configOf(recipe("Nuxt, Nitro and unstorage", 1)),
   });
 });
@@ -221,7 +273,7 @@ test("the undici recipe shares the responses of fetch and request until a POST",
   onTestFinished(() => server.close().closeAllConnections());
   await once(server.listen(0, "127.0.0.1"), "listening");
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`;
-  const [one, other] = await twoProcesses(recipe("Responses to HTTP requests"));
+  const [one, other] = await twoProcesses(recipe("Caching fetch responses"));
   const fetched = (method = "GET") => `(await fetch("${url}", { method: "${method}" })).text()`;
   expect(await one.evaluate(fetched())).toBe("1");
   await expect.poll(() => other.keys()).toHaveLength(1);

@@ -1,4 +1,4 @@
-/** The recipes for Redis libraries and queues in docs/recipes.md, with the real libraries. */
+/** The recipes for Redis libraries and queues in docs/guides/redis-clients.md, with the real libraries. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
@@ -25,7 +25,7 @@ const counters = {
 function createProject(): string {
   const project = projectOf(readFileSync(new URL("redis-libraries-app.mjs", import.meta.url), "utf8"));
   const recipes = [
-    recipe("Redis libraries"),
+    recipe("Redis clients"),
     recipe("socket.io"),
     recipe("GraphQL subscriptions"),
     recipe("express-rate-limit"),

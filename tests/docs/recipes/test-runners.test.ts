@@ -110,7 +110,7 @@ test("a Redis client that a Jest file leaves open doesn't fail the later files",
 test.each(["jest --runInBand", "vitest"])(
   "with the recipe, `%s` clears none of the server's entries",
   async (command) => {
-    const files = filesOf(recipe("Tests"));
+    const files = filesOf(recipe("Testing and development"));
     const project = projectWith(tools, { ...files, "other.test.js": files["visits.test.js"]! });
     const server = await startServer(project);
     await runTests(project, command);

@@ -109,7 +109,7 @@ test("the supplied PM2 file waits for a late NATS, and the manual's reload keeps
   onTestFinished(() => node.http.close());
   await writeEntries(node, 1);
   const before = (await processes()).map(({ pid }) => pid);
-  await shell.succeed(inlineCommand("upgrades.md", "Rolling restarts", "PM2_CONCURRENT_ACTIONS"));
+  await shell.succeed(inlineCommand("operations/upgrading.md", "Rolling restarts", "PM2_CONCURRENT_ACTIONS"));
   expect((await processes()).filter(({ pid }) => pid !== 0 && !before.includes(pid))).toHaveLength(3);
   await expectEntries(node, 1);
 });

@@ -10,6 +10,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 import { parseAllDocuments, parse as parseYaml } from "yaml";
 import { programPath } from "../../../scripts/programs.mjs";
+import { files } from "../../../site/pages.ts";
 import { parse } from "../../../src/cli/args/parse.ts";
 import { clientsPerPort } from "../../../src/cli/node/node-config.ts";
 import { buffersBytesOf } from "../../../src/net/buffer-budget.ts";
@@ -76,17 +77,21 @@ describe("metric names", () => {
   });
 
   test("the operations pages mention only existing metrics", () => {
-    const pages = ["deployment", "nats", "persistence", "recovery", "backups", "upgrades", "monitoring"];
-    expect(unknownMetrics(pages.map((page) => read(`docs/${page}.md`)).join("\n"))).toEqual([]);
+    const pages = files.filter((file) =>
+      /^docs\/(operations|troubleshooting|guides\/(deploying|hosting|servers)|reference\/(alerts|nats|data-folders))/.test(
+        file,
+      ),
+    );
+    expect(unknownMetrics(pages.map((page) => read(page)).join("\n"))).toEqual([]);
   });
 });
 
-test("docs/monitoring.md lists exactly the alerts in the rules file", () => {
+test("docs/reference/alerts.md lists exactly the alerts in the rules file", () => {
   const alerts = [...rules.matchAll(/- alert: (\S+)[\s\S]*?severity: (\S+)/g)].map(([, name, severity]) => [
     name,
     severity,
   ]);
-  const rows = [...read("docs/monitoring.md").matchAll(/^\| `(Ringcache\w+)` \| (\w+) \|/gm)];
+  const rows = [...read("docs/reference/alerts.md").matchAll(/^\| `(Ringcache\w+)` \| (\w+) \|/gm)];
   expect(rows.map(([, name, severity]) => [name, severity])).toEqual(alerts);
 });
 

@@ -93,7 +93,7 @@ test("status names the disks of pods that stopped together, and scale-in.sh keep
 
   const returned = await scaleOut(1, 3);
   expect(await run(script, "cache", "1")).toEqual(refusal("--backups 1 needs at least 2 pods"));
-  const printed = commandsOf("deployment.md", "Scaling in")
+  const printed = commandsOf("guides/servers.md", "Scaling in")
     .map((line) => line.replace(/ +#.*/, ""))
     .join("; ")
     .replace("monitor:PASSWORD", '"$RINGCACHE_USER"')

@@ -16,7 +16,7 @@ interface Difference {
 
 const isErrorWith = (node: Node, start: string): boolean => isError(node) && node.text!.startsWith(start);
 
-/** Each of these is documented in `docs/redis.md`. */
+/** Each of these is documented in `docs/reference/redis.md`. */
 const differences: readonly Difference[] = [
   {
     why: "WATCH compares values, so a key that was created and deleted again counts as unchanged",

@@ -1,6 +1,6 @@
 /**
  * Sends the same random commands to a real redis-server and, through one node, to a ringcache cluster.
- * Compares every reply byte by byte, and then the final data. `docs/redis.md` lists the known differences.
+ * Compares every reply byte by byte, and then the final data. `docs/reference/redis.md` lists the known differences.
  */
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, onTestFinished, test } from "vitest";

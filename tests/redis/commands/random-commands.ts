@@ -74,7 +74,7 @@ const float = fc.constantFrom(
 );
 const fraction = fc.constantFrom("0.5", "-0.1", "1.125e1", "3000", "3.14159265", "1e-7", "1e-3x");
 const index = fc.constantFrom("0", "1", "-1", "3", "-3", "10", "-100", "100", "x", "9223372036854775807");
-/** Either small, or too large for both servers. In between, their size limits differ; see `docs/redis.md`. */
+/** Either small, or too large for both servers. In between, their size limits differ; see `docs/reference/redis.md`. */
 const writeOffset = fc.constantFrom("0", "1", "5", "30", "-1", "x", "536870912", "9223372036854775807");
 /** Either long enough that no key expires during a sequence, or already expired, or invalid. */
 const seconds = fc.constantFrom("100", "1000", "100000", "0", "-1", "x", "", "9223372036854775807", "1.5");

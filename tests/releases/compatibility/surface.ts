@@ -74,7 +74,9 @@ async function tablesOf(folder: string): Promise<string[]> {
 
 /** Probes each documented path with an unsupported method: the reply lists the supported ones, and nothing is executed. */
 async function routesOf(folder: string, { url }: DevCluster): Promise<string[]> {
-  const page = readFileSync(join(folder, "docs", "http.md"), "utf8");
+  // Up to 0.6.0, the manual had no subfolders.
+  const paths = ["reference", "."].map((section) => join(folder, "docs", section, "http.md"));
+  const page = readFileSync(paths.find((path) => existsSync(path))!, "utf8");
   const lines: string[] = [];
   for (const [, path] of page.matchAll(/^\| `[A-Z]+ (\/[\w/]*)/gm)) {
     const response = await fetch(url + path, { method: "PATCH" });

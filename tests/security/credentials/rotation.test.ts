@@ -54,7 +54,7 @@ test.each(["with", "without"])("the manual's steps rotate the NATS password, %s 
     "nats:4222": `127.0.0.1:${nats.port}`,
     PID: String(nats.pid),
   });
-  const [setUp, replace, reload, check] = commandsOf("nats.md", "Rotating credentials") as [
+  const [setUp, replace, reload, check] = commandsOf("reference/nats.md", "Rotating credentials") as [
     string,
     string,
     string,
@@ -154,7 +154,7 @@ test("the manual's steps rotate the PostgreSQL password", async () => {
   await settled(nodes);
   await writeEntries(nodes[0], 1);
   const admin = await postgres.admin();
-  await admin.query(inlineCommand("postgres.md", "Rotating the password", "ALTER ROLE"));
+  await admin.query(inlineCommand("reference/postgres.md", "Rotating the password", "ALTER ROLE"));
   write("url", postgres.url.replace(password, "NEW"));
   for (const node of nodes) await node.logged("file-reloaded");
   await admin.query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'");

@@ -8,7 +8,7 @@ export type Action =
   | { readonly kind: "has"; readonly result?: boolean }
   /**
    * A WATCH condition: the value is `expected` or absent. A watched key that was created and deleted again
-   * counts as unchanged (see docs/redis.md).
+   * counts as unchanged (see docs/reference/redis.md).
    */
   | { readonly kind: "still"; readonly expected: Value }
   | { readonly kind: "set"; readonly value: string; readonly ttlMs?: number; readonly isTagged?: boolean }

@@ -1,4 +1,4 @@
-/** The ways of replacing an application's instances, and what `docs/failures.md` promises for each. */
+/** The ways of replacing an application's instances, and what `docs/reference/failures.md` promises for each. */
 
 export const dimensions = {
   oldCount: [1, 2, 3, 4],

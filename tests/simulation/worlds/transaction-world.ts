@@ -1,6 +1,6 @@
 /**
  * Redis clients at different nodes run commands, transactions and scripts across slots, in short rounds with one event
- * each. It checks the guarantee in `docs/redis.md#isolation`: strict serializability, or less in a round with a failure.
+ * each. It checks the guarantee in `docs/reference/redis.md#isolation`: strict serializability, or less in a round with a failure.
  */
 import { incompletePartitions } from "../../../src/ring/partition-map/partition-map.ts";
 import { isStrictlySerializable, itemsOf, type State } from "../checks/serializability.ts";

@@ -12,7 +12,7 @@ import { type NatsServer, startNatsServer } from "../servers/nats.ts";
 const maxMemoryMb = 256;
 /** The default for this memory limit. */
 const maxBuffersMb = 64;
-/** The container size that `docs/memory.md` recommends. */
+/** The container size that `docs/operations/sizing.md` recommends. */
 const rssMbMax = 1.1 * maxMemoryMb + maxBuffersMb + 200;
 const ids = ["node-1", "node-2", "node-3"];
 /** Log events that show that a node was harmed. */

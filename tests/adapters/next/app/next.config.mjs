@@ -1,4 +1,4 @@
-// The test copies this module from docs/recipes.md.
+// The test copies this module from docs/guides/nextjs.md.
 import recipe from "./recipe.config.mjs";
 
 export default {

@@ -1,0 +1,50 @@
+/** Draws the headline ratios as bars on a logarithmic axis, so that half as good is as long as twice as good. */
+import { headlineRows, ratioOf, ratioText, webColumns } from "./benchmark-tables.ts";
+
+/** Narrow enough to be legible on a phone. */
+const width = 440;
+const axisX = 275;
+const barLengthMax = 125;
+const lineHeight = 22;
+
+function text(x: number, y: number, content: string, attributes = ""): string {
+  return `<text x="${x}" y="${y}"${attributes && ` ${attributes}`}>${content}</text>`;
+}
+
+function bar(y: number, label: string, ratio: number, scale: number): string[] {
+  const length = Math.round(Math.abs(Math.log(ratio)) * scale);
+  const [x, fill] = ratio >= 1 ? [axisX, "#0969da"] : [axisX - length, "#bc4c00"];
+  return [
+    text(16, y, label),
+    `<rect x="${x}" y="${y - 13}" width="${length}" height="16" fill="${fill}"/>`,
+    `<path d="M${axisX} ${y - 16}v${lineHeight}" stroke="#59636e"/>`,
+    ratio >= 1
+      ? text(x + length + 5, y, ratioText(ratio))
+      : text(x - 5, y, ratioText(ratio), 'text-anchor="end"'),
+  ];
+}
+
+export function chart(): string {
+  const labels = Object.keys(webColumns);
+  const groups = Object.entries(headlineRows).map(([title, row]) => ({
+    title,
+    ratios: Object.values(webColumns).map((column) => ratioOf("web", `${row}: ${column}`)),
+  }));
+  const scale =
+    barLengthMax /
+    Math.max(...groups.flatMap(({ ratios }) => ratios.map((ratio) => Math.abs(Math.log(ratio)))));
+  const topOf = (group: number): number => 56 + group * (labels.length + 1.5) * lineHeight;
+  const height = topOf(groups.length) - 16;
+  return [
+    `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="14" fill="#1f2328">`,
+    "<title>Web requests with ringcache, relative to Redis</title>",
+    '<rect width="100%" height="100%" rx="8" fill="#f6f8fa"/>',
+    text(axisX - 8, 26, "Redis is better", 'text-anchor="end" fill="#bc4c00"'),
+    text(axisX + 8, 26, "ringcache is better", 'fill="#0969da"'),
+    ...groups.flatMap(({ title, ratios }, i) => [
+      text(16, topOf(i), title, 'font-weight="bold"'),
+      ...ratios.flatMap((ratio, j) => bar(topOf(i) + (j + 1) * lineHeight, labels[j]!, ratio, scale)),
+    ]),
+    "</svg>\n",
+  ].join("\n");
+}

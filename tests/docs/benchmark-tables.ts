@@ -1,0 +1,189 @@
+/** The manual's tables of benchmark results, from `bench/results.json`. */
+import { textOf } from "../../site/pages.ts";
+
+type Case = readonly [value: number, baseline: number, ratio: number, unit: string];
+type Labels = Readonly<Record<string, string>>;
+
+const { machine, runs } = JSON.parse(textOf("bench/results.json"));
+
+function caseOf(bench: string, name: string): Case {
+  const found = runs[bench].cases[name];
+  if (found === undefined) throw new Error(`bench/results.json has no case "${name}" of ${bench}`);
+  return found;
+}
+
+/** Above 1, ringcache is better. In `applications` and `cluster`, the stored ratios of times are the other way round. */
+export function ratioOf(bench: string, name: string): number {
+  const [, , ratio, unit] = caseOf(bench, name);
+  return ["applications", "cluster"].includes(bench) && /^[mµ]s/.test(unit) ? 1 / ratio : ratio;
+}
+
+const figure = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 2 });
+export const ratioText = (ratio: number): string => ratio.toFixed(ratio < 0.5 ? 2 : 1);
+
+/** `rows` maps each row's label to the argument of `cellsOf`. */
+function table(head: string[], rows: Labels, cellsOf: (name: string) => string[]): string {
+  const line = (cells: string[]): string => `| ${cells.join(" | ")} |`;
+  const lines = Object.entries(rows).map(([label, name]) => line([label, ...cellsOf(name)]));
+  return [line(head), `${"|---".repeat(head.length)}|`, ...lines].join("\n");
+}
+
+function comparison(bench: string, [corner, ...sides]: string[], rows: Labels): string {
+  return table([corner!, ...sides, "Ratio"], rows, (name) => {
+    const [value, baseline, , unit] = caseOf(bench, name);
+    const suffix = unit.includes("/") ? "" : ` ${unit}`;
+    return [figure(value) + suffix, figure(baseline) + suffix, ratioText(ratioOf(bench, name))];
+  });
+}
+
+function grid(corner: string, rows: Labels, columns: Labels, cellOf: (name: string) => string): string {
+  return table([corner, ...Object.keys(columns)], rows, (row) =>
+    Object.values(columns).map((column) => cellOf(`${row}: ${column}`)),
+  );
+}
+
+export const headlineRows: Labels = {
+  "100 active users": "4 workers",
+  "Visits of ten requests": "visits",
+  "A crowd of 10,000 users": "10,000 users",
+  "100 users, exact rate limit": "exact limit",
+};
+
+export const webColumns: Labels = {
+  "p50 latency": "p50",
+  "p99 latency": "p99",
+  "CPU time": "net CPU per request",
+  Throughput: "32 in flight",
+};
+
+const webRows = {
+  ...headlineRows,
+  "100 users, 8 workers": "8 workers",
+  "100 users, against bentocache": "tuned baseline",
+};
+
+const fleetLoads: Labels = {
+  "3 processes, 1% writes": "sharedCache, 3 processes, 1% writes: CPU per call",
+  "8 processes, 1% writes": "sharedCache, 8 processes, 1% writes: CPU per call",
+  "8 processes, 10% writes": "sharedCache, 8 processes, 10% writes: CPU per call",
+  "8 processes, 1% writes, 32 concurrent calls each": "sharedCache, 8 processes, 32 in flight: CPU per call",
+};
+
+const serverLoads: Labels = {
+  GET: "three nodes: GET, pipeline 1, against Redis",
+  SET: "three nodes: SET EX, pipeline 1, against Redis",
+  "GET, pipelined": "three nodes: GET, pipeline 16, against Redis",
+  "SET, pipelined": "three nodes: SET EX, pipeline 16, against Redis",
+  "GET, pipelined, cluster client": "cluster client: GET, pipeline 16, against Redis",
+  "SET, pipelined, cluster client": "cluster client: SET EX, pipeline 16, against Redis",
+};
+
+const inBothApplications = (loads: Labels): Labels =>
+  Object.fromEntries(
+    Object.entries(loads).flatMap(([label, load]) =>
+      ["Vendure", "Payload"].map((name) => [`${label}: ${name}`, `${name}, ${load}`]),
+    ),
+  );
+
+function failoverTable(): string {
+  const rows = { Folder: "folder", PostgreSQL: "PostgreSQL", NATS: "NATS" };
+  return table(["Coordination store", "Pause after a crash", "An idle node"], rows, (store) =>
+    ["failover", "idle"].map((what) => {
+      const isBaseline = store === "NATS";
+      const [value, baseline, , unit] = caseOf(
+        "coordination",
+        `${what}: ${isBaseline ? "folder" : store}, against NATS`,
+      );
+      return `${figure(isBaseline ? baseline : value)} ${unit}`.replace(" %", "%");
+    }),
+  );
+}
+
+const againstRedis = ["ringcache", "Redis"];
+
+/** By the name in a page's `<!-- results: NAME -->` comment. */
+export const blocks: Labels = {
+  machine: [
+    `All figures are from one idle machine with ${machine.cores} cores (${machine.cpu.replaceAll("(R)", "")}), Node.js ${machine.node},`,
+    `Redis ${machine.redis}, NATS ${machine.nats} and PostgreSQL ${machine.postgres}.`,
+  ].join("\n"),
+  headline: grid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
+  web: grid("ringcache / baseline", webRows, { ...webColumns, Memory: "RSS added" }, (name) => {
+    const [value, baseline, , unit] = caseOf("web", name);
+    return `${figure(value)} / ${figure(baseline)} ${unit.replace("requests/s", "per s")}`;
+  }),
+  queries: grid(
+    "Requests",
+    inBothApplications({
+      "Repeated reads": "repeated reads",
+      "1% writes": "Zipf, local",
+      "1% writes, distant database": "Zipf, 1 ms delay",
+    }),
+    { "Mean latency": "mean latency", "p99 latency": "p99 latency", "Database CPU time": "database CPU" },
+    (name) => ratioText(ratioOf("applications", name)),
+  ),
+  "uncachable queries": comparison(
+    "applications",
+    ["Requests a second", "With ringcache", "Without"],
+    inBothApplications({
+      "Keys never repeat": "unique keys: throughput",
+      "10% writes": "changing table: throughput",
+    }),
+  ),
+  triggers: [
+    comparison("query-cache", ["Updated rows a second", "With triggers", "Without"], {
+      "Single rows, 1 connection": "single-row updates, one connection: over no triggers",
+      "Single rows, 16 connections": "single-row updates: over no triggers",
+      "The same with `synchronous_commit=off`":
+        "single-row updates, synchronous_commit=off: over no triggers",
+      "2,000 rows per statement": "bulk updates of 2000 rows: over no triggers",
+    }),
+    `With four reading processes and 100 tables, a write also waits ${figure(caseOf("applications", "write catch-up, p50")[0])} ms at p50 for its invalidation.`,
+  ].join("\n\n"),
+  calls: [
+    comparison("fleet", ["CPU time per call", ...againstRedis], fleetLoads),
+    comparison("fleet", ["Latency, with busy event loops", ...againstRedis], {
+      "Mean read, 3 processes, 1% writes": "sharedCache, 3 processes, 1% writes: mean read, busy",
+      "Mean read, 8 processes, 1% writes": "sharedCache, 8 processes, 1% writes: mean read, busy",
+      "Mean write, 8 processes, 1% writes": "sharedCache, 8 processes, 1% writes: mean write, busy",
+      "Mean read, 8 processes, 10% writes": "sharedCache, 8 processes, 10% writes: mean read, busy",
+    }),
+  ].join("\n\n"),
+  "Redis libraries": comparison("libraries", ["Call", ...againstRedis], {
+    "Rate limiter: CPU time": "rate limiter, 50 a second: CPU per call",
+    "Rate limiter: p50 latency": "rate limiter, 50 a second: p50",
+    "Broadcast: CPU time": "broadcast, 10 a second: CPU per call",
+    "Broadcast: p50 latency": "broadcast, 10 a second: p50",
+  }),
+  servers: [
+    comparison("cluster", ["Commands per CPU second", ...againstRedis], {
+      ...serverLoads,
+      "Sessions, counters and locks, on 4 connections":
+        "three nodes: sessions, counters and locks in database 1, against Redis",
+      "One node: GET, pipelined": "one node: GET, against Redis",
+      "One node: SET, pipelined": "one node: SET EX, against Redis",
+      "One node: ZADD among 100,000 members, pipelined": "one node: ZADD among 100,000, against Redis",
+    }),
+    comparison("cluster", ["Latency at 5,000 commands a second", ...againstRedis], {
+      "GET, p50": "latency: GET at 5000/s, p50, against Redis",
+      "GET, p99": "latency: GET at 5000/s, p99, against Redis",
+      "SET, p50": "latency: SET EX at 5000/s, p50, against Redis",
+      "SET, p99": "latency: SET EX at 5000/s, p99, against Redis",
+    }),
+  ].join("\n\n"),
+  failover: [
+    failoverTable(),
+    `Among eight \`sharedCache\` processes on NATS, every key is writable ${figure(caseOf("fleet", "kill -9, 8 processes: time until writable, against createCache")[0])} ms after a crash.`,
+  ].join("\n\n"),
+  memory: table(
+    ["Store", "Bytes per entry"],
+    { ringcache: "", Redis: `redis-server ${machine.redis}`, "`Map`": "Map", "lru-cache": "lru-cache" },
+    (other) => {
+      const [value, baseline] = caseOf("storage", `1M memory per entry, against ${other || "Map"}`);
+      return [(other === "" ? value : baseline).toFixed(0)];
+    },
+  ),
+  "library sizing": table(["Application", "Calls a second per core"], fleetLoads, (name) => [
+    figure(1e6 / caseOf("fleet", name)[0]),
+  ]),
+};
