@@ -47,8 +47,9 @@ const style = `
     .replace(/<.?style>/g, "")
     .replace(/@import.*/, "")} }
   .diagram svg { max-width: 100%; height: auto; }
-  .vp-doc td { min-width: 8em; }
-  .vp-doc td:nth-child(2):not(:last-child) { min-width: 16em; }
+  .vp-doc[class*="_reference_"] td { min-width: 8em; }
+  .vp-doc._reference_options td:nth-child(2) { min-width: 16em; }
+  @media (max-width: 640px) { .vp-doc table :is(th, td) { padding: 6px; font-size: 13px; } }
   .VPDoc.has-aside .content-container { max-width: 960px !important; }
   .VPDoc .container { max-width: 1400px !important; }
 `;

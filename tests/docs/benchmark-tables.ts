@@ -87,15 +87,18 @@ const inBothApplications = (loads: Labels): Labels =>
 
 function failoverTable(): string {
   const rows = { Folder: "folder", PostgreSQL: "PostgreSQL", NATS: "NATS" };
-  return table(["Coordination store", "Pause after a crash", "An idle node"], rows, (store) =>
-    ["failover", "idle"].map((what) => {
-      const isBaseline = store === "NATS";
-      const [value, baseline, , unit] = caseOf(
-        "coordination",
-        `${what}: ${isBaseline ? "folder" : store}, against NATS`,
-      );
-      return `${figure(isBaseline ? baseline : value)} ${unit}`.replace(" %", "%");
-    }),
+  return table(
+    ["Coordination store", "Pause after a crash", "An idle node in its first minute"],
+    rows,
+    (store) =>
+      ["failover", "idle"].map((what) => {
+        const isBaseline = store === "NATS";
+        const [value, baseline, , unit] = caseOf(
+          "coordination",
+          `${what}: ${isBaseline ? "folder" : store}, against NATS`,
+        );
+        return `${figure(isBaseline ? baseline : value)} ${unit}`.replace(" %", "%");
+      }),
   );
 }
 
