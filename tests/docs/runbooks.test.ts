@@ -53,7 +53,8 @@ test.each([
       .poll(async () => (await fetch(`http://localhost:${ports.get(`808${i + 1}`)}/ready`)).ok)
       .toBe(true);
   }
-  const output = await shell.succeed(["set -e", ...commands.slice(3)].join("\n"));
+  let output = "";
+  for (const command of commands.slice(3)) output += `${await shell.succeed(command)}\n`;
   expect(output).toMatch(expected);
   expect(output).toMatch(/^state +healthy$/m);
 });

@@ -82,7 +82,9 @@ describe("metric names", () => {
         file,
       ),
     );
-    expect(unknownMetrics(pages.map((page) => read(page)).join("\n"))).toEqual([]);
+    // The anchor of a warning code looks like a metric's name.
+    const texts = pages.map((page) => read(page).replace(/\]\(#\w+\)/g, "]"));
+    expect(unknownMetrics(texts.join("\n"))).toEqual([]);
   });
 });
 
