@@ -16,10 +16,12 @@ const filesIn = (name: string): string[] =>
 const entryPoints = Object.keys(JSON.parse(read("package.json")).exports)
   .filter((path) => !path.endsWith(".json"))
   .map((path) => `ringcache${path.slice(1)}`);
-/** The pages that teach. The API reference and the contributor pages have to name everything. */
+/** The pages that teach. The API reference and the pages about the code have to name everything. */
 const manual = [
   "README.md",
-  ...filesIn("docs").filter((path) => /^docs\/(?!reference\/api|contributing\/).+\.md$/.test(path)),
+  ...filesIn("docs").filter((path) =>
+    /^docs\/(?!reference\/api|contributing\/(architecture|testing|internals)).+\.md$/.test(path),
+  ),
 ];
 const examples = filesIn("examples").filter(
   (path) => path.endsWith(".mjs") && !path.includes("node_modules"),
