@@ -13,6 +13,7 @@ const released = {
   5: `clearCached counterEntries fieldExpiryTracking flowControl knownPeers losslessWatches lostMembers
     memberRemoval nodeThread pubsubFlushAndLoss`,
   6: `countCalls findFlags handBack invalidateTags nearHints provisionalClusters stateFiles unrestorableTag`,
+  7: "earlyCalls readOrLoad removalWindows standby statementReports",
 };
 
 test("released features keep their levels, and all others have the level of this release", () => {

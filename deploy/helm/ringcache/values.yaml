@@ -1,4 +1,4 @@
-# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.7.0
+# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.8.0
 #
 # Pods need users to serve remote clients. Run `ringcache user add app write --users users` for each, then
 # `kubectl create secret generic ringcache-users --from-file=users`.
