@@ -52,6 +52,7 @@ const otherEcosystems = [
   "tests/redis/clients/{frameworks,go,java,python,rust}.test.ts",
   "tests/adapters/next/next-15.test.ts",
   "tests/library/bun-deno.test.ts",
+  "tests/query-cache/attach/other-servers.test.ts",
 ];
 /** Split between the full and the extended tier by `releasesOfTier`. */
 const upgrades = ["tests/releases/{node-kind,operations,rolling}.upgrade.ts"];

@@ -17,7 +17,7 @@ export const toolsFolder = fileURLToPath(new URL("../.artefacts/tools", import.m
  * @property {string[] | undefined} [unpack] Debian packages to unpack instead, because installing them enables a system service.
  * @property {RegExp} [unpackDependencies] Which of their missing dependencies to unpack too. Installing them needs root.
  * @property {boolean} [isExtended] Only `npm run test:extended` needs it.
- * @property {string} [conda] The conda-forge package of a program that Debian lacks; needs micromamba.
+ * @property {string} [conda] The conda-forge packages, separated by spaces, of a program that Debian lacks; needs micromamba.
  * @property {string[]} [brew] Arguments of `brew install`. Absent if macOS includes the program or doesn't need it.
  */
 
@@ -60,6 +60,9 @@ export const programs = {
       return pglogicalPackages(toolsFolder);
     },
   },
+  // The oldest supported server, and a recent one with an extension that has settings.
+  "postgres-13": { isExtended: true, conda: "postgresql=13", aliases: [condaServer("postgres-13")] },
+  pgvector: { isExtended: true, conda: "postgresql pgvector", aliases: [condaServer("pgvector")] },
   pgbouncer: {
     variable: "PGBOUNCER",
     unpack: ["pgbouncer"],
@@ -170,6 +173,14 @@ function pglogicalPackages(root) {
   if (!existsSync(root) || !folder.startsWith(join(realpathSync(root), "usr/lib/postgresql")))
     return undefined;
   return [`postgresql-${folder.split("/").at(-2)}-pglogical`];
+}
+
+/**
+ * @param {string} name
+ * @returns {string} The PostgreSQL server in the conda environment of that program.
+ */
+function condaServer(name) {
+  return join(toolsFolder, name, "bin", "postgres");
 }
 
 /** @returns {string} The folder of PostgreSQL's programs. */

@@ -71,7 +71,16 @@ for (const [name, program] of Object.entries(programs)) {
   if (findProgram(name) === undefined) {
     if ((program.apt || program.unpack) && findProgram("apt-get")) installWithApt(program);
     else if (program.conda && findProgram("micromamba"))
-      run(["micromamba", "create", "-qy", "-p", join(toolsFolder, name), "-c", "conda-forge", program.conda]);
+      run([
+        "micromamba",
+        "create",
+        "-qy",
+        "-p",
+        join(toolsFolder, name),
+        "-c",
+        "conda-forge",
+        ...program.conda.split(" "),
+      ]);
     else if (program.brew && findProgram("brew")) run(["brew", "install", ...program.brew]);
   }
   const path = findProgram(name);

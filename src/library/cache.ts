@@ -35,7 +35,13 @@ import type { Duration } from "./options/durations.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import { checkLoad, type LoadOptions } from "./options/load-options.ts";
-import { cursorScope, type QueryBackend, QueryResults, queryBackendMethod } from "./query-backend.ts";
+import {
+  cursorScope,
+  type QueryBackend,
+  QueryResults,
+  queryBackendMethod,
+  scopeIdOf,
+} from "./query-backend.ts";
 import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, type Results, setMany } from "./requests/many.ts";
 import { exists, read, readRecord } from "./requests/reading.ts";
@@ -75,7 +81,12 @@ export class Cache<V = unknown> implements AsyncDisposable {
       value(this: Cache): QueryBackend<Cache> {
         const { host } = this.#scope;
         const cursors = new Cache(host, cursorScope());
-        return { host, cursors, resultsOf: (sourceId) => new QueryResults(this.#scope, sourceId) };
+        return {
+          host,
+          cursors,
+          scopeId: scopeIdOf(this.#scope),
+          resultsOf: (sourceId) => new QueryResults(this.#scope, sourceId),
+        };
       },
     });
   }

@@ -20,7 +20,21 @@ export interface QueryBackend<Cursors> {
   readonly host: Host;
   /** The cache for change-log cursors, configured by {@link cursorScope}. */
   readonly cursors: Cursors;
+  /** See {@link scopeIdOf}. Absent if the cache belongs to a copy of this package before 0.8.0. */
+  readonly scopeId?: string;
   resultsOf(sourceId: string): QueryResults;
+}
+
+/** Equal for caches that store results alike. A hot reload creates a new serializer, which has the same code. */
+export function scopeIdOf({ prefix, defaults, policy, codec }: Scope<unknown>): string {
+  const { serializer, compressAboveBytes } = codec;
+  return JSON.stringify([
+    prefix,
+    defaults,
+    policy,
+    compressAboveBytes,
+    `${serializer.encode}${serializer.decode}`,
+  ]);
 }
 
 /** Cursors belong to the whole cluster, so they inherit nothing from a namespace. */

@@ -222,7 +222,7 @@ export const logEvents = {
     level: "warn",
     fields: { database: "URL without credentials", error: "the problem and its remedy" },
     meaning:
-      "A query cache's triggers invalidate more than necessary, or can make a large write fail, or `attach` has seen no statement. Results are still correct.",
+      "A query cache's triggers invalidate more than necessary, or can make a large write fail, or `install()` has skipped a table or column that doesn't exist, or `attach` has seen no statement. Results are still correct.",
   },
   "values-unstored": {
     level: "warn",

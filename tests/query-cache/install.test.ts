@@ -140,8 +140,6 @@ test.each([
 
 const foreign = "CREATE FOREIGN DATA WRAPPER w; CREATE SERVER s FOREIGN DATA WRAPPER w; CREATE FOREIGN TABLE";
 test.each([
-  ["", /"t" doesn't exist: check its schema and letter case/],
-  ['CREATE TABLE t ("V" int)', /"v" of public.t doesn't exist/],
   ["CREATE VIEW t AS SELECT 1 v", /is a view: list the tables that it reads/],
   ["CREATE MATERIALIZED VIEW t AS SELECT 1 v", /materialized view use/],
   ["CREATE SEQUENCE t", /not an ordinary/],
@@ -168,6 +166,25 @@ test.each([
   await expectBypassed(queries, remedy, { t: { v: 1 } });
   await expectCached(queries);
 });
+
+test.each([
+  ["", /"t" doesn't exist: check its schema and letter case/, "CREATE TABLE t (v int)"],
+  ['CREATE TABLE t ("V" int)', /"v" of public.t doesn't exist/, "ALTER TABLE t ADD v int"],
+])(
+  "install() warns of what a migration has yet to create, and installs the rest: %s",
+  async (ddl, why, migration) => {
+    const { open, sql, warnings } = await empty();
+    await sql(ddl);
+    const queries = open({ tables: { products: ["id"], t: ["v"] } });
+    await queries.install();
+    expect(warnings).toEqual([expect.stringMatching(why)]);
+    await expectBypassed(queries, why, { t: { v: 1 } });
+    await expectCached(queries);
+    await sql(migration);
+    await queries.install();
+    await expectCached(queries, { t: { v: 1 } });
+  },
+);
 
 test("a column that gets a nondeterministic collation is bypassed and refused", async () => {
   const { open, sql } = await empty();

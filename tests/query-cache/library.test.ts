@@ -151,7 +151,9 @@ describe.each(entryPoints)("with $name", ({ cluster }) => {
     const { urlFor, sql } = await empty();
     const cache = await open({ partitions: 8 });
     expect(await cache.metrics()).not.toContain("ringcache_query");
-    const [queries, idle] = [1, 2].map(() => queryCache(cache, { url: urlFor(), tables, maxLag: "1h" }));
+    const [queries, idle] = (["1h", "2h"] as const).map((maxLag) =>
+      queryCache(cache, { url: urlFor(), tables, maxLag }),
+    );
     await loads(queries!);
     expect((await cache.status()).warnings).toContainEqual(expect.stringContaining("run install()"));
     await queries!.install();

@@ -20,13 +20,19 @@ const schema = `
   INSERT INTO products VALUES (7, 1, 10), (8, 2, 20);`;
 
 let databases = 0;
+let processes = 0;
+
+/** Makes a URL unique, because query caches with equal options share their state. */
+export function ofNewProcess(url: string): string {
+  return `${url}${url.includes("?") ? "&" : "?"}application_name=process${++processes}`;
+}
 
 export type Shop = Awaited<ReturnType<typeof openShop>>;
 
 /** Starts a server for the test file. It has a second role, `other`. */
 export function useServer(options?: PostgresServerOptions) {
   let server: PostgresServer;
-  beforeAllWith(["postgres"], async () => {
+  beforeAllWith([options?.program ?? "postgres"], async () => {
     server = await PostgresServer.start(options);
     await server.sql(`CREATE ROLE other LOGIN PASSWORD '${password}'`);
   });
@@ -65,7 +71,7 @@ export async function openShop(server: PostgresServer, name = "app") {
   const admin = (text: string) => server.sql(text, name);
   /** Stands for one process. By default it catches up only on its first read and in `sync()`. */
   const open = (options: Partial<QueryCacheOptions> = {}): QueryCache =>
-    queryCache(cache, { url: urlFor(), tables, maxLag: "1h", ...options });
+    queryCache(cache, { url: ofNewProcess(urlFor()), tables, maxLag: "1h", ...options });
   await sql(schema);
   return { server, name, cache, warnings, urlFor, connect, sql, admin, open, queries: open() };
 }

@@ -56,7 +56,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
 const layers: Readonly<Record<string, string>> = {
   src: ".|cli|adapters http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next|postgres|rate-limit|session shared",
-  "src/adapters/postgres": "attach analysis .",
+  "src/adapters/postgres": "engine attach analysis .",
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts|bitmaps|hyperloglog types",
@@ -268,6 +268,8 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push("src/adapters/next/build.ts");
   // It reads the build once, and a failure is handled.
   prepared.push("src/adapters/next/build-identity.ts");
+  // It only creates a message channel, during `attach`.
+  prepared.push("src/adapters/postgres/attach/io-turn.ts");
   // A thread that can't be started fails one script.
   prepared.push("src/redis/scripting/runners/thread.ts", "src/redis/scripting/runners/thread-program.ts");
   // A thread that can't be started is replaced by the application's. The others only read their own thread's state.
@@ -300,7 +302,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
     importing.filter(
       (line) =>
         !redisImports.test(line) &&
-        !/^src\/(adapters\/postgres|cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
+        !/^src\/(adapters\/postgres\/engine\/query-engine|cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
           line,
         ),
     ),

@@ -12,8 +12,8 @@ export interface Gap {
   readonly table: string;
   readonly column: string | undefined;
   readonly error: RingcacheError;
-  /** Whether `install()` fixes the problem. */
-  readonly isInstallable: boolean;
+  /** What fixes the problem: `install()`, a migration that creates the table or column, or other options. */
+  readonly remedy: "install" | "migration" | "options";
 }
 
 export interface CoveredTable {
@@ -56,8 +56,10 @@ export class Coverage {
       const found = catalog.find(({ requested_as }) => requested_as.includes(table.sqlName));
       if (found === undefined)
         this.#addGap(
-          `the table ${table.sqlName} doesn't exist: check its schema and letter case, and that the role has USAGE on the schema`,
+          `the table ${table.sqlName} doesn't exist: check its schema and letter case, and that the role has USAGE on the schema. If a migration will create it, run install() after that`,
           key,
+          undefined,
+          true,
         );
       else if (found.obstacle !== null) this.#addGap(`${found.name} ${obstacles[found.obstacle]}`, key);
       else this.#addTable(key, table, found);
@@ -102,14 +104,21 @@ export class Coverage {
       const problem = problemOf(column, found);
       if (problem === undefined)
         columns.set(columnKey, { name, normalize: normalizerOf(column!.output, column!.labels)! });
-      else this.#addGap(`the column "${name}" of ${found.name} ${problem}`, key, columnKey);
+      else
+        this.#addGap(
+          `the column "${name}" of ${found.name} ${problem}`,
+          key,
+          columnKey,
+          column === undefined,
+        );
     }
     this.tables.set(key, { key, catalog: found, columns });
   }
 
-  #addGap(message: string, table: string, column?: string): void {
+  #addGap(message: string, table: string, column?: string, isMissing = false): void {
     const error = new RingcacheError("DATABASE_REFUSED", message);
-    this.gaps.push({ table, column, error, isInstallable: message.endsWith(runInstall) });
+    const remedy = isMissing ? "migration" : message.endsWith(runInstall) ? "install" : "options";
+    this.gaps.push({ table, column, error, remedy });
   }
 }
 

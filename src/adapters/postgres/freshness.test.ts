@@ -13,8 +13,12 @@ function setUp() {
     wallMs: () => clock.nowMs + clock.suspendedMs,
   };
   const runs: { resolve(state: string): void; reject(error: Error): void }[] = [];
+  const rowRuns: ((isEnough: boolean) => void)[] = [];
   const freshness = new Freshness(
-    () => new Promise<string>((resolve, reject) => runs.push({ resolve, reject })),
+    {
+      complete: () => new Promise<string>((resolve, reject) => runs.push({ resolve, reject })),
+      rows: () => new Promise((resolve) => rowRuns.push(resolve)),
+    },
     runtime,
     1_000,
   );
@@ -27,7 +31,7 @@ function setUp() {
     return turn();
   };
   readAt(0);
-  return { clock, runs, freshness, readAt, finish };
+  return { clock, runs, rowRuns, freshness, readAt, finish };
 }
 
 test("maxLag counts from the start of a catch-up, and the next one starts after half of it", async () => {
@@ -80,4 +84,34 @@ test("neither a failure before an idle period nor a blocked event loop counts as
   const waiting = freshness.wait(2_000, Infinity);
   await finish("a");
   expect(await waiting).toBe("a");
+});
+
+test("only a catch-up that starts after a suspension ends it, and such catch-ups are paced", async () => {
+  const { clock, runs, rowRuns, freshness, readAt, finish } = setUp();
+  await finish("a");
+  const finishRowsAt = async (nowMs: number) => {
+    await turn();
+    clock.nowMs = nowMs;
+    rowRuns.at(-1)!(true);
+    await turn();
+  };
+  clock.nowMs = 10;
+  freshness.suspend("rows");
+  expect(readAt(10)).toBeUndefined();
+  await turn();
+  clock.nowMs = 11;
+  freshness.suspend("rows");
+  await finishRowsAt(12);
+  expect(readAt(29)).toBeUndefined();
+  await turn();
+  expect(rowRuns).toHaveLength(1);
+  readAt(30);
+  await finishRowsAt(31);
+  expect([readAt(31), rowRuns.length, runs.length]).toEqual(["a", 2, 1]);
+  freshness.suspend("catalog");
+  void freshness.syncRows();
+  await finishRowsAt(50);
+  expect([readAt(50), runs.length]).toEqual([undefined, 2]);
+  await finish("b");
+  expect(readAt(51)).toBe("b");
 });

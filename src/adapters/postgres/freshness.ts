@@ -9,6 +9,14 @@ const waitMsMax = 1_000;
 const firstWaitMsMax = 3_000;
 const waitStepMs = 100;
 const retryMs = 250;
+/** Catch-ups that only end a suspension are paced to this share of the time, however often it recurs. */
+const resumeShareMax = 0.1;
+
+export interface CatchUps<State> {
+  complete(isSync: boolean): Promise<State>;
+  /** Reads only the log. Resolves with false if a complete catch-up is needed instead. */
+  rows(): Promise<boolean>;
+}
 
 export class Freshness<State> {
   /** The result of the last complete catch-up. */
@@ -17,7 +25,7 @@ export class Freshness<State> {
   failure: RingcacheError | undefined;
   /** How long the last complete catch-up took. */
   durationMs = 0;
-  readonly #catchUp: (isSync: boolean) => Promise<State>;
+  readonly #catchUps: CatchUps<State>;
   readonly #runtime: Runtime;
   readonly #maxLagMs: number;
   readonly #resumes: ResumeGuard;
@@ -25,12 +33,19 @@ export class Freshness<State> {
   #asOfMs = Number.NEGATIVE_INFINITY;
   #expiredAtMs = Number.NEGATIVE_INFINITY;
   #refreshAtMs = Number.NEGATIVE_INFINITY;
+  /** When the process last learned of a commit that may have changed the catalog, or only rows. */
+  readonly #suspendedAtMs = { catalog: Number.NEGATIVE_INFINITY, rows: Number.NEGATIVE_INFINITY };
+  #resumeAtMs = Number.NEGATIVE_INFINITY;
+  /** The start of the latest {@link syncRows}, its outcome, and the one that will follow it. */
+  #rowsStartedAtMs = Number.NEGATIVE_INFINITY;
+  #latestRows: Promise<unknown> = Promise.resolve();
+  #queuedRows: Promise<void> | undefined;
   #running: { readonly done: Promise<void>; doneOrOverdue?: Promise<void> } | undefined;
   /** The catch-up that follows the running one, for all calls of {@link sync} since that one started. */
   #queued: Promise<void> | undefined;
 
-  constructor(catchUp: (isSync: boolean) => Promise<State>, runtime: Runtime, maxLagMs: number) {
-    this.#catchUp = catchUp;
+  constructor(catchUps: CatchUps<State>, runtime: Runtime, maxLagMs: number) {
+    this.#catchUps = catchUps;
     this.#runtime = runtime;
     this.#maxLagMs = maxLagMs;
     this.#resumes = new ResumeGuard(runtime, maxLagMs);
@@ -49,8 +64,16 @@ export class Freshness<State> {
       if (nowMs > this.#refreshAtMs + waitMsMax) this.failure = undefined;
       void this.#start(false);
     }
-    // The monotonic clock stands still while the machine is suspended, so after that, earlier catch-ups prove nothing.
-    return this.#resumes.trustsLeases(nowMs) ? Math.max(nowMs - this.#maxLagMs, this.#expiredAtMs) : nowMs;
+    const suspendedAtMs = Math.max(this.#suspendedAtMs.catalog, this.#suspendedAtMs.rows);
+    if (this.#asOfMs < suspendedAtMs && nowMs >= this.#resumeAtMs) this.#endSuspension(nowMs);
+    // The monotonic clock stands still while the machine sleeps, so after that, earlier catch-ups prove nothing.
+    if (!this.#resumes.trustsLeases(nowMs)) return nowMs;
+    return Math.max(nowMs - this.#maxLagMs, this.#expiredAtMs, suspendedAtMs);
+  }
+
+  /** Makes reads need a catch-up that starts after this call. For `rows`, one by {@link syncRows} is enough. */
+  suspend(changed: "catalog" | "rows"): void {
+    this.#suspendedAtMs[changed] = this.#runtime.monotonicMs();
   }
 
   /** Makes reads need a catch-up that starts after this call. The next read starts one. */
@@ -89,6 +112,33 @@ export class Freshness<State> {
     return this.#queued;
   }
 
+  /** Like {@link sync} for commits that have changed only rows. It doesn't count towards `maxLag`. */
+  syncRows(): Promise<void> {
+    const run = async (): Promise<void> => {
+      this.#queuedRows = undefined;
+      this.#rowsStartedAtMs = this.#runtime.monotonicMs();
+      if (!(await this.#catchUps.rows().catch(() => false))) await this.sync();
+      if (this.#suspendedAtMs.rows <= this.#rowsStartedAtMs)
+        this.#suspendedAtMs.rows = Number.NEGATIVE_INFINITY;
+    };
+    this.#queuedRows ??= this.#latestRows.then(run, run);
+    this.#latestRows = this.#queuedRows;
+    return this.#queuedRows;
+  }
+
+  /** Starts the catch-up that a suspension needs, unless one may be on its way. */
+  #endSuspension(nowMs: number): void {
+    const isRows = this.#asOfMs >= this.#suspendedAtMs.catalog;
+    if (this.#running !== undefined || this.failure !== undefined) return;
+    if (isRows && this.#rowsStartedAtMs >= this.#suspendedAtMs.rows) return;
+    const pause = (): void => {
+      const endMs = this.#runtime.monotonicMs();
+      this.#resumeAtMs = Math.min(nowMs + (endMs - nowMs) / resumeShareMax, endMs + retryMs);
+    };
+    this.#resumeAtMs = Infinity;
+    (isRows ? this.syncRows() : this.#start(false)).then(pause, pause);
+  }
+
   /** Counts short timers instead of elapsed time, so that a blocked event loop doesn't look like an outage. */
   async #failWhenOverdue(running: object): Promise<void> {
     for (
@@ -113,7 +163,7 @@ export class Freshness<State> {
   async #run(isSync: boolean): Promise<void> {
     const startedAtMs = this.#runtime.monotonicMs();
     try {
-      this.state = await this.#catchUp(isSync);
+      this.state = await this.#catchUps.complete(isSync);
       this.failure = undefined;
       this.#asOfMs = startedAtMs;
       this.durationMs = this.lagMs;

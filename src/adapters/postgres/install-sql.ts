@@ -57,7 +57,7 @@ DECLARE plan jsonb; step record; item record; body text; routine text; new_owner
 BEGIN
   ${installLockSql}
   ${ensureLog(objects, role)}
-  WITH RECURSIVE requested (root, columns) AS (VALUES
+  WITH RECURSIVE requested (root, columns) AS (${rows.length === 0 ? "SELECT 0::oid, NULL::text[] WHERE false" : "VALUES"}
     ${rows.join(",\n    ")}),
   members (root, oid) AS (SELECT root, root FROM requested
     UNION SELECT root, inhrelid FROM members JOIN pg_inherits ON inhparent = oid),
@@ -84,8 +84,8 @@ function ensureLog(objects: Objects, role: string): string {
     EXCEPTION WHEN unique_violation OR duplicate_schema THEN NULL;
     END;
   END IF;
-  SELECT CASE WHEN rolsuper THEN nspowner ELSE r.oid END INTO new_owner
-    FROM pg_roles r, pg_namespace WHERE rolname = current_user AND nspname = '${schema}';
+  SELECT CASE WHEN current_setting('is_superuser')::boolean THEN nspowner ELSE quote_ident(current_user)::regrole::oid END
+    INTO new_owner FROM pg_namespace WHERE nspname = '${schema}';
   IF (SELECT NOT (has_schema_privilege(new_owner, relnamespace, 'USAGE') AND has_table_privilege(new_owner, oid, 'INSERT'))
     FROM pg_class WHERE relnamespace = '"${schema}"'::regnamespace AND relname = '${logName}') THEN
     RAISE insufficient_privilege USING MESSAGE = format('the owner of the change log must grant access: ${grantSql(objects, "%1$s")}', new_owner);
@@ -99,9 +99,9 @@ function ensureLog(objects: Objects, role: string): string {
     GRANT EXECUTE ON FUNCTION ${prune} TO PUBLIC;
     EXECUTE format('ALTER FUNCTION ${prune} OWNER TO %s', new_owner);
   END IF;
-  FOR item IN SELECT rolname FROM pg_roles WHERE rolname = ${literal(role)} AND NOT has_table_privilege(oid, '${log}', 'DELETE') LOOP
-    EXECUTE format('${grantSql(objects, "%1$I")}', item.rolname);
-  END LOOP;`;
+  IF NOT has_table_privilege(to_regrole(quote_ident(${literal(role)})), '${log}', 'DELETE') THEN
+    EXECUTE format('${grantSql(objects, "%1$I")}', ${literal(role)});
+  END IF;`;
 }
 
 /**

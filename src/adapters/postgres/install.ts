@@ -1,13 +1,13 @@
 /** `install()` and `uninstall()`: the SQL of a migration, with checks before and after it. */
 import { RingcacheError } from "../../base/errors.ts";
 import { ChangeLog } from "./change-log.ts";
-import { Coverage } from "./coverage.ts";
+import { Coverage, type Gap } from "./coverage.ts";
 import type { Database } from "./database.ts";
 import { installSql } from "./install-sql.ts";
 import type { Objects } from "./objects.ts";
 import { addMissingGrants, isDenied } from "./privileges.ts";
 import type { QueryWarnings } from "./query-warnings.ts";
-import type { WatchedTables } from "./tables.ts";
+import type { WatchedTable, WatchedTables } from "./tables.ts";
 
 /** The `temp_file_limit` settings of all roles, because any role may write to a watched table. */
 const tempFileLimitsSql = `SELECT string_agg(value, ', ') AS limits FROM (SELECT current_setting('temp_file_limit') AS value
@@ -25,23 +25,36 @@ export async function install(
   try {
     const catalog = (await log.describe()).tables;
     const { gaps } = new Coverage(tables, catalog);
-    const refusal = gaps.find(({ isInstallable }) => !isInstallable);
+    const refusal = gaps.find(({ remedy }) => remedy === "options");
     if (refusal !== undefined) throw refusal.error;
+    // The application must be able to start, because it may be what runs the migration.
+    const missing = gaps.filter(({ remedy }) => remedy === "migration");
+    for (const { error } of missing)
+      warnings.degraded(`install() has skipped a name, because ${error.message}`);
     const withGap = new Set(gaps.map(({ table }) => tables.get(table)!.sqlName));
     altered = catalog
       .filter(({ requested_as, missing_column }) =>
         requested_as.some((name) => withGap.has(name) || missing_column !== null),
       )
       .flatMap(({ members }) => members);
-    await database.query(installSql(objects, tables.values(), database.target.user));
+    await database.query(installSql(objects, without(tables, missing), database.target.user));
   } catch (error) {
     throw await addMissingGrants(error, database, objects, { sqlNames: log.sqlNames, altered });
   }
-  const { limits } = (await database.query(tempFileLimitsSql))!;
+  // The role may not be allowed to read the settings of others.
+  const { limits } = (await database.query(tempFileLimitsSql).catch(() => undefined)) ?? {};
   if (limits)
     warnings.degraded(
       `A write to a watched table fails if its old and new rows exceed temp_file_limit (${limits}), because PostgreSQL copies them for the triggers: write in batches, or raise the limit`,
     );
+}
+
+function* without(tables: WatchedTables, missing: readonly Gap[]): Iterable<WatchedTable> {
+  for (const [name, table] of tables) {
+    const absent = missing.filter((gap) => gap.table === name).map(({ column }) => column);
+    const columns = table.columns && new Map([...table.columns].filter(([key]) => !absent.includes(key)));
+    if (!absent.includes(undefined)) yield { ...table, columns };
+  }
 }
 
 export async function uninstall(database: Database, sql: string): Promise<void> {

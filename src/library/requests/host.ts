@@ -27,7 +27,11 @@ export class Host {
   readonly unsent: UnsentRequests;
   readonly closed: Promise<void>;
   /** The open query caches, which are included in reports and closed with the node. */
-  readonly queryCaches = new Set<{ status(): QueryCacheStatus; close(): Promise<void> }>();
+  readonly queryCaches = new Set<{
+    readonly id?: string | undefined;
+    status(): QueryCacheStatus;
+    close(): Promise<void>;
+  }>();
   /** Writes whose values are still being compressed, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
   #signals: ShutdownSignals | undefined;

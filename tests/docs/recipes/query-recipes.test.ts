@@ -125,6 +125,48 @@ test.each([
   expect(await other.evaluate(read)).toEqual([{ name: "Teapot" }]);
 });
 
+const unchangedApplication = `import pg from "pg";
+  const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
+  const { queries } = await import("./cache.mjs");
+  const untilHit = async () => {
+    while (queries.status().attached.hits === 0) await pool.query("TABLE products");
+  };`;
+
+test("the file of the guide lets an application migrate an empty database, and caches from the next start", async () => {
+  const project = projectFor("", {
+    ...filesOf(recipe("Caching SQL queries")),
+    "migrate.mjs": `${unchangedApplication} await pool.query("CREATE TABLE products (id int)"); await pool.end();`,
+    "app.mjs": `${unchangedApplication} await untilHit(); await pool.end(); console.log("hit");`,
+  });
+  expect(await shell(project, "node --import ./cache.mjs migrate.mjs 2>&1")).toContain(
+    `the table "products" doesn't exist`,
+  );
+  expect(await shell(project, "node --import ./cache.mjs app.mjs 2>&1")).toBe("hit\n");
+});
+
+test("a hot reload of the guide's file, also with the package, leaves one attachment and one connection", async () => {
+  await postgres.sql(createTable);
+  const project = projectFor("", {
+    ...filesOf(recipe("Caching SQL queries")),
+    "app.mjs": `${unchangedApplication}
+      const count = async () => (await pool.query("SELECT FROM pg_stat_activity WHERE usename = 'app'")).rowCount;
+      await untilHit();
+      const [before, query] = [await count(), pg.Client.prototype.query];
+      for (let i = 0; i < 10; i++) for (const file of ["cache", "bundle"]) await import(\`./\${file}.mjs?\${i}\`);
+      const { cache } = await import("./cache.mjs");
+      const { query_caches } = await cache.status();
+      console.log(query_caches.length, pg.Client.prototype.query === query);
+      if (query_caches.length === 1) while ((await count()) > before);
+      await pool.end();`,
+  });
+  await build({
+    entryPoints: [join(project, "cache.mjs")],
+    outfile: join(project, "bundle.mjs"),
+    ...{ bundle: true, platform: "node", format: "esm", external: ["pg"] },
+  });
+  expect(await shell(project, "node app.mjs 2>&1")).toBe("1 true\n");
+});
+
 test("queries through pg follow the database", async () => {
   await postgres.sql(createTable);
   await expectToFollowDatabase(projectFor(recipe("Caching computed results", 1)));

@@ -9,6 +9,7 @@ import {
   type Tables,
 } from "../../../src/adapters/postgres.ts";
 import type { Cache } from "../../../src/index.ts";
+import { ofNewProcess } from "../shop.ts";
 
 const require = createRequire(import.meta.url);
 
@@ -31,7 +32,7 @@ export async function attach(
   options: Partial<QueryCacheOptions<Tables | TableNames>> = {},
   pg = copyOfPg(),
 ) {
-  const defaults = { url: shop.urlFor(), tables: ["products", "categories"], maxLag: "1h" };
+  const defaults = { url: ofNewProcess(shop.urlFor()), tables: ["products", "categories"], maxLag: "1h" };
   const queries = queryCache(shop.cache, { ...defaults, ...options } as QueryCacheOptions);
   await queries.install();
   await queries.attach(pg);

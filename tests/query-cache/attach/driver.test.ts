@@ -2,10 +2,13 @@
 import { once } from "node:events";
 import { createRequire } from "node:module";
 import { inspect } from "node:util";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import * as sharedPg from "pg";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { queryCache } from "../../../src/adapters/postgres.ts";
 import { TextResults } from "../../../src/library/query-backend.ts";
-import { useServer } from "../shop.ts";
+import { expectCached, useServer } from "../shop.ts";
 import { attach, bySeven, copyOfPg } from "./application.ts";
 
 const { empty } = useServer();
@@ -50,6 +53,83 @@ test("parameters count as pg sends them, at the time of the call", async () => {
     values.pop()!.write("b");
     expect(await rows).toEqual([{ a: "a" }]);
   }
+});
+
+test("a prepareValue that the application installs after attach converts each parameter once", async () => {
+  const [shop, utils] = [await empty(), createRequire(import.meta.url)("pg/lib/utils.js")];
+  const app = await attach(shop);
+  // The query cache of another database sees each statement first.
+  await attach({ ...(await empty()), cache: shop.cache }, {}, app.pg);
+  const { prepareValue } = utils;
+  const spy = vi
+    .spyOn(utils, "prepareValue")
+    .mockImplementation((value) => (value instanceof Map ? value.get("id") : `${prepareValue(value)}!`));
+  onTestFinished(() => spy.mockRestore());
+  const text = "SELECT price, $2::text AS name FROM products WHERE id = $1";
+  const query = { text, values: [new Map([["id", "7"]]), "tea"] };
+  for (let calls = 1; calls <= 4; calls++) {
+    expect(await app.rows(query)).toEqual([{ price: 10, name: "tea!" }]);
+    expect(spy).toHaveBeenCalledTimes(2 * calls);
+  }
+  expect(await app.cached(query)).toEqual([{ price: 10, name: "tea!" }]);
+  spy.mockRestore();
+  expect(await app.rows({ text, values: [7, "tea"] })).toEqual([{ price: 10, name: "tea" }]);
+});
+
+test("an idle connection keeps neither the result nor the parameters of its last statement", async () => {
+  const app = await attach(await empty());
+  const text = "SELECT $1::text FROM products";
+  await app.cached({ text, values: ["hit"] });
+  const run = async ({ text, values }: { text: string; values: string[] }) =>
+    [values, await app.rows({ text, values }, await app.connect())].map((each) => new WeakRef(each));
+  const references: WeakRef<object>[] = [];
+  for (const value of ["hit", "miss", "miss"]) references.push(...(await run({ text, values: [value] })));
+  for (const text of ["SELECT repeat($1, 1000000)", "UPDATE categories SET name = $1 RETURNING *"])
+    references.push(...(await run({ text, values: ["a"] })));
+  setFlagsFromString("--expose-gc");
+  await vi.waitFor(() => {
+    runInNewContext("gc")();
+    expect(references.filter((each) => each.deref() !== undefined)).toEqual([]);
+  }, 5_000);
+});
+
+test.for([
+  ["PGSSLNEGOTIATION", "direct"],
+  ["PGSSLMODE", "require"],
+  ["PGBINARY", "1"],
+] as const)("attach accepts pg with %s=%s", async ([name, value]) => {
+  const { queries } = await empty();
+  vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+  await queries.attach(copyOfPg());
+  expect(queries.status().attached).toEqual({ calls: 0, hits: 0 });
+});
+
+test("query caches with equal options share one attachment and connection, until the last is closed", async () => {
+  const shop = await empty();
+  const [pg, url] = [copyOfPg(), `${shop.urlFor()}?application_name=reloaded`];
+  const original = pg.Client.prototype.query;
+  await shop.queries.close();
+  const all = [];
+  for (let i = 0; i < 20; i++) all.push(await attach(shop, { url }, pg));
+  const [first, last] = [all[0]!, all.pop()!];
+  await expect
+    .poll(() => shop.sql("SELECT FROM pg_stat_activity WHERE application_name = 'reloaded'"), {
+      timeout: 5_000,
+    })
+    .toHaveLength(1);
+  expect((await shop.cache.status()).query_caches).toHaveLength(1);
+  const unattached = queryCache(shop.cache, { url, tables: ["products", "categories"], maxLag: "1h" });
+  for (const { queries } of [first, ...all]) await queries.close();
+  await expect(first.queries.sync()).rejects.toMatchObject({ code: "CLOSED" });
+  await last.cached(bySeven);
+  await first.rows("UPDATE products SET price = 11");
+  expect(await last.cached(bySeven)).toEqual([{ price: 11 }]);
+  await last.queries.close();
+  expect(pg.Client.prototype.query).toBe(original);
+  await expectCached(unattached);
+  await unattached.close();
+  expect((await shop.cache.status()).query_caches).toBeUndefined();
 });
 
 test("callbacks, query objects and named statements are answered from the cache", async () => {

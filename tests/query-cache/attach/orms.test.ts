@@ -1,6 +1,6 @@
 /** Unchanged programs, each run with and without `attach`. */
 import { execFile, execFileSync } from "node:child_process";
-import { cpSync, existsSync, rmSync, symlinkSync } from "node:fs";
+import { cpSync, existsSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { build } from "esbuild";
@@ -89,6 +89,19 @@ test("attach works in an application that esbuild has bundled and minified", asy
 test.each(["8.11.3", "8.13.3", "8.16.3", "8.20.0"])("attach works with pg %s", async (version) => {
   const { run } = await project(`pg-${version}`);
   expectSameReads(await run("pg.mjs"), await run(attach, "pg.mjs"));
+});
+
+test("the loser of Sequelize's findCreateFind finds the row of another process", async () => {
+  const { run } = await project();
+  expect(await run(attach, "find-create-find.cjs")).toBe("found 80 of 80\n");
+});
+
+test("statements get hits although OpenTelemetry adds a traceparent to each", async () => {
+  const { cwd, run } = await project();
+  const file = join(cwd, "instrument.mjs");
+  const commenting = "PgInstrumentation({ addSqlCommenterCommentToQueries: true })";
+  writeFileSync(file, readFileSync(file, "utf8").replace("PgInstrumentation()", commenting));
+  expect(await run(instrument, attach, "commented.mjs")).toMatch(/^SELECT .* \/\*traceparent='00-/);
 });
 
 test("attach refuses pg 7", async () => {

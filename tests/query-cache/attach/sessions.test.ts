@@ -1,4 +1,6 @@
 /** No session gets rows that its transaction, role or settings wouldn't give it. */
+import { once } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { needsPrograms } from "../../support/requirements.ts";
 import { PostgresServer, startPgBouncer } from "../../support/servers/postgres.ts";
@@ -96,6 +98,83 @@ test("sessions share results only if their settings are equal", async () => {
   expect(await app.rows(sql, await app.connect({ options: "-c TimeZone=UTC" }))).toEqual([
     { at: "1970-01-01 00:00:10+00" },
   ]);
+});
+
+test.for([
+  ["SET", "SET pg_trgm.similarity_threshold = 0.1", undefined],
+  ["the connection's options", "SELECT", "-c PG_TRGM.similarity_threshold=0.1"],
+] as const)(
+  "an extension's setting from %s counts before its library is loaded",
+  async ([, sql, options]) => {
+    const shop = await empty();
+    // As the index of pgvector does, this operator now hides that it depends on a setting.
+    await shop.admin("CREATE EXTENSION pg_trgm; ALTER FUNCTION similarity_op IMMUTABLE");
+    const app = await attach(shop);
+    const similar = "SELECT name FROM categories WHERE name % 'teaspoons'";
+    await app.rows("SET pg_trgm.similarity_threshold = 0.3");
+    await app.rows("UPDATE categories SET name = 'tee' WHERE id = 1");
+    expect(await app.cached(similar)).toEqual([]);
+    const other = await app.connect({ options });
+    await app.rows(sql, other);
+    expect(await app.rows(similar, other)).toEqual([{ name: "tee" }]);
+    expect(await app.cached(similar, other)).toEqual([{ name: "tee" }]);
+    expect(await app.isHit(similar, await app.connect())).toBe(true);
+    expect(await app.rows(similar, await app.connect())).toEqual([]);
+  },
+);
+
+test("an extension whose library is missing doesn't prevent caching", async () => {
+  const shop = await empty();
+  await shop.admin(
+    "CREATE EXTENSION pg_trgm; UPDATE pg_proc SET probin = 'gone' WHERE proname = 'similarity'",
+  );
+  await (await attach(shop)).cached(bySeven);
+});
+
+test.for(["pg_roles", "pg_auth_members", "pg_settings", "pg_locks", "pg_database", "pg_db_role_setting"])(
+  "no statement fails if its role may not read %s",
+  async (relation) => {
+    const shop = await empty();
+    await shop.admin(
+      `GRANT SELECT ON products TO other; REVOKE SELECT ON ${relation} FROM PUBLIC; GRANT SELECT ON ${relation} TO app`,
+    );
+    const app = await attach(shop);
+    const other = await app.connect({ connectionString: shop.urlFor("other") });
+    for (let i = 0; i < 6; i++) expect(await app.rows(bySeven, other)).toEqual([{ price: 10 }]);
+    if (relation !== "pg_db_role_setting") await app.expectRefused(bySeven, "can't be read", other);
+    await app.cached(bySeven);
+  },
+);
+
+test("an application starts and works if the role of the query cache may not read pg_roles", async () => {
+  const shop = await empty();
+  await shop.admin("REVOKE SELECT ON pg_roles, pg_db_role_setting FROM PUBLIC");
+  const app = await attach(shop);
+  for (let price = 0; price < 6; price++) {
+    await app.rows(`UPDATE products SET price = ${price}`);
+    expect(await app.rows(bySeven)).toEqual([{ price }]);
+  }
+  expect(app.queries.status().warnings.join()).toContain("permission denied for view pg_roles");
+});
+
+test("the server doesn't end a connection that gets only hits, even after a pause below idle_session_timeout", async () => {
+  const app = await attach(await empty());
+  const [busy, pausing, idle] = await Promise.all(
+    [1, 2, 3].map(() => app.connect({ options: "-c idle_session_timeout=5s" })),
+  );
+  const hitFor = async (client: typeof busy, durationMs: number) => {
+    for (const untilMs = performance.now() + durationMs; performance.now() < untilMs; await sleep(5))
+      expect(await app.rows(bySeven, client)).toEqual([{ price: 10 }]);
+  };
+  await app.cached(bySeven, idle);
+  await Promise.all([
+    hitFor(busy, 7_000),
+    hitFor(pausing, 2_300)
+      .then(() => sleep(3_200))
+      .then(() => hitFor(pausing, 2_000)),
+    once(idle!, "error").then(([error]) => expect(error.code).toBe("57P05")),
+  ]);
+  for (const client of [busy, pausing]) expect(await app.rows("SELECT 1 AS a", client)).toEqual([{ a: 1 }]);
 });
 
 test("a result isn't stored under the settings from before a reload of the configuration", async () => {
@@ -204,6 +283,7 @@ test.for([
   const app = await attach(await empty());
   await app.cached(bySeven);
   await app.rows(change);
+  await app.queries.sync();
   await app.expectRefused(bySeven, why);
   await app.rows(undo);
   expect(await app.isHit(bySeven)).toBe(true);

@@ -96,6 +96,29 @@ test("statements that differ only in random table aliases share a result, but no
   }
 });
 
+test("comments aren't part of the key, except planner hints, and still reach the server", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const trace = () => `traceparent='00-${randomUUID().replaceAll("-", "")}-b7ad6b7169203331-01'`;
+  const where = String.raw`WHERE name NOT LIKE '\_ -- /* a */'`;
+  await app.cached(`SELECT name FROM categories ${where}`);
+  for (const sql of [
+    `SELECT name FROM categories ${where} /*${trace()}*/`,
+    `/* ${trace()} */ SELECT name -- ${trace()}\r\n  FROM/**/categories ${where} -- it's`,
+  ])
+    expect(await app.isHit(sql), sql).toBe(true);
+  for (const sql of [
+    `/*+ SeqScan(categories) */ SELECT name FROM categories ${where}`,
+    `SELECT name FROM categories ${where.replace("a */", "b */")}`,
+  ])
+    expect(await app.isHit(sql), sql).toBe(false);
+  for (const sql of [1, 2].map(() => `${bySeven} /*${trace()}*/`)) {
+    await app.rows(sql);
+    expect(await shop.sql("SELECT query FROM pg_stat_activity")).toContainEqual({ query: sql });
+  }
+  expect(await app.isHit(`${bySeven} /*${trace()}*/`)).toBe(true);
+});
+
 test("a write leaves the results of other values cached", async () => {
   const app = await attach(await empty());
   const byIds = (...ids: unknown[]) => ({

@@ -11,11 +11,13 @@ import { attach, bySeven, copyOfPg } from "./application.ts";
 
 const { empty } = useServer({ settings: ["max_prepared_transactions = 2"] });
 const update = "UPDATE products SET price = 11 WHERE id = 7";
+const padding = `-- ${"x".repeat(62_000)}`;
 
 async function twoProcesses() {
   const shop = await empty();
   await shop.sql(`CREATE FUNCTION reprice() RETURNS int LANGUAGE sql AS '${update} RETURNING 1';
     CREATE VIEW repricing AS SELECT reprice(); CREATE TABLE orders (id int);
+    CREATE FUNCTION "Retype"() RETURNS void LANGUAGE plpgsql AS 'BEGIN ALTER TABLE products ALTER price TYPE int USING 11; END';
     CREATE RULE ordering AS ON INSERT TO orders DO ALSO SELECT reprice();
     CREATE PROCEDURE commit_and_divide(n int) LANGUAGE plpgsql AS 'BEGIN ${update}; COMMIT; PERFORM 1 / n; END'`);
   const [writer, reader] = [await attach(shop), await attach(shop)];
@@ -54,8 +56,13 @@ test.for(
     [`COPY (${update} RETURNING id) TO STDOUT`],
     ["DECLARE held CURSOR WITH HOLD FOR SELECT reprice()"],
     ["ALTER TABLE products ALTER price TYPE int USING 11"],
+    [`${update} ${padding}`],
+    [`SELECT reprice() ${padding}`],
+    [`TABLE repricing ${padding}`],
+    [`UPDATE categories SET name = PUBLIC."Retype" () ${padding}`],
+    [`DELETE FROM orders; ALTER TABLE products ALTER price TYPE int USING 11 ${padding}`],
     ["SET standard_conforming_strings = off", `SELECT '\\' AS a -- '; ${update}`],
-  ].map((script) => [script.join(" / "), script] as const),
+  ].map((script) => [script.join(" / ").replace(padding, "(long)"), script] as const),
 )("another process sees the commit in %s", async ([, script]) => {
   const { writer, reader } = await twoProcesses();
   for (const sql of script)
@@ -112,6 +119,32 @@ test("plain DML skips the catalog unless the log has an unknown table, and reads
   await later.cached("TABLE orders");
   await writer.rows("INSERT INTO orders VALUES (1)");
   expect(await later.rows("TABLE orders")).toEqual([{ id: 1 }]);
+});
+
+test("long statements that never repeat aren't parsed, and only DDL among them checks the catalog", async () => {
+  const shop = await empty();
+  await shop.sql("CREATE TABLE events (id int, name text, body jsonb)");
+  const app = await attach(shop);
+  const [{ full }, parse] = [spyOnCatchUps(), vi.spyOn(JSON, "parse")];
+  onTestFinished(() => parse.mockRestore());
+  const rowsOf = (n: number) =>
+    Array.from(
+      { length: 2_000 },
+      (_, i) => `(${i}, ${i % n ? "'a; b (c)'" : "NULL"}, '{"a": 1}'::jsonb)`,
+    ).join();
+  for (let n = 2; n < 6; n++)
+    for (const sql of [
+      `INSERT INTO events (id, name, body) VALUES ${rowsOf(n)}`,
+      `/* import */ update events e SET name = lower(v.name) FROM (VALUES ${rowsOf(n)}) v (id, name, body) WHERE false`,
+      `WITH v AS (VALUES ${rowsOf(n)}) INSERT INTO events TABLE v`,
+      `SELECT count(*) FROM (VALUES ${rowsOf(n)}) v`,
+    ])
+      await app.rows(sql);
+  const syncs = () => full.mock.calls.filter(([isSync]) => isSync).length;
+  expect([parse.mock.calls.filter(([json]) => json.includes('"stmts"')).length, syncs()]).toEqual([0, 0]);
+  await app.rows(`SELECT * INTO copied FROM (VALUES ${rowsOf(2)}) v`);
+  expect(syncs()).toBe(1);
+  await app.cached(`SELECT count(*) FROM products, (VALUES ${rowsOf(2)}) v`);
 });
 
 test("another writer's commit and DDL show within maxLag, although the process keeps writing", async () => {

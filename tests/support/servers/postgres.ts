@@ -11,6 +11,8 @@ import { ServerFolder } from "./unprivileged-server.ts";
 export const password = "s3cret-of-app";
 
 export interface PostgresServerOptions {
+  /** Another server of `scripts/programs.mjs` than `postgres`. */
+  readonly program?: string;
   /** Lines of postgresql.conf. */
   readonly settings?: readonly string[];
   /** Lines of pg_hba.conf that precede the default, which asks for a password. */
@@ -25,8 +27,8 @@ export function urlOf(port: number, user = "app", database = "app"): string {
 }
 
 export class PostgresServer {
-  readonly #folder = new ServerFolder("postgres");
-  readonly #data = join(this.#folder.path, "data");
+  readonly #folder: ServerFolder;
+  readonly #data: string;
   readonly #options: PostgresServerOptions;
   #port: number;
   #paused: number[] = [];
@@ -44,6 +46,8 @@ export class PostgresServer {
   }
 
   private constructor(port: number, options: PostgresServerOptions) {
+    this.#folder = new ServerFolder(options.program ?? "postgres");
+    this.#data = join(this.#folder.path, "data");
     this.#port = port;
     this.#options = options;
   }

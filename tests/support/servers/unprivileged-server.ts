@@ -27,7 +27,7 @@ export class ServerFolder {
   readonly #options: SpawnOptions;
   #running: { child: ChildProcess; watchdog: ChildProcess; exited: Promise<unknown> } | undefined;
 
-  constructor(name: "postgres" | "pgbouncer") {
+  constructor(name: string) {
     this.#own(this.path);
     this.#program = programPath(name);
     const env: NodeJS.ProcessEnv = { PATH: process.env.PATH, LC_ALL: "C" };
@@ -109,10 +109,10 @@ export class ServerFolder {
 
   #copyTools(name: string): string {
     const root = join(this.path, "tools");
-    const own =
-      name === "postgres"
-        ? ["usr/lib/postgresql", "usr/share/postgresql"]
-        : [relative(toolsFolder, this.#program)];
+    const program = relative(toolsFolder, this.#program);
+    // A conda environment has the name of its program.
+    const other = program.startsWith(name) ? name : program;
+    const own = name === "postgres" ? ["usr/lib/postgresql", "usr/share/postgresql"] : [other];
     const filter = (path: string): boolean => !/\/(bitcode|man)$/.test(path);
     for (const part of [...own, ...libraryFolders()])
       cpSync(join(toolsFolder, part), join(root, part), { recursive: true, verbatimSymlinks: true, filter });

@@ -14,7 +14,7 @@ export interface DefinitionsReply {
   /** The functions whose first argument can be a row. */
   readonly row_functions: Effects;
   readonly operators: Effects;
-  /** The views and the tables with policies, with the effect of the functions that reading them calls. */
+  /** The views and the tables with policies, with the effect of reading them. */
   readonly relations: Effects;
   /** For each name of a table with ringcache's triggers, all schemas that have a relation of that name. */
   readonly namesakes: Readonly<Record<string, readonly string[]>> | null;
@@ -24,6 +24,8 @@ export interface DefinitionsReply {
   readonly cast_types: readonly string[];
   /** A user-defined function that any statement may call without naming it, through a cast or an operator class. */
   readonly implicit_function: string | null;
+  /** The OID of one function from each shared library whose code a pure statement can execute. */
+  readonly libraries: readonly string[];
 }
 
 /** Built-in functions with an overload that isn't immutable, but depends only on settings and on the objects in {@link versionSql}. */
@@ -78,16 +80,18 @@ const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_typ
     WHEN NOT is_trusted THEN CASE provolatile WHEN 'v' THEN ${Effect.catalog} ELSE ${Effect.rows} END
     WHEN provolatile = 'i' AND proname !~ '^pg_|acl' THEN ${Effect.pure}
     WHEN provolatile <> 'v' OR proname ~ '${harmlessFunction}' THEN ${Effect.readOnly}
-    WHEN proname ~ '^(set_config$|pg_(try_)?advisory_)' THEN ${Effect.session}
+    WHEN proname ~ '^(set_config$|pg_advisory_unlock)' THEN ${Effect.session}
+    WHEN proname ~ '^pg_(try_)?advisory_' THEN ${Effect.lock}
     ELSE ${Effect.catalog} END AS effect
   FROM pg_proc p, LATERAL (SELECT p.oid < ${firstUserOid} OR ${isFromExtension("pg_proc", "p.oid")}) origin (is_trusted)`;
 
 /** The effects of views and policies, found in their expression trees because `pg_depend` omits built-in functions. */
-const relationsSql = `mentions AS MATERIALIZED (SELECT DISTINCT relation, found[1] = 'relid' AS is_relation, found[2]::oid AS oid
-    FROM (SELECT ev_class, ev_action::text FROM pg_rewrite WHERE ev_type = '1' AND oid >= ${firstUserOid}
-      UNION ALL SELECT polrelid, polqual::text FROM pg_policy WHERE polcmd IN ('r', '*')) trees (relation, tree),
-    regexp_matches(tree, ':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') found),
+const relationsSql = `trees (relation, tree) AS (SELECT ev_class, ev_action::text FROM pg_rewrite WHERE ev_type = '1' AND oid >= ${firstUserOid}
+    UNION ALL SELECT polrelid, polqual::text FROM pg_policy WHERE polcmd IN ('r', '*')),
+  mentions AS MATERIALIZED (SELECT DISTINCT relation, found[1] = 'relid' AS is_relation, found[2]::oid AS oid
+    FROM trees, regexp_matches(tree, ':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') found),
   relations (oid, effect) AS (SELECT relation, effect FROM mentions JOIN functions USING (oid) WHERE NOT is_relation
+    UNION SELECT relation, ${Effect.lock} FROM trees WHERE strpos(tree, ':hasForUpdate true') > 0
     UNION SELECT relation, effect FROM mentions JOIN relations USING (oid) WHERE is_relation)`;
 
 /** The plain types. Excludes `aclitem` and most `reg` types (they print catalog names) and `timetz` (date-dependent). */
@@ -112,5 +116,14 @@ export function definitionsSql(objects: Objects): string {
       GROUP BY typname HAVING bool_and(typtype <> 'd' AND oid IN (TABLE types))) AS cast_types,
     (SELECT min(name) FROM functions WHERE NOT is_trusted
       AND oid IN (SELECT castfunc FROM pg_cast JOIN pg_type t ON t.oid = casttarget WHERE typtype <> 'm'
-        UNION SELECT amproc FROM pg_amproc)) AS implicit_function) reply`;
+        UNION SELECT amproc FROM pg_amproc)) AS implicit_function,
+    ARRAY(SELECT min(oid) FROM pg_proc WHERE oid >= ${firstUserOid} AND probin IS NOT NULL AND has_function_privilege(oid, 'EXECUTE')
+      AND (provolatile = 'i' OR oid IN (SELECT amhandler FROM pg_am UNION SELECT prsstart FROM pg_ts_parser UNION SELECT tmpllexize FROM pg_ts_template))
+      GROUP BY probin) AS libraries) reply`;
+}
+
+/** Lists the extensions' settings as `json`. A session knows those of a library once it has validated one of its functions. */
+export function extensionSettingsSql(functionOid: string): string {
+  return `SELECT fmgr_c_validator(${functionOid});
+    SELECT to_json(ARRAY(SELECT name FROM pg_settings WHERE name LIKE '%.%' AND context ~ 'user|backend')) AS json`;
 }

@@ -3,16 +3,22 @@ import type { DefinitionsReply } from "./definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "./effect.ts";
 import type { Syntax } from "./syntax.ts";
 
+/** The parser turns syntax into calls of these functions, which PostgreSQL has only from versions 14 and 16. */
+const newerFunctions = { extract: Effect.pure, system_user: Effect.readOnly };
+
 export class Definitions {
   readonly version: string;
   readonly roles: string;
+  /** The names of the extensions' settings that a session can change. */
+  readonly extensionSettings: readonly string[];
   readonly #reply: DefinitionsReply;
   readonly #assessments = new WeakMap<Syntax, Assessment>();
 
-  constructor(reply: DefinitionsReply) {
+  constructor(reply: DefinitionsReply, extensionSettings: readonly string[]) {
     this.version = reply.version;
     this.roles = reply.roles;
-    this.#reply = reply;
+    this.extensionSettings = extensionSettings;
+    this.#reply = { ...reply, functions: { ...newerFunctions, ...reply.functions } };
   }
 
   assess(syntax: Syntax): Assessment {

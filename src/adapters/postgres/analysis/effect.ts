@@ -6,10 +6,12 @@ export const Effect = {
   readOnly: 1,
   /** May change the session's context. */
   session: 2,
+  /** May take a lock, and so reveal that its previous holder has committed. */
+  lock: 3,
   /** May change rows, whose triggers may change the session. */
-  rows: 3,
+  rows: 4,
   /** May change anything, including the catalog. */
-  catalog: 4,
+  catalog: 5,
 } as const;
 export type Effect = (typeof Effect)[keyof typeof Effect];
 

@@ -16,14 +16,15 @@ const impureNodes: readonly [RegExp, Effect, string][] = [
   [/^(Insert|Update|Delete|Merge|Copy)Stmt$/, Effect.rows, "it is a write"],
   [/^(VariableSet|Discard|Load)Stmt$/, Effect.session, "it changes the session"],
   [
-    /^((Transaction|VariableShow|Listen|Unlisten|Notify|Lock|Explain|DeclareCursor|Fetch|ClosePortal|Deallocate)Stmt|DefElem)$/,
+    /^((Transaction|VariableShow|Listen|Unlisten|Notify|Explain|DeclareCursor|Fetch|ClosePortal|Deallocate)Stmt|DefElem)$/,
     Effect.readOnly,
     "it is not a SELECT",
   ],
+  [/^LockStmt$/, Effect.lock, "it is not a SELECT"],
   [/^ConstraintsSetStmt$/, Effect.rows, "it is not a SELECT"],
   [/Stmt$/, Effect.catalog, "it is not a SELECT"],
   [/^ColumnDef$/, Effect.readOnly, "it has a column definition list"],
-  [/^LockingClause$/, Effect.readOnly, "it locks rows"],
+  [/^LockingClause$/, Effect.lock, "it locks rows"],
   [/^RangeTableSample$/, Effect.readOnly, "it uses TABLESAMPLE"],
   [/^SQLValueFunction$/, Effect.readOnly, "it reads the current time or a property of the session"],
 ];
@@ -35,6 +36,8 @@ export class Syntax {
   assessment: Assessment = pure;
   /** Whether the text is valid and has only queries and DML, in which every value is a literal or a parameter. */
   isQuery = true;
+  /** The text was only searched, and may have further statements. */
+  isSkimmed = false;
   readonly relations = new Set<string>();
   readonly ctes = new Set<string>();
   readonly functions = new Set<string>();

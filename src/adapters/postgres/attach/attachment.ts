@@ -5,7 +5,6 @@ import type { QueryBackend } from "../../../library/query-backend.ts";
 import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import { versionSql } from "../analysis/definitions-sql.ts";
 import { atLeast, Effect } from "../analysis/effect.ts";
-import type { Parameter } from "../analysis/operands.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
 import type { ChangeLog } from "../change-log.ts";
 import type { Database } from "../database.ts";
@@ -18,6 +17,8 @@ import { AttachedCatalog } from "./catalog.ts";
 import { ClientSession } from "./client-session.ts";
 import { type Driver, driverOf, type PgClient } from "./driver.ts";
 import { type Call, installHooks, type Submitted } from "./hooks.ts";
+import { IoTurn } from "./io-turn.ts";
+import { parametersOf } from "./parameters.ts";
 import { StatementReader } from "./statement-reader.ts";
 import { type Statement, Statements } from "./statements.ts";
 import { WriteBarrier } from "./write-barrier.ts";
@@ -44,6 +45,7 @@ const unusedWarning =
 
 export class Attachment {
   readonly catalog: AttachedCatalog;
+  readonly parse: Parse;
   readonly #parts: QueryCacheParts;
   readonly #runtime: Runtime;
   readonly #barrier: WriteBarrier;
@@ -52,22 +54,28 @@ export class Attachment {
   readonly #sessions = new WeakMap<PgClient, ClientSession>();
   /** The functions that remove the hooks, by copy of `pg`. */
   readonly #hooks = new Map<Driver["Client"], () => void>();
+  readonly #turn = new IoTurn();
   readonly #unusedTimer: Timer;
   #calls = 0;
 
   constructor(parts: QueryCacheParts, parse: Parse) {
-    const { backend, objects, log, follower, freshness, warnings } = parts;
+    const { backend, objects, log, freshness, warnings } = parts;
     const { runtime } = backend.host;
     log.definitionsSql = versionSql(objects);
     this.#parts = parts;
+    this.parse = parse;
     this.#runtime = runtime;
     this.catalog = new AttachedCatalog(parts, runtime);
-    this.#barrier = new WriteBarrier(follower, freshness, runtime);
+    this.#barrier = new WriteBarrier(freshness, runtime);
     this.#statements = new Statements(parse);
-    this.#reader = new StatementReader(this.#statements, freshness, warnings, runtime);
+    this.#reader = new StatementReader(this.#statements, freshness, warnings, runtime, this.#turn);
     this.#unusedTimer = runtime.after(unusedAfterMs, () => {
       if (this.#calls === 0) warnings.degraded(unusedWarning);
     });
+  }
+
+  get isClosed(): boolean {
+    return this.#barrier.isClosed;
   }
 
   get warnings(): string[] {
@@ -79,7 +87,10 @@ export class Attachment {
     if (!this.#hooks.has(driver.Client))
       this.#hooks.set(
         driver.Client,
-        installHooks(driver, this.#runtime, backend.resultsOf(""), (call) => this.#submit(call)),
+        installHooks(driver, this.#runtime, backend.resultsOf(""), {
+          onSubmit: (call) => this.#submit(call),
+          onNotification: () => freshness.suspend("catalog"),
+        }),
       );
     freshness.expire();
     await settledWithin(this.#runtime, freshness.sync(), firstCatchUpMsMax);
@@ -95,16 +106,18 @@ export class Attachment {
   close(): void {
     this.#barrier.isClosed = true;
     this.#unusedTimer.cancel();
+    this.#turn.close();
     for (const remove of this.#hooks.values()) remove();
+    this.#hooks.clear();
   }
 
   #submit(call: Call): Submitted {
-    if (this.#barrier.isClosed) return call.send();
+    if (this.isClosed) return call.send();
     const { client, query } = call;
     const { freshness } = this.#parts;
-    if (freshness.lagMs > definitionsLifeMs) freshness.beginRead();
+    if (freshness.lagMs > definitionsLifeMs) void this.#turn.next().then(() => freshness.beginRead());
     if (!this.#sessions.has(client))
-      this.#sessions.set(client, new ClientSession(call, this.#runtime, this.#barrier));
+      this.#sessions.set(client, new ClientSession(call, this.#runtime, this.#barrier, freshness));
     const session = this.#sessions.get(client)!;
     const statement = this.#statements.of(preparedTextOf(call) ?? query.text ?? query.cursor?.text);
     const { syntax, stats } = statement;
@@ -117,7 +130,7 @@ export class Attachment {
       );
     this.#calls++;
     stats.calls++;
-    session.begin(call, effect);
+    session.begin(call, effect, syntax.isSkimmed);
     const parameters = refusal ?? this.#refusalOf(call, session, statement) ?? parametersOf(call);
     if (typeof parameters !== "string") {
       this.#reader.read({ call, session, statement, parameters });
@@ -145,17 +158,4 @@ export class Attachment {
 
 function preparedTextOf({ client, query }: Call): string | undefined {
   return query.name ? client.connection.parsedStatements[query.name] : undefined;
-}
-
-/** Serializes the parameters as `pg` does. If `pg` would reject them, returns the reason as a string. */
-function parametersOf({ driver, query }: Call): Parameter[] | string {
-  try {
-    const values = query.values ?? [];
-    if (Array.isArray(values))
-      return Array.from(values, (value) => {
-        const prepared = driver.prepareValue(value);
-        return Buffer.isBuffer(prepared) ? Buffer.from(prepared) : prepared;
-      });
-  } catch {}
-  return "its parameters are invalid";
 }

@@ -6,8 +6,9 @@
 import { RingcacheError } from "../../../base/errors.ts";
 import type { Runtime } from "../../../base/runtime.ts";
 import { unrestorableTag } from "../../../cache/keyspace/unrestorable-tag.ts";
+import { sqlStateOf } from "../../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
-import { definitionsSql } from "../analysis/definitions-sql.ts";
+import { type DefinitionsReply, definitionsSql, extensionSettingsSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
 import type { CatchUpState, Follower } from "../follower.ts";
 import type { Objects } from "../objects.ts";
@@ -66,6 +67,18 @@ export class AttachedCatalog {
 
   async #load(): Promise<Definitions> {
     const row = await this.#parts.database.query(definitionsSql(this.#parts.objects));
-    return new Definitions(JSON.parse(row!.json!));
+    const reply = JSON.parse(row!.json!) as DefinitionsReply;
+    const settings = await Promise.all(reply.libraries.map((oid) => this.#settingsOfLibrary(oid)));
+    return new Definitions(reply, [...new Set(settings.flat())]);
+  }
+
+  async #settingsOfLibrary(functionOid: string): Promise<string[]> {
+    try {
+      return JSON.parse((await this.#parts.database.query(extensionSettingsSql(functionOid)))!.json!);
+    } catch (error) {
+      // The application can't use a library either that is missing, incompatible, or must be preloaded.
+      if (/^(58P01|42883|XX000|55000|0A000|22023)$/.test(sqlStateOf((error as Error).cause))) return [];
+      throw error;
+    }
   }
 }

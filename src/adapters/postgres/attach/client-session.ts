@@ -1,9 +1,12 @@
-/** Follows one connection of the application: its transaction, its context, and the writes that need a catch-up. */
+/** Follows one connection of the application: its transaction, its context, and the replies that call for a catch-up. */
 import type { Runtime } from "../../../base/runtime.ts";
+import type { Definitions } from "../analysis/definitions.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
+import type { Freshness } from "../freshness.ts";
 import { type Context, contextOf, probeSql } from "./context.ts";
-import { hasPipelinedQueries } from "./driver.ts";
+import { hasPipelinedQueries, type PgClient } from "./driver.ts";
 import type { Call } from "./hooks.ts";
+import { KeepAlive } from "./keep-alive.ts";
 import { isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
 import type { Message } from "./recorded-result.ts";
 import type { ShapeStats } from "./shape-stats.ts";
@@ -16,11 +19,18 @@ const timeoutShare = 0.9;
 
 export class ClientSession {
   readonly interceptor: MessageInterceptor;
+  readonly keepAlive: KeepAlive;
   /** False inside a transaction, and while that is unknown. */
   isIdle: boolean;
   readonly #runtime: Runtime;
   readonly #barrier: WriteBarrier;
-  #call: Call;
+  readonly #freshness: Freshness<unknown>;
+  readonly #client: PgClient;
+  #call: Pick<Call, "id" | "queuedAtMs" | "timeoutMs"> | undefined;
+  /** The current query wasn't parsed, so only its command tags tell what it has done. */
+  #isSkimmed = false;
+  /** The server has described the columns of the command that is running. */
+  #hasColumns = false;
   #hasFailed = false;
   #timing: { readonly stats: ShapeStats; readonly fromMs: number } | undefined;
   /** The highest effect since the last transaction ended. */
@@ -34,8 +44,9 @@ export class ClientSession {
   /** The name of the database, which behind a pooler may not be the one that the client has asked for. */
   #database: string | undefined;
 
-  constructor(call: Call, runtime: Runtime, barrier: WriteBarrier) {
-    this.#call = call;
+  constructor(call: Call, runtime: Runtime, barrier: WriteBarrier, freshness: Freshness<unknown>) {
+    this.#client = call.client;
+    this.#freshness = freshness;
     this.#runtime = runtime;
     this.#barrier = barrier;
     // A client that was in use before `attach` may be in a transaction that has done anything.
@@ -44,17 +55,19 @@ export class ClientSession {
     this.interceptor = new MessageInterceptor(call.client.connection, (name, message) =>
       this.#observe(name, message),
     );
+    this.keepAlive = new KeepAlive(call.client, this.interceptor, runtime);
   }
 
-  begin(call: Call, effect: Effect): void {
-    this.#call = call;
+  begin({ id, queuedAtMs, timeoutMs }: Call, effect: Effect, isSkimmed: boolean): void {
+    this.#call = { id, queuedAtMs, timeoutMs };
+    this.#isSkimmed = isSkimmed || (this.#isSkimmed && this.#client.pipeline === true);
     this.#hasFailed = false;
     this.#raise(effect);
   }
 
   /** False if the call has failed before it was sent, because its connection has ended. */
   isPending(call: Call): boolean {
-    return call === this.#call && !this.#hasFailed && !call.client.connection.stream.destroyed;
+    return call.id === this.#call?.id && !this.#hasFailed && !call.client.connection.stream.destroyed;
   }
 
   /** Measures the statement that is about to be sent. */
@@ -63,12 +76,16 @@ export class ClientSession {
   }
 
   /** Probes or reuses the context; undefined on failure. A new definitions `version` may change the search path. */
-  async context(version: string, onProbe: (nowMs: number) => void): Promise<Context | undefined> {
+  async context(
+    { version, extensionSettings }: Definitions,
+    onProbe: (nowMs: number) => void,
+  ): Promise<Context | undefined> {
     const nowMs = this.#runtime.monotonicMs();
     if (this.#probed?.version === version && nowMs < this.#probed.untilMs) return this.#probed.context;
     onProbe(nowMs);
-    const row = await this.interceptor.select(probeSql);
-    const context = row && contextOf(row, this.#call.client.processID);
+    const row = await this.interceptor.select(probeSql(extensionSettings));
+    this.keepAlive.recordReply();
+    const context = row && contextOf(row, this.#client.processID, extensionSettings);
     this.#probed = { context, version, untilMs: nowMs + contextLifeMs };
     return context;
   }
@@ -77,19 +94,24 @@ export class ClientSession {
     this.#probed = undefined;
   }
 
+  /** Treats the last probe as failed. */
+  distrustContext(): void {
+    this.#probed &&= { ...this.#probed, context: undefined };
+  }
+
   #raise(effect: Effect): void {
     this.#effect = higherOf(this.#effect, effect);
     if (effect >= Effect.session) this.forgetContext();
   }
 
   #observe(name: string, message: Message): Promise<unknown> | undefined {
+    if (name === "commandComplete") this.#onComplete(message.text!);
+    // An error, a lock or a write can reveal another's commit, even to a transaction that is still open.
+    if (name === "errorMessage" || (this.#effect >= Effect.lock && name !== "readyForQuery"))
+      this.#suspendHits(message);
     if (name === "readyForQuery") return this.#onReady(message.status === "I");
-    if (name === "commandComplete") {
-      this.#hasCommitted ||= message.text === "COMMIT";
-      this.#isRolledBack = message.text === "ROLLBACK";
-      // Without `standard_conforming_strings`, the server can find a statement where the parser has seen a literal.
-      if (/^(INSERT|UPDATE|DELETE|MERGE)/.test(message.text!)) this.#raise(Effect.rows);
-    } else if (name === "parameterStatus") this.forgetContext();
+    if (name === "rowDescription") this.#hasColumns = true;
+    else if (name === "parameterStatus") this.forgetContext();
     else if (name === "errorMessage") {
       this.#hasFailed = true;
       // `pg` reports an error at once. A procedure or DO block outside a transaction may have committed before it.
@@ -103,16 +125,33 @@ export class ClientSession {
     return undefined;
   }
 
+  #onComplete(tag: string): void {
+    this.#hasCommitted ||= tag === "COMMIT";
+    this.#isRolledBack = tag === "ROLLBACK";
+    // Without `standard_conforming_strings`, the server can find a statement where the parser has seen a literal.
+    if (/^(INSERT|UPDATE|DELETE|MERGE)/.test(tag)) this.#raise(Effect.rows);
+    // A SELECT without columns has created a table.
+    else if (this.#isSkimmed && !(this.#hasColumns && tag.startsWith("SELECT"))) this.#raise(Effect.catalog);
+    this.#hasColumns = false;
+  }
+
+  #suspendHits(message: Message | undefined): void {
+    // The errors of class 42 are about missing objects and privileges.
+    const changed = message?.code?.startsWith("42") ? "catalog" : "rows";
+    if (!this.#barrier.isOtherDatabase(this.#database)) this.#freshness.suspend(changed);
+  }
+
   #onReady(isIdle: boolean): Promise<unknown> | undefined {
-    const { client, timeoutMs } = this.#call;
+    const [client, { timeoutMs }] = [this.#client, this.#call!];
     const effect = this.#effect;
     // If a failed statement had committed, `#observe` has already delayed its error until the catch-up.
     const mayHaveCommitted = !this.#hasFailed && (this.#hasCommitted || (isIdle && !this.#isRolledBack));
     if (!this.#hasFailed)
       this.#timing?.stats.recordExecution(this.#runtime.monotonicMs() - this.#timing.fromMs);
     this.#timing = undefined;
+    this.keepAlive.recordReply();
     this.isIdle = isIdle;
-    this.#hasFailed = this.#hasCommitted = this.#isRolledBack = false;
+    this.#hasFailed = this.#hasColumns = this.#hasCommitted = this.#isRolledBack = false;
     if (isIdle && !hasPipelinedQueries(client)) this.#effect = Effect.pure;
     if (!mayHaveCommitted || effect < Effect.rows) return undefined;
     const mayQueryName = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
@@ -125,7 +164,7 @@ export class ClientSession {
 
   #catchUp(effect: Effect): Promise<void> | undefined {
     if (effect < Effect.rows || this.#barrier.isOtherDatabase(this.#database)) return undefined;
-    const { queuedAtMs, timeoutMs } = this.#call;
+    const { queuedAtMs, timeoutMs } = this.#call!;
     return this.#barrier.wait(effect, queuedAtMs + timeoutMs * timeoutShare - this.#runtime.monotonicMs());
   }
 }

@@ -1,5 +1,6 @@
 /** A session's *context*: all session state on which a pure statement's result depends. */
 import { serverStart } from "../objects.ts";
+import { textArray } from "../sql.ts";
 import { digestOf } from "./digest.ts";
 
 interface ContextReply {
@@ -20,6 +21,8 @@ export interface Context extends Pick<ContextReply, "origin" | "database" | "sch
   readonly refusal: string | undefined;
   /** An expression whose value is `expected` as long as this context applies. */
   readonly check: { readonly sql: string; readonly expected: string };
+  /** The connection must send something this often while it gets hits, or it may be closed as idle. */
+  readonly keepAliveMs: number;
 }
 
 /** Settings without an influence on results, which would only keep sessions from sharing them. */
@@ -27,12 +30,16 @@ const ignoredSettings = "^(application_name$|client_min_messages$|transaction_|l
 /** The settings that PgBouncer restores for a client on every backend that it assigns. */
 const trackedSettings = "'TimeZone', 'DateStyle', 'client_encoding', 'standard_conforming_strings'";
 
-const contextSql = `(SELECT pg_catalog.json_build_object(
+/** Proxies and poolers have idle timeouts too, which a session can't read. */
+const keepAliveMsMax = { direct: 10_000, pooled: 2_000 };
+
+/** `pg_settings` omits an extension's settings until the session has loaded its library, so those are also read by name. */
+const contextSql = (extensionSettings: readonly string[]): string => `(SELECT pg_catalog.json_build_object(
     'origin', (SELECT pg_catalog.concat(${serverStart}, '/', oid, '/')
       FROM pg_catalog.pg_database WHERE datname = current_database()),
     'database', current_database(), 'role', current_user,
     'schemas', ARRAY(SELECT s FROM pg_catalog.unnest(current_schemas(true)) s WHERE s !~ '^pg_temp_'),
-    'settings', pg_catalog.json_object_agg(name, setting) FILTER (WHERE setting IS DISTINCT FROM boot_val),
+    'settings', pg_catalog.json_object_agg(name, value ORDER BY name) FILTER (WHERE value IS DISTINCT FROM boot_val),
     'is_altered', current_user <> session_user OR bool_or(setting <> reset_val AND source = 'session' AND name NOT IN (${trackedSettings})),
     'refusal', CASE WHEN pg_is_in_recovery() THEN 'the connection leads to a standby'
       WHEN current_setting('client_encoding') <> 'UTF8' THEN 'client_encoding is not UTF8'
@@ -41,24 +48,40 @@ const contextSql = `(SELECT pg_catalog.json_build_object(
         THEN 'the session has temporary tables'
       WHEN EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid())
         THEN 'the session holds an advisory lock' END)
-  FROM pg_catalog.pg_settings WHERE source NOT IN ('default', 'override') AND name !~ '${ignoredSettings}')`;
+  FROM pg_catalog.pg_settings FULL JOIN pg_catalog.unnest(${textArray(extensionSettings)}) name USING (name),
+    coalesce(setting, current_setting(name, true)) value
+  WHERE coalesce(source, '') NOT IN ('default', 'override') AND name !~ '${ignoredSettings}')`;
 
 /** Checks a direct connection's context: apart from its own statements, only a configuration reload changes settings. */
 const reloadSql = "pg_catalog.pg_conf_load_time()";
 
-export const probeSql: string = `SELECT ${contextSql}, ${reloadSql}, pg_catalog.pg_backend_pid()`;
+export function probeSql(extensionSettings: readonly string[]): string {
+  return `SELECT ${contextSql(extensionSettings)}, ${reloadSql}, pg_catalog.pg_backend_pid(),
+    date_part('epoch', current_setting('idle_session_timeout', true)::interval) * 1000`;
+}
 
 /** Parses the result of {@link probeSql}. A pooler is detected by announcing a process ID that isn't the backend's. */
-export function contextOf(row: readonly string[], announcedPid: number | null): Context {
-  const [json, reloadedAt, pid] = row as [string, string, string];
+export function contextOf(
+  row: readonly string[],
+  announcedPid: number | null,
+  extensionSettings: readonly string[],
+): Context {
+  const [json, reloadedAt, pid, idleTimeoutMs] = row as [string, string, string, string | null];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;
   const isPooled = pid !== String(announcedPid);
   return {
     ...identity,
-    id: digestOf(JSON.stringify(identity)),
+    // The prefix sets these IDs apart from those of release 0.7.0, which could miss an extension's settings.
+    id: digestOf(`2 ${JSON.stringify(identity)}`),
     refusal:
       refusal ??
       (isPooled && is_altered ? "the session has changed its role or settings behind a pooler" : undefined),
-    check: isPooled ? { sql: contextSql, expected: json } : { sql: reloadSql, expected: reloadedAt },
+    check: isPooled
+      ? { sql: contextSql(extensionSettings), expected: json }
+      : { sql: reloadSql, expected: reloadedAt },
+    keepAliveMs: Math.min(
+      keepAliveMsMax[isPooled ? "pooled" : "direct"],
+      Number(idleTimeoutMs) / 2 || Infinity,
+    ),
   };
 }

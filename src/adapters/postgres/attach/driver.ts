@@ -6,6 +6,9 @@ import { ownClients } from "../../../coordination/postgres/client.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { invalid } from "../tables.ts";
 
+/** Serializes a parameter. */
+export type PrepareValue = (value: unknown, index: number) => unknown;
+
 /** Sends the messages of PostgreSQL's protocol, and emits each one that it receives. */
 export interface PgConnection extends EventEmitter {
   readonly stream: { readonly destroyed: boolean; cork?(): void; uncork?(): void };
@@ -13,7 +16,7 @@ export interface PgConnection extends EventEmitter {
   readonly parsedStatements: Readonly<Record<string, string | undefined>>;
   query(text: string): void;
   parse(statement: { text: string }): void;
-  bind(portal: { values?: readonly Parameter[] }): void;
+  bind(portal: { values?: readonly Parameter[]; valueMapper?: PrepareValue | undefined }): void;
   describe(portal: { type: "P" }): void;
   execute(portal: object): void;
   sync(): void;
@@ -37,12 +40,15 @@ export interface PgClient {
   readonly database: string | undefined;
   readonly processID: number | null;
   readonly hasExecuted?: boolean;
+  /** While this is false, the client submits no query. */
+  readyForQuery?: boolean;
   /** In pipeline mode, queries are submitted at once, and wait for their replies in `_sentQueryQueue`. */
   readonly pipeline?: boolean;
   readonly _sentQueryQueue?: readonly PgQuery[];
   readonly _queryQueue?: readonly PgQuery[];
   readonly queryQueue: readonly PgQuery[];
   query(...args: unknown[]): unknown;
+  emit(event: string, ...args: unknown[]): boolean;
   /** Called whenever a query has been queued or has ended. */
   _pulseQueryQueue(): void;
   _attachListeners(connection: PgConnection): void;
@@ -51,8 +57,9 @@ export interface PgClient {
 export interface Driver {
   readonly Client: { new (config: object): PgClient; readonly prototype: PgClient };
   readonly Pool: { readonly prototype: { connect(...args: unknown[]): unknown } };
-  readonly Query: unknown;
-  readonly prepareValue: (value: unknown) => Parameter;
+  readonly Query: new (text: string) => { prepare(connection: object): void };
+  /** Returns the function that `pg` would use now, because applications may replace it. */
+  prepareValue(): PrepareValue;
 }
 
 const minorVersionMin = 11;
@@ -67,6 +74,14 @@ export function hasPipelinedQueries(client: PgClient): boolean {
   return client.pipeline === true && client._sentQueryQueue?.length !== 0;
 }
 
+/** Holds back the queries of an idle client until `work` has ended. */
+export async function whileHeld(client: PgClient, work: () => Promise<unknown>): Promise<void> {
+  client.readyForQuery = false;
+  await work();
+  client.readyForQuery = true;
+  if (queueOf(client).length > 0) client._pulseQueryQueue();
+}
+
 /** Accepts the result of `require`, of a default import or of `import *`. Throws OPTION_INVALID. */
 export function driverOf(given: unknown): Driver {
   const { Client, Pool, Query } = Object(Object(given).default ?? given);
@@ -76,8 +91,8 @@ export function driverOf(given: unknown): Driver {
     );
   const version = versionOf(Client);
   const [major, minor] = version?.split(".").map(Number) ?? [8, minorVersionMin];
-  const prepareValue = major === 8 && minor! >= minorVersionMin ? testPrivateApi(Client) : undefined;
-  if (prepareValue !== undefined) return { Client, Pool, Query, prepareValue };
+  const driver = { Client, Pool, Query, prepareValue: prepareValueOf(Query) };
+  if (major === 8 && minor! >= minorVersionMin && hasPrivateApi(driver)) return driver;
   invalid(
     `attach needs pg 8.${minorVersionMin} or a later 8.x without pg-native, and doesn't work with this one (${version ?? "unknown version"}): use getOrSet instead`,
   );
@@ -95,31 +110,48 @@ function versionOf(Client: unknown): string | undefined {
   }
 }
 
-/**
- * Tests the private API of `pg` by replaying a result on a client without a socket, as a hit does. On success, returns the
- * function that serializes parameters, which only recent versions export.
- */
-function testPrivateApi(Client: Driver["Client"]): Driver["prepareValue"] | undefined {
+/** Finds the function in the Bind message of a query that is never sent, because only recent versions export it. */
+function prepareValueOf(Query: Driver["Query"]): Driver["prepareValue"] {
+  let query: InstanceType<Driver["Query"]>;
+  let found: PrepareValue;
+  const ignore = (): void => {};
+  const connection = {
+    ...{ parse: ignore, describe: ignore, execute: ignore, sync: ignore },
+    bind({ valueMapper }: { valueMapper: PrepareValue }): void {
+      found = valueMapper;
+    },
+  };
+  return () => {
+    query ??= new Query("");
+    query.prepare(connection);
+    return found;
+  };
+}
+
+/** Tests the private API of `pg` by replaying a result on a client without a socket, as a hit does. */
+function hasPrivateApi({ Client, prepareValue }: Driver): boolean {
   try {
     const client = new Client({
       stream: { writable: false },
+      // The environment's TLS settings could contradict each other without the application's.
       ssl: false,
+      sslnegotiation: "postgres",
       types: { getTypeParser: () => String },
     });
     const { connection } = client;
-    const seen: { valueMapper?: Driver["prepareValue"]; rows?: { n: string }[] } = {};
+    const seen: { rows?: { n: string }[] } = {};
     ownClients.add(client);
     client._attachListeners(connection);
-    connection.bind = (portal) => Object.assign(seen, portal);
-    client.query("SELECT $1 AS n", [1], (_: unknown, result: object) => Object.assign(seen, result));
+    client.query("SELECT 1 AS n", (_: unknown, result: object) => Object.assign(seen, result));
     if (queueOf(client).length !== 1 || !client._pulseQueryQueue || !connection.parsedStatements)
-      return undefined;
+      return false;
     connection.emit("readyForQuery", { status: "I" });
     connection.emit("rowDescription", { fields: [{ name: "n" }] });
     connection.emit("dataRow", { fields: ["1"] });
     connection.emit("readyForQuery", { status: "I" });
-    return client.hasExecuted && seen.rows?.[0]?.n === "1" ? seen.valueMapper : undefined;
+    const isIdle = client.hasExecuted === true && client.readyForQuery === true;
+    return isIdle && seen.rows?.[0]?.n === "1" && typeof prepareValue() === "function";
   } catch {
-    return undefined;
+    return false;
   }
 }

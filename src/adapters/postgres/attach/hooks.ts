@@ -9,6 +9,8 @@ export interface Call {
   readonly driver: Driver;
   readonly client: PgClient;
   readonly query: PgQuery;
+  /** Identifies the call without keeping the query, and with it the result, in memory. */
+  readonly id: symbol;
   /** The client had executed no query when this one was queued. */
   readonly isFirst: boolean;
   readonly isInFactory: boolean;
@@ -26,7 +28,7 @@ export function installHooks(
   driver: Driver,
   runtime: Runtime,
   loads: Pick<QueryResults, "enclosingLoadAtMs" | "bindToLoads">,
-  onSubmit: (call: Call) => Submitted,
+  { onSubmit, onNotification }: { onSubmit(call: Call): Submitted; onNotification(): void },
 ): () => void {
   const intercepted = new WeakSet<PgQuery>();
   /** The `query_timeout` option of the `query` call in progress, which `pg` doesn't store on the query. */
@@ -38,6 +40,7 @@ export function installHooks(
       driver,
       client,
       query,
+      id: Symbol(),
       isFirst: !client.hasExecuted,
       isInFactory: loads.enclosingLoadAtMs !== undefined,
       queuedAtMs: runtime.monotonicMs(),
@@ -64,6 +67,11 @@ export function installHooks(
     wrap(driver.Client.prototype, "_pulseQueryQueue", (client, _, proceed) => {
       const queue = ownClients.has(client) ? [] : queueOf(client);
       for (let i = queue.length - 1; i >= 0 && !intercepted.has(queue[i]!); i--) intercept(client, queue[i]!);
+      return proceed();
+    }),
+    // A client that only listens may never submit another query.
+    wrap(driver.Client.prototype, "emit", (client, args, proceed) => {
+      if (args[0] === "notification" && !ownClients.has(client)) onNotification();
       return proceed();
     }),
     // Without the binding, the callback would run in the async context of the code that released the client.

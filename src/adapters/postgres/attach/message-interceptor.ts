@@ -1,6 +1,7 @@
 /** Intercepts the server's messages to a `pg` client, to delay them, hide internal queries and replay cached results. */
 import type { Parameter } from "../analysis/operands.ts";
 import type { PgConnection } from "./driver.ts";
+import { isSerialized } from "./parameters.ts";
 import { type FieldClass, type Message, Recording } from "./recorded-result.ts";
 
 /** Sees each event before the client does. If it returns a promise, this event and all later ones wait for that. */
@@ -28,39 +29,29 @@ export class MessageInterceptor {
       if (this.#consume?.(name, message) !== true) this.#receive(name, message);
       return true;
     };
+    const { bind } = connection;
+    connection.bind = (portal) =>
+      bind.call(connection, isSerialized(portal?.values) ? { ...portal, valueMapper: undefined } : portal);
   }
 
   /** Runs a statement that the client doesn't see, while the server is idle. Resolves with its row, or undefined if it fails. */
   select(sql: string): Promise<readonly string[] | undefined> {
     return new Promise((resolve) => {
-      let row: readonly string[] | undefined;
-      let error: Message | undefined;
-      this.#consume = (name, message) => {
-        if (name === "rowDescription")
-          this.FieldClass = (message.fields![0] as object).constructor as FieldClass;
-        else if (name === "dataRow") row = message.fields as string[];
-        else if (name === "errorMessage") error = message;
-        else if (name === "readyForQuery" || isDisconnect(name)) {
-          this.#consume = undefined;
-          resolve(error === undefined ? row : undefined);
-          // The client is told why the server has closed the connection.
-          if (error !== undefined && isDisconnect(name)) this.#receive("errorMessage", error);
-        }
-        return !connectionEvent.test(name);
-      };
+      this.#hide("readyForQuery", resolve);
       this.#connection.query(sql);
     });
   }
 
   /**
    * Executes the client's statement and records its result. `checkSql` runs first in the same transaction, and so on the same
-   * backend even behind a pooler. Resolves with undefined after an error.
+   * backend even behind a pooler. Resolves with undefined after an error, and with `unsent` if the check has failed, which
+   * the client isn't told.
    */
   record(
     checkSql: string,
     text: string,
     values: readonly Parameter[],
-  ): Promise<{ readonly checked: readonly unknown[]; readonly recording: Recording } | undefined> {
+  ): Promise<{ readonly checked: readonly unknown[]; readonly recording: Recording } | "unsent" | undefined> {
     const connection = this.#connection;
     connection.stream.cork?.();
     connection.parse({ text: checkSql });
@@ -75,21 +66,40 @@ export class MessageInterceptor {
     connection.stream.uncork?.();
     return new Promise((resolve) => {
       let checked: readonly unknown[] = [];
-      let recording: Recording | undefined;
-      this.#consume = (name, message) => {
+      const recording = new Recording();
+      const onChecked = (name: string, message: Message): boolean => {
         if (name === "readyForQuery" || name === "errorMessage" || isDisconnect(name)) {
           this.#consume = undefined;
-          resolve(name === "readyForQuery" ? recording && { checked, recording } : undefined);
-        } else if (recording !== undefined) recording.add(name, message);
-        else {
-          if (name === "dataRow") checked = message.fields!;
-          if (name === "commandComplete") recording = new Recording();
-          return !connectionEvent.test(name);
-        }
+          resolve(name === "readyForQuery" ? { checked, recording } : undefined);
+        } else recording.add(name, message);
         // Hides `parseComplete`, which the client would mistake for the preparation of its named statement.
         return name === "parseComplete";
       };
+      this.#hide("commandComplete", (row, end) => {
+        if (end !== "commandComplete") return resolve(end === "readyForQuery" ? "unsent" : undefined);
+        checked = row!;
+        this.#consume = onChecked;
+      });
     });
+  }
+
+  /** Hides the reply to an internal statement up to the event `last`, or to its end if it fails. */
+  #hide(last: string, onEnd: (row: readonly string[] | undefined, event: string) => void): void {
+    let row: readonly string[] | undefined;
+    let error: Message | undefined;
+    this.#consume = (name, message) => {
+      if (name === "rowDescription")
+        this.FieldClass = (message.fields![0] as object).constructor as FieldClass;
+      else if (name === "dataRow") row = message.fields as string[];
+      else if (name === "errorMessage") error = message;
+      else if (name === last || name === "readyForQuery" || isDisconnect(name)) {
+        this.#consume = undefined;
+        onEnd(error === undefined ? row : undefined, name);
+        // The client is told why the server has closed the connection.
+        if (error !== undefined && isDisconnect(name)) this.#receive("errorMessage", error);
+      }
+      return !connectionEvent.test(name);
+    };
   }
 
   #receive(name: string, message: Message): void {

@@ -18,6 +18,8 @@ export interface Message {
   readonly text?: string;
   /** The transaction status of a `readyForQuery`: `I` outside a transaction. */
   readonly status?: string;
+  /** The SQLSTATE of an `errorMessage`. */
+  readonly code?: string;
 }
 
 type StoredField = [string, number, number, number, number, number];

@@ -14,6 +14,7 @@ import type { ClientSession } from "./client-session.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
 import type { Call } from "./hooks.ts";
+import type { IoTurn } from "./io-turn.ts";
 import type { KeyHistory } from "./payoff.ts";
 import { RecentMap } from "./recent-map.ts";
 import { decodeRecording, resultLengthMax } from "./recorded-result.ts";
@@ -46,6 +47,7 @@ const waitMsMax = 250;
 /** After this long, a result that was too large is measured again. */
 const tooLargeForMs = 60_000;
 const tooLarge = `its result is longer than ${resultLengthMax} characters`;
+const unreadable = "the session's settings or roles can't be read";
 
 export class StatementReader {
   hits = 0;
@@ -53,6 +55,7 @@ export class StatementReader {
   readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #warnings: QueryWarnings;
   readonly #runtime: Runtime;
+  readonly #turn: IoTurn;
   readonly #keys = new RecentMap<KeyHistory>(25_000);
 
   constructor(
@@ -60,7 +63,9 @@ export class StatementReader {
     freshness: Freshness<CatchUpState | RingcacheError>,
     warnings: QueryWarnings,
     runtime: Runtime,
+    turn: IoTurn,
   ) {
+    this.#turn = turn;
     this.#statements = statements;
     this.#freshness = freshness;
     this.#warnings = warnings;
@@ -90,9 +95,10 @@ export class StatementReader {
     const { call, session, statement, history } = read;
     const { stats } = statement;
     const startMs = this.#runtime.monotonicMs();
+    await this.#turn.next();
     const admission = await this.#admit(read).catch(() => "its analysis has failed");
     if (typeof admission === "string") return send(read, admission);
-    const { state, plan } = admission;
+    const { state, context, plan } = admission;
     stats.tables = plan.tables;
     stats.reason = undefined;
     const found = await this.#lookUp(read, admission);
@@ -101,13 +107,15 @@ export class StatementReader {
     state.results.texts.count(messages === undefined ? "misses" : "hits");
     if (messages === undefined)
       return typeof found === "object" ? this.#load(read, admission, found) : send(read);
+    if (session.isPending(call)) await session.keepAlive.beforeHit(context.keepAliveMs);
     this.hits++;
     stats.payoff.recordHit(history, stats.fastMs);
     stats.recordHit(this.#runtime.monotonicMs() - startMs);
     // Like a reply from the server, a hit lets the event loop run.
     this.#runtime.soon(() => {
-      if (session.isPending(call))
-        for (const [name, message] of messages) session.interceptor.deliver(name, message);
+      if (!session.isPending(call)) return;
+      session.keepAlive.afterHit(context.keepAliveMs);
+      for (const [name, message] of messages) session.interceptor.deliver(name, message);
     });
   }
 
@@ -126,10 +134,10 @@ export class StatementReader {
     }
     if (state === undefined || !isAttached(state) || !session.isPending(call))
       return "the process is catching up";
-    const context = await session.context(state.definitions.version, (nowMs) =>
+    const context = await session.context(state.definitions, (nowMs) =>
       statement.stats.payoff.charge(history, nowMs),
     );
-    if (context === undefined) return "the session's settings can't be read";
+    if (context === undefined) return unreadable;
     if (context.refusal !== undefined) return context.refusal;
     if (!state.reading.head.origin.startsWith(context.origin))
       return "the connection leads to another database or server";
@@ -157,19 +165,25 @@ export class StatementReader {
   }
 
   /** Executes a miss and stores it after replying. `grant` must predate both the statement and the permit check. */
-  async #load(
-    { call, session, statement, parameters, history }: RepeatedRead,
-    { state, context, plan }: Admission,
-    grant: Grant,
-  ): Promise<void> {
+  async #load(read: RepeatedRead, { state, context, plan }: Admission, grant: Grant): Promise<void> {
+    const { call, session, statement, parameters, history } = read;
     if (!session.isPending(call)) return grant.decline();
     const { results, coverage, tags } = state;
     statement.stats.payoff.recordMiss(history, this.#runtime.monotonicMs());
     session.startTiming(statement.stats);
-    const [reply, isPermitted] = await Promise.all([
-      session.interceptor.record(`SELECT ${context.check.sql}, ${rolesSql}`, statement.text, parameters),
-      results.texts.has(state.permit).catch(() => false),
-    ]);
+    const recorded = session.interceptor.record(
+      `SELECT ${context.check.sql}, ${rolesSql}`,
+      statement.text,
+      parameters,
+    );
+    const permitted = results.texts.has(state.permit).catch(() => false);
+    const reply = await recorded;
+    if (reply === "unsent") {
+      session.distrustContext();
+      send(read, unreadable);
+      return grant.decline();
+    }
+    const isPermitted = await permitted;
     // The roles are compared here because catch-ups miss a privilege that is granted and revoked between two of them.
     if (!isPermitted || (reply && reply.checked[1] !== state.definitions.roles)) this.#freshness.expire();
     else if (reply?.checked[0] !== context.check.expected) session.forgetContext();

@@ -1,10 +1,12 @@
 /** Caches the analysis of recent statements. The maps are keyed by digests, and keep neither SQL text nor syntax trees. */
 import { ownString } from "../../../base/own-string.ts";
 import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import { withoutComments } from "../analysis/comments.ts";
 import { type Dependencies, dependenciesOf } from "../analysis/dependencies.ts";
 import type { Parse } from "../analysis/parser.ts";
 import { areOnlyAliases, withNumberedNames } from "../analysis/random-aliases.ts";
 import { shapeOf } from "../analysis/shape.ts";
+import { commandOf, skim } from "../analysis/skim.ts";
 import { Syntax } from "../analysis/syntax.ts";
 import type { AttachedState } from "./catalog.ts";
 import type { Context } from "./context.ts";
@@ -14,7 +16,7 @@ import { ShapeStats } from "./shape-stats.ts";
 
 export interface Statement {
   readonly text: string;
-  /** The digest of `text` with its random aliases normalized. */
+  /** The digest of `text` without comments, and with its random aliases normalized. */
   readonly id: string;
   readonly syntax: Syntax;
   readonly stats: ShapeStats;
@@ -29,6 +31,8 @@ type KnownShape = Pick<Statement, "syntax" | "stats">;
 
 /** The maximum length in characters of a cached statement, and separately of its parameters. */
 export const lengthMax = 100_000;
+/** Parsing blocks the event loop for up to 0.6 ms per kB. A longer write is never parsed, and a query once its shape repeats. */
+const parsedLengthMax = { write: 2_000, query: 16_000 };
 const shownLengthMax = 1_000;
 const shownShapesMax = 50;
 
@@ -38,6 +42,8 @@ export class Statements {
   readonly #shapeKeys = new RecentMap<string>(10_000);
   readonly #shapes = new RecentMap<KnownShape>(1_000);
   readonly #plans = new RecentMap<CachePlan | string>(5_000);
+  /** The keys of the long shapes that have occurred. */
+  readonly #skimmed = new RecentMap<true>(1_000);
   readonly #mayRename = new RecentMap<boolean>(1_000);
 
   constructor(parse: Parse) {
@@ -45,12 +51,18 @@ export class Statements {
   }
 
   of(text: unknown): Statement {
-    if (typeof text !== "string") return this.#unparsed("", "its text is unknown");
-    if (text.length > lengthMax) return this.#unparsed(text, `it is longer than ${lengthMax} characters`);
-    const canonical = this.#canonicalOf(text);
+    if (typeof text !== "string") return this.#unparsed("", new Syntax(undefined, "its text is unknown"));
+    const command = text.length > parsedLengthMax.write ? commandOf(text) : undefined;
+    if (command === "write") return this.#unparsed(text, skim(text, "it is a write"));
+    if (text.length > lengthMax)
+      return this.#unparsed(text, new Syntax(undefined, `it is longer than ${lengthMax} characters`));
+    const canonical = this.#canonicalOf(withoutComments(text));
     const id = digestOf(canonical);
-    const { syntax, stats } = this.#shapes.get(this.#shapeKeys.get(id) ?? id) ?? this.#add(canonical, id);
-    return { text, id, syntax, stats };
+    const maySkim = command === "query" && text.length > parsedLengthMax.query;
+    const known = this.#shapes.get(this.#shapeKeys.get(id) ?? id) ?? this.#add(canonical, id, maySkim);
+    return known === undefined
+      ? this.#unparsed(text, skim(text, "it is long and hasn't been repeated"))
+      : { text, id, ...known };
   }
 
   /** The statement's dependencies and key prefix, or a string that says why it can't be cached. */
@@ -84,11 +96,13 @@ export class Statements {
     return mayRename ? numbered : text;
   }
 
-  #add(text: string, id: string): KnownShape {
+  /** With `maySkim`, returns undefined for the first statement of a shape. */
+  #add(text: string, id: string, maySkim: boolean): KnownShape | undefined {
     const shape = shapeOf(text);
     let key = shape.isComplete ? digestOf(`shape ${shape.text}`) : id;
     let known = this.#shapes.get(key);
     if (known === undefined) {
+      if (maySkim && !this.#skimmed.get(key)) return void this.#skimmed.set(key, true);
       const tree = this.#parse(text);
       const syntax = new Syntax(tree);
       if (tree === undefined) key = id;
@@ -99,12 +113,13 @@ export class Statements {
     return known;
   }
 
-  #unparsed(text: string, reason: string): Statement {
+  /** The statistics are shared by all such statements with the same first word, but `syntax` isn't kept. */
+  #unparsed(text: string, syntax: Syntax): Statement {
     const id = ownString(firstWordOf(text));
     const known =
       this.#shapes.get(id) ??
-      this.#shapes.set(id, { syntax: new Syntax(undefined, reason), stats: new ShapeStats(id) });
-    return { text, id, ...known };
+      this.#shapes.set(id, { syntax: new Syntax(undefined), stats: new ShapeStats(id) });
+    return { text, id, syntax, stats: known.stats };
   }
 }
 

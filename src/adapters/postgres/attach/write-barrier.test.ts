@@ -16,8 +16,8 @@ test("after one wait has timed out, writes wait only briefly once a second, unti
       return { cancel: () => clearImmediate(timer) };
     },
   };
-  const freshness = { lagMs: Infinity, expire() {}, sync: () => Promise.reject(new Error("down")) };
-  const barrier = new WriteBarrier({ catchUpOnRows: async () => isUp } as never, freshness as never, runtime);
+  const syncRows = () => (isUp ? Promise.resolve() : Promise.reject(new Error("down")));
+  const barrier = new WriteBarrier({ lagMs: Infinity, expire() {}, syncRows } as never, runtime);
   const write = async () => {
     const startMs = nowMs;
     await barrier.wait(Effect.rows, Infinity);

@@ -2,7 +2,7 @@
 import type { RingcacheError } from "../../../base/errors.ts";
 import { keptAlive, type Runtime, raceTimeout } from "../../../base/runtime.ts";
 import { Effect } from "../analysis/effect.ts";
-import type { CatchUpState, Follower } from "../follower.ts";
+import type { CatchUpState } from "../follower.ts";
 import type { Freshness } from "../freshness.ts";
 
 /** Just over the default `maxLag`, after which every process sees a write even if its catch-up has failed. */
@@ -12,18 +12,13 @@ const trialMs = 100;
 
 export class WriteBarrier {
   isClosed = false;
-  readonly #follower: Follower;
   readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #runtime: Runtime;
-  #latest: Promise<unknown> = Promise.resolve();
-  /** The catch-up that hasn't started yet, which all writes since the start of the previous one share. */
-  #next: Promise<void> | undefined;
   /** The start of the first wait that has timed out since the last successful catch-up. */
   #failingSinceMs = Infinity;
   #nextTrialAtMs = 0;
 
-  constructor(follower: Follower, freshness: Freshness<CatchUpState | RingcacheError>, runtime: Runtime) {
-    this.#follower = follower;
+  constructor(freshness: Freshness<CatchUpState | RingcacheError>, runtime: Runtime) {
     this.#freshness = freshness;
     this.#runtime = runtime;
   }
@@ -44,7 +39,7 @@ export class WriteBarrier {
   wait(effect: Effect, limitMs: number): Promise<void> | undefined {
     if (this.isClosed) return undefined;
     const nowMs = this.#runtime.monotonicMs();
-    const catchUp = effect === Effect.catalog ? this.#freshness.sync() : this.#catchUpOnRows();
+    const catchUp = effect === Effect.catalog ? this.#freshness.sync() : this.#freshness.syncRows();
     const succeeded = new Promise<void>((resolve) => {
       const onSuccess = (): void => {
         this.#failingSinceMs = Infinity;
@@ -71,15 +66,5 @@ export class WriteBarrier {
     if (nowMs < this.#nextTrialAtMs) return 0;
     this.#nextTrialAtMs = nowMs + waitMsMax;
     return trialMs;
-  }
-
-  #catchUpOnRows(): Promise<void> {
-    const run = async (): Promise<void> => {
-      this.#next = undefined;
-      if (!(await this.#follower.catchUpOnRows().catch(() => false))) await this.#freshness.sync();
-    };
-    this.#next ??= this.#latest.then(run, run);
-    this.#latest = this.#next;
-    return this.#next;
   }
 }

@@ -1,0 +1,27 @@
+/** Assesses a statement that is too long to parse: as a write that calls every name which precedes a parenthesis. */
+import { Effect } from "./effect.ts";
+import { Syntax } from "./syntax.ts";
+
+const command =
+  /^(?:[\s(]|--[^\n\r]*[\n\r]|\/\*(?:[^*/]|\*(?!\/)|\/(?!\*))*\*\/)*(?:(insert|update|delete|merge)|select|with)\b/i;
+/** Starts at the parenthesis, because a search for words would be far slower. */
+const calledName = /\((?<=(?:"([^"]{1,63})"|([\w$\x80-\uffff]{1,63}))\s*\()/g;
+/** Leading comments are examined up to this length. */
+const prefixLengthMax = 2_000;
+
+/** What the first word suggests, although WITH can also begin a write. Undefined for any other command. */
+export function commandOf(sql: string): "write" | "query" | undefined {
+  const match = command.exec(sql.slice(0, prefixLengthMax));
+  return match === null ? undefined : match[1] === undefined ? "query" : "write";
+}
+
+/** `sql` must have a {@link commandOf}. */
+export function skim(sql: string, refusal: string): Syntax {
+  const syntax = new Syntax(undefined);
+  syntax.isSkimmed = true;
+  syntax.assessment = { effect: Effect.rows, refusal };
+  // As with these fields, a name counts only if a function has it.
+  for (const [, quoted, word] of sql.matchAll(calledName))
+    syntax.scalarFields.add(quoted ?? word!.toLowerCase());
+  return syntax;
+}

@@ -1,0 +1,159 @@
+/** The parts of a query cache, wired together. Those with equal settings share one engine, because a hot reload never closes its own. */
+import { RingcacheError } from "../../../base/errors.ts";
+import { keptAlive, type Runtime } from "../../../base/runtime.ts";
+import { thisRelease } from "../../../config/release.ts";
+import type { PostgresTarget } from "../../../coordination/postgres/url.ts";
+import type { Cache } from "../../../library/cache.ts";
+import type { QueryBackend } from "../../../library/query-backend.ts";
+import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import type { Attachment } from "../attach/attachment.ts";
+import { ChangeLog } from "../change-log.ts";
+import { closedError, Database } from "../database.ts";
+import { type CatchUpState, Follower } from "../follower.ts";
+import { Freshness } from "../freshness.ts";
+import { install, uninstall } from "../install.ts";
+import { Objects } from "../objects.ts";
+import { QueryReader } from "../query-reader.ts";
+import { bypassWarning, QueryWarnings } from "../query-warnings.ts";
+import type { WatchedTables } from "../tables.ts";
+
+interface Settings {
+  readonly target: PostgresTarget;
+  readonly tables: WatchedTables;
+  readonly maxLagMs: number;
+}
+
+const catchUpTimeoutMs = 5_000;
+const installTimeoutMs = 120_000;
+
+export class QueryEngine {
+  /** Equal for engines that can replace each other. They may belong to different copies of one release. */
+  readonly id: string | undefined;
+  readonly target: PostgresTarget;
+  readonly tables: WatchedTables;
+  readonly backend: QueryBackend<Cache>;
+  readonly objects: Objects;
+  readonly database: Database;
+  readonly log: ChangeLog;
+  readonly follower: Follower;
+  readonly freshness: Freshness<CatchUpState | RingcacheError>;
+  readonly warnings: QueryWarnings;
+  readonly reader: QueryReader;
+  isClosed = false;
+  readonly #runtime: Runtime;
+  /** The open query caches, each with whether it has attached a driver. */
+  readonly #users = new Map<object, boolean>();
+  #attachment: Attachment | undefined;
+
+  /** Finds or creates the engine, which stays open until each `user` has called {@link release}. */
+  static open(backend: QueryBackend<Cache>, settings: Settings, user: object): QueryEngine {
+    const id = idOf(backend, settings);
+    const found = id && [...backend.host.queryCaches].find((other) => other.id === id);
+    const engine = (found as QueryEngine | undefined) ?? new QueryEngine(backend, settings, id);
+    engine.addUser(user);
+    return engine;
+  }
+
+  private constructor(
+    backend: QueryBackend<Cache>,
+    { target, tables, maxLagMs }: Settings,
+    id: string | undefined,
+  ) {
+    this.id = id;
+    this.target = target;
+    this.tables = tables;
+    this.backend = backend;
+    this.#runtime = backend.host.runtime;
+    this.objects = new Objects(target.schema);
+    this.database = new Database(target, this.#runtime, catchUpTimeoutMs);
+    this.log = new ChangeLog(this.database, this.objects, tables);
+    this.follower = new Follower(backend, this.log, target.schema, tables);
+    this.freshness = new Freshness(
+      { complete: (isSync) => this.#catchUp(isSync), rows: () => this.follower.catchUpOnRows() },
+      this.#runtime,
+      maxLagMs,
+    );
+    this.warnings = new QueryWarnings(backend.host, target.location);
+    this.reader = new QueryReader(backend, this.freshness, this.warnings);
+    backend.host.queryCaches.add(this);
+  }
+
+  addUser(user: object): void {
+    this.#users.set(user, false);
+  }
+
+  async attach(pg: unknown, user: object): Promise<void> {
+    const { Attachment, driverOf, loadParser } = await import("../attach/attachment.ts");
+    const driver = driverOf(pg);
+    const parse = this.#attachment?.parse ?? (await loadParser());
+    if (this.isClosed || !this.#users.has(user)) throw closedError();
+    this.#users.set(user, true);
+    if (this.#attachment?.isClosed !== false) this.#attachment = new Attachment(this, parse);
+    await keptAlive(this.#runtime, this.#attachment.add(driver));
+  }
+
+  sync(): Promise<void> {
+    return keptAlive(this.#runtime, this.freshness.sync());
+  }
+
+  install(): Promise<void> {
+    return this.#runDdl((database) => install(database, this.objects, this.tables, this.warnings));
+  }
+
+  uninstall(sql: string): Promise<void> {
+    return this.#runDdl((database) => uninstall(database, sql));
+  }
+
+  status(): QueryCacheStatus {
+    const { state, failure, lagMs } = this.freshness;
+    const coverage = state instanceof RingcacheError ? undefined : state?.coverage;
+    const errors =
+      state instanceof RingcacheError ? [state] : (coverage?.gaps.map(({ error }) => error) ?? []);
+    return {
+      database: this.target.location,
+      ...(state !== undefined && { lag_ms: Math.round(lagMs) }),
+      invalidations: this.follower.invalidations,
+      resets: this.follower.resets,
+      bypassed_reads: this.warnings.bypassedReads,
+      warnings: (failure === undefined ? errors : [failure])
+        .map(({ message }) => bypassWarning(message))
+        .concat(coverage?.warnings ?? [], this.#attachment?.warnings ?? []),
+      ...this.#attachment?.status(),
+    };
+  }
+
+  async release(user: object): Promise<void> {
+    this.#users.delete(user);
+    if (![...this.#users.values()].includes(true)) this.#attachment?.close();
+    if (this.#users.size === 0) await this.close();
+  }
+
+  close(): Promise<void> {
+    this.isClosed = true;
+    this.#attachment?.close();
+    this.backend.host.queryCaches.delete(this);
+    return keptAlive(this.#runtime, this.database.close());
+  }
+
+  async #catchUp(isSync: boolean): Promise<CatchUpState | RingcacheError> {
+    const state = await (this.#attachment?.catalog ?? this.follower).catchUp(isSync);
+    if ("coverage" in state) for (const problem of state.coverage.warnings) this.warnings.degraded(problem);
+    return state;
+  }
+
+  /** Runs DDL on a connection of its own, so that catch-ups continue while it waits for locks. */
+  async #runDdl(work: (database: Database) => Promise<unknown>): Promise<void> {
+    const database = new Database(this.target, this.#runtime, installTimeoutMs);
+    await keptAlive(
+      this.#runtime,
+      work(database).finally(() => database.close()),
+    );
+    // The DDL has succeeded even if the cache is unavailable.
+    await this.sync().catch(() => {});
+  }
+}
+
+function idOf({ scopeId }: QueryBackend<Cache>, settings: Settings): string | undefined {
+  const mapsAsLists = (_: string, value: unknown): unknown => (value instanceof Map ? [...value] : value);
+  return scopeId && JSON.stringify([thisRelease.release, scopeId, settings], mapsAsLists);
+}
