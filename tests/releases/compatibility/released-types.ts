@@ -1,8 +1,9 @@
-/** The types, options and members exported by 0.1.0 to 0.6.0. The type check fails when one disappears. Only add to this list. */
+/** The types, options and members exported by 0.1.0 to 0.7.0. The type check fails when one disappears. Only add to this list. */
 
 import type * as keyv from "../../../src/adapters/keyv.ts";
 import type * as next from "../../../src/adapters/next.ts";
 import type * as postgres from "../../../src/adapters/postgres.ts";
+import type * as rateLimit from "../../../src/adapters/rate-limit.ts";
 import type * as session from "../../../src/adapters/session.ts";
 import type * as undici from "../../../src/adapters/undici.ts";
 import type * as unstorage from "../../../src/adapters/unstorage.ts";
@@ -513,4 +514,18 @@ export type Released = [
   >,
   postgres.Reads<postgres.Tables>,
   postgres.ColumnValue,
+  Pick<main.NearOptions, "frozen">,
+  Pick<postgres.QueryCache, "attach" | "uninstallSql">,
+  Pick<postgres.QueryCacheStatus, "attached" | "statements">,
+  Pick<
+    postgres.StatementStatus,
+    "statement" | "tables" | "calls" | "hits" | "hit_rate" | "saved_ms" | "reason"
+  >,
+  postgres.QueryCacheOptions<postgres.TableNames>,
+  Pick<rateLimit.RateLimitStoreOptions, "name" | "tolerance">,
+  Pick<
+    rateLimit.ExpressStore,
+    "prefix" | "init" | "get" | "increment" | "decrement" | "resetKey" | "resetAll"
+  >,
+  Pick<rateLimit.FastifyStore, "incr" | "read" | "child">,
 ];
