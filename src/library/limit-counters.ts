@@ -20,6 +20,8 @@ export interface Count {
 const minusOne = Buffer.from("-1");
 /** An expiry time in 1970, which removes the entry. */
 const expired = 1;
+/** About 3,000 years. A window such as `Number.MAX_SAFE_INTEGER` is no valid TTL. */
+const windowMsMax = 1e14;
 
 /** The counters of one limit, by subject. All methods fail fast. */
 export class LimitCounters {
@@ -42,7 +44,10 @@ export class LimitCounters {
     return this.#scope.prefix;
   }
 
-  async increment(subject: string, windowMs: number, { limit, tolerance }: Rule): Promise<Count> {
+  /** In a window of 0, every call is the first. */
+  async increment(subject: string, wantedMs: number, { limit, tolerance }: Rule): Promise<Count> {
+    if (wantedMs === 0) return { calls: 1, ttlMs: 0 };
+    const windowMs = Math.min(wantedMs, windowMsMax);
     const scope = this.#scope;
     const { sum, resetAt } = await countCall(scope, subject, windowMs, {
       limit,

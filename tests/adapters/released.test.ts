@@ -1,10 +1,13 @@
 /** The adapters of each release, built from its commit, share a cache with the current ones. */
 import { join } from "node:path";
 import { finished } from "node:stream/promises";
+import rateLimit from "@fastify/rate-limit";
+import fastify from "fastify";
 import Keyv from "keyv";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { KeyvRingcache } from "../../src/adapters/keyv.ts";
 import { type NextCaches, nextCaches } from "../../src/adapters/next.ts";
+import * as limits from "../../src/adapters/rate-limit.ts";
 import { RingcacheSessionStore } from "../../src/adapters/session.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
@@ -146,5 +149,32 @@ describe.each(releases.filter(({ level }) => level >= 5))(
         }
       },
     );
+  },
+);
+
+test.each(releases.filter(({ level }) => level >= 7))(
+  "the rate-limit stores of $version share their counters with the current ones",
+  async ({ commit }) => {
+    await using cache = await createTestCache();
+    const old: typeof limits = await import(join(folderOf(commit), "dist/adapters/rate-limit.js"));
+    for (const [i, { expressStore, fastifyStore }] of [old, limits].entries()) {
+      const store = expressStore(cache, { name: "express" });
+      store.init({ windowMs: 60_000 });
+      expect(await store.increment("key")).toMatchObject({ totalHits: i + 1 });
+
+      const app = fastify();
+      onTestFinished(() => app.close());
+      await app.register(rateLimit, { store: fastifyStore(cache, { name: "fastify" }), max: 5 });
+      const routes = [
+        {},
+        { config: { rateLimit: { max: 5 } } },
+        { config: { rateLimit: { groupId: "group" } } },
+        { config: { rateLimit: false as const }, preHandler: app.rateLimit({ max: 5 }) },
+        { config: { rateLimit: false as const }, preHandler: app.rateLimit({ timeWindow: () => 60_000 }) },
+      ];
+      for (const [url, options] of routes.entries()) app.get(`/${url}`, options, async () => "ok");
+      for (const url of routes.keys())
+        expect((await app.inject(`/${url}`)).headers["x-ratelimit-remaining"]).toBe(`${4 - i}`);
+    }
   },
 );

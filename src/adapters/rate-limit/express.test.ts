@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import express from "express";
-import { type Options, rateLimit } from "express-rate-limit";
+import { MemoryStore, type Options, rateLimit, type Store } from "express-rate-limit";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { entryPoints } from "../../../tests/support/entry-points.ts";
 import { type Cache, createCache, Embedded } from "../../index.ts";
@@ -50,6 +50,8 @@ test.each<Partial<Options>>([
   { limit: 0 },
   { limit: 2.5 },
   { limit: Infinity },
+  { limit: "3" as never },
+  { limit: 1, windowMs: 0, validate: false },
   { keyGenerator: () => undefined as never },
 ])("express-rate-limit responds as with its own store over two windows, given %o", async (options) => {
   const cache = await testCache();
@@ -65,6 +67,33 @@ test.each<Partial<Options>>([
     vi.setSystemTime(Date.now() + 420_000);
   }
   expect(loggers[1].error.mock.calls).toEqual(loggers[0].error.mock.calls);
+});
+
+test("a windowMs given as text shares the counters and the window of that number", async () => {
+  const cache = await testCache();
+  const [text, number] = await Promise.all(
+    [`${windowMs}` as never, windowMs].map((windowMs) =>
+      serve({ windowMs, limit: 2, store: expressStore(cache, { name: "a" }) }),
+    ),
+  );
+  for (const [i, status] of [200, 200, 429].entries())
+    expect(await (i === 1 ? number : text)!()).toMatchObject({ status });
+  cache.advance("1h");
+  expect(await text!()).toMatchObject({ status: 200 });
+});
+
+test("limiters with the same store share its counters, as with a MemoryStore", async () => {
+  await using real = await createCache({ coordination: new Embedded() }); // a test cache is always exact
+  const statusesWith = async (store: Store) => {
+    const options = { store, logger: quiet() };
+    const limiters = [await serve({ ...options, limit: 2 }), await serve({ ...options, limit: 100 })];
+    const statuses: number[] = [];
+    for (const i of [0, 1, 0, 1]) statuses.push((await limiters[i]!()).status);
+    return [statuses, (await store.get!("127.0.0.1"))?.totalHits];
+  };
+  const own = await statusesWith(new MemoryStore());
+  expect(own).toEqual([[200, 200, 429, 200], 4]);
+  expect(await statusesWith(expressStore(real, { name: "a", tolerance: 0.5 }))).toEqual(own);
 });
 
 test.each([
@@ -94,6 +123,7 @@ test("missing, numeric, empty, malformed and huge keys each have a short counter
 
 test.each<[Partial<Options>, boolean]>([
   [{}, false],
+  [{ limit: "1000" as never }, false],
   [{ skipSuccessfulRequests: true }, true],
   [{ skipFailedRequests: true }, true],
   [{ limit: () => 1_000 }, true],
@@ -132,13 +162,12 @@ test("the Express store refuses invalid options and uses", async () => {
   await expect(expressStore(cache, { name: "a" }).get("key")).rejects.toThrow(
     "pass the store to rateLimit()",
   );
-  await expect(storeOf(cache, { windowMs: Number.NaN }).increment("key")).rejects.toThrow("windowMs must be");
+  for (const windowMs of [Number.NaN, "", "15m"] as number[])
+    await expect(storeOf(cache, { windowMs }).increment("key")).rejects.toThrow("windowMs must be");
   const store = storeOf(cache, {}, 0.1);
   await expect(store.decrement("key")).rejects.toThrow("without a tolerance");
   await cache.set(`${store.prefix}key`, "text");
   await expect(store.get("key")).rejects.toThrow("isn't a whole number");
-  rateLimit({ store, logger: quiet() });
-  await expect(store.increment("key")).rejects.toThrow("two limiters");
 });
 
 describe.each(entryPoints)("the Express store on $name", (entryPoint) => {

@@ -50,19 +50,16 @@ export class ExpressStore {
     this.#settings = settings;
   }
 
-  /** Called by express-rate-limit. Throws OPTION_INVALID. */
+  /** Called by each limiter that uses this store; the last window applies to all. Throws OPTION_INVALID. */
   init(options: LimiterOptions): void {
     const { name, tolerance, countersOf } = this.#settings;
     try {
-      if (this.#state !== undefined)
-        throw new RingcacheError(
-          "OPTION_INVALID",
-          `two limiters use the store "${name}"; create one for each`,
-        );
       const windowMs = requireWindowMs(options.windowMs, "windowMs");
-      const decrements = options.skipFailedRequests || options.skipSuccessfulRequests;
+      // A tolerance needs counts that only rise, and one limit. Limiters that share this store may have different ones.
+      const isExact =
+        options.skipFailedRequests || options.skipSuccessfulRequests || this.#state !== undefined;
       const counters = countersOf(name, windowMs);
-      this.#state = { counters, windowMs, rule: ruleOf(options.limit, decrements ? 0 : tolerance) };
+      this.#state = { counters, windowMs, rule: ruleOf(options.limit, isExact ? 0 : tolerance) };
       this.prefix = counters.prefix;
     } catch (error) {
       this.#state = error as Error;

@@ -33,6 +33,10 @@ test.each<Options>([
   { enableDraftSpec: true },
   { max: 0 },
   { max: ({ url }) => url.length, timeWindow: async () => 1_800_000 },
+  { max: "2" as never, timeWindow: "3600000", ban: "1" as never },
+  { max: () => "2" as never, continueExceeding: true },
+  { max: 1, timeWindow: 0 },
+  { max: 1, timeWindow: () => 0 },
   { ban: 1 },
   { continueExceeding: true },
   { continueExceeding: true, exponentialBackoff: true },
@@ -47,15 +51,17 @@ test.each<Options>([
     const two = limited({ max: 2 });
     app.get("/global", ok).get("/a", two, ok).post("/a", two, ok).get("/b/:id", two, ok);
     app.get("/a", { ...two, constraints: { host: "other" } }, ok);
-    app.get("/hook", { config: { rateLimit: false }, preHandler: app.rateLimit({ max: 1 }) }, ok);
-    const check = app.createRateLimit({ max: 4 });
+    for (const url of ["/hook", "/equal-hook"])
+      app.get(url, { config: { rateLimit: false }, preHandler: app.rateLimit({ max: 1 }) }, ok);
+    const [check, equalCheck] = [app.createRateLimit({ max: 4 }), app.createRateLimit({ max: 4 })];
     app.get("/manual", { config: { rateLimit: false } }, async (request) => [
       await check(request, { increment: false }),
       await check(request),
+      await equalCheck(request),
     ]);
   }
   const variants = [{ method: "POST" }, { method: "HEAD" }, { headers: { host: "other" } }] as const;
-  const urls = ["/", "/global", "/a", "/b/1", "/b/2", "/hook", "/manual"];
+  const urls = ["/", "/global", "/a", "/b/1", "/b/2", "/hook", "/equal-hook", "/manual"];
   for (const [i, minutes] of [1, 7, 7, 7, 7, 40, 61, 0].entries()) {
     for (const request of [...urls, ...variants.map((variant) => ({ url: "/a", ...variant }))])
       expect(await send(ours[i % 2]!.app, request)).toEqual(await send(own!.app, request));
@@ -77,6 +83,34 @@ test("a timeWindow that changes with each request keeps the counter", async () =
   let leftMs = 3_600_000.5;
   const { app } = await appOf({ store: storeOf(), max: 1, timeWindow: () => leftMs-- });
   expect([await send(app), await send(app)]).toMatchObject([{ statusCode: 200 }, { statusCode: 429 }]);
+});
+
+test("a computed timeWindow may be a number as text", async () => {
+  const { app } = await appOf({ store: storeOf(), max: 1, timeWindow: () => "3600000" as never });
+  expect([await send(app), await send(app)]).toMatchObject([{ statusCode: 200 }, { statusCode: 429 }]);
+  cache.advance("1h");
+  expect(await send(app)).toMatchObject({ statusCode: 200 });
+});
+
+test.each([Number.MAX_SAFE_INTEGER, () => Infinity])("a timeWindow of %s doesn't end", async (timeWindow) => {
+  const { app } = await appOf({ store: storeOf(), max: 1, timeWindow });
+  expect(await send(app)).toMatchObject({ statusCode: 200 });
+  cache.advance("365d");
+  expect(await send(app)).toMatchObject({ statusCode: 429 });
+});
+
+test("two registrations with one store count separately, as with the plugin's store", async () => {
+  const statusesWith = async (options: Options) => {
+    const { app } = await appOf(options);
+    await app.register(async (inner) => {
+      await inner.register(rateLimit, { max: 3, timeWindow: "1h", ...options });
+      inner.get("/inner", ok).get("/own", limited({ max: 2 }), ok);
+    });
+    const statuses: number[] = [];
+    for (let i = 0; i < 8; i++) statuses.push((await send(app, i < 4 ? "/inner" : "/own")).statusCode);
+    return statuses;
+  };
+  expect(await statusesWith({ store: storeOf() })).toEqual(await statusesWith({}));
 });
 
 test("routes with the same groupId share a counter", async () => {
@@ -109,13 +143,8 @@ test.each<[Options | "its own store", boolean]>([
   expect(counts.includes(20)).toBe(isExact);
 });
 
-test("the Fastify store refuses limiters that it can't tell apart, and invalid options", async () => {
-  const store = storeOf();
-  const { app } = await appOf({ store });
-  await expect(appOf({ store })).rejects.toThrow("give each its own store");
-  app.createRateLimit({ max: 1 });
-  expect(() => app.createRateLimit({ max: 1 })).toThrow("give each its own store");
-  app.createRateLimit({ max: 1, store: storeOf("b") });
+test("the Fastify store refuses invalid options", async () => {
+  const { app } = await appOf({ store: storeOf() });
   expect(() => app.createRateLimit({ store: Object as never })).toThrow("must come from fastifyStore()");
   expect(() => app.createRateLimit({ timeWindow: "soon" })).toThrow("timeWindow must be");
 });

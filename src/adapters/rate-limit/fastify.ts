@@ -31,8 +31,8 @@ interface LimiterOptions {
 
 /** The state of one call of {@link fastifyStore}. */
 interface SharedState extends Settings {
-  /** The windows and names taken by limiters without a route or group, to detect two that would share counters. */
-  readonly claimed: Set<string>;
+  /** How many limiters have claimed each window and name. */
+  readonly claims: Map<string, number>;
 }
 
 type Callback = (error: Error | null, result?: { current: number; ttl: number }) => void;
@@ -47,7 +47,7 @@ export function fastifyStore(
 ): new (
   options: object,
 ) => FastifyStore {
-  const source: SharedState = { ...settingsOf(cache, options, "fastifyStore"), claimed: new Set() };
+  const source: SharedState = { ...settingsOf(cache, options, "fastifyStore"), claims: new Map() };
   return class extends FastifyStore {
     static readonly source = source;
 
@@ -107,25 +107,23 @@ export class FastifyStore {
   }
 }
 
-/** The name of a limiter's counters. It must be the same in all processes, so it can't depend on the order of creation. */
-function claimName(
-  { name, claimed }: SharedState,
-  { routeInfo, groupId, max }: LimiterOptions,
-  windowMs: number,
-): string {
-  if (groupId) return `${name} group ${groupId}`;
-  if (routeInfo?.url !== undefined)
-    return [name, routeInfo.method, routeInfo.url, ...Object.entries(routeInfo.constraints ?? {})].join(" ");
-  const own = routeInfo === undefined ? name : `${name} max ${typeof max === "number" ? max : "varies"}`;
+/**
+ * The name of a limiter's counters, which must be the same in all processes. As with the plugin's store, equal limiters count
+ * separately, and only the order of their creation tells them apart.
+ */
+function claimName({ name, claims }: SharedState, options: LimiterOptions, windowMs: number): string {
+  if (options.groupId) return `${name} group ${options.groupId}`;
+  const own = nameOf(name, options);
   const claim = `${windowMs} ${own}`;
-  if (claimed.has(claim)) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `two limiters would share the counters "${own}"; give each its own store: fastifyStore(cache, { name })`,
-    );
-  }
-  claimed.add(claim);
-  return own;
+  const ordinal = (claims.get(claim) ?? 0) + 1;
+  claims.set(claim, ordinal);
+  return ordinal === 1 ? own : `${own} #${ordinal}`;
+}
+
+function nameOf(name: string, { routeInfo, max }: LimiterOptions): string {
+  if (routeInfo === undefined) return name;
+  if (routeInfo.url === undefined) return `${name} max ${typeof max === "number" ? max : "varies"}`;
+  return [name, routeInfo.method, routeInfo.url, ...Object.entries(routeInfo.constraints ?? {})].join(" ");
 }
 
 function settle(count: () => Promise<Count | undefined>, callback: Callback): void {

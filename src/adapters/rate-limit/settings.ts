@@ -34,15 +34,23 @@ export function settingsOf(cache: unknown, options: RateLimitStoreOptions, calle
 }
 
 /** The tolerance applies only to a fixed, positive limit. express-slow-down passes 0, and needs the exact count. */
-export function ruleOf(limit: unknown, tolerance: number): Rule {
-  const isFixed = typeof limit === "number" && Number.isSafeInteger(limit) && limit > 0;
-  return isFixed ? { limit, tolerance } : { limit: 0, tolerance: 0 };
+export function ruleOf(given: unknown, tolerance: number): Rule {
+  const limit = numberOf(given);
+  return Number.isSafeInteger(limit) && limit > 0 ? { limit, tolerance } : { limit: 0, tolerance: 0 };
 }
 
+/** A computed window may be over already, which is the same as 0. */
 export function requireWindowMs(given: unknown, option: string): number {
-  if (typeof given === "number" && given > 0 && given < Infinity) return Math.ceil(given);
+  const windowMs = numberOf(given);
+  if (!Number.isNaN(windowMs)) return Math.max(Math.ceil(windowMs), 0);
   throw new RingcacheError(
     "OPTION_INVALID",
-    `${option} must be a positive number of milliseconds, not ${described(given)}`,
+    `${option} must be a number of milliseconds, not ${described(given)}`,
   );
+}
+
+/** The limiters pass on a number that was given as text, such as from an environment variable. */
+function numberOf(given: unknown): number {
+  if (typeof given === "string" && given.trim() !== "") return Number(given);
+  return typeof given === "number" ? given : Number.NaN;
 }
