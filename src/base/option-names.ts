@@ -13,6 +13,7 @@ const optionsByFlag: Readonly<Record<string, string>> = {
   "attic-max": "data.atticMax",
   backups: "backups",
   data: "data",
+  "drain-timeout": "drainTimeoutMs",
   eviction: "eviction",
   fsync: "data.fsync",
   lease: "leaseMs",

@@ -3,12 +3,13 @@
  * because it will return. It may be on standby first: see `partition-map/standby.ts`.
  */
 
-import { RingcacheError } from "../base/errors.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
 import { type Runtime, raceTimeout, settledWithin } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
 import type { About, StandbyPhase } from "../config/release.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
+import type { StoreHealth } from "./health/store-health.ts";
 import { isSameProcess } from "./membership/incarnation.ts";
 import type { Membership } from "./membership/membership.ts";
 import { hasDisk, type RingDisk } from "./partition-map/disks.ts";
@@ -19,6 +20,7 @@ import {
   holds,
   includes,
   isDrained,
+  isHeldBy,
   livingMembers,
   type Member,
   memberOf,
@@ -32,6 +34,11 @@ import type { HandBack } from "./recovery/hand-back.ts";
 const announceMs = 3_000;
 /** For how long after its signal a node may wait for the other applications. Docker kills a container after 10 s. */
 const standbyMsMax = 8_000;
+/**
+ * The share of `drainTimeoutMs` for which the store may be down before a handover is given up. The default of 6 s
+ * outlasts a restart of the store, and ends before Docker kills the container.
+ */
+const outageShareMax = 0.1;
 
 export interface DepartureOptions {
   readonly config: NodeConfig;
@@ -40,6 +47,7 @@ export interface DepartureOptions {
   readonly mapStore: MapStore;
   readonly membership: Membership;
   readonly coordinator: Coordinator;
+  readonly store: StoreHealth;
   readonly disk: RingDisk | undefined;
   readonly handBack: HandBack;
   /** The incarnation under which this node's calls are sent. */
@@ -155,7 +163,7 @@ export class Departure {
     if (membership.leaseHolds && handBack.isNeeded) await this.#handBack();
     await this.#resign();
     // Stay up until the map omits this node, so that callers that still route here are told to look up the new owner.
-    if (config.role === "member" && this.hasOthers()) {
+    if (config.role === "member" && this.hasOthers() && !this.#isCutOff) {
       // If the other members have left meanwhile, no coordinator remains to remove this node from the map.
       const isOver = (): boolean =>
         this.#member === undefined ||
@@ -266,8 +274,9 @@ export class Departure {
 
   async #resign(): Promise<void> {
     const { coordinator, membership } = this.#options;
-    await membership.leave();
-    await coordinator.resign();
+    const resigned = membership.leave().then(() => coordinator.resign());
+    // Without the store, each call would only run into its timeout.
+    if (!this.#isCutOff) await resigned;
   }
 
   async #drain(): Promise<void> {
@@ -279,34 +288,67 @@ export class Departure {
   }
 
   async #handOver(phase = this.#lastPhase): Promise<void> {
-    const { config, coordinator, incarnation, log, owned, membership } = this.#options;
+    const { config, coordinator, incarnation, membership, store } = this.#options;
     try {
-      await membership.announce({ leaving: true, about: withStandbyPhase(membership.self, phase).about });
+      const { about } = withStandbyPhase(membership.self, phase);
+      const announced = membership.announce({ leaving: true, about });
+      if (!this.#isCutOff) await announced;
       coordinator.planNow();
       const isFenced = (): boolean =>
         this.#member?.incarnation !== incarnation() || membership.isGone(membership.self);
       const drained = (): boolean => (isFenced() ? !this.shouldRejoin : this.#isDrained() || this.#isLast());
       const isSuperseded = (): boolean => phase === "running" && !this.isOnStandby;
+      const isOver = (): boolean => isSuperseded() || drained();
       await this.#waitFor(
-        () => isSuperseded() || drained(),
+        () => isOver() || this.#givesUpOnStore(),
         config.drainTimeoutMs,
         "every partition to be handed over",
       );
+      if (!isOver() && this.#givesUpOnStore())
+        throw new RingcacheError("COORDINATION_UNAVAILABLE", `gave up waiting for ${store.name}`);
     } catch (error) {
-      const message = "not every partition could be handed over";
-      log.error({ event: "drain-incomplete", partitions: owned(), err: error }, message);
+      this.#logIncomplete("not every partition could be handed over", error);
     }
   }
 
+  /**
+   * Whether to stop waiting for the store, without which no partition can move. This node then counts as failed, so it
+   * keeps waiting if it has a partition that no staying member has, and a member or a disk could take it.
+   */
+  #givesUpOnStore(): boolean {
+    const { config, handBack, mapStore, membership, retainsData } = this.#options;
+    if (!this.#isCutOff || membership.leaseAgeMs < config.drainTimeoutMs * outageShareMax) return false;
+    const staying = new Set(this.#others().flatMap(({ id, leaving }) => (leaving ? [] : [id])));
+    const isAtStake = (assignment: Assignment): boolean =>
+      holds(assignment, config.node) && !isHeldBy(assignment, staying);
+    const hasRecipient = staying.size > 0 || handBack.isNeeded;
+    return !(hasRecipient && retainsData() && mapStore.map.assignments.some(isAtStake));
+  }
+
+  /** The lease alone doesn't tell, because it is renewed only at the next heartbeat after the store's return. */
+  get #isCutOff(): boolean {
+    return this.#options.membership.isCutOff && this.#options.store.outage !== "";
+  }
+
+  #logIncomplete(what: string, error: unknown): void {
+    const { log, owned, store } = this.#options;
+    const advice = store.outage
+      ? `A handover needs the coordination store, but ${store.outage}`
+      : "Raise --drain-timeout, and check that the other processes respond";
+    log.error(
+      { event: "drain-incomplete", partitions: owned(), err: error },
+      `${what} (${messageOf(error)}). ${advice}.`,
+    );
+  }
+
   async #handBack(): Promise<void> {
-    const { config, handBack, log, owned, runtime } = this.#options;
+    const { config, handBack, runtime } = this.#options;
     try {
       await raceTimeout(runtime, handBack.run(), config.drainTimeoutMs, () => {
         throw new RingcacheError("DEADLINE_EXCEEDED", `timed out after ${config.drainTimeoutMs} ms`);
       });
     } catch (error) {
-      const message = "the partitions could not be handed back to their disks";
-      log.error({ event: "drain-incomplete", partitions: owned(), err: error }, message);
+      this.#logIncomplete("the partitions could not be handed back to their disks", error);
     }
   }
 

@@ -210,6 +210,7 @@ export class Ring extends RingEmitter {
       mapStore,
       membership,
       coordinator: this.#coordinator,
+      store,
       disk: options.disk,
       handBack: new HandBack({ log, mapStore, host, self: () => peers.self }),
       incarnation: () => this.incarnation,
@@ -507,7 +508,7 @@ export class Ring extends RingEmitter {
 
   /**
    * Hands every partition over and accepts no new ones. Resolves when this node owns nothing, or logs an
-   * error and resolves after `drainTimeoutMs`. The node keeps routing calls.
+   * error and resolves after `drainTimeoutMs`, or sooner if the coordination store is down. The node keeps routing calls.
    */
   drain(): Promise<void> {
     return keptAlive(this.#runtime, this.#departure.drain());

@@ -115,10 +115,7 @@ export const lastingFaults: Partial<Record<LogEvent, LastingFault>> = {
   "copy-missing": { code: "RINGCACHE_DATA" },
   "unsaved-entries-lost": { code: "RINGCACHE_DATA" },
   "platform-replaced": { code: "RINGCACHE_DATA" },
-  "drain-incomplete": {
-    code: "RINGCACHE_DATA",
-    remedy: "Raise drainTimeoutMs, and check that the other processes respond.",
-  },
+  "drain-incomplete": { code: "RINGCACHE_DATA" },
   "disk-failed": disk,
   "disk-stalled": disk,
   "checkpoint-damaged": disk,

@@ -161,7 +161,7 @@ export const logEvents = {
     level: "error",
     fields: { partitions: "number remaining", err },
     meaning:
-      "`--drain-timeout` expired before the handover finished. Replicas take over; partitions without a replica are lost.",
+      "`--drain-timeout` expired before the handover finished, or the coordination store is down. Replicas take over; partitions without a replica are lost.",
   },
   "stop-timeout": {
     level: "error",

@@ -113,7 +113,7 @@ class Drain {
     if (outcome === "drained" || (outcome === "unknown" && this.#left === 0)) return;
     throw new CommandError(
       outcome === "cut-short"
-        ? `${this.#node} has left, but its --drain-timeout expired before everything was handed over: ${held(this.#left)} left.`
+        ? `${this.#node} has left, but its --drain-timeout expired or it lost the coordination store before everything was handed over: ${held(this.#left)} left.`
         : `${this.#node} exited before completing the handover: ${held(this.#left)} left at its last report.`,
       1,
     );

@@ -7,12 +7,12 @@ import { StoreHealth } from "./store-health.ts";
 const noAnswer = new RingcacheError("COORDINATION_TIMEOUT", "NATS didn't answer");
 const noRoom = new RingcacheError("COORDINATION_REFUSED", "NATS has no room");
 
-let coordination: { status: CoordinationStatus; name: string; watchFailure: string };
+let coordination: { status: CoordinationStatus; name: string; location: string; watchFailure: string };
 let events: unknown[];
 let health: StoreHealth;
 
 beforeEach(() => {
-  coordination = { status: "connected", watchFailure: "", name: "NATS" };
+  coordination = { status: "connected", watchFailure: "", name: "NATS", location: "nats://store" };
   events = [];
   const write = ({ event }: { event: string }): void => void events.push(event);
   health = new StoreHealth(coordination, { ...silentLog, warn: write, info: write });

@@ -10,14 +10,16 @@ import type { Log } from "../../telemetry/log.ts";
 /** Consecutive unanswered writes that count as a problem. A single one is normal during a server restart. */
 const unansweredMin = 2;
 
+type Store = Pick<Coordination, "name" | "location" | "status" | "watchFailure" | "warnings">;
+
 export class StoreHealth {
-  readonly #coordination: Pick<Coordination, "name" | "status" | "watchFailure" | "warnings">;
+  readonly #coordination: Store;
   readonly #log: Log;
   /** Consecutive failed writes, by writer. */
   readonly #failures = new Map<string, number>();
   #problem = "";
 
-  constructor(coordination: Pick<Coordination, "name" | "status" | "watchFailure" | "warnings">, log: Log) {
+  constructor(coordination: Store, log: Log) {
     this.#coordination = coordination;
     this.#log = log;
   }
@@ -29,6 +31,13 @@ export class StoreHealth {
   /** Why writes fail although the store is connected; empty if they succeed. */
   get problem(): string {
     return this.#coordination.status === "connected" ? this.#problem : "";
+  }
+
+  /** Names the store, and why this node can't write to it; empty if no fault is known. */
+  get outage(): string {
+    const { name, location, status } = this.#coordination;
+    if (status !== "connected") return `${name} at ${location} is unreachable`;
+    return this.#problem && `writes to ${name} at ${location} fail: ${this.#problem}`;
   }
 
   /** Why this node receives no updates although the store is connected; empty if it does. */

@@ -165,7 +165,7 @@ describe("at exit", () => {
     peer.signal("SIGSTOP");
     app.send(JSON.stringify([0, "process.exit()"]));
     await app.exited;
-    expect(app.stderr).toMatch(/Raise drainTimeoutMs.*before its node has left/s);
+    expect(app.stderr).toMatch(/Raise `drainTimeoutMs`.*before its node has left/s);
   });
 
   test("a member with a disk keeps its partitions until the exit listeners have run", async () => {

@@ -40,8 +40,7 @@ test("the Compose file has PostgreSQL and three instances that can log in to it 
   }
 });
 
-test("three instances share entries, follow a change in psql, and keep entries through a graceful stop and a crash", async (context) => {
-  needsPrograms(context, "postgres");
+async function startInstances() {
   const server = await PostgresServer.start();
   const launcher = ["env", `DATABASE_URL=${server.url}`, "PORT=0"];
   const instances = [1, 2, 3].map(() => new Program([], join(example, "app.mjs"), launcher));
@@ -52,6 +51,12 @@ test("three instances share entries, follow a change in psql, and keep entries t
   const ports = await Promise.all(
     instances.map((one) => one.until(() => /port (\d+)/.exec(one.stdout)?.[1], "it listens", 120_000)),
   );
+  return { server, instances, ports };
+}
+
+test("three instances share entries, follow a change in psql, and keep entries through a graceful stop and a crash", async (context) => {
+  needsPrograms(context, "postgres");
+  const { server, instances, ports } = await startInstances();
   const user = async (index: number, init?: RequestInit): Promise<unknown> =>
     (await fetch(`http://127.0.0.1:${ports[index]}/users/1`, init)).json();
   const untilCached = async (): Promise<void> => {
@@ -87,4 +92,16 @@ test("three instances share entries, follow a change in psql, and keep entries t
   expect(await instances[0]!.exited).toEqual({ code: 0, signal: null });
   await instances[1]!.kill();
   await expect.poll(() => user(2)).toEqual(changed);
+});
+
+test("with PostgreSQL stopped, the instances give up their handover on SIGTERM, and name the cause", async (context) => {
+  needsPrograms(context, "postgres");
+  const { server, instances } = await startInstances();
+  await server.terminate();
+  for (const instance of instances) instance.signal("SIGTERM");
+  for (const instance of instances) {
+    expect(await instance.exited).toEqual({ code: 0, signal: null });
+    expect(instance.stderr).toMatch(/gave up.*PostgreSQL at \S+ is unreachable/);
+    expect(instance.stderr).not.toContain("drainTimeoutMs");
+  }
 });
