@@ -1,4 +1,5 @@
 # An application whose pods share a cache. It runs examples/postgres/app.mjs, which passes the variables below to sharedCache.
+# It needs Kubernetes 1.30 or later: earlier versions refuse preStop.sleep.
 #
 #     docker build -f examples/postgres/Dockerfile -t app .
 #     kubectl create secret generic app-database --from-literal=url=postgres://USER:PASSWORD@HOST/DATABASE

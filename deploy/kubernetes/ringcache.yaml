@@ -1,4 +1,5 @@
 # A ringcache cluster: kubectl apply -f deploy/kubernetes/ringcache.yaml
+# It needs Kubernetes 1.30 or later: earlier versions refuse preStop.sleep.
 # Pods need users to serve remote clients. Run `ringcache user add app write --users users` for each, then
 # `kubectl create secret generic ringcache-users --from-file=users`.
 # It needs an image (deploy/Dockerfile) under the name below, and NATS with JetStream at nats://nats:4222, such as the Helm chart
@@ -186,5 +187,5 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        # At least 2.2 times --max-memory plus 0.5 GB.
+        # At least 2.2 times --max-memory plus 0.5 GB. It can't be changed once the StatefulSet exists.
         resources: { requests: { storage: 4Gi } }

@@ -1,5 +1,6 @@
 # helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.8.0
 #
+# Needs Kubernetes 1.30 or later.
 # Pods need users to serve remote clients. Run `ringcache user add app write --users users` for each, then
 # `kubectl create secret generic ringcache-users --from-file=users`.
 
@@ -23,6 +24,7 @@ maxMemory: 1gb
 memory: 1600Mi
 cpu: "1"
 # Volume size per node: at least 2.2 times maxMemory plus 0.5 GB. Empty disables persistence.
+# It can't be changed after the installation, because a StatefulSet's volume templates are immutable.
 storage: 4Gi
 
 # The Secret that contains the file `users`.

@@ -472,6 +472,16 @@ describe("the Helm chart", () => {
     expect([status, stderr]).toEqual([1, expect.stringContaining(message)]);
   });
 
+  test.for([
+    ["1.29.15", 1],
+    ["1.30.0-eks-1", 0],
+  ] as const)("for Kubernetes %s, Helm exits with %i", ([version, code], context) => {
+    needsPrograms(context, "helm");
+    const args = ["template", chart, "--kube-version", version];
+    const { status, stderr } = spawnSync(programPath("helm"), args, { encoding: "utf8" });
+    expect([status, stderr.includes("requires kubeVersion")]).toEqual([code, code === 1]);
+  });
+
   test("uses a local image, and takes pull secrets in each usual form", (context) => {
     needsPrograms(context, "helm");
     expect(podOf().container).toMatchObject({ imagePullPolicy: "IfNotPresent" });

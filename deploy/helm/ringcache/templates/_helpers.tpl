@@ -7,8 +7,9 @@
 {{- end }}
 
 {{/*
-The node's variables without their prefix, as JSON: a string is a value, and an object is a valueFrom. The pod's fields
-come first, then the chart's values, then the options, because Kubernetes expands $(NAME) only from earlier variables.
+The node's variables without their prefix, as a JSON list of three maps: a string is a value, and an object is a valueFrom.
+The pod's fields come first, then the chart's values, then the options, because Kubernetes
+expands $(NAME) only from earlier variables.
 */}}
 {{- define "ringcache.env" -}}
 {{- $fixed := dict "HTTP" ":8080" "REDIS" ":6379" "REDIS_CLUSTER" ":16379" "PEER_PORT" ":7400" }}
