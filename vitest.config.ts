@@ -53,6 +53,7 @@ const otherEcosystems = [
   "tests/adapters/next/next-15.test.ts",
   "tests/library/bun-deno.test.ts",
   "tests/query-cache/attach/other-servers.test.ts",
+  "tests/operations/deploy/kubernetes.test.ts",
 ];
 /** Split between the full and the extended tier by `releasesOfTier`. */
 const upgrades = ["tests/releases/{node-kind,operations,rolling}.upgrade.ts"];

@@ -87,6 +87,9 @@ export const programs = {
     brew: ["--cask", "chromium"],
   },
   helm: { variable: "HELM", conda: "kubernetes-helm", brew: ["helm"] },
+  // Tests also run the kube-controller-manager beside it.
+  "kube-apiserver": { isExtended: true, variable: "KUBE_APISERVER", conda: "kubernetes-server>=1.30" },
+  etcd: { isExtended: true, variable: "ETCD", conda: "etcd" },
   script: { apt: ["bsdutils"] },
   bash: { apt: ["bash"] },
   curl: { apt: ["curl"] },

@@ -32,7 +32,7 @@ jobs:
         with:
           node-version: 20
           cache: npm
-      # Installs Valkey, which Ubuntu lacks in the required version.
+      # Installs the programs that Ubuntu lacks, such as Valkey and the Kubernetes API server.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
