@@ -27,7 +27,7 @@ export class ClientSession {
   readonly #freshness: Freshness<unknown>;
   readonly #client: PgClient;
   #call: Pick<Call, "id" | "queuedAtMs" | "timeoutMs"> | undefined;
-  /** The current query wasn't parsed, so only its command tags tell what it has done. */
+  /** A query in flight wasn't parsed, so only its command tags tell what it has done. */
   #isSkimmed = false;
   /** The server has described the columns of the command that is running. */
   #hasColumns = false;
@@ -60,7 +60,7 @@ export class ClientSession {
 
   begin({ id, queuedAtMs, timeoutMs }: Call, effect: Effect, isSkimmed: boolean): void {
     this.#call = { id, queuedAtMs, timeoutMs };
-    this.#isSkimmed = isSkimmed || (this.#isSkimmed && this.#client.pipeline === true);
+    this.#isSkimmed ||= isSkimmed;
     this.#hasFailed = false;
     this.#raise(effect);
   }
@@ -152,6 +152,7 @@ export class ClientSession {
     this.keepAlive.recordReply();
     this.isIdle = isIdle;
     this.#hasFailed = this.#hasColumns = this.#hasCommitted = this.#isRolledBack = false;
+    this.#isSkimmed &&= hasPipelinedQueries(client);
     if (isIdle && !hasPipelinedQueries(client)) this.#effect = Effect.pure;
     if (!mayHaveCommitted || effect < Effect.rows) return undefined;
     const mayQueryName = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
