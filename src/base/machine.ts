@@ -3,6 +3,7 @@
  * process is out of file descriptors. Inside a timer that exception would crash the process, so nothing here
  * throws, and all of `src/` uses this module for such queries.
  */
+import { createHash } from "node:crypto";
 import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { homedir, hostname, tmpdir, totalmem } from "node:os";
@@ -30,6 +31,17 @@ export function machineName(): string {
   } catch {
     return "node";
   }
+}
+
+/**
+ * Identifies this process among those of all machines, and is the same in all its threads. Containers can have equal
+ * host names and PIDs, so on Linux it includes the kernel's boot ID and the time at which the process started.
+ */
+export function processId(): string {
+  // The fields follow the command name, which may contain spaces. See proc_pid_stat(5).
+  const startTime = textOf("/proc/self/stat").split(") ").at(-1)!.split(" ")[19];
+  const parts = [machineName(), process.pid, textOf("/proc/sys/kernel/random/boot_id"), startTime];
+  return createHash("sha256").update(parts.join()).digest("base64url").slice(0, 12);
 }
 
 /** An address resolves to itself. False for a name that this machine can't resolve. */

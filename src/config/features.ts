@@ -79,6 +79,9 @@ const levels = {
   removalWindows: 7, // Owners know of removals in progress, and whether a load has read from the cache.
   standby: 7, // A node keeps serving other applications after its process's shutdown signal.
   statementReports: 7, // `cache.sample` can ask for the statements of attached query caches.
+
+  // Release 0.8.0
+  processDomains: 8, // A partition keeps a copy outside its owner's process, which `About.process` identifies.
 };
 
 /** A feature's value is its level. The brand exists only in the type, so that no other number passes for a feature. */

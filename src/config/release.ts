@@ -65,6 +65,8 @@ export interface About {
    * it.
    */
   readonly machine?: string;
+  /** Equal for nodes that end with the same process. If absent, the node is alone. Used with `Feature.processDomains`. */
+  readonly process?: string;
   /** Absent before 0.3.0. Earlier releases ignore it. */
   readonly kind?: NodeKind;
   /** The link protection that the node is configured for. Absent if it supports only plaintext links. */

@@ -4,9 +4,11 @@
  */
 
 import { networkInterfaces } from "node:os";
+import { processId } from "../base/machine.ts";
 import { type Reword, rewordError, rewordFor } from "../base/option-names.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
+import { type About, thisRelease } from "../config/release.ts";
 import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import { MemoryCoordination } from "../coordination/memory.ts";
 import { parseBoolean } from "../input/choice.ts";
@@ -31,6 +33,7 @@ import { Startup } from "./startup.ts";
 
 export interface OpenMembership {
   readonly config: NodeConfig;
+  readonly about: About;
   readonly coordination: Coordination;
   readonly runtime: Runtime;
   readonly transport: Transport;
@@ -105,6 +108,7 @@ export async function openMembership(
     const config = { ...asked, ...found, node };
     return {
       config,
+      about: { ...thisRelease, process: processId() },
       coordination,
       runtime,
       transport,

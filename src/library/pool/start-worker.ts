@@ -1,5 +1,6 @@
 /** Starts the node of one of several identical processes that name the same data folder. */
 import { resolve } from "node:path";
+import { thisRelease } from "../../config/release.ts";
 import { clusterFlags } from "../../coordination/cluster-flags.ts";
 import { storedNodeOf } from "../../disk/identity.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
@@ -75,8 +76,9 @@ async function startAdopted(
   await locked.folder.markAdopted(locked.lock);
   const options = { ...given, node: generateNodeId(), peerPort: 0 };
   const setup = { attempt: { signal, isProgressing: () => false }, thread };
+  // The node names no process, because its folder outlives this one. Moving its replicas would evict entries elsewhere.
   return await withMembership(options, setup, (membership) =>
-    startOnFolder(locked, membership, options, setup),
+    startOnFolder(locked, { ...membership, about: thisRelease }, options, setup),
   );
 }
 

@@ -1,4 +1,5 @@
-/** Groups members that fail together: by zone, or by machine if no member names a zone. */
+/** Groups members that fail together: by zone, or by machine if no member names a zone, and by process. */
+import { Feature, supports } from "../../config/features.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 
@@ -12,10 +13,26 @@ export function hasNamedZones(members: readonly Member[]): boolean {
  */
 export function domainsOf(members: readonly Member[]): Int32Array {
   const byZone = hasNamedZones(members);
+  return numbered(members.map((member) => (byZone ? member.zone : (aboutOf(member).machine ?? member.host))));
+}
+
+/**
+ * Each member's process, numbered like the domains. Undefined if all or none of the staying members share one, or if a
+ * member runs an earlier release, which would place replicas differently whenever it became the coordinator.
+ */
+export function processesOf(members: readonly Member[]): Int32Array | undefined {
+  if (!members.every((member) => supports(aboutOf(member).level, Feature.processDomains))) return undefined;
+  const processes = numbered(members.map((member) => aboutOf(member).process ?? ""));
+  const staying = processes.filter((_, i) => !members[i]!.leaving);
+  const { size } = new Set(staying);
+  return size > 1 && size < staying.length ? processes : undefined;
+}
+
+/** Gives equal names the same number, and each empty name its own. */
+function numbered(names: readonly string[]): Int32Array {
   const numbers = new Map<string, number>();
-  return Int32Array.from(members, (member, i) => {
-    const name = byZone ? member.zone : (aboutOf(member).machine ?? member.host);
-    if (name === "") return members.length + i;
+  return Int32Array.from(names, (name, i) => {
+    if (name === "") return names.length + i;
     if (!numbers.has(name)) numbers.set(name, numbers.size);
     return numbers.get(name)!;
   });
