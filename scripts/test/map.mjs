@@ -97,7 +97,7 @@ export const suitesByPath = {
     ...["src/library/", "src/adapters/", "src/testing", ...applications, ...queryCache, ...pages],
     ...[...simulation, ...folderClusters, compatibility, ...inTests("adapters", "latest", "released")],
     ...inTests("cluster/membership", "clients", "deployments", "replaced-fleet"),
-    ...inTests("releases", "pool", "rate-limits", "shared-cache"),
+    ...inTests("releases", "pool", "rate-limits", "shared-cache", "threads"),
   ],
   "src/library/thread/": [...packaging, "tests/adapters/next/"],
   "src/net/": [
@@ -119,6 +119,7 @@ export const suitesByPath = {
     ...inTests("cli", "drain", "refusals", "store-commands"),
     ...inTests("coordination", "move-store", "new-store", "store-loss", "store-shutdown"),
     ...inTests("library/lifecycle", "blocked-reload", "job-process", "lifecycle", "stopping", "worker-pool"),
+    "tests/library/lifecycle/threads",
   ],
   "src/storage/": ["src/storage/", "src/cache/", "tests/storage/", ...simulation, ...memory, compatibility],
   "src/telemetry/": [

@@ -59,7 +59,7 @@ export function openShared<V>(
       other.key.every((part, i) => part === key[i]) &&
       (!keepsIdentity || other.node.hasIdentityOf(options)),
   );
-  const node = found?.node ?? new SharedNode(options);
+  const node = found?.node ?? new SharedNode(options, key);
   // The node may belong to another copy of this package, which recognizes only its own serializers.
   const serializer = builtInNameOf(given.serializer);
   const cache = node.open(options, serializer === undefined ? given : { ...given, serializer });

@@ -1,6 +1,5 @@
 /** A node that several caches of one process share. It starts on first use, and leaves when the process ends. */
 import { isDeepStrictEqual } from "node:util";
-import { isMainThread } from "node:worker_threads";
 import { machineName } from "../base/machine.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import { warnOnce } from "../config/options.ts";
@@ -12,8 +11,9 @@ import { watchFatalSignals } from "./lifecycle/fatal-signals.ts";
 import { onFirstServer } from "./lifecycle/first-server.ts";
 import type { ExitStep } from "./lifecycle/process-exit.ts";
 import { TestFileActivity } from "./lifecycle/test-file-activity.ts";
-import { endWithTestFile, isInTestContext, isInTestFile } from "./lifecycle/test-runners.ts";
+import { endWithTestFile, isInTestContext } from "./lifecycle/test-runners.ts";
 import { DirectNode } from "./node/direct-node.ts";
+import { MainThreadNode } from "./node/main-thread-node.ts";
 import {
   checkedConfigOf,
   type NodeOptions,
@@ -35,12 +35,18 @@ export class SharedNode {
   readonly #options: SharedNodeOptions;
   readonly #host: Host;
   readonly #redis: RedisAddress | undefined;
+  readonly #key: readonly unknown[];
+  /** Set if this worker thread's node is a client of the main thread's. */
+  #mainNode: MainThreadNode | undefined;
+  /** The member that such a worker runs once the main thread has closed its own. */
+  #successor: SharedNode | undefined;
   #caches = 0;
   #awaitsServer = false;
 
-  /** Throws OPTION_INVALID. */
-  constructor(options: SharedNodeOptions) {
+  /** `key` identifies the cluster. Throws OPTION_INVALID. */
+  constructor(options: SharedNodeOptions, key: readonly unknown[]) {
     this.#options = options;
+    this.#key = key;
     this.#redis = options.redis === true ? newRedisAddress(systemRuntime) : undefined;
     const { onOwn, onRelease } = options;
     // Neither an in-memory store nor a function can be passed to another thread.
@@ -94,8 +100,13 @@ export class SharedNode {
     return new Cache(this.#host, scopeOptions, async () => {
       if (isOpen) this.#caches--;
       isOpen = false;
-      if (this.#caches === 0) await this.#host.close();
+      if (this.#caches === 0) await this.#close();
     });
+  }
+
+  async #close(): Promise<void> {
+    await this.#host.close();
+    if (this.#successor !== undefined) await this.#successor.#close();
   }
 
   #warnOfChanges(options: SharedNodeOptions): void {
@@ -143,6 +154,8 @@ export class SharedNode {
     const near = nearOptions === undefined && !needsThisThread ? defaultNear : nearConfigOf(nearOptions);
     const redis = this.#redis;
     const isLogged = this.#options.log !== undefined;
+    const { role, node, data } = options;
+    const mainNode = needsThisThread ? undefined : new MainThreadNode([...this.#key, node, data?.dir]);
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
     const handle: ThreadNode = new ThreadNode({
       ...{ runtime, log, config, redis },
@@ -152,17 +165,29 @@ export class SharedNode {
         isEventual: near.consistency === "eventual",
       },
       startThread: (listener, isFallback) => {
-        const setup = { options: withNodeId(options), near: near?.consistency, redis, isLogged };
+        const own = this.#mainNode === undefined ? options : asClient(options);
+        const setup = { options: withNodeId(own), near: near?.consistency, redis, isLogged };
         return startThread({ ...setup, isTraced: hasTracer() }, listener, isFallback || needsThisThread);
       },
       starting: () => {
         // The tracer may have been registered since the cache was created.
         if (handle.spans === undefined) trace();
         this.#followProcess(needsThisThread ? undefined : handle);
+        if (role !== "client") mainNode?.announce(this.closed);
+        // The requests of Redis clients bypass `needsMember`.
+        if (role === undefined && redis === undefined && mainNode?.isRunning) this.#mainNode = mainNode;
       },
+      needsMember: () => this.#succeedMainNode(),
     });
     trace();
     return handle;
+  }
+
+  /** Runs on demand, because an idle worker such as a logger's must not become a member while its process ends. */
+  #succeedMainNode(): void {
+    if (this.#mainNode?.isRunning !== false || this.#successor !== undefined || this.isClosing) return;
+    this.#successor = new SharedNode({ ...this.#options, role: "member", near: false }, this.#key);
+    this.#successor.start();
   }
 
   /** Hands over on shutdown signals. A node on its own `thread` also hands over while the process exits. */
@@ -171,12 +196,6 @@ export class SharedNode {
     if (thread === undefined) return;
     this.#host.followExit((step, timeoutMs) => this.#exit(thread, step, timeoutMs));
     void this.closed.then(watchFatalSignals());
-    if (isMainThread || isInTestFile()) return;
-    warnOnce(
-      "sharedCache.thread",
-      () =>
-        "sharedCache is used in a worker thread: unless that thread calls close(), its entries may not be handed over when it ends",
-    );
   }
 
   #exit(handle: ThreadNode, step: ExitStep, timeoutMs: number): void {
@@ -186,6 +205,12 @@ export class SharedNode {
     this.#host.unsent.sendAll(timeoutMs / 4);
     handle.exit(step, untilMs - systemRuntime.monotonicMs());
   }
+}
+
+/** Omits the ID and the data folder, which the main thread's node has. */
+function asClient<T extends NodeOptions>(options: T): Omit<T, "node" | "data"> {
+  const { node: _, data: __, ...shared } = options;
+  return { ...shared, role: "client" };
 }
 
 /** Adds a unique node ID, because processes may share one configuration. A data folder stores its own ID. */

@@ -510,11 +510,11 @@ describe("a script", () => {
     expect((await run("await sharedCache({ coordination }).set('key', 1)", [preload])).stdout).toBe("1");
   });
 
-  test("in a worker thread is warned that nothing may be handed over", async () => {
+  test("in a worker thread exits without a warning", async () => {
     const { stderr } = await run(`
       import { isMainThread, Worker } from "node:worker_threads";
       if (isMainThread) new Worker(new URL(import.meta.url), { argv: [coordination] });
       else await sharedCache({ coordination }).set("key", 1);`);
-    expect(stderr).toContain("sharedCache is used in a worker thread");
+    expect(stderr).toBe("");
   });
 });

@@ -276,7 +276,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   prepared.push(
     "src/library/thread/application/worker.ts",
     "src/library/thread/node/program.ts",
-    "src/library/shared-node.ts",
+    "src/library/node/main-thread-node.ts",
   );
   // It handles each setting's failure.
   prepared.push("src/library/thread/shared/network-defaults.ts");

@@ -28,7 +28,7 @@ function outerGlobal(): typeof globalThis & { [registryName]?: Registry } {
 }
 
 /** Detects Jest and Vitest. Environment variables aren't enough, because a test's child processes inherit them. */
-export function isInTestFile(): boolean {
+function isInTestFile(): boolean {
   if ("__vitest_worker__" in globalThis) return true;
   return process.env.JEST_WORKER_ID !== undefined && outerGlobal() !== globalThis;
 }

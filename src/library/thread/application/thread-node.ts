@@ -50,6 +50,8 @@ export interface ThreadNodeOptions {
   readonly startThread: StartThread;
   /** Called before the first thread starts. */
   starting?(): void;
+  /** Called before each request, and while the join is overdue. */
+  needsMember?(): void;
 }
 
 export class ThreadNode implements NodeHandle {
@@ -80,8 +82,11 @@ export class ThreadNode implements NodeHandle {
   #lastWatch = 0;
   readonly #startTimeoutMs: number;
   #firstDeathAtMs: number | undefined;
+  readonly #needsMember: (() => void) | undefined;
 
-  constructor({ runtime: given, log, config, near, redis, startThread, starting }: ThreadNodeOptions) {
+  constructor(options: ThreadNodeOptions) {
+    const { runtime: given, log, config, near, redis, startThread, starting } = options;
+    this.#needsMember = options.needsMember;
     const runtime = patientRuntime(given);
     this.runtime = runtime;
     this.log = log;
@@ -129,6 +134,7 @@ export class ThreadNode implements NodeHandle {
       return;
     }
     this.joining?.start();
+    this.#needsMember?.();
     this.#recordUsage();
     const span = this.spans && this.#spanOf(request, this.spans);
     this.#requests.add(request, done, isOptional, deadlineMs, span);
@@ -225,6 +231,7 @@ export class ThreadNode implements NodeHandle {
       case "joining": {
         const { isStuck, error, refusal, obstacle } = event;
         thread.updateNetworkDefaults();
+        this.#needsMember?.();
         this.joining?.update({
           isOverdue: true,
           isStuck,
