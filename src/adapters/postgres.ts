@@ -58,7 +58,10 @@ export function queryCache(
 const queryOptionNames = ["ttl", "reads", ...loadOptionNames];
 
 class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
+  readonly #backend: QueryBackend<Cache>;
   readonly #engine: QueryEngine;
+  /** Stands for this object in the engine, which must not keep it in memory. */
+  readonly #id = Symbol();
   /** The last `ttl` that passed validation, which saves parsing the same duration for every hit. */
   #validTtl: Duration = 1;
   #isClosed = false;
@@ -73,7 +76,8 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
       invalid(`url must be a PostgreSQL URL as a string, but its type is ${typeof url}`);
     const target = parsePostgresUrl(url, process.env);
     const settings = { target, tables: watchedTablesOf(tables), maxLagMs: requireDuration(maxLag, "maxLag") };
-    this.#engine = QueryEngine.open(backend, settings, this);
+    this.#backend = backend;
+    this.#engine = QueryEngine.open(backend, settings, this.#id);
   }
 
   /**
@@ -81,7 +85,7 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
    * all processes see them. It also succeeds in an outage, within 3 s. Throws OPTION_INVALID for an unsupported version.
    */
   async attach(pg: { readonly Client: unknown } | { readonly default: unknown }): Promise<void> {
-    await this.#open().attach(pg, this);
+    await this.#open().attach(pg, this.#id);
   }
 
   /**
@@ -97,7 +101,13 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     try {
       const { reader, tables } = this.#open();
       this.#check(factory, options);
-      return reader.read({ key, factory, options, reads: readsOf(options.reads, tables) });
+      return reader.read({
+        key,
+        factory,
+        options,
+        reads: readsOf(options.reads, tables),
+        backend: this.#backend,
+      });
     } catch (error) {
       return Promise.reject(error);
     }
@@ -148,7 +158,7 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   /** Undoes `attach` and closes the connection, as closing the cache does, unless an equal query cache still needs them. Later calls throw CLOSED. */
   close(): Promise<void> {
     this.#isClosed = true;
-    return this.#engine.release(this);
+    return this.#engine.release(this.#id);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

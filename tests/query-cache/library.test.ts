@@ -184,6 +184,22 @@ describe.each(entryPoints)("with $name", ({ cluster }) => {
   });
 });
 
+test("query caches with equal options each use their own serializer", async () => {
+  const { cache, urlFor, queries: installer } = await empty();
+  await installer.install();
+  const encoders: string[] = [];
+  for (const name of ["first", "second"]) {
+    const encode = (value: unknown) => {
+      encoders.push(name);
+      return Buffer.from(JSON.stringify(value));
+    };
+    const serializer = { encode, decode: (bytes: Buffer) => JSON.parse(String(bytes)) };
+    const queries = queryCache(cache.namespace("own", { serializer }), { url: urlFor(), tables });
+    await queries.getOrSet(name, () => 1, { ttl: "1h", reads: seven });
+    expect(new Set(encoders.splice(0))).toEqual(new Set([name]));
+  }
+});
+
 test("a change shows after maxLag with NATS or the same database as the coordination store", async () => {
   const { urlFor, sql } = await empty();
   const nats = await startNatsServer();

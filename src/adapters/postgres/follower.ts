@@ -13,6 +13,8 @@ import { Tags } from "./tags.ts";
 
 /** The state of the last catch-up, which a read needs before it can use a cached result. */
 export interface CatchUpState {
+  /** Identifies the results that processes with this state share. */
+  readonly sourceId: string;
   readonly results: QueryResults;
   readonly coverage: Coverage;
   readonly tags: Tags;
@@ -128,6 +130,7 @@ export class Follower {
       search_path,
       coverage.shadowable.sort(),
     ];
-    return { results: resultsOf(shortHash(JSON.stringify(identity))), coverage, tags, reading };
+    const sourceId = shortHash(JSON.stringify(identity));
+    return { sourceId, results: resultsOf(sourceId), coverage, tags, reading };
   }
 }

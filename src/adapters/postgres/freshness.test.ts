@@ -115,3 +115,14 @@ test("only a catch-up that starts after a suspension ends it, and such catch-ups
   await finish("b");
   expect(readAt(51)).toBe("b");
 });
+
+test("a read that waits during a suspension of rows starts no complete catch-up", async () => {
+  const { clock, runs, rowRuns, freshness, finish } = setUp();
+  await finish("a");
+  clock.nowMs = 10;
+  freshness.suspend("rows");
+  const waiting = freshness.wait(freshness.beginRead(), Infinity);
+  await turn();
+  rowRuns[0]!(true);
+  expect([await waiting, runs.length, rowRuns.length]).toEqual(["a", 1, 1]);
+});

@@ -1,6 +1,6 @@
 /** Schedules catch-ups. A read may use the cache only within `maxLag` of the start of the last complete one. */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
+import { type Runtime, raceTimeout, settledWithin, sleep } from "../../base/runtime.ts";
 import { ResumeGuard } from "../../library/near/resume-guard.ts";
 
 /** Once reads have waited this long for a catch-up, it counts as failed until it ends. */
@@ -64,11 +64,11 @@ export class Freshness<State> {
       if (nowMs > this.#refreshAtMs + waitMsMax) this.failure = undefined;
       void this.#start(false);
     }
-    const suspendedAtMs = Math.max(this.#suspendedAtMs.catalog, this.#suspendedAtMs.rows);
-    if (this.#asOfMs < suspendedAtMs && nowMs >= this.#resumeAtMs) this.#endSuspension(nowMs);
+    const { catalog, rows } = this.#suspendedAtMs;
+    if (this.#asOfMs < Math.max(catalog, rows) && nowMs >= this.#resumeAtMs) this.#endSuspension(nowMs);
     // The monotonic clock stands still while the machine sleeps, so after that, earlier catch-ups prove nothing.
     if (!this.#resumes.trustsLeases(nowMs)) return nowMs;
-    return Math.max(nowMs - this.#maxLagMs, this.#expiredAtMs, suspendedAtMs);
+    return Math.max(nowMs - this.#maxLagMs, this.#expiredAtMs, catalog);
   }
 
   /** Makes reads need a catch-up that starts after this call. For `rows`, one by {@link syncRows} is enough. */
@@ -82,14 +82,15 @@ export class Freshness<State> {
     if (this.failure === undefined) this.#refreshAtMs = this.#expiredAtMs;
   }
 
-  /** The state, unless its catch-up started before `neededMs`. */
+  /** The state, unless its catch-up started before `neededMs`, or hits are suspended. */
   asOf(neededMs: number): State | undefined {
-    return this.#asOfMs >= neededMs ? this.state : undefined;
+    return this.#asOfMs >= Math.max(neededMs, this.#suspendedAtMs.rows) ? this.state : undefined;
   }
 
   /** Waits up to `limitMs` for a catch-up that started at or after `neededMs`. In an outage, returns the error at once. */
   async wait(neededMs: number, limitMs: number): Promise<State | RingcacheError> {
     const untilMs = this.#runtime.monotonicMs() + limitMs;
+    const suspendedAtMs = this.#suspendedAtMs.rows;
     while (this.#asOfMs < neededMs) {
       const leftMs = untilMs - this.#runtime.monotonicMs();
       if (this.failure !== undefined || leftMs <= 0) return this.failure ?? slowError();
@@ -98,7 +99,14 @@ export class Freshness<State> {
       running.doneOrOverdue ??= Promise.race([running.done, this.#failWhenOverdue(running)]);
       await settledWithin(this.#runtime, running.doneOrOverdue, leftMs);
     }
-    return this.state!;
+    if (this.#asOfMs >= suspendedAtMs) return this.state!;
+    if (this.failure !== undefined) return this.failure;
+    const resumed = this.syncRows().then(
+      () => this.state!,
+      (error: RingcacheError) => error,
+    );
+    const leftMs = Math.min(waitMsMax, untilMs - this.#runtime.monotonicMs());
+    return await raceTimeout<State | RingcacheError>(this.#runtime, resumed, leftMs, slowError);
   }
 
   /** Resolves or rejects with the outcome of a catch-up that starts after this call. */

@@ -17,6 +17,8 @@ interface Query {
   readonly factory: Factory<unknown>;
   readonly options: LoadOptions;
   readonly reads: readonly Read[];
+  /** The caller's cache, whose serializer may differ from that of another user of this reader. */
+  readonly backend: QueryBackend<unknown>;
 }
 
 export class QueryReader {
@@ -24,18 +26,22 @@ export class QueryReader {
   readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #warnings: QueryWarnings;
   /** A private namespace for loads that bypass the cache, because another query cache may use another database. */
-  readonly #uncached: QueryResults;
+  readonly #uncachedId: string;
+  readonly #latestResults = new WeakMap<
+    object,
+    { readonly sourceId: string; readonly results: QueryResults }
+  >();
   #runningLoads = 0;
 
   constructor(
-    { host, resultsOf }: QueryBackend<unknown>,
+    { host }: QueryBackend<unknown>,
     freshness: Freshness<CatchUpState | RingcacheError>,
     warnings: QueryWarnings,
   ) {
     this.#runtime = host.runtime;
     this.#freshness = freshness;
     this.#warnings = warnings;
-    this.#uncached = resultsOf(host.runtime.randomBytes(8).toString("hex"));
+    this.#uncachedId = host.runtime.randomBytes(8).toString("hex");
   }
 
   /** Whether a factory is running whose result will be stored. */
@@ -46,7 +52,11 @@ export class QueryReader {
   read(query: Query): Promise<unknown> {
     let neededMs = this.#freshness.beginRead();
     // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
-    if (this.#runningLoads > 0) neededMs = Math.max(neededMs, this.#uncached.enclosingLoadAtMs ?? neededMs);
+    if (this.#runningLoads > 0)
+      neededMs = Math.max(
+        neededMs,
+        this.#resultsOf(this.#freshness.state, query).enclosingLoadAtMs ?? neededMs,
+      );
     const state = this.#freshness.asOf(neededMs);
     return state === undefined ? this.#readAfterCatchUp(neededMs, query) : this.#readFrom(state, query);
   }
@@ -66,7 +76,19 @@ export class QueryReader {
     if (!("results" in state)) return this.#bypass(state, query);
     const gap = state.coverage.gapIn(query.reads);
     if (gap !== undefined) return this.#bypass(gap.error, query);
-    return state.results.getOrSet(query.key, (context) => this.#load(state, query, context), query.options);
+    const results = this.#resultsOf(state, query);
+    return results.getOrSet(
+      query.key,
+      (context) => this.#load({ ...state, results }, query, context),
+      query.options,
+    );
+  }
+
+  #resultsOf(state: CatchUpState | RingcacheError | undefined, { backend }: Query): QueryResults {
+    const sourceId = state !== undefined && "results" in state ? state.sourceId : this.#uncachedId;
+    if (this.#latestResults.get(backend)?.sourceId !== sourceId)
+      this.#latestResults.set(backend, { sourceId, results: backend.resultsOf(sourceId) });
+    return this.#latestResults.get(backend)!.results;
   }
 
   async #load(
@@ -89,14 +111,16 @@ export class QueryReader {
     }
   }
 
-  #bypass(why: RingcacheError, { key, factory, options }: Query): Promise<unknown> {
+  #bypass(why: RingcacheError, query: Query): Promise<unknown> {
+    const { key, factory, options } = query;
+    const uncached = this.#resultsOf(why, query);
     if (why.code === "CLOSED") throw why;
     this.#warnings.bypassed(why.message);
     // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared.
     const unaltered: Factory<unknown> = async (context) => {
       const value = await factory(context);
-      return alterationOf(value, this.#uncached.serializer) === undefined ? value : context.skip(value);
+      return alterationOf(value, uncached.serializer) === undefined ? value : context.skip(value);
     };
-    return this.#uncached.bypass(key, unaltered, options, why);
+    return uncached.bypass(key, unaltered, options, why);
   }
 }

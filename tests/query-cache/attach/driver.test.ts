@@ -214,6 +214,21 @@ test("a lookup that hangs falls back to the database, unless the connection ends
   await Promise.all([expect(app.rows(bySeven)).rejects.toThrow("Connection terminated"), app.client.end()]);
 });
 
+test("a query waits for the ping that follows a hit, and end() doesn't", async () => {
+  const app = await attach(await empty());
+  for (const isAnswered of [true, false]) {
+    const client = await app.connect({ options: "-c idle_session_timeout=4s" });
+    const { stream } = client.connection;
+    await app.cached(bySeven, client);
+    stream.pause();
+    await vi.waitFor(() => expect(stream.readableLength).toBeGreaterThan(0), 10_000);
+    const rows = app.rows("SELECT 1 AS a", client);
+    if (isAnswered) stream.resume();
+    if (isAnswered) expect(await rows).toEqual([{ a: 1 }]);
+    else await Promise.all([expect(rows).rejects.toThrow("Connection terminated"), client.end()]);
+  }
+});
+
 test("results inherit no defaults, and pass through a custom serializer", async () => {
   const shop = await empty();
   const encode = vi.fn((value: unknown) => Buffer.from(JSON.stringify(value)).reverse());

@@ -131,6 +131,15 @@ test("an extension whose library is missing doesn't prevent caching", async () =
   await (await attach(shop)).cached(bySeven);
 });
 
+test("statements bypass the cache with a warning if the settings of an extension can't be listed", async () => {
+  const shop = await empty();
+  await shop.admin("CREATE EXTENSION pg_trgm; REVOKE EXECUTE ON FUNCTION fmgr_c_validator FROM PUBLIC");
+  const app = await attach(shop);
+  await app.expectRefused(bySeven, "catching up");
+  await app.expectRefused("SELECT now() FROM products", "function now");
+  expect(shop.warnings.join()).toContain("permission denied for function fmgr_c_validator");
+});
+
 test.for(["pg_roles", "pg_auth_members", "pg_settings", "pg_locks", "pg_database", "pg_db_role_setting"])(
   "no statement fails if its role may not read %s",
   async (relation) => {

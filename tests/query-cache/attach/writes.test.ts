@@ -121,7 +121,7 @@ test("plain DML skips the catalog unless the log has an unknown table, and reads
   expect(await later.rows("TABLE orders")).toEqual([{ id: 1 }]);
 });
 
-test("long statements that never repeat aren't parsed, and only DDL among them checks the catalog", async () => {
+test("long statements that never repeat aren't parsed, and queries and writes among them skip the catalog", async () => {
   const shop = await empty();
   await shop.sql("CREATE TABLE events (id int, name text, body jsonb)");
   const app = await attach(shop);
@@ -141,10 +141,29 @@ test("long statements that never repeat aren't parsed, and only DDL among them c
     ])
       await app.rows(sql);
   const syncs = () => full.mock.calls.filter(([isSync]) => isSync).length;
-  expect([parse.mock.calls.filter(([json]) => json.includes('"stmts"')).length, syncs()]).toEqual([0, 0]);
+  const parses = () => parse.mock.calls.filter(([json]) => json.includes('"stmts"')).length;
+  expect([parses(), syncs()]).toEqual([0, 0]);
   await app.rows(`SELECT * INTO copied FROM (VALUES ${rowsOf(2)}) v`);
-  expect(syncs()).toBe(1);
+  await app.rows(`BEGIN; INSERT INTO events VALUES ${rowsOf(2)}; COMMIT`);
+  expect([parses(), syncs()]).toEqual([0, 2]);
   await app.cached(`SELECT count(*) FROM products, (VALUES ${rowsOf(2)}) v`);
+});
+
+test("other connections keep getting hits while a committed write waits for its catch-up", async () => {
+  const app = await attach(await empty());
+  const other = await app.connect();
+  await app.cached(bySeven, other);
+  const { rows } = spyOnCatchUps();
+  const isHit = new Promise((resolve) =>
+    rows.mockImplementationOnce(() =>
+      app
+        .isHit(bySeven, other)
+        .then(resolve)
+        .then(() => false),
+    ),
+  );
+  await app.rows("UPDATE categories SET name = name RETURNING id");
+  expect(await isHit).toBe(true);
 });
 
 test("another writer's commit and DDL show within maxLag, although the process keeps writing", async () => {

@@ -9,15 +9,15 @@ const newerFunctions = { extract: Effect.pure, system_user: Effect.readOnly };
 export class Definitions {
   readonly version: string;
   readonly roles: string;
-  /** The names of the extensions' settings that a session can change. */
-  readonly extensionSettings: readonly string[];
+  /** See {@link DefinitionsReply.libraries}. */
+  readonly libraries: readonly string[];
   readonly #reply: DefinitionsReply;
   readonly #assessments = new WeakMap<Syntax, Assessment>();
 
-  constructor(reply: DefinitionsReply, extensionSettings: readonly string[]) {
+  constructor(reply: DefinitionsReply) {
     this.version = reply.version;
     this.roles = reply.roles;
-    this.extensionSettings = extensionSettings;
+    this.libraries = reply.libraries;
     this.#reply = { ...reply, functions: { ...newerFunctions, ...reply.functions } };
   }
 

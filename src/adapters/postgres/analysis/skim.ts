@@ -15,9 +15,10 @@ export function commandOf(sql: string): "write" | "query" | undefined {
   return match === null ? undefined : match[1] === undefined ? "query" : "write";
 }
 
-/** `sql` must have a {@link commandOf}. */
+/** Any command but a query or a write may change the catalog. */
 export function skim(sql: string, refusal: string): Syntax {
-  const syntax = new Syntax(undefined);
+  const syntax = new Syntax(undefined, refusal);
+  if (commandOf(sql) === undefined) return syntax;
   syntax.isSkimmed = true;
   syntax.assessment = { effect: Effect.rows, refusal };
   // As with these fields, a name counts only if a function has it.

@@ -8,7 +8,7 @@ import type { Runtime } from "../../../base/runtime.ts";
 import { unrestorableTag } from "../../../cache/keyspace/unrestorable-tag.ts";
 import { sqlStateOf } from "../../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
-import { type DefinitionsReply, definitionsSql, extensionSettingsSql } from "../analysis/definitions-sql.ts";
+import { definitionsSql, extensionSettingsSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
 import type { CatchUpState, Follower } from "../follower.ts";
 import type { Objects } from "../objects.ts";
@@ -16,6 +16,8 @@ import type { QueryWarnings } from "../query-warnings.ts";
 
 export interface AttachedState extends CatchUpState {
   readonly definitions: Definitions;
+  /** The names of the extensions' settings that a session can change. */
+  readonly extensionSettings: readonly string[];
   /** The permit's key. */
   readonly permit: string;
 }
@@ -33,6 +35,7 @@ export class AttachedCatalog {
   readonly #parts: CatalogParts;
   readonly #runtime: Runtime;
   #permit = "none";
+  #extensionSettings: { readonly version: string; readonly names: readonly string[] } | undefined;
 
   constructor(parts: CatalogParts, runtime: Runtime) {
     this.#parts = parts;
@@ -55,7 +58,12 @@ export class AttachedCatalog {
     if (state instanceof RingcacheError) return state;
     if (state.reading.definitions !== this.definitions?.version) this.definitions = await this.#load();
     if (state.reading.definitions !== this.definitions.version) return state;
-    return { ...state, definitions: this.definitions, permit: this.#permit };
+    const { definitions } = this;
+    if (this.#extensionSettings?.version !== definitions.version) {
+      const names = await Promise.all(definitions.libraries.map((oid) => this.#settingsOfLibrary(oid)));
+      this.#extensionSettings = { version: definitions.version, names: [...new Set(names.flat())] };
+    }
+    return { ...state, definitions, extensionSettings: this.#extensionSettings.names, permit: this.#permit };
   }
 
   async #renewPermit({ results, tags }: CatchUpState): Promise<CatchUpState | RingcacheError> {
@@ -67,9 +75,7 @@ export class AttachedCatalog {
 
   async #load(): Promise<Definitions> {
     const row = await this.#parts.database.query(definitionsSql(this.#parts.objects));
-    const reply = JSON.parse(row!.json!) as DefinitionsReply;
-    const settings = await Promise.all(reply.libraries.map((oid) => this.#settingsOfLibrary(oid)));
-    return new Definitions(reply, [...new Set(settings.flat())]);
+    return new Definitions(JSON.parse(row!.json!));
   }
 
   async #settingsOfLibrary(functionOid: string): Promise<string[]> {

@@ -1,8 +1,8 @@
 /** Follows one connection of the application: its transaction, its context, and the replies that call for a catch-up. */
 import type { Runtime } from "../../../base/runtime.ts";
-import type { Definitions } from "../analysis/definitions.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
 import type { Freshness } from "../freshness.ts";
+import type { AttachedState } from "./catalog.ts";
 import { type Context, contextOf, probeSql } from "./context.ts";
 import { hasPipelinedQueries, type PgClient } from "./driver.ts";
 import type { Call } from "./hooks.ts";
@@ -29,6 +29,8 @@ export class ClientSession {
   #call: Pick<Call, "id" | "queuedAtMs" | "timeoutMs"> | undefined;
   /** A query in flight wasn't parsed, so only its command tags tell what it has done. */
   #isSkimmed = false;
+  /** The application can see the current query's rows before the query has ended. */
+  #isStreamed = false;
   /** The server has described the columns of the command that is running. */
   #hasColumns = false;
   #hasFailed = false;
@@ -58,8 +60,17 @@ export class ClientSession {
     this.keepAlive = new KeepAlive(call.client, this.interceptor, runtime);
   }
 
-  begin({ id, queuedAtMs, timeoutMs }: Call, effect: Effect, isSkimmed: boolean): void {
+  begin(
+    { id, queuedAtMs, timeoutMs, query, driver, client }: Call,
+    effect: Effect,
+    isSkimmed: boolean,
+  ): void {
     this.#call = { id, queuedAtMs, timeoutMs };
+    this.#isStreamed =
+      client.pipeline === true ||
+      query.constructor !== driver.Query ||
+      !query.callback ||
+      query.listenerCount("row") > 0;
     this.#isSkimmed ||= isSkimmed;
     this.#hasFailed = false;
     this.#raise(effect);
@@ -77,7 +88,7 @@ export class ClientSession {
 
   /** Probes or reuses the context; undefined on failure. A new definitions `version` may change the search path. */
   async context(
-    { version, extensionSettings }: Definitions,
+    { definitions: { version }, extensionSettings }: AttachedState,
     onProbe: (nowMs: number) => void,
   ): Promise<Context | undefined> {
     const nowMs = this.#runtime.monotonicMs();
@@ -106,10 +117,9 @@ export class ClientSession {
 
   #observe(name: string, message: Message): Promise<unknown> | undefined {
     if (name === "commandComplete") this.#onComplete(message.text!);
-    // An error, a lock or a write can reveal another's commit, even to a transaction that is still open.
-    if (name === "errorMessage" || (this.#effect >= Effect.lock && name !== "readyForQuery"))
-      this.#suspendHits(message);
     if (name === "readyForQuery") return this.#onReady(message.status === "I");
+    if (name === "errorMessage" || (this.#isStreamed && this.#effect >= Effect.lock))
+      this.#suspendHits(message);
     if (name === "rowDescription") this.#hasColumns = true;
     else if (name === "parameterStatus") this.forgetContext();
     else if (name === "errorMessage") {
@@ -135,7 +145,8 @@ export class ClientSession {
     this.#hasColumns = false;
   }
 
-  #suspendHits(message: Message | undefined): void {
+  /** An error, a lock or a write can reveal another's commit, even to a transaction that is still open. */
+  #suspendHits(message?: Message): void {
     // The errors of class 42 are about missing objects and privileges.
     const changed = message?.code?.startsWith("42") ? "catalog" : "rows";
     if (!this.#barrier.isOtherDatabase(this.#database)) this.#freshness.suspend(changed);
@@ -154,7 +165,9 @@ export class ClientSession {
     this.#hasFailed = this.#hasColumns = this.#hasCommitted = this.#isRolledBack = false;
     this.#isSkimmed &&= hasPipelinedQueries(client);
     if (isIdle && !hasPipelinedQueries(client)) this.#effect = Effect.pure;
-    if (!mayHaveCommitted || effect < Effect.rows) return undefined;
+    // Only the reply to a committed write waits for a catch-up.
+    if (!mayHaveCommitted || effect < Effect.rows)
+      return effect < Effect.lock ? undefined : void this.#suspendHits();
     const mayQueryName = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
     if (!mayQueryName || !this.#barrier.isOtherDatabase(client.database)) return this.#catchUp(effect);
     return this.interceptor.select("SELECT current_database()").then((row) => {

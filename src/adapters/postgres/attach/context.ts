@@ -33,13 +33,15 @@ const trackedSettings = "'TimeZone', 'DateStyle', 'client_encoding', 'standard_c
 /** Proxies and poolers have idle timeouts too, which a session can't read. */
 const keepAliveMsMax = { direct: 10_000, pooled: 2_000 };
 
-/** `pg_settings` omits an extension's settings until the session has loaded its library, so those are also read by name. */
-const contextSql = (extensionSettings: readonly string[]): string => `(SELECT pg_catalog.json_build_object(
+/** `pg_settings` omits an extension's settings until the session has loaded its library, so those are read by name. */
+const contextSql = (extensionSettings: readonly string[]): string => `(WITH shown AS MATERIALIZED (
+    SELECT name, setting, boot_val, reset_val, source FROM pg_catalog.pg_settings)
+  SELECT pg_catalog.json_build_object(
     'origin', (SELECT pg_catalog.concat(${serverStart}, '/', oid, '/')
       FROM pg_catalog.pg_database WHERE datname = current_database()),
     'database', current_database(), 'role', current_user,
     'schemas', ARRAY(SELECT s FROM pg_catalog.unnest(current_schemas(true)) s WHERE s !~ '^pg_temp_'),
-    'settings', pg_catalog.json_object_agg(name, value ORDER BY name) FILTER (WHERE value IS DISTINCT FROM boot_val),
+    'settings', pg_catalog.json_object_agg(name, setting ORDER BY name) FILTER (WHERE setting IS DISTINCT FROM boot_val),
     'is_altered', current_user <> session_user OR bool_or(setting <> reset_val AND source = 'session' AND name NOT IN (${trackedSettings})),
     'refusal', CASE WHEN pg_is_in_recovery() THEN 'the connection leads to a standby'
       WHEN current_setting('client_encoding') <> 'UTF8' THEN 'client_encoding is not UTF8'
@@ -48,9 +50,9 @@ const contextSql = (extensionSettings: readonly string[]): string => `(SELECT pg
         THEN 'the session has temporary tables'
       WHEN EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid())
         THEN 'the session holds an advisory lock' END)
-  FROM pg_catalog.pg_settings FULL JOIN pg_catalog.unnest(${textArray(extensionSettings)}) name USING (name),
-    coalesce(setting, current_setting(name, true)) value
-  WHERE coalesce(source, '') NOT IN ('default', 'override') AND name !~ '${ignoredSettings}')`;
+  FROM (TABLE shown UNION ALL SELECT name, current_setting(name, true), NULL, NULL, '' FROM pg_catalog.unnest(${textArray(extensionSettings)}) name
+    WHERE split_part(name, '.', 1) NOT IN (SELECT split_part(name, '.', 1) FROM shown WHERE name LIKE '%.%')) settings
+  WHERE source NOT IN ('default', 'override') AND name !~ '${ignoredSettings}')`;
 
 /** Checks a direct connection's context: apart from its own statements, only a configuration reload changes settings. */
 const reloadSql = "pg_catalog.pg_conf_load_time()";

@@ -11,7 +11,7 @@ export type PrepareValue = (value: unknown, index: number) => unknown;
 
 /** Sends the messages of PostgreSQL's protocol, and emits each one that it receives. */
 export interface PgConnection extends EventEmitter {
-  readonly stream: { readonly destroyed: boolean; cork?(): void; uncork?(): void };
+  readonly stream: { readonly destroyed: boolean; destroy(): void; cork?(): void; uncork?(): void };
   /** The texts of named statements. */
   readonly parsedStatements: Readonly<Record<string, string | undefined>>;
   query(text: string): void;
@@ -30,7 +30,9 @@ export interface PgQuery {
   readonly types?: unknown;
   readonly rows?: number;
   readonly binary?: boolean;
+  readonly callback?: unknown;
   values?: unknown;
+  listenerCount(event: string): number;
   submit(connection: PgConnection): Error | null | undefined;
 }
 
@@ -48,6 +50,7 @@ export interface PgClient {
   readonly _queryQueue?: readonly PgQuery[];
   readonly queryQueue: readonly PgQuery[];
   query(...args: unknown[]): unknown;
+  end(...args: unknown[]): unknown;
   emit(event: string, ...args: unknown[]): boolean;
   /** Called whenever a query has been queued or has ended. */
   _pulseQueryQueue(): void;
@@ -74,10 +77,15 @@ export function hasPipelinedQueries(client: PgClient): boolean {
   return client.pipeline === true && client._sentQueryQueue?.length !== 0;
 }
 
+/** The clients in {@link whileHeld}. */
+export const heldClients: WeakSet<PgClient> = new WeakSet();
+
 /** Holds back the queries of an idle client until `work` has ended. */
 export async function whileHeld(client: PgClient, work: () => Promise<unknown>): Promise<void> {
   client.readyForQuery = false;
+  heldClients.add(client);
   await work();
+  heldClients.delete(client);
   client.readyForQuery = true;
   if (queueOf(client).length > 0) client._pulseQueryQueue();
 }

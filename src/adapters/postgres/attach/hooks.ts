@@ -2,7 +2,7 @@
 import type { Runtime } from "../../../base/runtime.ts";
 import { ownClients } from "../../../coordination/postgres/client.ts";
 import type { QueryResults } from "../../../library/query-backend.ts";
-import { type Driver, type PgClient, type PgQuery, queueOf } from "./driver.ts";
+import { type Driver, heldClients, type PgClient, type PgQuery, queueOf } from "./driver.ts";
 
 /** One query of the application, with the circumstances in which it was queued. */
 export interface Call {
@@ -68,6 +68,12 @@ export function installHooks(
       const queue = ownClients.has(client) ? [] : queueOf(client);
       for (let i = queue.length - 1; i >= 0 && !intercepted.has(queue[i]!); i--) intercept(client, queue[i]!);
       return proceed();
+    }),
+    // `pg` destroys the connection of a running query, which may never be answered. It doesn't know of ours.
+    wrap(driver.Client.prototype, "end", (client, _, proceed) => {
+      const ended = proceed();
+      if (heldClients.has(client)) client.connection.stream.destroy();
+      return ended;
     }),
     // A client that only listens may never submit another query.
     wrap(driver.Client.prototype, "emit", (client, args, proceed) => {

@@ -134,9 +134,7 @@ export class StatementReader {
     }
     if (state === undefined || !isAttached(state) || !session.isPending(call))
       return "the process is catching up";
-    const context = await session.context(state.definitions, (nowMs) =>
-      statement.stats.payoff.charge(history, nowMs),
-    );
+    const context = await session.context(state, (nowMs) => statement.stats.payoff.charge(history, nowMs));
     if (context === undefined) return unreadable;
     if (context.refusal !== undefined) return context.refusal;
     if (!state.reading.head.origin.startsWith(context.origin))

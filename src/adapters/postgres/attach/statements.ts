@@ -31,8 +31,8 @@ type KnownShape = Pick<Statement, "syntax" | "stats">;
 
 /** The maximum length in characters of a cached statement, and separately of its parameters. */
 export const lengthMax = 100_000;
-/** Parsing blocks the event loop for up to 0.6 ms per kB. A longer write is never parsed, and a query once its shape repeats. */
-const parsedLengthMax = { write: 2_000, query: 16_000 };
+/** Parsing blocks the event loop for up to 0.6 ms per kB. A longer write is never parsed, and another statement once its shape repeats. */
+const parsedLengthMax = { write: 2_000, other: 16_000 };
 const shownLengthMax = 1_000;
 const shownShapesMax = 50;
 
@@ -52,14 +52,15 @@ export class Statements {
 
   of(text: unknown): Statement {
     if (typeof text !== "string") return this.#unparsed("", new Syntax(undefined, "its text is unknown"));
-    const command = text.length > parsedLengthMax.write ? commandOf(text) : undefined;
-    if (command === "write") return this.#unparsed(text, skim(text, "it is a write"));
     if (text.length > lengthMax)
       return this.#unparsed(text, new Syntax(undefined, `it is longer than ${lengthMax} characters`));
+    if (text.length > parsedLengthMax.write && commandOf(text) === "write")
+      return this.#unparsed(text, skim(text, "it is a write"));
     const canonical = this.#canonicalOf(withoutComments(text));
     const id = digestOf(canonical);
-    const maySkim = command === "query" && text.length > parsedLengthMax.query;
-    const known = this.#shapes.get(this.#shapeKeys.get(id) ?? id) ?? this.#add(canonical, id, maySkim);
+    const known =
+      this.#shapes.get(this.#shapeKeys.get(id) ?? id) ??
+      this.#add(canonical, id, text.length > parsedLengthMax.other);
     return known === undefined
       ? this.#unparsed(text, skim(text, "it is long and hasn't been repeated"))
       : { text, id, ...known };

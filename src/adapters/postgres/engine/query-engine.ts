@@ -42,11 +42,11 @@ export class QueryEngine {
   isClosed = false;
   readonly #runtime: Runtime;
   /** The open query caches, each with whether it has attached a driver. */
-  readonly #users = new Map<object, boolean>();
+  readonly #users = new Map<symbol, boolean>();
   #attachment: Attachment | undefined;
 
   /** Finds or creates the engine, which stays open until each `user` has called {@link release}. */
-  static open(backend: QueryBackend<Cache>, settings: Settings, user: object): QueryEngine {
+  static open(backend: QueryBackend<Cache>, settings: Settings, user: symbol): QueryEngine {
     const id = idOf(backend, settings);
     const found = id && [...backend.host.queryCaches].find((other) => other.id === id);
     const engine = (found as QueryEngine | undefined) ?? new QueryEngine(backend, settings, id);
@@ -78,11 +78,11 @@ export class QueryEngine {
     backend.host.queryCaches.add(this);
   }
 
-  addUser(user: object): void {
+  addUser(user: symbol): void {
     this.#users.set(user, false);
   }
 
-  async attach(pg: unknown, user: object): Promise<void> {
+  async attach(pg: unknown, user: symbol): Promise<void> {
     const { Attachment, driverOf, loadParser } = await import("../attach/attachment.ts");
     const driver = driverOf(pg);
     const parse = this.#attachment?.parse ?? (await loadParser());
@@ -122,7 +122,7 @@ export class QueryEngine {
     };
   }
 
-  async release(user: object): Promise<void> {
+  async release(user: symbol): Promise<void> {
     this.#users.delete(user);
     if (![...this.#users.values()].includes(true)) this.#attachment?.close();
     if (this.#users.size === 0) await this.close();
