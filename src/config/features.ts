@@ -81,6 +81,7 @@ const levels = {
   statementReports: 7, // `cache.sample` can ask for the statements of attached query caches.
 
   // Release 0.8.0
+  leaveNotices: 8, // Without the store, a leaving member tells the others directly, and learns who stays.
   processDomains: 8, // A partition keeps a copy outside its owner's process, which `About.process` identifies.
 };
 

@@ -4,23 +4,19 @@
  */
 
 import { messageOf, RingcacheError } from "../base/errors.ts";
-import { type Runtime, raceTimeout, settledWithin } from "../base/runtime.ts";
-import type { NodeConfig } from "../config/config.ts";
+import { raceTimeout, settledWithin } from "../base/runtime.ts";
 import type { About, StandbyPhase } from "../config/release.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
-import type { StoreHealth } from "./health/store-health.ts";
+import { DepartureOutage, type DepartureOutageOptions } from "./departure-outage.ts";
 import { isSameProcess } from "./membership/incarnation.ts";
-import type { Membership } from "./membership/membership.ts";
 import { hasDisk, type RingDisk } from "./partition-map/disks.ts";
-import type { MapStore } from "./partition-map/map-store.ts";
 import {
   type Assignment,
   aboutOf,
   holds,
   includes,
   isDrained,
-  isHeldBy,
   livingMembers,
   type Member,
   memberOf,
@@ -28,28 +24,16 @@ import {
 import { acceptsPartitions, isOnStandby } from "./partition-map/standby.ts";
 import { unavailableIn } from "./partition-map/unavailable.ts";
 import { waitUntil } from "./partition-map/wait.ts";
-import type { HandBack } from "./recovery/hand-back.ts";
 
 /** How long a stopping node waits for the cluster to record that it will return. */
 const announceMs = 3_000;
 /** For how long after its signal a node may wait for the other applications. Docker kills a container after 10 s. */
 const standbyMsMax = 8_000;
-/**
- * The share of `drainTimeoutMs` for which the store may be down before a handover is given up. The default of 6 s
- * outlasts a restart of the store, and ends before Docker kills the container.
- */
-const outageShareMax = 0.1;
 
-export interface DepartureOptions {
-  readonly config: NodeConfig;
-  readonly runtime: Runtime;
+export interface DepartureOptions extends DepartureOutageOptions {
   readonly log: Log;
-  readonly mapStore: MapStore;
-  readonly membership: Membership;
   readonly coordinator: Coordinator;
-  readonly store: StoreHealth;
   readonly disk: RingDisk | undefined;
-  readonly handBack: HandBack;
   /** The incarnation under which this node's calls are sent. */
   incarnation(): string;
   /** How many partitions this node serves. */
@@ -62,6 +46,7 @@ export class Departure {
   /** `left`: the node serves nothing, even if a coordinator still assigns it partitions. */
   state: "open" | "leaving" | "left" | "closed" = "open";
   readonly #options: DepartureOptions;
+  readonly #outage: DepartureOutage;
   #draining: Promise<void> | undefined;
   /**
    * Set while this node appears to be the last member. `isConfirmed`: the latest map has been read from the
@@ -72,6 +57,7 @@ export class Departure {
 
   constructor(options: DepartureOptions) {
     this.#options = options;
+    this.#outage = new DepartureOutage(options);
   }
 
   /**
@@ -163,7 +149,7 @@ export class Departure {
     if (membership.leaseHolds && handBack.isNeeded) await this.#handBack();
     await this.#resign();
     // Stay up until the map omits this node, so that callers that still route here are told to look up the new owner.
-    if (config.role === "member" && this.hasOthers() && !this.#isCutOff) {
+    if (config.role === "member" && this.hasOthers() && !this.#outage.isCutOff) {
       // If the other members have left meanwhile, no coordinator remains to remove this node from the map.
       const isOver = (): boolean =>
         this.#member === undefined ||
@@ -276,7 +262,7 @@ export class Departure {
     const { coordinator, membership } = this.#options;
     const resigned = membership.leave().then(() => coordinator.resign());
     // Without the store, each call would only run into its timeout.
-    if (!this.#isCutOff) await resigned;
+    if (!this.#outage.isCutOff) await resigned;
   }
 
   async #drain(): Promise<void> {
@@ -288,46 +274,31 @@ export class Departure {
   }
 
   async #handOver(phase = this.#lastPhase): Promise<void> {
-    const { config, coordinator, incarnation, membership, store } = this.#options;
+    let isOver = false;
+    const hasEnded = (): boolean => isOver;
     try {
-      const { about } = withStandbyPhase(membership.self, phase);
-      const announced = membership.announce({ leaving: true, about });
-      if (!this.#isCutOff) await announced;
-      coordinator.planNow();
-      const isFenced = (): boolean =>
-        this.#member?.incarnation !== incarnation() || membership.isGone(membership.self);
-      const drained = (): boolean => (isFenced() ? !this.shouldRejoin : this.#isDrained() || this.#isLast());
-      const isSuperseded = (): boolean => phase === "running" && !this.isOnStandby;
-      const isOver = (): boolean => isSuperseded() || drained();
-      await this.#waitFor(
-        () => isOver() || this.#givesUpOnStore(),
-        config.drainTimeoutMs,
-        "every partition to be handed over",
-      );
-      if (!isOver() && this.#givesUpOnStore())
-        throw new RingcacheError("COORDINATION_UNAVAILABLE", `gave up waiting for ${store.name}`);
+      await Promise.race([this.#awaitHandover(phase, hasEnded), this.#outage.watch(hasEnded)]);
     } catch (error) {
       this.#logIncomplete("not every partition could be handed over", error);
     }
+    isOver = true;
   }
 
-  /**
-   * Whether to stop waiting for the store, without which no partition can move. This node then counts as failed, so it
-   * keeps waiting if it has a partition that no staying member has, and a member or a disk could take it.
-   */
-  #givesUpOnStore(): boolean {
-    const { config, handBack, mapStore, membership, retainsData } = this.#options;
-    if (!this.#isCutOff || membership.leaseAgeMs < config.drainTimeoutMs * outageShareMax) return false;
-    const staying = new Set(this.#others().flatMap(({ id, leaving }) => (leaving ? [] : [id])));
-    const isAtStake = (assignment: Assignment): boolean =>
-      holds(assignment, config.node) && !isHeldBy(assignment, staying);
-    const hasRecipient = staying.size > 0 || handBack.isNeeded;
-    return !(hasRecipient && retainsData() && mapStore.map.assignments.some(isAtStake));
-  }
-
-  /** The lease alone doesn't tell, because it is renewed only at the next heartbeat after the store's return. */
-  get #isCutOff(): boolean {
-    return this.#options.membership.isCutOff && this.#options.store.outage !== "";
+  async #awaitHandover(phase: StandbyPhase | undefined, hasEnded: () => boolean): Promise<void> {
+    const { config, coordinator, incarnation, membership } = this.#options;
+    const { about } = withStandbyPhase(membership.self, phase);
+    const announced = membership.announce({ leaving: true, about });
+    if (!this.#outage.isCutOff) await announced;
+    coordinator.planNow();
+    const isFenced = (): boolean =>
+      this.#member?.incarnation !== incarnation() || membership.isGone(membership.self);
+    const drained = (): boolean => (isFenced() ? !this.shouldRejoin : this.#isDrained() || this.#isLast());
+    const isSuperseded = (): boolean => phase === "running" && !this.isOnStandby;
+    await this.#waitFor(
+      () => hasEnded() || isSuperseded() || drained(),
+      config.drainTimeoutMs,
+      "every partition to be handed over",
+    );
   }
 
   #logIncomplete(what: string, error: unknown): void {

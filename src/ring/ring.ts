@@ -207,6 +207,7 @@ export class Ring extends RingEmitter {
       config,
       runtime,
       log,
+      peers,
       mapStore,
       membership,
       coordinator: this.#coordinator,
@@ -508,7 +509,8 @@ export class Ring extends RingEmitter {
 
   /**
    * Hands every partition over and accepts no new ones. Resolves when this node owns nothing, or logs an
-   * error and resolves after `drainTimeoutMs`, or sooner if the coordination store is down. The node keeps routing calls.
+   * error and resolves after `drainTimeoutMs`, or sooner if the coordination store is down and waiting would save no
+   * entries. The node keeps routing calls.
    */
   drain(): Promise<void> {
     return keptAlive(this.#runtime, this.#departure.drain());

@@ -37,6 +37,8 @@ export const PeerKind = {
   /** An empty request. Its reply shows that the receiver knows the sender from its own store. */
   recognize: 27,
   removalWindows: 28,
+  /** An empty request, by which a member without the store says that it is leaving. */
+  leaving: 29,
 } as const;
 
 /** Replica syncs and replicated writes must arrive in the order in which they were sent. */
