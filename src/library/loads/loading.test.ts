@@ -165,23 +165,26 @@ describe.each(entryPoints)("$name", (entryPoint) => {
   });
 
   test("two factories that wait for each other's key load it themselves before they time out", async () => {
-    const crossing = (cache: Cache<string>, mine: string, other: string, both: Promise<unknown>) =>
+    /** Returns a function that resolves once it has been called twice. */
+    const meeting = () => {
+      const arrived: (() => void)[] = [];
+      return () =>
+        new Promise<void>((resolve) => {
+          if (arrived.push(resolve) === 2) for (const go of arrived) go();
+        });
+    };
+    // Without the second meeting, the first factory to finish could pass its result to the other.
+    const [outer, inner] = [meeting(), meeting()];
+    const crossing = (cache: Cache<string>, mine: string, other: string) =>
       cache.getOrSet(
         mine,
         async () => {
-          meet();
-          await both;
-          return `${mine} with ${await cache.getOrSet(other, () => other)}`;
+          await outer();
+          return `${mine} with ${await cache.getOrSet(other, () => inner().then(() => other))}`;
         },
         { hardTimeout: "2s" },
       );
-    let count = 0;
-    let go: () => void = () => {};
-    const both = new Promise<void>((resolve) => (go = resolve));
-    const meet = (): void => {
-      if (++count === 2) go();
-    };
-    const made = [crossing(a(), "left", "right", both), crossing(b(), "right", "left", both)];
+    const made = [crossing(a(), "left", "right"), crossing(b(), "right", "left")];
     expect(await Promise.all(made)).toEqual(["left with right", "right with left"]);
   });
 
