@@ -41,12 +41,14 @@ async function compare(seed: number) {
     const table = `public.${/ (\w) /.exec(write)![1]}`;
     for (const [query, before] of previous) {
       const { bytesWritten } = stream;
+      // An error suspends the hits of its process, which would hide the next statements' wrong ones.
+      const hasFailed = before.startsWith("error: ");
       const [actual, expected] = await Promise.all(
-        [app.client, plain].map((client) => resultOf(client, query)),
+        [(hasFailed ? writer : app).client, plain].map((client) => resultOf(client, query)),
       );
       expect(actual, `wrong result of ${JSON.stringify(query)} after ${write}`).toBe(expected);
       if (round > 1 && expected !== before) counts.changed++;
-      if (stream.bytesWritten === bytesWritten && query.text.includes(table)) counts.kept++;
+      if (!hasFailed && stream.bytesWritten === bytesWritten && query.text.includes(table)) counts.kept++;
       previous.set(query, expected!);
     }
   }
