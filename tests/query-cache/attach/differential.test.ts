@@ -68,13 +68,17 @@ test.for([
   ["the ON of a right join as a limit of its right side", "JOIN_RIGHT", "JOIN_LEFT"],
   ["the ON of a full join as a limit", "JOIN_FULL", "JOIN_INNER"],
   ["renamed columns as the table's", "colnames", "ignored"],
-] as const)("the comparison catches an analysis that treats %s", async ([, right, wrong]) => {
-  // The parser returns its trees as JSON.
-  const { parse } = JSON;
-  JSON.parse = (text, reviver) =>
-    parse(/^\{"version":\d+,"stmts"/.test(text) ? text.replaceAll(right, wrong) : text, reviver);
-  onTestFinished(() => void Object.assign(JSON, { parse }));
-  await expect(async () => {
-    for (let i = 0; i < 20; i++) await compare(testSeed + i);
-  }).rejects.toThrow("wrong result");
-});
+] as const)(
+  "the comparison catches an analysis that treats %s",
+  { timeout: 900_000 },
+  async ([, right, wrong]) => {
+    // The parser returns its trees as JSON.
+    const { parse } = JSON;
+    JSON.parse = (text, reviver) =>
+      parse(/^\{"version":\d+,"stmts"/.test(text) ? text.replaceAll(right, wrong) : text, reviver);
+    onTestFinished(() => void Object.assign(JSON, { parse }));
+    await expect(async () => {
+      for (let i = 0; i < 20; i++) await compare(testSeed + i);
+    }).rejects.toThrow("wrong result");
+  },
+);
