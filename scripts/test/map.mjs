@@ -47,7 +47,8 @@ const runner = ["tests/repository/test-"];
 /** @type {Record<string, string[]>} */
 export const suitesByPath = {
   "src/adapters/": ["src/adapters/", "tests/adapters/", "tests/docs/recipes/recipes", deployments],
-  "src/adapters/postgres": queryCache,
+  "src/adapters/postgres.ts": queryCache,
+  "src/query-cache/": ["src/query-cache/", ...queryCache],
   "src/base/": everything,
   "src/cache/": ["src/", ...failover, releases, "tests/cluster/membership/soak"],
   "src/cache/exports/": persistence,
@@ -94,7 +95,15 @@ export const suitesByPath = {
   "src/index.ts": ["src/index", ...packaging, ...houseRules, compatibility],
   "src/input/": ["src/", ...inTests("cli", "env-file", "refusals")],
   "src/library/": [
-    ...["src/library/", "src/adapters/", "src/testing", ...applications, ...queryCache, ...pages],
+    ...[
+      "src/library/",
+      "src/adapters/",
+      "src/query-cache/",
+      "src/testing",
+      ...applications,
+      ...queryCache,
+      ...pages,
+    ],
     ...[...simulation, ...folderClusters, compatibility, ...inTests("adapters", "latest", "released")],
     ...inTests("cluster/membership", "clients", "deployments", "replaced-fleet"),
     ...inTests("releases", "pool", "rate-limits", "shared-cache", "threads"),

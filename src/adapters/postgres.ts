@@ -7,16 +7,16 @@ import type { Factory } from "../library/loads/key-load.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
 import { checkLoad, type LoadOptions, loadOptionNames } from "../library/options/load-options.ts";
 import { type QueryBackend, queryBackendMethod } from "../library/query-backend.ts";
+import { closedError } from "../query-cache/database.ts";
+import { QueryEngine } from "../query-cache/engine/query-engine.ts";
+import { installSql, uninstallSql, uninstallTablesSql } from "../query-cache/install-sql.ts";
+import { type Reads, readsOf } from "../query-cache/reads.ts";
+import { invalid, sqlNamesOf, type TableNames, type Tables, watchedTablesOf } from "../query-cache/tables.ts";
 import type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";
-import { closedError } from "./postgres/database.ts";
-import { QueryEngine } from "./postgres/engine/query-engine.ts";
-import { installSql, uninstallSql, uninstallTablesSql } from "./postgres/install-sql.ts";
-import { type Reads, readsOf } from "./postgres/reads.ts";
-import { invalid, sqlNamesOf, type TableNames, type Tables, watchedTablesOf } from "./postgres/tables.ts";
 
+export type { ColumnValue, Reads } from "../query-cache/reads.ts";
+export type { TableNames, Tables } from "../query-cache/tables.ts";
 export type { QueryCacheStatus, StatementStatus } from "../telemetry/metrics/query-metrics.ts";
-export type { ColumnValue, Reads } from "./postgres/reads.ts";
-export type { TableNames, Tables } from "./postgres/tables.ts";
 export type { QueryCache };
 
 export interface QueryCacheOptions<T extends Tables | TableNames = Tables> {

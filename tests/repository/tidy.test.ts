@@ -54,9 +54,9 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
  * `.` stands for the folder's own files.
  */
 const layers: Readonly<Record<string, string>> = {
-  src: ".|cli|adapters http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
-  "src/adapters": ". next|postgres|rate-limit|session shared",
-  "src/adapters/postgres": "engine attach analysis .",
+  src: ".|cli|adapters query-cache http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
+  "src/adapters": ". next|rate-limit|session shared",
+  "src/query-cache": "engine attach analysis .",
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts|bitmaps|hyperloglog types",
@@ -269,7 +269,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   // It reads the build once, and a failure is handled.
   prepared.push("src/adapters/next/build-identity.ts");
   // It only creates a message channel, during `attach`.
-  prepared.push("src/adapters/postgres/attach/io-turn.ts");
+  prepared.push("src/query-cache/attach/io-turn.ts");
   // A thread that can't be started fails one script.
   prepared.push("src/redis/scripting/runners/thread.ts", "src/redis/scripting/runners/thread-program.ts");
   // A thread that can't be started is replaced by the application's. The others only read their own thread's state.
@@ -302,7 +302,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
     importing.filter(
       (line) =>
         !redisImports.test(line) &&
-        !/^src\/(adapters\/postgres\/engine\/query-engine|cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
+        !/^src\/(query-cache\/engine\/query-engine|cli\/main|cli\/run|cli\/node\/log|cli\/store\/bucket-lookup|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
           line,
         ),
     ),
@@ -320,7 +320,7 @@ test("only documented Node APIs are used", () => {
   ];
   const pattern = new RegExp(undocumented.join("|"));
   // These members belong to pg, and `attach` tries them before it relies on them.
-  const ofPg = /^src\/adapters\/postgres\/attach\/driver\.ts:.*client\._/;
+  const ofPg = /^src\/query-cache\/attach\/driver\.ts:.*client\._/;
   expect(
     linesThatMatch([...everySource, ...tests, ...scripts], pattern).filter((line) => !ofPg.test(line)),
   ).toEqual([]);

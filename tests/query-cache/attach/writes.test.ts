@@ -2,9 +2,9 @@
 import { pipeline } from "node:stream/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { Follower } from "../../../src/adapters/postgres/follower.ts";
 import { queryCache } from "../../../src/adapters/postgres.ts";
 import { sharedCache } from "../../../src/index.ts";
+import { Follower } from "../../../src/query-cache/follower.ts";
 import { freePort } from "../../support/free-port.ts";
 import { useServer } from "../shop.ts";
 import { attach, bySeven, copyOfPg } from "./application.ts";

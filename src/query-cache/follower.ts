@@ -1,9 +1,9 @@
 /** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Any process may do that at any time. */
-import { RingcacheError } from "../../base/errors.ts";
-import { unrestorableTag } from "../../cache/keyspace/unrestorable-tag.ts";
-import { Feature, supports } from "../../config/features.ts";
-import type { Cache } from "../../library/cache.ts";
-import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { unrestorableTag } from "../cache/keyspace/unrestorable-tag.ts";
+import { Feature, supports } from "../config/features.ts";
+import type { Cache } from "../library/cache.ts";
+import type { QueryBackend, QueryResults } from "../library/query-backend.ts";
 import type { ChangeLog, LogReading } from "./change-log.ts";
 import { shortHash } from "./column-values.ts";
 import { Coverage, runInstall } from "./coverage.ts";

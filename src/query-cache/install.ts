@@ -1,5 +1,5 @@
 /** `install()` and `uninstall()`: the SQL of a migration, with checks before and after it. */
-import { RingcacheError } from "../../base/errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { ChangeLog } from "./change-log.ts";
 import { Coverage, type Gap } from "./coverage.ts";
 import type { Database } from "./database.ts";

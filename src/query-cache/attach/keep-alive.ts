@@ -1,5 +1,5 @@
 /** Sends an empty query after hits, so that the server never sees a connection as idle for longer than the application does. */
-import type { Runtime, Timer } from "../../../base/runtime.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import { type PgClient, whileHeld } from "./driver.ts";
 import type { MessageInterceptor } from "./message-interceptor.ts";
 

@@ -1,6 +1,6 @@
 /** Caches the analysis of recent statements. The maps are keyed by digests, and keep neither SQL text nor syntax trees. */
-import { ownString } from "../../../base/own-string.ts";
-import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import { ownString } from "../../base/own-string.ts";
+import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { withoutComments } from "../analysis/comments.ts";
 import { type Dependencies, dependenciesOf } from "../analysis/dependencies.ts";
 import type { Parse } from "../analysis/parser.ts";

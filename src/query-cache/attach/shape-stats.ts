@@ -1,4 +1,4 @@
-import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { Payoff } from "./payoff.ts";
 
 export class ShapeStats {

@@ -1,10 +1,10 @@
 /** One connection to the primary, opened on demand. It keeps no session state, so it works behind a transaction pooler. */
-import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { type Runtime, raceTimeout } from "../../base/runtime.ts";
-import type { PostgresClient, Row } from "../../coordination/postgres/client.ts";
-import { ReadOnlyError, sqlStateOf } from "../../coordination/postgres/errors.ts";
-import { connectToPrimary, requireVersion } from "../../coordination/postgres/primary.ts";
-import type { PostgresTarget } from "../../coordination/postgres/url.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import { type Runtime, raceTimeout } from "../base/runtime.ts";
+import type { PostgresClient, Row } from "../coordination/postgres/client.ts";
+import { ReadOnlyError, sqlStateOf } from "../coordination/postgres/errors.ts";
+import { connectToPrimary, requireVersion } from "../coordination/postgres/primary.ts";
+import type { PostgresTarget } from "../coordination/postgres/url.ts";
 import { literal } from "./sql.ts";
 
 /** Connections close at this age, so that DNS changes take effect and an idle process holds no connection. */

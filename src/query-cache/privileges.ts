@@ -1,6 +1,6 @@
 /** Adds the GRANT statements for a role's missing privileges to "permission denied" errors. */
-import { RingcacheError } from "../../base/errors.ts";
-import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { SqlState, sqlStateOf } from "../coordination/postgres/errors.ts";
 import type { Database } from "./database.ts";
 import { logName, type Objects, pruneName } from "./objects.ts";
 import { textArray } from "./sql.ts";

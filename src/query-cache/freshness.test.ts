@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { RingcacheError } from "../../base/errors.ts";
-import { systemRuntime } from "../../base/runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { systemRuntime } from "../base/runtime.ts";
 import { Freshness } from "./freshness.ts";
 
 const turn = () => new Promise(setImmediate);

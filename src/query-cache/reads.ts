@@ -1,5 +1,5 @@
 /** The option `reads`: the rows on which a result depends. */
-import { described } from "../../config/options.ts";
+import { described } from "../config/options.ts";
 import { invalid, isRecord, type Tables, type WatchedTable, type WatchedTables } from "./tables.ts";
 
 /** The value of a watched column. `7`, `"007"` and `7n` are the same integer. */

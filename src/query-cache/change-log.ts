@@ -1,6 +1,6 @@
 /** Reads and prunes the change log. A position in it is a snapshot, because transactions commit out of order. */
-import { RingcacheError } from "../../base/errors.ts";
-import { SqlState, sqlStateOf } from "../../coordination/postgres/errors.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { SqlState, sqlStateOf } from "../coordination/postgres/errors.ts";
 import { type CatalogTable, catalogSql, fingerprintSql, tablesSql } from "./catalog-sql.ts";
 import type { Database } from "./database.ts";
 import { type Objects, retention, serverStart } from "./objects.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { systemRuntime } from "../../../base/runtime.ts";
+import { systemRuntime } from "../../base/runtime.ts";
 import { Effect } from "../analysis/effect.ts";
 import { WriteBarrier } from "./write-barrier.ts";
 

@@ -1,6 +1,6 @@
 /** Delays a write's reply until its changes are invalidated in all processes. It never fails the write. */
-import type { RingcacheError } from "../../../base/errors.ts";
-import { keptAlive, type Runtime, raceTimeout } from "../../../base/runtime.ts";
+import type { RingcacheError } from "../../base/errors.ts";
+import { keptAlive, type Runtime, raceTimeout } from "../../base/runtime.ts";
 import { Effect } from "../analysis/effect.ts";
 import type { CatchUpState } from "../follower.ts";
 import type { Freshness } from "../freshness.ts";

@@ -1,8 +1,8 @@
 /** Decides for each of the application's statements whether it may use the cache. Loaded lazily by `QueryCache.attach`. */
-import type { RingcacheError } from "../../../base/errors.ts";
-import { type Runtime, settledWithin, type Timer } from "../../../base/runtime.ts";
-import type { QueryBackend } from "../../../library/query-backend.ts";
-import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import type { RingcacheError } from "../../base/errors.ts";
+import { type Runtime, settledWithin, type Timer } from "../../base/runtime.ts";
+import type { QueryBackend } from "../../library/query-backend.ts";
+import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { versionSql } from "../analysis/definitions-sql.ts";
 import { atLeast, Effect } from "../analysis/effect.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";

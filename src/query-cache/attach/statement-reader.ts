@@ -1,7 +1,7 @@
 /** Executes a pure statement: from the cache if that is safe and likely to save time, and otherwise in the database. */
-import { RingcacheError } from "../../../base/errors.ts";
-import { type Runtime, raceTimeout } from "../../../base/runtime.ts";
-import type { Grant, Lookup } from "../../../library/loads/unshared-loads.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { type Runtime, raceTimeout } from "../../base/runtime.ts";
+import type { Grant, Lookup } from "../../library/loads/unshared-loads.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
 import { bindReads } from "../analysis/dependencies.ts";
 import type { Parameter } from "../analysis/operands.ts";

@@ -1,7 +1,7 @@
 /** Intercepts each query when `pg` would send it. `pg` still owns the queue, so order, callbacks and timeouts hold. */
-import type { Runtime } from "../../../base/runtime.ts";
-import { ownClients } from "../../../coordination/postgres/client.ts";
-import type { QueryResults } from "../../../library/query-backend.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { ownClients } from "../../coordination/postgres/client.ts";
+import type { QueryResults } from "../../library/query-backend.ts";
 import { type Driver, heldClients, type PgClient, type PgQuery, queueOf } from "./driver.ts";
 
 /** One query of the application, with the circumstances in which it was queued. */

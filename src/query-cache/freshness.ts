@@ -1,7 +1,7 @@
 /** Schedules catch-ups. A read may use the cache only within `maxLag` of the start of the last complete one. */
-import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, raceTimeout, settledWithin, sleep } from "../../base/runtime.ts";
-import { ResumeGuard } from "../../library/near/resume-guard.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { type Runtime, raceTimeout, settledWithin, sleep } from "../base/runtime.ts";
+import { ResumeGuard } from "../library/near/resume-guard.ts";
 
 /** Once reads have waited this long for a catch-up, it counts as failed until it ends. */
 const waitMsMax = 1_000;

@@ -1,7 +1,7 @@
 /** Checks that a result survives serialization. `isDeepStrictEqual` names no field, and fails across realms, as in Jest. */
 import { isDeepStrictEqual, types } from "node:util";
-import { messageOf } from "../../base/errors.ts";
-import type { Serializer } from "../../library/encoding/serializers.ts";
+import { messageOf } from "../base/errors.ts";
+import type { Serializer } from "../library/encoding/serializers.ts";
 
 /** Describes how serializing and deserializing would change the value. Undefined if it is preserved. */
 export function alterationOf(value: unknown, serializer: Serializer<unknown>): string | undefined {

@@ -1,5 +1,5 @@
 /** The objects in the database: the change log, the trigger function that appends to it, and the function that prunes it. */
-import { revokeDefaultGrants } from "../../coordination/postgres/schema.ts";
+import { revokeDefaultGrants } from "../coordination/postgres/schema.ts";
 import { shortHash } from "./column-values.ts";
 import { digest } from "./sql.ts";
 

@@ -1,6 +1,6 @@
 /** Reports a query cache's problems, each at most once a minute. Without a logger, each becomes one process warning. */
-import type { Host } from "../../library/requests/host.ts";
-import { warnUnlessLogged } from "../../telemetry/default-log.ts";
+import type { Host } from "../library/requests/host.ts";
+import { warnUnlessLogged } from "../telemetry/default-log.ts";
 
 const logEveryMs = 60_000;
 const reasonsMax = 100;

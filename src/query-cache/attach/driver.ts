@@ -1,8 +1,8 @@
 /** The parts of `pg` that are used here, and a check that a given module has them. */
 import type { EventEmitter } from "node:events";
 import { createRequire } from "node:module";
-import { described } from "../../../config/options.ts";
-import { ownClients } from "../../../coordination/postgres/client.ts";
+import { described } from "../../config/options.ts";
+import { ownClients } from "../../coordination/postgres/client.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { invalid } from "../tables.ts";
 

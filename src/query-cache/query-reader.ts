@@ -1,11 +1,11 @@
 /** Executes `QueryCache.getOrSet`: through the cache if no change can have been missed, and otherwise without it. */
-import type { RingcacheError } from "../../base/errors.ts";
-import { keptAlive, type Runtime } from "../../base/runtime.ts";
-import type { FactoryContext } from "../../library/loads/factory-call.ts";
-import type { Factory } from "../../library/loads/key-load.ts";
-import { timeoutMsOf, unlessAborted } from "../../library/options/calls.ts";
-import type { LoadOptions } from "../../library/options/load-options.ts";
-import type { QueryBackend, QueryResults } from "../../library/query-backend.ts";
+import type { RingcacheError } from "../base/errors.ts";
+import { keptAlive, type Runtime } from "../base/runtime.ts";
+import type { FactoryContext } from "../library/loads/factory-call.ts";
+import type { Factory } from "../library/loads/key-load.ts";
+import { timeoutMsOf, unlessAborted } from "../library/options/calls.ts";
+import type { LoadOptions } from "../library/options/load-options.ts";
+import type { QueryBackend, QueryResults } from "../library/query-backend.ts";
 import type { CatchUpState } from "./follower.ts";
 import type { Freshness } from "./freshness.ts";
 import type { QueryWarnings } from "./query-warnings.ts";

@@ -3,10 +3,10 @@
  * still consider a table free of row-level security, say. It therefore stores results only while it has a *permit*: an entry
  * that it wrote before it last read the catalog, and that any process invalidates on seeing the catalog change.
  */
-import { RingcacheError } from "../../../base/errors.ts";
-import type { Runtime } from "../../../base/runtime.ts";
-import { unrestorableTag } from "../../../cache/keyspace/unrestorable-tag.ts";
-import { sqlStateOf } from "../../../coordination/postgres/errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { unrestorableTag } from "../../cache/keyspace/unrestorable-tag.ts";
+import { sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
 import { definitionsSql, extensionSettingsSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";

@@ -1,11 +1,11 @@
 /** The parts of a query cache, wired together. Those with equal settings share one engine, because a hot reload never closes its own. */
-import { RingcacheError } from "../../../base/errors.ts";
-import { keptAlive, type Runtime } from "../../../base/runtime.ts";
-import { thisRelease } from "../../../config/release.ts";
-import type { PostgresTarget } from "../../../coordination/postgres/url.ts";
-import type { Cache } from "../../../library/cache.ts";
-import type { QueryBackend } from "../../../library/query-backend.ts";
-import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { keptAlive, type Runtime } from "../../base/runtime.ts";
+import { thisRelease } from "../../config/release.ts";
+import type { PostgresTarget } from "../../coordination/postgres/url.ts";
+import type { Cache } from "../../library/cache.ts";
+import type { QueryBackend } from "../../library/query-backend.ts";
+import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import type { Attachment } from "../attach/attachment.ts";
 import { ChangeLog } from "../change-log.ts";
 import { closedError, Database } from "../database.ts";

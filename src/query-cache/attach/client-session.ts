@@ -1,5 +1,5 @@
 /** Follows one connection of the application: its transaction, its context, and the replies that call for a catch-up. */
-import type { Runtime } from "../../../base/runtime.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
 import type { Freshness } from "../freshness.ts";
 import type { AttachedState } from "./catalog.ts";

@@ -1,6 +1,6 @@
 /** The option `tables`: the watched tables and columns, as the application names them. */
-import { RingcacheError } from "../../base/errors.ts";
-import { described } from "../../config/options.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { described } from "../config/options.ts";
 import { identifier } from "./sql.ts";
 
 /**

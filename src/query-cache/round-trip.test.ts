@@ -1,6 +1,6 @@
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { jsonSerializer, structuredSerializer } from "../../library/encoding/serializers.ts";
+import { jsonSerializer, structuredSerializer } from "../library/encoding/serializers.ts";
 import { alterationOf } from "./round-trip.ts";
 
 test.each<[string, unknown]>([
