@@ -4,6 +4,7 @@ import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import type { Cache } from "../library/cache.ts";
 import type { FactoryContext } from "../library/loads/factory-call.ts";
 import type { Factory } from "../library/loads/key-load.ts";
+import { requireSize } from "../library/node/node-options.ts";
 import { type Duration, requireDuration } from "../library/options/durations.ts";
 import { checkLoad, type LoadOptions, loadOptionNames } from "../library/options/load-options.ts";
 import { type QueryBackend, queryBackendMethod } from "../library/query-backend.ts";
@@ -26,6 +27,8 @@ export interface QueryCacheOptions<T extends Tables | TableNames = Tables> {
   readonly tables: T;
   /** How long after a commit a read may still return the old result. With 0, every read waits for a catch-up. Default: 1 s. */
   readonly maxLag?: Duration;
+  /** The memory for the results of `attach` in this process, in bytes or as a size such as `"256mb"`. At least 1 MiB. Default: 64 MiB. */
+  readonly maxMemory?: number | string;
 }
 
 export interface QueryOptions<T extends Tables = Tables> extends LoadOptions {
@@ -55,6 +58,7 @@ export function queryCache(
   return new QueryCache(cache as Cache, options);
 }
 
+const resultBytesMin = 1024 * 1024;
 const queryOptionNames = ["ttl", "reads", ...loadOptionNames];
 
 class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
@@ -70,12 +74,17 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   constructor(cache: Cache, options: QueryCacheOptions<T | TableNames>) {
     const backend: QueryBackend<Cache> =
       Object(cache)[queryBackendMethod]?.() ?? invalid(`queryCache needs a cache, not ${described(cache)}`);
-    requireOptions(options, ["url", "tables", "maxLag"], "queryCache", "{ url, tables }");
-    const { url, tables, maxLag = 1 } = options;
+    requireOptions(options, ["url", "tables", "maxLag", "maxMemory"], "queryCache", "{ url, tables }");
+    const { url, tables, maxLag = 1, maxMemory = "64mb" } = options;
     if (typeof url !== "string")
       invalid(`url must be a PostgreSQL URL as a string, but its type is ${typeof url}`);
     const target = parsePostgresUrl(url, process.env);
-    const settings = { target, tables: watchedTablesOf(tables), maxLagMs: requireDuration(maxLag, "maxLag") };
+    const settings = {
+      target,
+      tables: watchedTablesOf(tables),
+      maxLagMs: requireDuration(maxLag, "maxLag"),
+      sizeBytesMax: requireSize("maxMemory", maxMemory, resultBytesMin),
+    };
     this.#backend = backend;
     this.#engine = QueryEngine.open(backend, settings, this.#id);
   }

@@ -82,6 +82,7 @@ const levels = {
 
   // Release 0.8.0
   leaveNotices: 8, // Without the store, a leaving member tells the others directly, and learns who stays.
+  localResults: 8, // An attached driver keeps its results, and learns of commits through signals.
   processDomains: 8, // A partition keeps a copy outside its owner's process, which `About.process` identifies.
 };
 

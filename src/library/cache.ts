@@ -41,6 +41,7 @@ import {
   QueryResults,
   queryBackendMethod,
   scopeIdOf,
+  signalKeyOf,
 } from "./query-backend.ts";
 import type { Host } from "./requests/host.ts";
 import { deleteMany, getMany, type Results, setMany } from "./requests/many.ts";
@@ -86,6 +87,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
           cursors,
           scopeId: scopeIdOf(this.#scope),
           resultsOf: (sourceId) => new QueryResults(this.#scope, sourceId),
+          signalKeyOf: (name, endsWithResults) => signalKeyOf(this.#scope, name, endsWithResults),
         };
       },
     });

@@ -5,13 +5,11 @@ import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
 import { type Factory, load } from "./loads/key-load.ts";
-import { type Lookup, lookUp } from "./loads/unshared-loads.ts";
-import type { EntryOptions } from "./options/entry-options.ts";
 import type { LoadOptions } from "./options/load-options.ts";
 import type { Host } from "./requests/host.ts";
-import { read } from "./requests/reading.ts";
 import { enclosingFactories, runWithinFactories } from "./requests/running-factories.ts";
 import { Scope, type ScopeOptions, separator } from "./requests/scope.ts";
+import { SignalKey } from "./requests/signal-key.ts";
 
 /** Names the `Cache` method that returns a {@link QueryBackend}. Shared by all copies of this package. */
 export const queryBackendMethod: unique symbol = Symbol.for("ringcache.queryBackend");
@@ -23,6 +21,8 @@ export interface QueryBackend<Cursors> {
   /** See {@link scopeIdOf}. Absent if the cache belongs to a copy of this package before 0.8.0. */
   readonly scopeId?: string;
   resultsOf(sourceId: string): QueryResults;
+  /** See {@link signalKeyOf}. Absent like `scopeId`. */
+  signalKeyOf?(name: string, endsWithResults: boolean): Pick<SignalKey, keyof SignalKey>;
 }
 
 /** Equal for caches that store results alike. A hot reload creates a new serializer, which has the same code. */
@@ -37,19 +37,26 @@ export function scopeIdOf({ prefix, defaults, policy, codec }: Scope<unknown>): 
   ]);
 }
 
+const cursorPrefix = `query-cursors${separator}`;
+
 /** Cursors belong to the whole cluster, so they inherit nothing from a namespace. */
 export function cursorScope(): ScopeOptions<unknown> {
   return {
     codec: new Codec({}),
-    prefix: `query-cursors${separator}`,
+    prefix: cursorPrefix,
     policy: { near: false, evict: false, failFast: true },
   };
+}
+
+/** A signal belongs to the whole cluster like a cursor, unless it must be removed by whatever removes the scope's results. */
+export function signalKeyOf(scope: Scope<unknown>, name: string, endsWithResults: boolean): SignalKey {
+  const prefix = endsWithResults ? `${scope.prefix}queries${separator}` : cursorPrefix;
+  return new SignalKey(scope.host, prefix, name, endsWithResults);
 }
 
 /** The cached results from one source. All sources are counted together, as the namespace `queries`. */
 export class QueryResults {
   readonly serializer: Serializer<unknown>;
-  readonly texts: TextResults;
   readonly #scope: Scope<unknown>;
 
   constructor({ host, codec, defaults, policy, prefix }: Scope<unknown>, sourceId: string) {
@@ -63,7 +70,6 @@ export class QueryResults {
       policy: host.handle.near?.options.isEventual === true ? { ...policy, near: false } : policy,
     });
     this.serializer = this.#scope.codec.serializer;
-    this.texts = new TextResults(this.#scope, sourceId);
   }
 
   /** The monotonic start time of the innermost factory that encloses the current call, if any. */
@@ -93,38 +99,5 @@ export class QueryResults {
     const { runtime } = this.#scope.host;
     const start = { askedAtMs: runtime.monotonicMs(), bypassedBy: why };
     return keptAlive(runtime, load(this.#scope, key, factory, options, start));
-  }
-}
-
-/** The cached query results of an attached database driver. They inherit no `defaults`, and can always be evicted. */
-export class TextResults {
-  readonly #scope: Scope<unknown>;
-
-  constructor({ host, codec, policy, namespace }: Scope<unknown>, sourceId: string) {
-    this.#scope = new Scope(host, {
-      namespace,
-      prefix: `${namespace + separator + sourceId}-sql${separator}`,
-      // A custom serializer stays, because it may encrypt.
-      codec: isBuiltIn(codec.serializer) ? new Codec({ ...codec.options, serializer: "string" }) : codec,
-      policy: { ...policy, evict: true, failFast: true },
-    });
-  }
-
-  lookUp(key: string): string | Promise<Lookup> {
-    return lookUp(this.#scope, key);
-  }
-
-  /** Adds a lookup to the namespace's metrics. */
-  count(outcome: "hits" | "misses"): void {
-    this.#scope.counts[outcome]++;
-  }
-
-  async has(key: string): Promise<boolean> {
-    return (await read(this.#scope, key, undefined)) !== undefined;
-  }
-
-  set(key: string, text: string, options: EntryOptions): Promise<void> {
-    const scope = this.#scope;
-    return scope.store(scope.key(key), scope.codec.encode(text), scope.put(options, "set"), () => {});
   }
 }

@@ -37,8 +37,11 @@ export interface Writer {
 /** The result of one read of the change log and the catalog. All fields are as of `snapshot`. */
 export interface LogReading {
   readonly database: string;
+  readonly role: string;
   readonly search_path: readonly string[];
   readonly snapshot: string;
+  /** The server's wall time in milliseconds, just before `snapshot`. */
+  readonly at_ms: number;
   readonly head: Head;
   readonly changes: readonly Change[];
   readonly fingerprint: string;
@@ -65,6 +68,7 @@ export const hashesMax = 2_000;
 const examinedStatementsMax = 10_000;
 const quickReadRowsMax = 200;
 const pruneRowsMax = 5_000;
+const nowMsSql = "date_part('epoch', now()) * 1000";
 
 /** The IDs of the transactions that hold a write lock, by the relation's OID. */
 const writersSql = `WITH locks AS MATERIALIZED (SELECT * FROM pg_locks WHERE granted)
@@ -92,8 +96,13 @@ export class ChangeLog {
   }
 
   /** Reads only the catalog, which also works before the log is installed. */
-  describe(): Promise<Pick<LogReading, "database" | "tables">> {
-    return this.#select(`current_database() AS database, ${tablesSql} AS tables`);
+  async describe(): Promise<LogReading["tables"]> {
+    return (await this.#select<Pick<LogReading, "tables">>(`${tablesSql} AS tables`)).tables;
+  }
+
+  /** Behind a pooler, this may differ from the name in the URL. */
+  async databaseName(): Promise<string> {
+    return (await this.#database.query("SELECT current_database() AS name"))!.name!;
   }
 
   /** Returns the changes that are invisible in the snapshot `since`, or undefined if the log isn't installed. */
@@ -116,27 +125,26 @@ export class ChangeLog {
   }
 
   /**
-   * Like {@link read} for a few changes, with a statement that is quick to plan. It assumes that the catalog is unchanged.
-   * Undefined if the log contradicts that, has many changes, or has been pruned since the last complete reading.
+   * Like {@link read} for a few changes, with a statement that is quick to plan. It assumes the catalog of `last`, a complete
+   * reading. Undefined if the log contradicts that, has many changes, or has been pruned since `last`.
    */
-  async readRows(since: string): Promise<LogReading | undefined> {
-    const last = this.#last;
-    if (last === undefined) return undefined;
-    const { snapshot, started, json } =
+  async readRows(last: LogReading, since: string): Promise<LogReading | undefined> {
+    const { snapshot, at_ms, started, search_path, json } =
       (await this.#database.query(`SET LOCAL enable_seqscan = off; SET LOCAL bytea_output = hex;
-      SELECT pg_current_snapshot() AS snapshot, ${serverStart} AS started, to_json(ARRAY(
-        SELECT entry FROM ${this.#objects.log} entry WHERE xid = '0' OR ${unseenBySql(since)} LIMIT ${quickReadRowsMax})) AS json`))!;
+      SELECT pg_current_snapshot() AS snapshot, ${nowMsSql} AS at_ms, ${serverStart} AS started, to_json(current_schemas(false)) AS search_path,
+        to_json(ARRAY(SELECT entry FROM ${this.#objects.log} entry WHERE xid = '0' OR ${unseenBySql(since)} LIMIT ${quickReadRowsMax})) AS json`))!;
     const rows = JSON.parse(json!) as LogRow[];
     const head = rows.find((row) => row.head !== null)?.head;
     const isSameLog =
       head?.generation === last.head.generation &&
       head.pruned === last.head.pruned &&
-      head.origin.startsWith(`${started}/`);
+      head.origin.startsWith(`${started}/`) &&
+      search_path === JSON.stringify(last.search_path);
     const changes = rows.filter((row) => row.head === null).map(changeOf);
     const isKnown = ({ relation }: Change): boolean =>
       last.tables.some(({ members }) => members.includes(relation));
     if (!isSameLog || rows.length === quickReadRowsMax || !changes.every(isKnown)) return undefined;
-    return { ...last, snapshot: snapshot!, changes };
+    return { ...last, snapshot: snapshot!, at_ms: Number(at_ms), changes };
   }
 
   /** The open transactions that write to these tables. A recent `snapshot` extends the 32-bit IDs of `pg_locks` to 64. */
@@ -181,8 +189,8 @@ export class ChangeLog {
     const head = `SELECT head || jsonb_build_object('is_prunable', (head->>'pending_at')::timestamptz < now() - interval '${retention}')
       FROM (SELECT (array_agg(head))[1] AS head FROM ${log} WHERE xid = '0' HAVING count(*) = 1) only_head
       WHERE head->>'origin' = ${origin}`;
-    return `current_database() AS database, current_schemas(false) AS search_path, pg_current_snapshot() AS snapshot,
-      (${head}) AS head, ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes,
+    return `current_database() AS database, current_user AS role, current_schemas(false) AS search_path,
+      pg_current_snapshot() AS snapshot, ${nowMsSql} AS at_ms, (${head}) AS head, ${since === undefined ? "'[]'::json" : changesSql(log, since)} AS changes,
       ${fingerprintSql} AS fingerprint, ${this.definitionsSql} AS definitions, ${withTables ? tablesSql : "NULL"} AS tables`;
   }
 

@@ -1,13 +1,17 @@
-/** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Any process may do that at any time. */
+/** One catch-up: read the cursor, read the log, invalidate, and only then store the new cursor. Races only repeat work. */
 import { RingcacheError } from "../base/errors.ts";
-import { unrestorableTag } from "../cache/keyspace/unrestorable-tag.ts";
 import { Feature, supports } from "../config/features.ts";
 import type { Cache } from "../library/cache.ts";
-import type { QueryBackend, QueryResults } from "../library/query-backend.ts";
+import type { QueryBackend } from "../library/query-backend.ts";
+import { CatalogCheck } from "./catalog-check.ts";
 import type { ChangeLog, LogReading } from "./change-log.ts";
 import { shortHash } from "./column-values.ts";
 import { Coverage, runInstall } from "./coverage.ts";
-import { advance, type Cursor, tablesAfterGap } from "./cursor.ts";
+import { type Advance, advance, type Cursor, tablesAfterGap } from "./cursor.ts";
+import type { CatchUps } from "./freshness.ts";
+import type { Objects } from "./objects.ts";
+import type { QueryWarnings } from "./query-warnings.ts";
+import type { Signals } from "./signals.ts";
 import type { WatchedTables } from "./tables.ts";
 import { Tags } from "./tags.ts";
 
@@ -15,122 +19,144 @@ import { Tags } from "./tags.ts";
 export interface CatchUpState {
   /** Identifies the results that processes with this state share. */
   readonly sourceId: string;
-  readonly results: QueryResults;
   readonly coverage: Coverage;
   readonly tags: Tags;
   readonly reading: LogReading;
 }
 
+/** How far a set of results has been invalidated: those in the cluster, or those in this process. */
+export interface Position {
+  cursorOf(generation: string): Promise<Cursor | undefined>;
+  invalidate(changes: Omit<Advance, "next">, tags: Tags): Promise<void>;
+  store(generation: string, cursor: Cursor): Promise<void>;
+}
+
+export interface FollowerParts {
+  readonly backend: QueryBackend<Cache>;
+  readonly log: ChangeLog;
+  readonly signals: Signals;
+  readonly objects: Objects;
+  readonly tables: WatchedTables;
+  readonly warnings: QueryWarnings;
+}
+
 /** The format version in all keys, so that releases with different cursors or tags share no entries. */
 const format = 2;
-/** Cursors expire so that those of earlier generations don't accumulate. */
-const cursorTtl = "7d";
 
-export class Follower {
+export function cursorKeyOf(generation: string): string {
+  return `${format}:${generation}`;
+}
+
+export class Follower implements CatchUps<CatchUpState | RingcacheError> {
   invalidations = 0;
   resets = 0;
-  readonly #backend: QueryBackend<Cache>;
-  readonly #log: ChangeLog;
-  readonly #schema: string;
-  readonly #tables: WatchedTables;
+  readonly #parts: FollowerParts;
+  readonly #position: Position;
   #generation: string | undefined;
+  /** The last complete catch-up. */
+  #last: { readonly check: CatalogCheck; readonly tags: Tags } | undefined;
 
-  constructor(backend: QueryBackend<Cache>, log: ChangeLog, schema: string, tables: WatchedTables) {
-    this.#backend = backend;
-    this.#log = log;
-    this.#schema = schema;
-    this.#tables = tables;
+  constructor(parts: FollowerParts, position: Position) {
+    this.#parts = parts;
+    this.#position = position;
   }
 
   /** Resolves with an error if invalidation succeeded but caching is impossible. For `isSync`, see {@link advance}. */
   async catchUp(isSync: boolean): Promise<CatchUpState | RingcacheError> {
-    const { cursors, host } = this.#backend;
+    const { backend, log, signals, objects } = this.#parts;
     const { cursor, reading } = await this.#read();
-    if (reading === undefined) {
-      if (isSync) await cursors.invalidateTag(this.#tagsOf(await this.#log.describe()).everything);
-      return new RingcacheError(
-        "DATABASE_REFUSED",
-        `the change log and its triggers are not installed: ${runInstall}`,
-      );
-    }
-    const tags = this.#tagsOf(reading);
+    if (reading === undefined) return await this.#withoutLog(isSync);
+    const tags = new Tags(reading.database, objects.schema);
+    await signals.announce(reading);
     // Writers must be listed before the invalidation, which then covers any that have ended since the reading.
-    const writers = await this.#log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
-    const { invalidated, isCatalogChanged, next } = advance(cursor, reading, writers, tags, isSync);
-    // Permits are invalidated first, so that no result of an outdated analysis is stored after the invalidation.
-    if (isCatalogChanged) await cursors.invalidateTag(tags.permits);
-    await this.#invalidate(invalidated);
-    if (invalidated[0] === tags.everything) this.resets++;
-    await this.#store(next, reading);
+    const writers = await log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
+    const { next, ...changes } = advance(cursor, reading, writers, tags, isSync);
+    await this.#invalidate(changes, tags);
+    if (changes.invalidated[0] === tags.everything) this.resets++;
+    if (next !== undefined) await this.#position.store(reading.head.generation, next);
+    this.#last = { check: new CatalogCheck(backend, log.sqlNames, reading), tags };
+    this.#last.check.publish();
     // After a failure, a later catch-up or the triggers prune instead.
-    if (reading.head.is_prunable) this.#log.prune().catch(() => {});
-    if (supports(host.handle.facts.featureLevel, Feature.unrestorableTag))
+    if (reading.head.is_prunable) log.prune().catch(() => {});
+    if (supports(backend.host.handle.facts.featureLevel, Feature.unrestorableTag))
       return this.#stateOf(reading, tags);
+    return upgradeError("cached queries need", Feature.unrestorableTag);
+  }
+
+  async catchUpOnRows(): Promise<boolean> {
+    return (await this.#followRows(true)) !== undefined;
+  }
+
+  async confirm(): Promise<number | undefined> {
+    const check = this.#last?.check;
+    const repeatedAtMs = await check?.repeatedAtMs();
+    const reading = await this.#followRows(false);
+    if (reading === undefined || check !== this.#last?.check) return undefined;
+    // No transaction has committed since the check.
+    if (reading.snapshot === check!.reading.snapshot) return 0;
+    return repeatedAtMs !== undefined && repeatedAtMs <= reading.at_ms
+      ? reading.at_ms - repeatedAtMs
+      : undefined;
+  }
+
+  /** Assumes the catalog of the last complete catch-up. Undefined if the cursor or the log contradicts that. */
+  async #followRows(isSync: boolean): Promise<LogReading | undefined> {
+    if (this.#last === undefined) return undefined;
+    const { check, tags } = this.#last;
+    const { generation } = check.reading.head;
+    const cursor = await this.#position.cursorOf(generation);
+    const reading =
+      cursor && (await this.#parts.log.readRows(check.reading, cursor.snapshot).catch(() => undefined));
+    if (reading === undefined) return undefined;
+    const { next, ...changes } = advance(cursor, reading, [], tags, isSync);
+    if (changes.isCatalogChanged) return undefined;
+    await this.#invalidate(changes, tags);
+    if (next !== undefined) this.#position.store(generation, next).catch(() => {});
+    return reading;
+  }
+
+  async #withoutLog(isSync: boolean): Promise<RingcacheError> {
+    const tags = new Tags(this.#parts.signals.database!, this.#parts.objects.schema);
+    if (isSync)
+      await this.#position.invalidate({ invalidated: [tags.everything], isCatalogChanged: false }, tags);
     return new RingcacheError(
-      "UPGRADE_INCOMPLETE",
-      `cached queries need feature level ${Feature.unrestorableTag}: see \`ringcache upgrade\``,
+      "DATABASE_REFUSED",
+      `the change log and its triggers are not installed: ${runInstall}`,
     );
   }
 
-  /**
-   * A catch-up after a write that has changed only rows. It skips the catalog, so it doesn't count towards `maxLag`.
-   * Resolves with false if a complete one is needed instead.
-   */
-  async catchUpOnRows(): Promise<boolean> {
-    const generation = this.#generation;
-    const cursor = await this.#backend.cursors.get<Cursor>(this.#cursorKey(generation));
-    const reading = cursor && (await this.#log.readRows(cursor.snapshot).catch(() => undefined));
-    if (reading === undefined || reading.head.generation !== generation) return false;
-    const { invalidated, isCatalogChanged, next } = advance(cursor, reading, [], this.#tagsOf(reading), true);
-    if (isCatalogChanged) return false;
-    await this.#invalidate(invalidated);
-    this.#store(next, reading).catch(() => {});
-    return true;
-  }
-
-  async #invalidate(tags: readonly string[]): Promise<void> {
-    if (tags.length > 0) await this.#backend.cursors.invalidateTag(tags);
-    this.invalidations += tags.length;
-  }
-
-  async #store(next: Cursor | undefined, { head }: LogReading): Promise<void> {
-    if (next !== undefined)
-      await this.#backend.cursors.set(this.#cursorKey(head.generation), next, {
-        ttl: cursorTtl,
-        tags: [unrestorableTag],
-      });
-  }
-
-  #cursorKey(generation = this.#generation): string {
-    return `${format}:${generation}`;
+  async #invalidate(changes: Omit<Advance, "next">, tags: Tags): Promise<void> {
+    await this.#position.invalidate(changes, tags);
+    this.invalidations += changes.invalidated.length;
   }
 
   /** Reads the cursor, then the log. Repeats once if the log has a new generation, because each has its own cursor. */
   async #read(mayRepeat = true): Promise<{ cursor: Cursor | undefined; reading: LogReading | undefined }> {
-    const { cursors } = this.#backend;
-    const cursor = this.#generation === undefined ? undefined : await cursors.get<Cursor>(this.#cursorKey());
-    const reading = await this.#log.read(cursor?.snapshot);
+    const cursor =
+      this.#generation === undefined ? undefined : await this.#position.cursorOf(this.#generation);
+    const reading = await this.#parts.log.read(cursor?.snapshot);
     if (reading === undefined || reading.head.generation === this.#generation) return { cursor, reading };
     this.#generation = reading.head.generation;
     return mayRepeat ? await this.#read(false) : { cursor: undefined, reading };
   }
 
-  #tagsOf({ database }: Pick<LogReading, "database">): Tags {
-    return new Tags(database, this.#schema);
-  }
-
   /** Processes share results only if they follow the same log with the same cursor, and their table names mean the same. */
   #stateOf(reading: LogReading, tags: Tags): CatchUpState {
-    const { tables, search_path } = reading;
-    const { host, resultsOf } = this.#backend;
-    const coverage = new Coverage(this.#tables, tables);
+    const coverage = new Coverage(this.#parts.tables, reading.tables);
+    for (const problem of coverage.warnings) this.#parts.warnings.degraded(problem);
     const identity = [
-      this.#cursorKey(),
-      host.handle.facts.clusterId,
-      search_path,
+      cursorKeyOf(reading.head.generation),
+      this.#parts.backend.host.handle.facts.clusterId,
+      reading.search_path,
       coverage.shadowable.sort(),
     ];
-    const sourceId = shortHash(JSON.stringify(identity));
-    return { sourceId, results: resultsOf(sourceId), coverage, tags, reading };
+    return { sourceId: shortHash(JSON.stringify(identity)), coverage, tags, reading };
   }
+}
+
+export function upgradeError(subject: string, level: Feature): RingcacheError {
+  return new RingcacheError(
+    "UPGRADE_INCOMPLETE",
+    `${subject} feature level ${level}: see \`ringcache upgrade\``,
+  );
 }

@@ -1,7 +1,11 @@
-/** Schedules catch-ups. A read may use the cache only within `maxLag` of the start of the last complete one. */
+/**
+ * Schedules catch-ups. A read may use the cache only within `maxLag` of the last check of the catalog, and only if the log has
+ * been read since the process last learned of a commit.
+ */
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, raceTimeout, settledWithin, sleep } from "../base/runtime.ts";
 import { ResumeGuard } from "../library/near/resume-guard.ts";
+import { NextRun } from "./next-run.ts";
 
 /** Once reads have waited this long for a catch-up, it counts as failed until it ends. */
 const waitMsMax = 1_000;
@@ -9,54 +13,68 @@ const waitMsMax = 1_000;
 const firstWaitMsMax = 3_000;
 const waitStepMs = 100;
 const retryMs = 250;
-/** Catch-ups that only end a suspension are paced to this share of the time, however often it recurs. */
-const resumeShareMax = 0.1;
+/**
+ * Shares of `maxLag`. The process that has checked the catalog does so again at `checkAfter`. The others come later, and adopt
+ * that check. Their jitter lets one of them take over if it stops.
+ */
+const lagShare = { checkAfter: 0.5, adoptAfter: 0.6, jitter: 0.2, adoptedAgeMax: 0.4 };
 
 export interface CatchUps<State> {
-  complete(isSync: boolean): Promise<State>;
+  /** Checks the catalog and reads the log. */
+  catchUp(isSync: boolean): Promise<State>;
   /** Reads only the log. Resolves with false if a complete catch-up is needed instead. */
-  rows(): Promise<boolean>;
+  catchUpOnRows?(): Promise<boolean>;
+  /** Reads only the log, and resolves with how many milliseconds earlier the state was known to hold, if at all. */
+  confirm?(): Promise<number | undefined>;
 }
+
+/** See `SignalWatcher`, whose handlers call {@link Freshness.suspend}. */
+export interface Watcher {
+  isUnchanged(): boolean;
+  observe(): Promise<void>;
+}
+
+/** What a commit may have changed. */
+export type Changed = "catalog" | "rows";
 
 export class Freshness<State> {
   /** The result of the last complete catch-up. */
   state: State | undefined;
   /** Set if the latest catch-up has failed or is overdue. */
   failure: RingcacheError | undefined;
-  /** How long the last complete catch-up took. */
-  durationMs = 0;
+  /** Called with the duration of each catch-up that a read has asked for ahead of the schedule. */
+  onDemand: (durationMs: number) => void = () => {};
   readonly #catchUps: CatchUps<State>;
+  readonly #watcher: Watcher;
   readonly #runtime: Runtime;
   readonly #maxLagMs: number;
   readonly #resumes: ResumeGuard;
-  /** When the last complete catch-up started. */
-  #asOfMs = Number.NEGATIVE_INFINITY;
-  #expiredAtMs = Number.NEGATIVE_INFINITY;
-  #refreshAtMs = Number.NEGATIVE_INFINITY;
-  /** When the process last learned of a commit that may have changed the catalog, or only rows. */
+  readonly #rows = new NextRun(() => this.#runOnRows());
+  /** Up to when each kind of change is known to have been handled, and when the process last learned of such a commit. */
+  readonly #asOfMs = { catalog: Number.NEGATIVE_INFINITY, rows: Number.NEGATIVE_INFINITY };
   readonly #suspendedAtMs = { catalog: Number.NEGATIVE_INFINITY, rows: Number.NEGATIVE_INFINITY };
-  #resumeAtMs = Number.NEGATIVE_INFINITY;
-  /** The start of the latest {@link syncRows}, its outcome, and the one that will follow it. */
+  /** How long the last catch-up took that had to check the catalog, and the last that could try to confirm it. */
+  readonly #durationMs = { check: 0, refresh: 0 };
+  #refreshAtMs = Number.NEGATIVE_INFINITY;
   #rowsStartedAtMs = Number.NEGATIVE_INFINITY;
-  #latestRows: Promise<unknown> = Promise.resolve();
-  #queuedRows: Promise<void> | undefined;
   #running: { readonly done: Promise<void>; doneOrOverdue?: Promise<void> } | undefined;
   /** The catch-up that follows the running one, for all calls of {@link sync} since that one started. */
   #queued: Promise<void> | undefined;
 
-  constructor(catchUps: CatchUps<State>, runtime: Runtime, maxLagMs: number) {
+  constructor(catchUps: CatchUps<State>, watcher: Watcher, runtime: Runtime, maxLagMs: number) {
     this.#catchUps = catchUps;
+    this.#watcher = watcher;
     this.#runtime = runtime;
     this.#maxLagMs = maxLagMs;
     this.#resumes = new ResumeGuard(runtime, maxLagMs);
   }
 
-  /** The time since the last complete catch-up started. Infinite before the first. */
+  /** The age of the last check of the catalog. Infinite before the first. */
   get lagMs(): number {
-    return this.#runtime.monotonicMs() - this.#asOfMs;
+    return this.#runtime.monotonicMs() - this.#asOfMs.catalog;
   }
 
-  /** Returns the earliest catch-up start that a new read accepts. Starts a background catch-up after half of `maxLag`. */
+  /** Returns the time of the oldest check that a new read accepts. Starts a background catch-up if one is due. */
   beginRead(): number {
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs >= this.#refreshAtMs && this.#running === undefined) {
@@ -64,49 +82,47 @@ export class Freshness<State> {
       if (nowMs > this.#refreshAtMs + waitMsMax) this.failure = undefined;
       void this.#start(false);
     }
-    const { catalog, rows } = this.#suspendedAtMs;
-    if (this.#asOfMs < Math.max(catalog, rows) && nowMs >= this.#resumeAtMs) this.#endSuspension(nowMs);
     // The monotonic clock stands still while the machine sleeps, so after that, earlier catch-ups prove nothing.
     if (!this.#resumes.trustsLeases(nowMs)) return nowMs;
-    return Math.max(nowMs - this.#maxLagMs, this.#expiredAtMs, catalog);
+    return Math.max(nowMs - this.#maxLagMs, this.#suspendedAtMs.catalog);
   }
 
   /** Makes reads need a catch-up that starts after this call. For `rows`, one by {@link syncRows} is enough. */
-  suspend(changed: "catalog" | "rows"): void {
+  suspend(changed: Changed): void {
     this.#suspendedAtMs[changed] = this.#runtime.monotonicMs();
   }
 
-  /** Makes reads need a catch-up that starts after this call. The next read starts one. */
+  /** Like {@link suspend} for the catalog, but the next read starts the catch-up even if it doesn't wait. */
   expire(): void {
-    this.#expiredAtMs = this.#runtime.monotonicMs();
-    if (this.failure === undefined) this.#refreshAtMs = this.#expiredAtMs;
+    this.suspend("catalog");
+    if (this.failure === undefined) this.#refreshAtMs = this.#suspendedAtMs.catalog;
   }
 
-  /** The state, unless its catch-up started before `neededMs`, or hits are suspended. */
+  /** Whether a catch-up is needed, whatever the signals say. */
+  isBehind(neededMs: number): boolean {
+    return this.#asOfMs.catalog < neededMs || this.#asOfMs.rows < this.#suspendedAtMs.rows;
+  }
+
+  /** The state, if a read may use it without any request. */
   asOf(neededMs: number): State | undefined {
-    return this.#asOfMs >= Math.max(neededMs, this.#suspendedAtMs.rows) ? this.state : undefined;
+    return !this.isBehind(neededMs) && this.#watcher.isUnchanged() ? this.state : undefined;
   }
 
-  /** Waits up to `limitMs` for a catch-up that started at or after `neededMs`. In an outage, returns the error at once. */
+  /** How long {@link wait} is likely to take, apart from a reading of the log. */
+  expectedMs(neededMs: number): number {
+    return this.#asOfMs.catalog >= neededMs ? 0 : this.#durationMs[this.#mustCheck ? "check" : "refresh"];
+  }
+
+  /** Reads the signals and catches up as needed, waiting for at most `limitMs`. In an outage, returns the error at once. */
   async wait(neededMs: number, limitMs: number): Promise<State | RingcacheError> {
     const untilMs = this.#runtime.monotonicMs() + limitMs;
-    const suspendedAtMs = this.#suspendedAtMs.rows;
-    while (this.#asOfMs < neededMs) {
-      const leftMs = untilMs - this.#runtime.monotonicMs();
-      if (this.failure !== undefined || leftMs <= 0) return this.failure ?? slowError();
-      if (this.#running === undefined) void this.#start(false);
-      const running = this.#running!;
-      running.doneOrOverdue ??= Promise.race([running.done, this.#failWhenOverdue(running)]);
-      await settledWithin(this.#runtime, running.doneOrOverdue, leftMs);
-    }
-    if (this.#asOfMs >= suspendedAtMs) return this.state!;
-    if (this.failure !== undefined) return this.failure;
-    const resumed = this.syncRows().then(
-      () => this.state!,
-      (error: RingcacheError) => error,
+    return (
+      (await this.#waitForCheck(neededMs, untilMs)) ??
+      (await this.#waitForSignals(untilMs)) ??
+      (await this.#waitForCheck(this.#suspendedAtMs.catalog, untilMs)) ??
+      (await this.#waitForRows(untilMs)) ??
+      this.state!
     );
-    const leftMs = Math.min(waitMsMax, untilMs - this.#runtime.monotonicMs());
-    return await raceTimeout<State | RingcacheError>(this.#runtime, resumed, leftMs, slowError);
   }
 
   /** Resolves or rejects with the outcome of a catch-up that starts after this call. */
@@ -122,29 +138,57 @@ export class Freshness<State> {
 
   /** Like {@link sync} for commits that have changed only rows. It doesn't count towards `maxLag`. */
   syncRows(): Promise<void> {
-    const run = async (): Promise<void> => {
-      this.#queuedRows = undefined;
-      this.#rowsStartedAtMs = this.#runtime.monotonicMs();
-      if (!(await this.#catchUps.rows().catch(() => false))) await this.sync();
-      if (this.#suspendedAtMs.rows <= this.#rowsStartedAtMs)
-        this.#suspendedAtMs.rows = Number.NEGATIVE_INFINITY;
-    };
-    this.#queuedRows ??= this.#latestRows.then(run, run);
-    this.#latestRows = this.#queuedRows;
-    return this.#queuedRows;
+    return this.#rows.request();
   }
 
-  /** Starts the catch-up that a suspension needs, unless one may be on its way. */
-  #endSuspension(nowMs: number): void {
-    const isRows = this.#asOfMs >= this.#suspendedAtMs.catalog;
-    if (this.#running !== undefined || this.failure !== undefined) return;
-    if (isRows && this.#rowsStartedAtMs >= this.#suspendedAtMs.rows) return;
-    const pause = (): void => {
-      const endMs = this.#runtime.monotonicMs();
-      this.#resumeAtMs = Math.min(nowMs + (endMs - nowMs) / resumeShareMax, endMs + retryMs);
-    };
-    this.#resumeAtMs = Infinity;
-    (isRows ? this.syncRows() : this.#start(false)).then(pause, pause);
+  get #mustCheck(): boolean {
+    return this.#asOfMs.catalog <= this.#suspendedAtMs.catalog || this.state instanceof RingcacheError;
+  }
+
+  async #waitForCheck(neededMs: number, untilMs: number): Promise<RingcacheError | undefined> {
+    while (this.#asOfMs.catalog < neededMs) {
+      if (this.failure !== undefined) return this.failure;
+      if (this.#running === undefined) this.#reportDuration(this.#start(false));
+      const [running, leftMs] = [this.#running!, untilMs - this.#runtime.monotonicMs()];
+      running.doneOrOverdue ??= Promise.race([running.done.catch(() => {}), this.#failWhenOverdue(running)]);
+      if (leftMs <= 0) return slowError;
+      await settledWithin(this.#runtime, running.doneOrOverdue, leftMs);
+    }
+    return undefined;
+  }
+
+  async #waitForSignals(untilMs: number): Promise<RingcacheError | undefined> {
+    if (this.#watcher.isUnchanged()) return undefined;
+    const startMs = this.#runtime.monotonicMs();
+    const error = await this.#within(this.#watcher.observe(), untilMs);
+    // Further reads don't wait for a cache that may be down, until a catch-up has reached it.
+    if (error === slowError ? untilMs - startMs >= waitStepMs : error !== undefined) this.expire();
+    return error;
+  }
+
+  async #waitForRows(untilMs: number): Promise<RingcacheError | undefined> {
+    const neededMs = this.#suspendedAtMs.rows;
+    if (this.#asOfMs.rows >= neededMs) return undefined;
+    if (this.failure !== undefined) return this.failure;
+    return await this.#within(
+      this.#rowsStartedAtMs >= neededMs ? this.#rows.latest! : this.syncRows(),
+      untilMs,
+    );
+  }
+
+  #within(work: Promise<void>, untilMs: number): Promise<RingcacheError | undefined> {
+    const outcome = work.then(
+      () => undefined,
+      (error: RingcacheError) => error,
+    );
+    const leftMs = Math.min(waitMsMax, untilMs - this.#runtime.monotonicMs());
+    return raceTimeout<RingcacheError | undefined>(this.#runtime, outcome, leftMs, () => slowError);
+  }
+
+  #reportDuration(catchUp: Promise<unknown>): void {
+    const startMs = this.#runtime.monotonicMs();
+    const report = (): void => this.onDemand(this.#runtime.monotonicMs() - startMs);
+    catchUp.then(report, report);
   }
 
   /** Counts short timers instead of elapsed time, so that a blocked event loop doesn't look like an outage. */
@@ -157,7 +201,7 @@ export class Freshness<State> {
       await sleep(this.#runtime, waitStepMs);
       if (this.#running !== running) return;
     }
-    this.failure = slowError();
+    this.failure = slowError;
   }
 
   #start(isSync: boolean): Promise<void> {
@@ -169,13 +213,21 @@ export class Freshness<State> {
   }
 
   async #run(isSync: boolean): Promise<void> {
-    const startedAtMs = this.#runtime.monotonicMs();
     try {
-      this.state = await this.#catchUps.complete(isSync);
+      // The catch-up handles only the signals that were read before it.
+      await this.#watcher.observe();
+      const [startedAtMs, mustCheck] = [this.#runtime.monotonicMs(), isSync || this.#mustCheck];
+      const ageMs = mustCheck ? undefined : await this.#confirm(startedAtMs);
+      if (ageMs === undefined) this.state = await this.#catchUps.catchUp(isSync);
       this.failure = undefined;
-      this.#asOfMs = startedAtMs;
-      this.durationMs = this.lagMs;
-      this.#refreshAtMs = startedAtMs + (startedAtMs < this.#expiredAtMs ? 0 : this.#maxLagMs / 2);
+      this.#asOfMs.catalog = startedAtMs - (ageMs ?? 0);
+      this.#asOfMs.rows = Math.max(this.#asOfMs.rows, startedAtMs);
+      this.#durationMs[mustCheck ? "check" : "refresh"] = this.#runtime.monotonicMs() - startedAtMs;
+      const share = ageMs
+        ? lagShare.adoptAfter + lagShare.jitter * this.#runtime.random()
+        : lagShare.checkAfter;
+      if (this.#refreshAtMs <= startedAtMs || !this.#mustCheck)
+        this.#refreshAtMs = this.#asOfMs.catalog + share * this.#maxLagMs;
     } catch (error) {
       this.failure = error as RingcacheError;
       this.#refreshAtMs = this.#runtime.monotonicMs() + retryMs;
@@ -184,11 +236,27 @@ export class Freshness<State> {
       this.#running = undefined;
     }
   }
+
+  /** The age of a check that is recent enough to replace one of this process, and newer than the last. */
+  async #confirm(startedAtMs: number): Promise<number | undefined> {
+    const ageMs = (await this.#catchUps.confirm?.()) ?? Infinity;
+    const isNewer = startedAtMs - ageMs > this.#asOfMs.catalog;
+    return isNewer && ageMs <= lagShare.adoptedAgeMax * this.#maxLagMs ? ageMs : undefined;
+  }
+
+  async #runOnRows(): Promise<void> {
+    const startedAtMs = this.#runtime.monotonicMs();
+    this.#rowsStartedAtMs = startedAtMs;
+    const reading = (async (): Promise<void> => {
+      if (!(await this.#catchUps.catchUpOnRows?.().catch(() => false))) await this.sync();
+    })();
+    this.#reportDuration(reading);
+    await reading;
+    this.#asOfMs.rows = Math.max(this.#asOfMs.rows, startedAtMs);
+  }
 }
 
-function slowError(): RingcacheError {
-  return new RingcacheError(
-    "DATABASE_UNAVAILABLE",
-    "catching up is taking too long, because the database or the cache is slow",
-  );
-}
+export const slowError: RingcacheError = new RingcacheError(
+  "DATABASE_UNAVAILABLE",
+  "catching up is taking too long, because the database or the cache is slow",
+);

@@ -23,7 +23,7 @@ export async function install(
   const log = new ChangeLog(database, objects, tables);
   let altered: string[] = [];
   try {
-    const catalog = (await log.describe()).tables;
+    const catalog = await log.describe();
     const { gaps } = new Coverage(tables, catalog);
     const refusal = gaps.find(({ remedy }) => remedy === "options");
     if (refusal !== undefined) throw refusal.error;

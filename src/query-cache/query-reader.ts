@@ -1,5 +1,5 @@
 /** Executes `QueryCache.getOrSet`: through the cache if no change can have been missed, and otherwise without it. */
-import type { RingcacheError } from "../base/errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
 import type { FactoryContext } from "../library/loads/factory-call.ts";
 import type { Factory } from "../library/loads/key-load.ts";
@@ -22,6 +22,7 @@ interface Query {
 }
 
 export class QueryReader {
+  isUsed = false;
   readonly #runtime: Runtime;
   readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #warnings: QueryWarnings;
@@ -50,6 +51,7 @@ export class QueryReader {
   }
 
   read(query: Query): Promise<unknown> {
+    this.isUsed = true;
     let neededMs = this.#freshness.beginRead();
     // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
     if (this.#runningLoads > 0)
@@ -73,26 +75,27 @@ export class QueryReader {
   }
 
   #readFrom(state: CatchUpState | RingcacheError, query: Query): Promise<unknown> {
-    if (!("results" in state)) return this.#bypass(state, query);
+    if (state instanceof RingcacheError) return this.#bypass(state, query);
     const gap = state.coverage.gapIn(query.reads);
     if (gap !== undefined) return this.#bypass(gap.error, query);
     const results = this.#resultsOf(state, query);
     return results.getOrSet(
       query.key,
-      (context) => this.#load({ ...state, results }, query, context),
+      (context) => this.#load(state, results, query, context),
       query.options,
     );
   }
 
   #resultsOf(state: CatchUpState | RingcacheError | undefined, { backend }: Query): QueryResults {
-    const sourceId = state !== undefined && "results" in state ? state.sourceId : this.#uncachedId;
+    const sourceId = state !== undefined && "sourceId" in state ? state.sourceId : this.#uncachedId;
     if (this.#latestResults.get(backend)?.sourceId !== sourceId)
       this.#latestResults.set(backend, { sourceId, results: backend.resultsOf(sourceId) });
     return this.#latestResults.get(backend)!.results;
   }
 
   async #load(
-    { coverage, tags, results }: CatchUpState,
+    { coverage, tags }: CatchUpState,
+    results: QueryResults,
     { factory, options, reads }: Query,
     context: FactoryContext<unknown>,
   ): Promise<unknown> {

@@ -9,14 +9,12 @@ export class Tags {
   readonly everything: string;
   /** Every result of an attached driver has this tag. */
   readonly statements: string;
-  /** The tag of the permits that `attach/catalog.ts` describes. */
-  readonly permits: string;
+  readonly #prefixes = new Map<string, string>();
 
   /** `schema` is the schema of the change log. */
   constructor(database: string, schema: string) {
     this.everything = `pg:${shortHash(`${schema}.${database}`)}`;
     this.statements = `${this.everything}:statements`;
-    this.permits = `${this.everything}:permits`;
   }
 
   /** The tags of a result that reads the rows with these value hashes, or without them, the whole table. */
@@ -30,7 +28,13 @@ export class Tags {
   }
 
   #of(table: string, suffixes: readonly string[]): string[] {
-    const prefix = `pg:${shortHash(this.everything + table)}:`;
+    const prefix = this.#prefixes.get(table) ?? `pg:${shortHash(this.everything + table)}:`;
+    this.#prefixes.set(table, prefix);
     return suffixes.map((suffix) => prefix + suffix);
   }
+}
+
+/** For the tag of a value, a tag that all results with that one also have. Undefined for any other tag. */
+export function wholeTableOf(tag: string): string | undefined {
+  return /^pg:\w+:(?=[\da-f]+$)/.exec(tag)?.[0].concat("all");
 }

@@ -59,6 +59,8 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     suspectedAddresses,
   } = ring.inside();
   const totals = partitions.totals();
+  const namespaceReadings = namespaces.read();
+  const nearHits = namespaceReadings.reduce((sum, reading) => sum + reading.nearHits, 0);
   const { complete, filling, entries, sizeBytes } = host.replicaStats();
   const status = node.status();
   return {
@@ -81,10 +83,10 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     leaseAgeMs: Number.isFinite(leaseAgeMs) ? leaseAgeMs : null,
     leaseMs: ring.config.leaseMs,
     operations: (counters ?? new OperationCounters(runtime)).read(),
-    namespaces: namespaces.read(),
-    near: { hits: near?.hits ?? 0, invalidations: near?.invalidations ?? 0, ...readers.read() },
+    namespaces: namespaceReadings,
+    near: { hits: nearHits, invalidations: near?.invalidations ?? 0, ...readers.read() },
     reads: {
-      near: near?.hits ?? 0,
+      near: nearHits,
       owner: Math.max((counters?.localReads ?? 0) - partitions.replicaReads, 0),
       replica: partitions.replicaReads,
       remote: counters?.remoteReads ?? 0,

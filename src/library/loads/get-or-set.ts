@@ -51,7 +51,7 @@ function countHit<V>({ counts }: Scope<V>, value: V | Negative): V | undefined {
 }
 
 /** Reads the cached value. A synchronous error counts as a miss, and is left for the load to report. */
-export function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
+function tryHit<V>(scope: Scope<V>, key: string, first: FirstRead): Read<V | Negative> {
   try {
     if (!scope.host.breaker.isProbing) return read<V, Negative>(scope, key, undefined, first);
     const kept = scope.findNear(key, Detail.value, undefined, first.eager);

@@ -173,10 +173,9 @@ export class NearValues<V> {
   }
 
   /** Whether to cache the result of the read that follows a miss. */
-  admits(name: string, detail: Detail = Detail.value): boolean {
-    return (
-      this.#tracker.isOn && this.#serves(detail) && this.#admission.admits(this.#prefix, requireKey(name))
-    );
+  admits(name: string, detail: Detail = Detail.value, isAlways = false): boolean {
+    if (!this.#tracker.isOn || !this.#serves(detail)) return false;
+    return isAlways || this.#admission.admits(this.#prefix, requireKey(name));
   }
 
   /** See `Cache.peek`. */

@@ -223,7 +223,7 @@ function sizeOrAuto(name: string, given: number | string | undefined, bytesMin: 
     : requireSize(name, given, bytesMin);
 }
 
-function requireSize(name: string, given: number | string, bytesMin: number): number {
+export function requireSize(name: string, given: number | string, bytesMin: number): number {
   const bytes = typeof given === "string" ? parseSizeBytes(given) : given;
   if (Number.isSafeInteger(bytes) && bytes >= bytesMin) return bytes;
   throw new RingcacheError(

@@ -37,6 +37,8 @@ export interface ReadRules<N> {
   readonly eager?: number | undefined;
   /** The result for a negative entry, if the read can tell it from a missing one. */
   readonly ifNegative?: N;
+  /** The near cache keeps the value however often it changes. */
+  readonly isAlwaysAdmitted?: boolean;
   /** Replaces `Scope.execute`. */
   send?<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined>;
 }
@@ -54,7 +56,7 @@ export function read<V, N = never>(
   const { eager } = rules;
   const nearEntry = scope.findNear(name, Detail.value, call, eager);
   if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
-  const isAdmitted = near?.admits(name) === true;
+  const isAdmitted = near?.admits(name, Detail.value, rules.isAlwaysAdmitted) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
   if (isAdmitted || eager !== undefined || codec.compressAboveBytes !== undefined) {
     return readWithMetadata(scope, name, isAdmitted, call, rules);

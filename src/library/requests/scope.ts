@@ -52,6 +52,8 @@ export interface ScopeOptions<V> {
   readonly prefix?: string;
   /** The name in metrics and errors. Default: the prefix without its last separator. */
   readonly namespace?: string;
+  /** Default: the counters of the namespace. */
+  readonly counts?: NamespaceCounts;
 }
 
 export class Scope<V> {
@@ -66,7 +68,7 @@ export class Scope<V> {
   readonly #sender: typeof sendFailingFast;
   #near: NearValues<V> | undefined;
 
-  constructor(host: Host, { codec, defaults, policy = {}, prefix = "", namespace }: ScopeOptions<V>) {
+  constructor(host: Host, { codec, defaults, policy = {}, prefix = "", namespace, counts }: ScopeOptions<V>) {
     this.host = host;
     this.prefix = prefix;
     this.codec = codec;
@@ -74,7 +76,7 @@ export class Scope<V> {
     this.policy = policy;
     this.#sender = policy.failFast === true ? sendFailingFast : send;
     this.namespace = namespace ?? prefix.slice(0, -separator.length);
-    this.counts = host.handle.namespaces.of(this.namespace);
+    this.counts = counts ?? host.handle.namespaces.of(this.namespace);
   }
 
   /** Undefined if the near cache is disabled. */

@@ -57,7 +57,11 @@ export class Definitions {
     check("function", syntax.scalarFields, functions, Effect.pure);
     check("operator", syntax.operators, operators, Effect.catalog);
     check("view or row-level security of", syntax.relations, relations, Effect.pure);
-    for (const name of syntax.types) if (!cast_types.includes(name)) refuse(`it casts to the type ${name}`);
+    const unsafeType = [...syntax.types].find((name) => !cast_types.includes(name));
+    if (unsafeType !== undefined) refuse(`it casts to the type ${unsafeType}`);
+    // A function that a cast calls could write to tables other than the targets.
+    if (result.effect === Effect.write && (unsafeType ?? implicit_function) !== null)
+      return { ...result, effect: Effect.rows };
     for (const name of syntax.relations)
       if (!syntax.ctes.has(name) && ownValue(namesakes, name) === undefined) refuse(notWatched(name));
     if (syntax.relations.size === 0) refuse(readsNoTable);

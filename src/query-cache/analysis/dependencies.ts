@@ -27,7 +27,7 @@ interface Rows {
   readonly operands: readonly Operand[];
 }
 
-/** The most tables that a cached statement may read, because each needs one of the entry's tags. */
+/** The most tables that a cached statement may read, because each needs one of the result's tags. */
 const tablesMax = 50;
 
 /** The dependencies of a pure statement, or a string that says why it can't be cached. */

@@ -8,10 +8,14 @@ export const Effect = {
   session: 2,
   /** May take a lock, and so reveal that its previous holder has committed. */
   lock: 3,
-  /** May change rows, whose triggers may change the session. */
-  rows: 4,
-  /** May change anything, including the catalog. */
-  catalog: 5,
+  /** May change the rows of the tables that it names as targets, and whatever their triggers or rules change. */
+  write: 4,
+  /** May change any rows. */
+  rows: 5,
+  /** Calls a function that may change anything, including the catalog. */
+  catalog: 6,
+  /** Is a command that may change the catalog, or is unknown. */
+  ddl: 7,
 } as const;
 export type Effect = (typeof Effect)[keyof typeof Effect];
 

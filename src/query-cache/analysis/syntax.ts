@@ -13,7 +13,7 @@ const pureNodes = new Set(
 
 /** The effects of impure nodes. An unlisted statement may change the catalog, and an unlisted expression rows. */
 const impureNodes: readonly [RegExp, Effect, string][] = [
-  [/^(Insert|Update|Delete|Merge|Copy)Stmt$/, Effect.rows, "it is a write"],
+  [/^(Insert|Update|Delete|Merge|Copy)Stmt$/, Effect.write, "it is a write"],
   [/^(VariableSet|Discard|Load)Stmt$/, Effect.session, "it changes the session"],
   [
     /^((Transaction|VariableShow|Listen|Unlisten|Notify|Explain|DeclareCursor|Fetch|ClosePortal|Deallocate)Stmt|DefElem)$/,
@@ -22,7 +22,7 @@ const impureNodes: readonly [RegExp, Effect, string][] = [
   ],
   [/^LockStmt$/, Effect.lock, "it is not a SELECT"],
   [/^ConstraintsSetStmt$/, Effect.rows, "it is not a SELECT"],
-  [/Stmt$/, Effect.catalog, "it is not a SELECT"],
+  [/Stmt$/, Effect.ddl, "it is not a SELECT"],
   [/^ColumnDef$/, Effect.readOnly, "it has a column definition list"],
   [/^LockingClause$/, Effect.lock, "it locks rows"],
   [/^RangeTableSample$/, Effect.readOnly, "it uses TABLESAMPLE"],
@@ -39,6 +39,8 @@ export class Syntax {
   /** The text was only searched, and may have further statements. */
   isSkimmed = false;
   readonly relations = new Set<string>();
+  /** The relations that are the target of a write. */
+  readonly targets = new Set<string>();
   readonly ctes = new Set<string>();
   readonly functions = new Set<string>();
   /** Starts with the operators that joins, CASE, IN and BETWEEN use implicitly. */
@@ -60,7 +62,7 @@ export class Syntax {
       return name !== "ColumnRef";
     };
     if (tree === undefined || !walk(tree, visit)) {
-      this.#raise(Effect.catalog, tree === undefined ? unparsedReason : "it is nested too deeply");
+      this.#raise(Effect.ddl, tree === undefined ? unparsedReason : "it is nested too deeply");
       this.isQuery = false;
     } else if (tree.stmts?.length !== 1) this.#raise(Effect.readOnly, "it is not a single statement");
     for (const parts of columns) {
@@ -72,8 +74,9 @@ export class Syntax {
   }
 
   #add(name: string, node: object): void {
+    if (name === "relation") this.targets.add((node as Sql.RangeVar).relname ?? "");
     if (/^[A-Z]/.test(name) && !pureNodes.has(name)) this.#addImpure(name, node);
-    else if (name === "intoClause") this.#raise(Effect.catalog, "it creates a table");
+    else if (name === "intoClause") this.#raise(Effect.ddl, "it creates a table");
     else if (name === "RangeVar" || name === "relation")
       this.relations.add((node as Sql.RangeVar).relname ?? "");
     else if (name === "CommonTableExpr") this.ctes.add((node as Sql.CommonTableExpr).ctename!);
@@ -93,7 +96,7 @@ export class Syntax {
     const [, effect = Effect.rows, refusal = `it uses unsupported syntax (${name})`] =
       impureNodes.find(([pattern]) => pattern.test(name)) ?? [];
     const commitsAnother = (node as Sql.TransactionStmt).kind === "TRANS_STMT_COMMIT_PREPARED";
-    this.#raise(commitsAnother ? Effect.catalog : effect, refusal);
+    this.#raise(commitsAnother ? Effect.ddl : effect, refusal);
     if (/(?<!^Insert|^Update|^Delete|^Merge)Stmt$/.test(name)) this.isQuery = false;
   }
 

@@ -1,39 +1,36 @@
 /** Decides for each of the application's statements whether it may use the cache. Loaded lazily by `QueryCache.attach`. */
 import type { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, settledWithin, type Timer } from "../../base/runtime.ts";
-import type { QueryBackend } from "../../library/query-backend.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { versionSql } from "../analysis/definitions-sql.ts";
-import { atLeast, Effect } from "../analysis/effect.ts";
+import { type Assessment, atLeast, Effect } from "../analysis/effect.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
-import type { ChangeLog } from "../change-log.ts";
-import type { Database } from "../database.ts";
-import type { CatchUpState, Follower } from "../follower.ts";
-import type { Freshness } from "../freshness.ts";
-import type { Objects } from "../objects.ts";
+import type { Syntax } from "../analysis/syntax.ts";
+import { Freshness } from "../freshness.ts";
+import { mayHaveLegacyProcesses } from "../legacy.ts";
 import type { QueryReader } from "../query-reader.ts";
-import type { QueryWarnings } from "../query-warnings.ts";
-import { AttachedCatalog } from "./catalog.ts";
+import { SignalWatcher } from "../signals.ts";
+import { AttachedFollower, type AttachedState, type CatalogParts } from "./attached-follower.ts";
+import { Budget } from "./budget.ts";
 import { ClientSession } from "./client-session.ts";
 import { type Driver, driverOf, type PgClient } from "./driver.ts";
 import { type Call, installHooks, type Submitted } from "./hooks.ts";
 import { IoTurn } from "./io-turn.ts";
+import { LocalResults } from "./local-results.ts";
 import { parametersOf } from "./parameters.ts";
 import { StatementReader } from "./statement-reader.ts";
 import { type Statement, Statements } from "./statements.ts";
+import { UnloggedTables } from "./unlogged-tables.ts";
 import { WriteBarrier } from "./write-barrier.ts";
 
 export { driverOf, loadParser };
 
-export interface QueryCacheParts {
-  readonly backend: QueryBackend<unknown>;
-  readonly database: Database;
-  readonly objects: Objects;
-  readonly log: ChangeLog;
-  readonly follower: Follower;
-  readonly freshness: Freshness<CatchUpState | RingcacheError>;
+export interface QueryCacheParts extends CatalogParts {
+  readonly maxLagMs: number;
+  readonly sizeBytesMax: number;
+  /** The freshness and the reader of `getOrSet`. */
+  readonly freshness: Freshness<unknown>;
   readonly reader: QueryReader;
-  readonly warnings: QueryWarnings;
 }
 
 const firstCatchUpMsMax = 3_000;
@@ -44,11 +41,14 @@ const unusedWarning =
   "attach() has seen no statement. If the application has sent any, it uses another copy of pg or another driver: see `npm ls pg`";
 
 export class Attachment {
-  readonly catalog: AttachedCatalog;
+  readonly follower: AttachedFollower;
+  readonly freshness: Freshness<AttachedState | RingcacheError>;
   readonly parse: Parse;
   readonly #parts: QueryCacheParts;
   readonly #runtime: Runtime;
   readonly #barrier: WriteBarrier;
+  readonly #budget: Budget;
+  readonly #results: LocalResults;
   readonly #statements: Statements;
   readonly #reader: StatementReader;
   readonly #sessions = new WeakMap<PgClient, ClientSession>();
@@ -59,16 +59,46 @@ export class Attachment {
   #calls = 0;
 
   constructor(parts: QueryCacheParts, parse: Parse) {
-    const { backend, objects, log, freshness, warnings } = parts;
+    const { backend, database, objects, log, signals, warnings } = parts;
     const { runtime } = backend.host;
     log.definitionsSql = versionSql(objects);
     this.#parts = parts;
     this.parse = parse;
     this.#runtime = runtime;
-    this.catalog = new AttachedCatalog(parts, runtime);
-    this.#barrier = new WriteBarrier(freshness, runtime);
-    this.#statements = new Statements(parse);
-    this.#reader = new StatementReader(this.#statements, freshness, warnings, runtime, this.#turn);
+    const [results, budget, statements] = [
+      new LocalResults(parts.sizeBytesMax, runtime),
+      new Budget(runtime),
+      new Statements(parse),
+    ];
+    const watcher = new SignalWatcher(signals, {
+      rows: () => freshness.suspend("rows"),
+      catalog: () => freshness.suspend("catalog"),
+      sync: () => freshness.suspend("catalog"),
+      clear: () => results.clear(),
+    });
+    this.follower = new AttachedFollower(parts, results.clock);
+    const freshness = new Freshness<AttachedState | RingcacheError>(
+      this.follower,
+      watcher,
+      runtime,
+      parts.maxLagMs,
+    );
+    freshness.onDemand = (durationMs) => budget.spend(durationMs);
+    const unlogged = new UnloggedTables(database, signals, runtime);
+    this.#barrier = new WriteBarrier(
+      { backend, signals, unlogged, local: freshness, shared: parts.freshness },
+      runtime,
+    );
+    this.#reader = new StatementReader(
+      { statements, results, freshness, signals, budget, warnings, turn: this.#turn },
+      runtime,
+    );
+    [this.freshness, this.#results, this.#budget, this.#statements] = [
+      freshness,
+      results,
+      budget,
+      statements,
+    ];
     this.#unusedTimer = runtime.after(unusedAfterMs, () => {
       if (this.#calls === 0) warnings.degraded(unusedWarning);
     });
@@ -83,22 +113,23 @@ export class Attachment {
   }
 
   async add(driver: Driver): Promise<void> {
-    const { backend, freshness } = this.#parts;
+    const { backend } = this.#parts;
     if (!this.#hooks.has(driver.Client))
       this.#hooks.set(
         driver.Client,
         installHooks(driver, this.#runtime, backend.resultsOf(""), {
           onSubmit: (call) => this.#submit(call),
-          onNotification: () => freshness.suspend("catalog"),
+          onNotification: () => this.#barrier.suspendHits("catalog"),
         }),
       );
-    freshness.expire();
-    await settledWithin(this.#runtime, freshness.sync(), firstCatchUpMsMax);
+    await settledWithin(this.#runtime, this.#catchUpFirst(), firstCatchUpMsMax);
   }
 
-  status(): Pick<QueryCacheStatus, "attached" | "statements"> {
+  status(): Pick<QueryCacheStatus, "attached" | "results" | "statements"> {
+    const { size, sizeBytes } = this.#results.store;
     return {
       attached: { calls: this.#calls, hits: this.#reader.hits },
+      results: { count: size, memory_bytes: sizeBytes },
       statements: this.#statements.busiest(),
     };
   }
@@ -107,30 +138,32 @@ export class Attachment {
     this.#barrier.isClosed = true;
     this.#unusedTimer.cancel();
     this.#turn.close();
+    this.#results.clear();
     for (const remove of this.#hooks.values()) remove();
     this.#hooks.clear();
+  }
+
+  async #catchUpFirst(): Promise<void> {
+    const { follower, freshness } = this;
+    await follower.loadFirstDefinitions();
+    await freshness.sync();
+    // That catch-up may have sent a signal, which would keep the first statements from hitting.
+    await freshness.wait(freshness.beginRead(), firstCatchUpMsMax);
   }
 
   #submit(call: Call): Submitted {
     if (this.isClosed) return call.send();
     const { client, query } = call;
-    const { freshness } = this.#parts;
-    if (freshness.lagMs > definitionsLifeMs) void this.#turn.next().then(() => freshness.beginRead());
+    this.#refreshIfDue();
     if (!this.#sessions.has(client))
-      this.#sessions.set(client, new ClientSession(call, this.#runtime, this.#barrier, freshness));
+      this.#sessions.set(client, new ClientSession(call, this.#runtime, this.#barrier, this.#budget));
     const session = this.#sessions.get(client)!;
     const statement = this.#statements.of(preparedTextOf(call) ?? query.text ?? query.cursor?.text);
     const { syntax, stats } = statement;
-    const { effect, refusal } =
-      this.catalog.definitions?.assess(syntax) ??
-      atLeast(
-        syntax.assessment,
-        syntax.functions.size > 0 ? Effect.catalog : Effect.session,
-        "the catalog hasn't been read yet",
-      );
+    const { effect, refusal } = this.follower.definitions?.assess(syntax) ?? assessWithoutCatalog(syntax);
     this.#calls++;
     stats.calls++;
-    session.begin(call, effect, syntax.isSkimmed);
+    session.begin(call, effect, statement);
     const parameters = refusal ?? this.#refusalOf(call, session, statement) ?? parametersOf(call);
     if (typeof parameters !== "string") {
       this.#reader.read({ call, session, statement, parameters });
@@ -139,6 +172,14 @@ export class Attachment {
     stats.reason = parameters;
     session.startTiming(stats);
     return call.send();
+  }
+
+  #refreshIfDue(): void {
+    const { follower, freshness } = this;
+    const isAwaitingUpgrade = (freshness.state as RingcacheError | undefined)?.code === "UPGRADE_INCOMPLETE";
+    if (isAwaitingUpgrade && !mayHaveLegacyProcesses(this.#parts.backend)) freshness.expire();
+    if (freshness.lagMs > definitionsLifeMs)
+      void this.#turn.next().then(() => [freshness.beginRead(), follower.loadFirstDefinitions()]);
   }
 
   /** Why this call of a pure statement can't use the cache. */
@@ -154,6 +195,11 @@ export class Attachment {
     if (call.isInFactory || this.#parts.reader.isLoading) return "it runs during a getOrSet factory";
     return undefined;
   }
+}
+
+function assessWithoutCatalog({ assessment, functions, targets }: Syntax): Assessment {
+  const effect = functions.size > 0 ? Effect.catalog : targets.size > 0 ? Effect.rows : Effect.session;
+  return atLeast(assessment, effect, "the catalog hasn't been read yet");
 }
 
 function preparedTextOf({ client, query }: Call): string | undefined {

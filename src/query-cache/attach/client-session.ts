@@ -1,8 +1,8 @@
-/** Follows one connection of the application: its transaction, its context, and the replies that call for a catch-up. */
+/** Follows one connection of the application: its transaction, its context, and the replies that reveal or make a commit. */
 import type { Runtime } from "../../base/runtime.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
-import type { Freshness } from "../freshness.ts";
-import type { AttachedState } from "./catalog.ts";
+import type { AttachedState } from "./attached-follower.ts";
+import type { Budget } from "./budget.ts";
 import { type Context, contextOf, probeSql } from "./context.ts";
 import { hasPipelinedQueries, type PgClient } from "./driver.ts";
 import type { Call } from "./hooks.ts";
@@ -10,11 +10,12 @@ import { KeepAlive } from "./keep-alive.ts";
 import { isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
 import type { Message } from "./recorded-result.ts";
 import type { ShapeStats } from "./shape-stats.ts";
+import type { Statement } from "./statements.ts";
 import type { WriteBarrier } from "./write-barrier.ts";
 
 /** How long a probed context is reused. A connection with only hits may miss a configuration reload for this long. */
 const contextLifeMs = 10_000;
-/** A successful write stops waiting for its catch-up after this fraction of its `query_timeout`. */
+/** A successful write stops waiting for its signal after this fraction of its `query_timeout`. */
 const timeoutShare = 0.9;
 
 export class ClientSession {
@@ -22,9 +23,11 @@ export class ClientSession {
   readonly keepAlive: KeepAlive;
   /** False inside a transaction, and while that is unknown. */
   isIdle: boolean;
+  /** The ID of the last probed context, which may no longer apply. */
+  lastContextId = "";
   readonly #runtime: Runtime;
   readonly #barrier: WriteBarrier;
-  readonly #freshness: Freshness<unknown>;
+  readonly #budget: Budget;
   readonly #client: PgClient;
   #call: Pick<Call, "id" | "queuedAtMs" | "timeoutMs"> | undefined;
   /** A query in flight wasn't parsed, so only its command tags tell what it has done. */
@@ -37,6 +40,10 @@ export class ClientSession {
   #timing: { readonly stats: ShapeStats; readonly fromMs: number } | undefined;
   /** The highest effect since the last transaction ended. */
   #effect: Effect;
+  /** The tables that writes have named since then. */
+  #targets: readonly string[] = [];
+  /** The current query is a write whose targets are certain. */
+  #hasKnownTargets = false;
   /** The current query has committed, although another transaction or an error may follow. */
   #hasCommitted = false;
   #isRolledBack = false;
@@ -46,14 +53,14 @@ export class ClientSession {
   /** The name of the database, which behind a pooler may not be the one that the client has asked for. */
   #database: string | undefined;
 
-  constructor(call: Call, runtime: Runtime, barrier: WriteBarrier, freshness: Freshness<unknown>) {
+  constructor(call: Call, runtime: Runtime, barrier: WriteBarrier, budget: Budget) {
     this.#client = call.client;
-    this.#freshness = freshness;
+    this.#budget = budget;
     this.#runtime = runtime;
     this.#barrier = barrier;
     // A client that was in use before `attach` may be in a transaction that has done anything.
     this.isIdle = call.isFirst;
-    this.#effect = call.isFirst ? Effect.pure : Effect.catalog;
+    this.#effect = call.isFirst ? Effect.pure : Effect.ddl;
     this.interceptor = new MessageInterceptor(call.client.connection, (name, message) =>
       this.#observe(name, message),
     );
@@ -63,7 +70,7 @@ export class ClientSession {
   begin(
     { id, queuedAtMs, timeoutMs, query, driver, client }: Call,
     effect: Effect,
-    isSkimmed: boolean,
+    { syntax, text }: Statement,
   ): void {
     this.#call = { id, queuedAtMs, timeoutMs };
     this.#isStreamed =
@@ -71,7 +78,10 @@ export class ClientSession {
       query.constructor !== driver.Query ||
       !query.callback ||
       query.listenerCount("row") > 0;
-    this.#isSkimmed ||= isSkimmed;
+    this.#isSkimmed ||= syntax.isSkimmed;
+    // Without `standard_conforming_strings`, the server can find a statement where the parser has seen a literal.
+    this.#hasKnownTargets = effect === Effect.write && !client.pipeline && !text.includes("\\'");
+    if (syntax.targets.size > 0) this.#targets = [...new Set([...this.#targets, ...syntax.targets])];
     this.#hasFailed = false;
     this.#raise(effect);
   }
@@ -86,18 +96,23 @@ export class ClientSession {
     this.#timing = { stats, fromMs: this.#runtime.monotonicMs() };
   }
 
-  /** Probes or reuses the context; undefined on failure. A new definitions `version` may change the search path. */
-  async context(
-    { definitions: { version }, extensionSettings }: AttachedState,
-    onProbe: (nowMs: number) => void,
-  ): Promise<Context | undefined> {
+  /** Whether {@link context} needs no probe. A new `version` of the definitions may change the search path. */
+  hasContext(version: string): boolean {
+    return this.#probed?.version === version && this.#runtime.monotonicMs() < this.#probed.untilMs;
+  }
+
+  /** Probes or reuses the context; undefined on failure. */
+  async context(state: AttachedState): Promise<Context | undefined> {
+    const { version } = state.definitions;
+    if (this.hasContext(version)) return this.#probed!.context;
     const nowMs = this.#runtime.monotonicMs();
-    if (this.#probed?.version === version && nowMs < this.#probed.untilMs) return this.#probed.context;
-    onProbe(nowMs);
-    const row = await this.interceptor.select(probeSql(extensionSettings));
+    const row = await this.interceptor.select(probeSql(state.extensionSettings));
+    const probeMs = this.#runtime.monotonicMs() - nowMs;
+    this.#budget.spend(probeMs);
     this.keepAlive.recordReply();
-    const context = row && contextOf(row, this.#client.processID, extensionSettings);
+    const context = row && contextOf(row, this.#client.processID, state, probeMs);
     this.#probed = { context, version, untilMs: nowMs + contextLifeMs };
+    this.lastContextId = context?.id ?? "";
     return context;
   }
 
@@ -125,12 +140,12 @@ export class ClientSession {
     else if (name === "errorMessage") {
       this.#hasFailed = true;
       // `pg` reports an error at once. A procedure or DO block outside a transaction may have committed before it.
-      if (this.#hasCommitted || (this.isIdle && this.#effect === Effect.catalog))
-        return this.#catchUp(this.#effect);
+      if (this.#hasCommitted || (this.isIdle && this.#effect >= Effect.catalog))
+        return this.#signal(this.#effect, this.#targets);
     } else if (isDisconnect(name)) {
       this.#hasFailed = true;
       // The outcome of a write is unknown, and the client must learn at once that its connection has ended.
-      if (this.#effect >= Effect.rows) void this.#barrier.wait(this.#effect, 0);
+      if (this.#effect >= Effect.write) void this.#barrier.wait(this.#effect, this.#targets, 0);
     }
     return undefined;
   }
@@ -138,10 +153,10 @@ export class ClientSession {
   #onComplete(tag: string): void {
     this.#hasCommitted ||= tag === "COMMIT";
     this.#isRolledBack = tag === "ROLLBACK";
-    // Without `standard_conforming_strings`, the server can find a statement where the parser has seen a literal.
-    if (/^(INSERT|UPDATE|DELETE|MERGE)/.test(tag)) this.#raise(Effect.rows);
+    if (/^(INSERT|UPDATE|DELETE|MERGE)/.test(tag))
+      this.#raise(this.#hasKnownTargets ? Effect.write : Effect.rows);
     // A SELECT without columns has created a table.
-    else if (this.#isSkimmed && !(this.#hasColumns && tag.startsWith("SELECT"))) this.#raise(Effect.catalog);
+    else if (this.#isSkimmed && !(this.#hasColumns && tag.startsWith("SELECT"))) this.#raise(Effect.ddl);
     this.#hasColumns = false;
   }
 
@@ -149,13 +164,13 @@ export class ClientSession {
   #suspendHits(message?: Message): void {
     // The errors of class 42 are about missing objects and privileges.
     const changed = message?.code?.startsWith("42") ? "catalog" : "rows";
-    if (!this.#barrier.isOtherDatabase(this.#database)) this.#freshness.suspend(changed);
+    if (!this.#barrier.isOtherDatabase(this.#database)) this.#barrier.suspendHits(changed);
   }
 
   #onReady(isIdle: boolean): Promise<unknown> | undefined {
     const [client, { timeoutMs }] = [this.#client, this.#call!];
-    const effect = this.#effect;
-    // If a failed statement had committed, `#observe` has already delayed its error until the catch-up.
+    const [effect, targets] = [this.#effect, this.#targets];
+    // If a failed statement had committed, `#observe` has already delayed its error until the signal.
     const mayHaveCommitted = !this.#hasFailed && (this.#hasCommitted || (isIdle && !this.#isRolledBack));
     if (!this.#hasFailed)
       this.#timing?.stats.recordExecution(this.#runtime.monotonicMs() - this.#timing.fromMs);
@@ -164,21 +179,26 @@ export class ClientSession {
     this.isIdle = isIdle;
     this.#hasFailed = this.#hasColumns = this.#hasCommitted = this.#isRolledBack = false;
     this.#isSkimmed &&= hasPipelinedQueries(client);
-    if (isIdle && !hasPipelinedQueries(client)) this.#effect = Effect.pure;
-    // Only the reply to a committed write waits for a catch-up.
-    if (!mayHaveCommitted || effect < Effect.rows)
+    if (isIdle && !hasPipelinedQueries(client)) [this.#effect, this.#targets] = [Effect.pure, []];
+    // Only the reply to a committed write waits for a signal.
+    if (!mayHaveCommitted || effect < Effect.write)
       return effect < Effect.lock ? undefined : void this.#suspendHits();
     const mayQueryName = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
-    if (!mayQueryName || !this.#barrier.isOtherDatabase(client.database)) return this.#catchUp(effect);
+    if (!mayQueryName || !this.#barrier.isOtherDatabase(client.database))
+      return this.#signal(effect, targets);
     return this.interceptor.select("SELECT current_database()").then((row) => {
       this.#database = row?.[0];
-      return this.#catchUp(effect);
+      return this.#signal(effect, targets);
     });
   }
 
-  #catchUp(effect: Effect): Promise<void> | undefined {
-    if (effect < Effect.rows || this.#barrier.isOtherDatabase(this.#database)) return undefined;
+  #signal(effect: Effect, targets: readonly string[]): Promise<void> | undefined {
+    if (effect < Effect.write || this.#barrier.isOtherDatabase(this.#database)) return undefined;
     const { queuedAtMs, timeoutMs } = this.#call!;
-    return this.#barrier.wait(effect, queuedAtMs + timeoutMs * timeoutShare - this.#runtime.monotonicMs());
+    return this.#barrier.wait(
+      effect,
+      targets,
+      queuedAtMs + timeoutMs * timeoutShare - this.#runtime.monotonicMs(),
+    );
   }
 }

@@ -1,6 +1,7 @@
 /** A session's *context*: all session state on which a pure statement's result depends. */
 import { serverStart } from "../objects.ts";
 import { textArray } from "../sql.ts";
+import type { AttachedState } from "./attached-follower.ts";
 import { digestOf } from "./digest.ts";
 
 interface ContextReply {
@@ -15,12 +16,12 @@ interface ContextReply {
 }
 
 export interface Context extends Pick<ContextReply, "origin" | "database" | "schemas"> {
-  /** A digest of the context. Sessions with the same ID share results. */
+  /** A digest of the context and the definitions' version. Sessions with the same ID share results. */
   readonly id: string;
   /** Why the session can't use the cache. */
   readonly refusal: string | undefined;
-  /** An expression whose value is `expected` as long as this context applies. */
-  readonly check: { readonly sql: string; readonly expected: string };
+  /** An expression whose value is `expected` as long as this context applies, and what it costs unless that is negligible. */
+  readonly check: { readonly sql: string; readonly expected: string; readonly costMs: number };
   /** The connection must send something this often while it gets hits, or it may be closed as idle. */
   readonly keepAliveMs: number;
 }
@@ -66,21 +67,21 @@ export function probeSql(extensionSettings: readonly string[]): string {
 export function contextOf(
   row: readonly string[],
   announcedPid: number | null,
-  extensionSettings: readonly string[],
+  { definitions, extensionSettings }: AttachedState,
+  probeMs: number,
 ): Context {
   const [json, reloadedAt, pid, idleTimeoutMs] = row as [string, string, string, string | null];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;
   const isPooled = pid !== String(announcedPid);
   return {
     ...identity,
-    // The prefix sets these IDs apart from those of release 0.7.0, which could miss an extension's settings.
-    id: digestOf(`2 ${JSON.stringify(identity)}`),
+    id: digestOf(definitions.version + JSON.stringify(identity)),
     refusal:
       refusal ??
       (isPooled && is_altered ? "the session has changed its role or settings behind a pooler" : undefined),
     check: isPooled
-      ? { sql: contextSql(extensionSettings), expected: json }
-      : { sql: reloadSql, expected: reloadedAt },
+      ? { sql: contextSql(extensionSettings), expected: json, costMs: probeMs }
+      : { sql: reloadSql, expected: reloadedAt, costMs: 0 },
     keepAliveMs: Math.min(
       keepAliveMsMax[isPooled ? "pooled" : "direct"],
       Number(idleTimeoutMs) / 2 || Infinity,

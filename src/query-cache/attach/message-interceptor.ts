@@ -2,7 +2,7 @@
 import type { Parameter } from "../analysis/operands.ts";
 import type { PgConnection } from "./driver.ts";
 import { isSerialized } from "./parameters.ts";
-import { type FieldClass, type Message, Recording } from "./recorded-result.ts";
+import type { FieldClass, Message, Recording } from "./recorded-result.ts";
 
 /** Sees each event before the client does. If it returns a promise, this event and all later ones wait for that. */
 export type Observer = (name: string, message: Message) => Promise<unknown> | undefined;
@@ -44,14 +44,15 @@ export class MessageInterceptor {
 
   /**
    * Executes the client's statement and records its result. `checkSql` runs first in the same transaction, and so on the same
-   * backend even behind a pooler. Resolves with undefined after an error, and with `unsent` if the check has failed, which
-   * the client isn't told.
+   * backend even behind a pooler. Resolves with the check's row, with undefined after an error, and with `unsent` if the
+   * check has failed, which the client isn't told.
    */
   record(
     checkSql: string,
     text: string,
     values: readonly Parameter[],
-  ): Promise<{ readonly checked: readonly unknown[]; readonly recording: Recording } | "unsent" | undefined> {
+    recording: Recording,
+  ): Promise<readonly unknown[] | "unsent" | undefined> {
     const connection = this.#connection;
     connection.stream.cork?.();
     connection.parse({ text: checkSql });
@@ -66,11 +67,10 @@ export class MessageInterceptor {
     connection.stream.uncork?.();
     return new Promise((resolve) => {
       let checked: readonly unknown[] = [];
-      const recording = new Recording();
       const onChecked = (name: string, message: Message): boolean => {
         if (name === "readyForQuery" || name === "errorMessage" || isDisconnect(name)) {
           this.#consume = undefined;
-          resolve(name === "readyForQuery" ? { checked, recording } : undefined);
+          resolve(name === "readyForQuery" ? checked : undefined);
         } else recording.add(name, message);
         // Hides `parseComplete`, which the client would mistake for the preparation of its named statement.
         return name === "parseComplete";

@@ -22,61 +22,72 @@ export interface Message {
   readonly code?: string;
 }
 
-type StoredField = [string, number, number, number, number, number];
-type Stored = [StoredField[], (string | null)[][]];
 export type FieldClass = new () => object;
+export type Columns = readonly Field[];
 
-/** The longest cached result, in characters. A longer one would block the event loop on each hit, and evict many others. */
+/** The longest cached result, in characters. A longer one would block the event loop on each hit. */
 export const resultLengthMax: number = 1024 * 1024;
-/** The quotes and comma around a value. */
-const valueOverhead = 3;
+/** What V8 needs beyond the characters, which can take two bytes each. */
+const overheadBytes = { result: 300, column: 120, row: 64, value: 32 };
 
 export class Recording {
-  readonly #stored: Stored = [[], []];
+  columns: Columns;
+  sizeBytes: number = overheadBytes.result;
+  readonly #rows: (readonly unknown[])[] = [];
   #length = 0;
 
-  get isTooLarge(): boolean {
+  /** If the result has the columns `expected`, it shares them instead of keeping a copy. */
+  constructor(expected: Columns) {
+    this.columns = expected;
+  }
+
+  get isTooLong(): boolean {
     return this.#length > resultLengthMax;
   }
 
-  get text(): string {
-    return JSON.stringify(this.#stored);
+  add(name: string, { fields }: Message): void {
+    if (name === "rowDescription") this.#describe(fields as Columns);
+    if (name !== "dataRow" || this.isTooLong) return;
+    let length = 0;
+    for (const value of fields as (string | null)[]) length += value?.length ?? 0;
+    // A row counts even if its values are empty.
+    this.#length += length + 3 * (fields!.length + 1);
+    this.sizeBytes += overheadBytes.row + overheadBytes.value * fields!.length + 2 * length;
+    this.#rows.push(fields!);
   }
 
-  add(name: string, { fields }: Message): void {
-    if (name === "rowDescription")
-      this.#stored[0] = (fields as Field[]).map((f) => [
-        f.name,
-        f.tableID,
-        f.columnID,
-        f.dataTypeID,
-        f.dataTypeSize,
-        f.dataTypeModifier,
-      ]);
-    if (name !== "dataRow" || this.isTooLarge) return;
-    const row = fields as (string | null)[];
-    this.#length += row.reduce((sum, value) => sum + (value?.length ?? 0) + valueOverhead, valueOverhead);
-    this.#stored[1].push(row);
+  /** `pg` passes the columns on to the caller, but only reads the rows. */
+  replay(deliver: (name: string, message: Message) => unknown, FieldClass: FieldClass): void {
+    deliver("rowDescription", { fields: this.columns.map((field) => copyOf(field, new FieldClass())) });
+    for (const fields of this.#rows) deliver("dataRow", { fields });
+    deliver("commandComplete", { text: `SELECT ${this.#rows.length}` });
+    deliver("readyForQuery", { status: "I" });
+  }
+
+  #describe(columns: Columns): void {
+    if (
+      columns.length === this.columns.length &&
+      columns.every((field, i) => isEqual(field, this.columns[i]!))
+    )
+      return;
+    this.columns = columns.map((field) => copyOf(field, {}));
+    for (const { name } of columns) this.sizeBytes += overheadBytes.column + 2 * name.length;
   }
 }
 
-/** Decodes {@link Recording.text} into the messages to replay. Undefined if the text isn't a recording. */
-export function decodeRecording(text: string, FieldClass: FieldClass): [string, Message][] | undefined {
-  try {
-    const [stored, rows] = JSON.parse(text) as Stored;
-    const fields = stored.map((values) => {
-      const f = new FieldClass() as Field;
-      [f.name, f.tableID, f.columnID, f.dataTypeID, f.dataTypeSize, f.dataTypeModifier] = values;
-      f.format = "text";
-      return f;
-    });
-    return [
-      ["rowDescription", { fields }],
-      ...rows.map((row): [string, Message] => ["dataRow", { fields: row }]),
-      ["commandComplete", { text: `SELECT ${rows.length}` }],
-      ["readyForQuery", { status: "I" }],
-    ];
-  } catch {
-    return undefined;
-  }
+function copyOf(field: Field, target: object): Field {
+  const copy = target as Field;
+  copy.name = field.name;
+  copy.tableID = field.tableID;
+  copy.columnID = field.columnID;
+  copy.dataTypeID = field.dataTypeID;
+  copy.dataTypeSize = field.dataTypeSize;
+  copy.dataTypeModifier = field.dataTypeModifier;
+  copy.format = field.format;
+  return copy;
+}
+
+function isEqual(a: Field, b: Field): boolean {
+  const isSameColumn = a.name === b.name && a.tableID === b.tableID && a.columnID === b.columnID;
+  return isSameColumn && a.dataTypeID === b.dataTypeID && a.dataTypeModifier === b.dataTypeModifier;
 }

@@ -1,15 +1,21 @@
 import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
-import { Payoff } from "./payoff.ts";
+import type { Columns } from "./recorded-result.ts";
+
+/** After this many calls without a hit, a shape stores only one result in `sampledCalls`, until its next hit. */
+const callsWithoutHitMax = 256;
+const sampledCalls = 16;
 
 export class ShapeStats {
-  readonly payoff: Payoff = new Payoff();
   calls = 0;
   tables: readonly string[] = [];
-  /** Why the latest call didn't look in the cache. */
+  /** Why the latest call couldn't use the cache. */
   reason: string | undefined;
   /** The time of a recent fast execution. Unlike the mean, it excludes waits for a busy event loop. */
   fastMs = 0;
+  /** The columns of the latest stored result. */
+  columns: Columns = [];
   readonly #statement: string;
+  #callsWithoutHit = 0;
   #hits = 0;
   #hitsMs = 0;
   #executions = 0;
@@ -19,6 +25,19 @@ export class ShapeStats {
     this.#statement = statement;
   }
 
+  get meanMs(): number {
+    return this.#executionsMs / (this.#executions || 1);
+  }
+
+  /** Whether a miss should store its result. Call it once per cacheable call. */
+  wantsResult(): boolean {
+    // Multiplying by the golden ratio spreads the samples, so that they don't always fall on the same calls of a cycle.
+    return (
+      ++this.#callsWithoutHit <= callsWithoutHitMax ||
+      Math.imul(this.#callsWithoutHit, 0x9e3779b1) >>> 0 < 2 ** 32 / sampledCalls
+    );
+  }
+
   recordExecution(durationMs: number): void {
     this.fastMs = this.#executions++ === 0 ? durationMs : Math.min(durationMs, this.fastMs * 1.05);
     this.#executionsMs += durationMs;
@@ -26,17 +45,18 @@ export class ShapeStats {
 
   recordHit(durationMs: number): void {
     this.#hits++;
+    this.#callsWithoutHit = 0;
+    this.reason = undefined;
     this.#hitsMs += durationMs;
   }
 
   status(): StatementStatus {
-    const meanMs = this.#executionsMs / (this.#executions || 1);
     return {
       statement: this.#statement,
       calls: this.calls,
       hits: this.#hits,
       hit_rate: this.#hits / this.calls,
-      saved_ms: Math.max(0, Math.round((this.#hits * meanMs - this.#hitsMs) * 10) / 10),
+      saved_ms: Math.max(0, Math.round((this.#hits * this.meanMs - this.#hitsMs) * 10) / 10),
       tables: this.tables,
       ...(this.reason !== undefined && { reason: this.reason }),
     };

@@ -1,24 +1,23 @@
-/** Executes a pure statement: from the cache if that is safe and likely to save time, and otherwise in the database. */
+/** Executes a pure statement: from the process's results if one is current, and otherwise in the database. */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, raceTimeout } from "../../base/runtime.ts";
-import type { Grant, Lookup } from "../../library/loads/unshared-loads.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
-import { bindReads } from "../analysis/dependencies.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
-import type { CatchUpState } from "../follower.ts";
-import type { Freshness } from "../freshness.ts";
+import { type Freshness, slowError } from "../freshness.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
-import type { AttachedState } from "./catalog.ts";
+import type { Signals } from "../signals.ts";
+import type { AttachedState } from "./attached-follower.ts";
+import type { Budget } from "./budget.ts";
 import type { ClientSession } from "./client-session.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
 import type { Call } from "./hooks.ts";
 import type { IoTurn } from "./io-turn.ts";
-import type { KeyHistory } from "./payoff.ts";
+import type { LocalResults, Result } from "./local-results.ts";
 import { RecentMap } from "./recent-map.ts";
-import { decodeRecording, resultLengthMax } from "./recorded-result.ts";
-import { type CachePlan, lengthMax, type Statement, type Statements } from "./statements.ts";
+import { Recording } from "./recorded-result.ts";
+import { lengthMax, type Statement, type Statements } from "./statements.ts";
 
 export interface StatementRead {
   readonly call: Call;
@@ -27,179 +26,168 @@ export interface StatementRead {
   readonly parameters: readonly Parameter[];
 }
 
-interface RepeatedRead extends StatementRead {
-  /** A digest of the statement and its parameters. */
-  readonly id: string;
-  readonly history: KeyHistory;
+export interface ReaderParts {
+  readonly statements: Statements;
+  readonly results: LocalResults;
+  readonly freshness: Freshness<AttachedState | RingcacheError>;
+  readonly signals: Signals;
+  readonly budget: Budget;
+  readonly warnings: QueryWarnings;
+  readonly turn: IoTurn;
 }
 
-/** The results of the checks that precede a lookup. */
-interface Admission {
+/** A result, or the circumstances under which to store one. */
+interface Lookup {
   readonly state: AttachedState;
   readonly context: Context;
-  readonly plan: CachePlan;
+  readonly result: Result | undefined;
 }
 
-/** The TTL of results only frees memory. Invalidation keeps them current. */
-const ttl = "1h";
-/** A read waits for the cache no longer than this, nor for more than a quarter of its `query_timeout`. */
+/** A read waits no longer than this, nor for more than a quarter of its `query_timeout`. */
 const waitMsMax = 250;
-/** After this long, a result that was too large is measured again. */
-const tooLargeForMs = 60_000;
-const tooLarge = `its result is longer than ${resultLengthMax} characters`;
+/** The longest wait of a miss, and the longest expected wait of a statement that is faster than that. */
+const shortWaitMs = 5;
+/** Longer parameters are replaced by their digest in a key. */
+const keyLengthMax = 200;
 const unreadable = "the session's settings or roles can't be read";
+const catchingUp = "the process is catching up";
+const overBudget = "writes are too frequent for its hits to pay";
+const neverRepeats = "its recent calls had no hits";
 
 export class StatementReader {
   hits = 0;
-  readonly #statements: Statements;
-  readonly #freshness: Freshness<CatchUpState | RingcacheError>;
-  readonly #warnings: QueryWarnings;
+  readonly #parts: ReaderParts;
   readonly #runtime: Runtime;
-  readonly #turn: IoTurn;
-  readonly #keys = new RecentMap<KeyHistory>(25_000);
+  /** The shapes that a context's role is known to be allowed to execute, under one version of the catalog. */
+  readonly #permitted = new RecentMap<true>(5_000);
 
-  constructor(
-    statements: Statements,
-    freshness: Freshness<CatchUpState | RingcacheError>,
-    warnings: QueryWarnings,
-    runtime: Runtime,
-    turn: IoTurn,
-  ) {
-    this.#turn = turn;
-    this.#statements = statements;
-    this.#freshness = freshness;
-    this.#warnings = warnings;
+  constructor(parts: ReaderParts, runtime: Runtime) {
+    this.#parts = parts;
     this.#runtime = runtime;
   }
 
   read(read: StatementRead): void {
-    const { statement, parameters } = read;
+    const { session, statement, parameters } = read;
     if (parameters.reduce((sum, value) => sum + 1 + (value?.length ?? 0), 0) > lengthMax) {
       send(read, `its parameters are longer than ${lengthMax} characters`);
       return;
     }
-    const id = digestOf(statement.id + JSON.stringify(parameters));
-    const history = this.#keys.get(id);
-    const { calls, reason, payoff } = statement.stats;
-    if (history === undefined) {
-      // The first call skips the cache: many statements never repeat, and a miss costs more than a simple query.
-      this.#keys.set(id, { credit: 0, hasMissed: false, tooLargeUntilMs: 0 });
-      send(read, calls === 1 ? "it hasn't been repeated with the same values" : reason);
-    } else if (read.call.queuedAtMs < history.tooLargeUntilMs) send(read, tooLarge);
-    else if (payoff.admits(history, this.#runtime.monotonicMs()))
-      void this.#readThroughCache({ ...read, id, history });
-    else send(read, "its hits don't pay for its misses");
+    const values = JSON.stringify(parameters);
+    const id = statement.id + (values.length > keyLengthMax ? digestOf(values) : values);
+    const isWanted = statement.stats.wantsResult();
+    if (isWanted || this.#parts.results.store.get(session.lastContextId + id) !== undefined)
+      void this.#readThroughCache(read, id, isWanted);
+    else send(read, statement.stats.reason ?? neverRepeats);
   }
 
-  async #readThroughCache(read: RepeatedRead): Promise<void> {
-    const { call, session, statement, history } = read;
+  async #readThroughCache(read: StatementRead, id: string, isWanted: boolean): Promise<void> {
+    const { call, session, statement } = read;
     const { stats } = statement;
     const startMs = this.#runtime.monotonicMs();
-    await this.#turn.next();
-    const admission = await this.#admit(read).catch(() => "its analysis has failed");
-    if (typeof admission === "string") return send(read, admission);
-    const { state, context, plan } = admission;
-    stats.tables = plan.tables;
-    stats.reason = undefined;
-    const found = await this.#lookUp(read, admission);
-    const messages =
-      typeof found === "string" ? decodeRecording(found, session.interceptor.FieldClass) : undefined;
-    state.results.texts.count(messages === undefined ? "misses" : "hits");
-    if (messages === undefined)
-      return typeof found === "object" ? this.#load(read, admission, found) : send(read);
+    await this.#parts.turn.next();
+    const found = await this.#lookUp(read, id).catch(() => "its analysis has failed");
+    if (typeof found === "string") return send(read, found);
+    const { context, result } = found;
+    if (result === undefined) return isWanted ? await this.#load(read, id, found) : send(read);
+    this.#parts.results.recordHit(context.id + id, result);
+    this.#parts.budget.recordHit(stats);
     if (session.isPending(call)) await session.keepAlive.beforeHit(context.keepAliveMs);
     this.hits++;
-    stats.payoff.recordHit(history, stats.fastMs);
     stats.recordHit(this.#runtime.monotonicMs() - startMs);
     // Like a reply from the server, a hit lets the event loop run.
     this.#runtime.soon(() => {
       if (!session.isPending(call)) return;
       session.keepAlive.afterHit(context.keepAliveMs);
-      for (const [name, message] of messages) session.interceptor.deliver(name, message);
+      result.recording.replay(session.interceptor.deliver, session.interceptor.FieldClass);
     });
   }
 
-  /** Checks whether the read may use the cache. If not, returns the reason as a string. */
-  async #admit({ call, session, statement, parameters, history }: RepeatedRead): Promise<Admission | string> {
+  /** A string says why the cache can't be used. */
+  async #lookUp(read: StatementRead, id: string): Promise<Lookup | string> {
+    const { call, session, statement, parameters } = read;
+    const { freshness, budget } = this.#parts;
     if (parameters.some((value) => mayBeRelativeTime(String(value)))) return relativeTimeRefusal;
-    const freshness = this.#freshness;
     const neededMs = freshness.beginRead();
-    if (freshness.asOf(neededMs) === undefined && statement.stats.fastMs > freshness.durationMs)
-      await freshness.wait(neededMs, Math.min(statement.stats.fastMs, this.#waitMsOf(call)));
-    const state: AttachedState | CatchUpState | RingcacheError | undefined =
-      freshness.asOf(neededMs) ?? freshness.failure;
-    if (state instanceof RingcacheError) {
-      this.#warnings.bypassed(state.message);
-      return state.message;
-    }
-    if (state === undefined || !isAttached(state) || !session.isPending(call))
-      return "the process is catching up";
-    const context = await session.context(state, (nowMs) => statement.stats.payoff.charge(history, nowMs));
+    const state = (freshness.isBehind(neededMs) ? freshness.failure : undefined) ?? freshness.state;
+    if (state instanceof RingcacheError) return this.#bypass(state);
+    if (state === undefined || !session.isPending(call)) return catchingUp;
+    const needsProbe = !session.hasContext(state.definitions.version);
+    if (needsProbe && !budget.allows(statement.stats)) return overBudget;
+    const context = await session.context(state);
     if (context === undefined) return unreadable;
+    const first = this.#find(read, id, state, context);
+    if (typeof first === "string" || freshness.asOf(neededMs) === state) return first;
+    const hasResult = first.result !== undefined;
+    // A miss catches up too, or a later reading would outdate its result with a change that the result already shows.
+    if (!hasResult && !this.#parts.signals.areNear && !freshness.isBehind(neededMs)) return first;
+    if (!needsProbe && !budget.allows(statement.stats)) return hasResult ? overBudget : first;
+    const current = await freshness.wait(neededMs, this.#waitMsOf(read, neededMs, hasResult));
+    if (current === slowError) return hasResult ? catchingUp : first;
+    if (current instanceof RingcacheError) return this.#bypass(current);
+    const isSameContext = current.definitions.version === state.definitions.version;
+    return isSameContext ? this.#find(read, id, current, context) : catchingUp;
+  }
+
+  #find(
+    { statement, parameters }: StatementRead,
+    id: string,
+    state: AttachedState,
+    context: Context,
+  ): Lookup | string {
+    const { statements, results } = this.#parts;
     if (context.refusal !== undefined) return context.refusal;
     if (!state.reading.head.origin.startsWith(context.origin))
       return "the connection leads to another database or server";
-    const plan = this.#statements.planOf(statement, state, context);
-    if (typeof plan === "string") return plan;
-    return plan.parameterCount === parameters.length
-      ? { state, context, plan }
-      : "it has the wrong number of parameters";
+    const key = context.id + id;
+    const plan = statements.planOf(statement, state, context, results.store.get(key) !== undefined);
+    if (typeof plan !== "object") return plan ?? { state, context, result: undefined };
+    statement.stats.tables = plan.tables;
+    if (plan.parameterCount !== parameters.length) return "it has the wrong number of parameters";
+    return { state, context, result: results.find(key, state, parameters, plan) };
   }
 
-  #lookUp({ call, id }: RepeatedRead, { state, plan }: Admission): Lookup | Promise<Lookup> {
-    const found = state.results.texts.lookUp(plan.keyPrefix + id);
-    if (typeof found === "string") return found;
-    const waitMs = this.#waitMsOf(call);
-    return raceTimeout(this.#runtime, found, waitMs, () => {
-      void found.then((late) => typeof late === "object" && late.decline());
-      // Further reads don't wait for a cache that may be down, until a catch-up has reached it.
-      this.#freshness.expire();
-      return undefined;
-    });
+  #waitMsOf({ call, statement }: StatementRead, neededMs: number, hasResult: boolean): number {
+    const usefulMs = Math.max(shortWaitMs, hasResult ? statement.stats.fastMs : 0);
+    if (this.#parts.freshness.expectedMs(neededMs) > usefulMs) return 0;
+    const leftMs = call.queuedAtMs + call.timeoutMs / 4 - this.#runtime.monotonicMs();
+    return Math.min(hasResult ? waitMsMax : shortWaitMs, leftMs);
   }
 
-  #waitMsOf({ queuedAtMs, timeoutMs }: Call): number {
-    return Math.max(0, Math.min(waitMsMax, queuedAtMs + timeoutMs / 4 - this.#runtime.monotonicMs()));
+  #bypass({ message }: RingcacheError): string {
+    this.#parts.warnings.bypassed(message);
+    return message;
   }
 
-  /** Executes a miss and stores it after replying. `grant` must predate both the statement and the permit check. */
-  async #load(read: RepeatedRead, { state, context, plan }: Admission, grant: Grant): Promise<void> {
-    const { call, session, statement, parameters, history } = read;
-    if (!session.isPending(call)) return grant.decline();
-    const { results, coverage, tags } = state;
-    statement.stats.payoff.recordMiss(history, this.#runtime.monotonicMs());
-    session.startTiming(statement.stats);
-    const recorded = session.interceptor.record(
-      `SELECT ${context.check.sql}, ${rolesSql}`,
-      statement.text,
-      parameters,
-    );
-    const permitted = results.texts.has(state.permit).catch(() => false);
-    const reply = await recorded;
-    if (reply === "unsent") {
+  /** Executes a miss, and stores its result. */
+  async #load(read: StatementRead, id: string, { state, context }: Lookup): Promise<void> {
+    const { call, session, statement, parameters } = read;
+    const { results, budget, freshness } = this.#parts;
+    const { stats } = statement;
+    if (!session.isPending(call)) return;
+    if (context.check.costMs > 0) {
+      if (!budget.allows(stats)) return send(read, "behind a pooler, its hits don't pay for its misses");
+      budget.spend(context.check.costMs);
+    }
+    // Catch-ups miss a role that is granted and revoked between two of them, so a shape must succeed once with the roles they saw.
+    const permission = statement.shapeId + context.id + state.reading.fingerprint;
+    const checksRoles = this.#permitted.get(permission) === undefined;
+    const [loadedAt, recording] = [results.clock.now, new Recording(stats.columns)];
+    stats.reason = undefined;
+    session.startTiming(stats);
+    const checkSql = `SELECT ${context.check.sql}${checksRoles ? `, ${rolesSql}` : ""}`;
+    const checked = await session.interceptor.record(checkSql, statement.text, parameters, recording);
+    if (checked === undefined) return;
+    if (checked === "unsent") {
       session.distrustContext();
       send(read, unreadable);
-      return grant.decline();
-    }
-    const isPermitted = await permitted;
-    // The roles are compared here because catch-ups miss a privilege that is granted and revoked between two of them.
-    if (!isPermitted || (reply && reply.checked[1] !== state.definitions.roles)) this.#freshness.expire();
-    else if (reply?.checked[0] !== context.check.expected) session.forgetContext();
-    else if (reply.recording.isTooLarge) history.tooLargeUntilMs = call.queuedAtMs + tooLargeForMs;
+    } else if (checksRoles && checked[1] !== state.definitions.roles) freshness.expire();
+    else if (checked[0] !== context.check.expected) session.forgetContext();
     else {
-      const rowTags = coverage.tagsOf(bindReads(plan, parameters), tags, 1);
-      return await grant.store(reply.recording.text, {
-        ttl,
-        jitter: 0.1,
-        tags: [tags.statements, ...rowTags],
-      });
+      this.#permitted.set(permission, true);
+      stats.columns = recording.columns;
+      stats.reason = results.add(context.id + id, recording, loadedAt);
     }
-    grant.decline();
   }
-}
-
-function isAttached(state: CatchUpState): state is AttachedState {
-  return "permit" in state;
 }
 
 /** Sends the statement uncached, with the parameters as serialized earlier: the application may have mutated them since. */

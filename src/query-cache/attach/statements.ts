@@ -8,7 +8,7 @@ import { areOnlyAliases, withNumberedNames } from "../analysis/random-aliases.ts
 import { shapeOf } from "../analysis/shape.ts";
 import { commandOf, skim } from "../analysis/skim.ts";
 import { Syntax } from "../analysis/syntax.ts";
-import type { AttachedState } from "./catalog.ts";
+import type { AttachedState } from "./attached-follower.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
 import { RecentMap } from "./recent-map.ts";
@@ -18,16 +18,12 @@ export interface Statement {
   readonly text: string;
   /** The digest of `text` without comments, and with its random aliases normalized. */
   readonly id: string;
+  readonly shapeId: string;
   readonly syntax: Syntax;
   readonly stats: ShapeStats;
 }
 
-export interface CachePlan extends Dependencies {
-  /** The key prefix of the statement's results: a digest of the context, the definitions and the resolved tables. */
-  readonly keyPrefix: string;
-}
-
-type KnownShape = Pick<Statement, "syntax" | "stats">;
+type KnownShape = Pick<Statement, "shapeId" | "syntax" | "stats">;
 
 /** The maximum length in characters of a cached statement, and separately of its parameters. */
 export const lengthMax = 100_000;
@@ -41,7 +37,7 @@ export class Statements {
   /** The key in `#shapes`, by statement ID. */
   readonly #shapeKeys = new RecentMap<string>(10_000);
   readonly #shapes = new RecentMap<KnownShape>(1_000);
-  readonly #plans = new RecentMap<CachePlan | string>(5_000);
+  readonly #plans = new RecentMap<Dependencies | string>(5_000);
   /** The keys of the long shapes that have occurred. */
   readonly #skimmed = new RecentMap<true>(1_000);
   readonly #mayRename = new RecentMap<boolean>(1_000);
@@ -66,10 +62,18 @@ export class Statements {
       : { text, id, ...known };
   }
 
-  /** The statement's dependencies and key prefix, or a string that says why it can't be cached. */
-  planOf({ text, id }: Statement, state: AttachedState, context: Context): CachePlan | string {
-    const key = id + context.id + state.definitions.version + state.reading.fingerprint;
-    return this.#plans.get(key) ?? this.#plans.set(key, this.#analyze(text, state, context));
+  /** The statement's dependencies, or a string that says why it can't be cached. Undefined if it hasn't been analyzed. */
+  planOf(
+    { text, id }: Statement,
+    state: AttachedState,
+    context: Context,
+    mayAnalyze: boolean,
+  ): Dependencies | string | undefined {
+    const key = id + context.id + state.reading.fingerprint;
+    return (
+      this.#plans.get(key) ??
+      (mayAnalyze ? this.#plans.set(key, this.#analyze(text, state, context)) : undefined)
+    );
   }
 
   busiest(): StatementStatus[] {
@@ -78,13 +82,12 @@ export class Statements {
   }
 
   /** Parses and assesses the exact text, so that the decision to cache never relies on the shape alone. */
-  #analyze(text: string, { coverage, definitions }: AttachedState, context: Context): CachePlan | string {
+  #analyze(text: string, { coverage, definitions }: AttachedState, context: Context): Dependencies | string {
     const tree = this.#parse(text);
-    const found =
+    return (
       definitions.assess(new Syntax(tree)).refusal ??
-      dependenciesOf(tree!, { coverage, definitions, searchPath: context.schemas });
-    if (typeof found === "string") return found;
-    return { ...found, keyPrefix: digestOf(JSON.stringify([context.id, definitions.version, found.tables])) };
+      dependenciesOf(tree!, { coverage, definitions, searchPath: context.schemas })
+    );
   }
 
   #canonicalOf(text: string): string {
@@ -108,7 +111,7 @@ export class Statements {
       const syntax = new Syntax(tree);
       if (tree === undefined) key = id;
       const shown = syntax.isQuery ? abridge(shape.text) : firstWordOf(shape.text);
-      known = this.#shapes.set(key, { syntax, stats: new ShapeStats(ownString(shown)) });
+      known = this.#shapes.set(key, { shapeId: key, syntax, stats: new ShapeStats(ownString(shown)) });
     }
     this.#shapeKeys.set(id, key);
     return known;
@@ -119,8 +122,8 @@ export class Statements {
     const id = ownString(firstWordOf(text));
     const known =
       this.#shapes.get(id) ??
-      this.#shapes.set(id, { syntax: new Syntax(undefined), stats: new ShapeStats(id) });
-    return { text, id, syntax, stats: known.stats };
+      this.#shapes.set(id, { shapeId: id, syntax: new Syntax(undefined), stats: new ShapeStats(id) });
+    return { ...known, text, id, syntax };
   }
 }
 

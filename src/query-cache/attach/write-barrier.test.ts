@@ -3,7 +3,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { Effect } from "../analysis/effect.ts";
 import { WriteBarrier } from "./write-barrier.ts";
 
-test("after one wait has timed out, writes wait only briefly once a second, until a catch-up succeeds", async () => {
+test("after one wait has timed out, writes wait only briefly once a second, until a signal succeeds", async () => {
   let [nowMs, isUp] = [0, false];
   const runtime = {
     ...systemRuntime,
@@ -16,11 +16,16 @@ test("after one wait has timed out, writes wait only briefly once a second, unti
       return { cancel: () => clearImmediate(timer) };
     },
   };
-  const syncRows = () => (isUp ? Promise.resolve() : Promise.reject(new Error("down")));
-  const barrier = new WriteBarrier({ lagMs: Infinity, expire() {}, syncRows } as never, runtime);
+  const signals = { send: () => (isUp ? Promise.resolve() : Promise.reject(new Error("down"))) };
+  const freshness = { lagMs: Infinity, suspend() {} };
+  const backend = { host: { handle: { facts: { featureLevel: Infinity } } } };
+  const barrier = new WriteBarrier(
+    { backend, signals, local: freshness, shared: freshness } as never,
+    runtime,
+  );
   const write = async () => {
     const startMs = nowMs;
-    await barrier.wait(Effect.rows, Infinity);
+    await barrier.wait(Effect.rows, [], Infinity);
     await new Promise(setImmediate);
     return nowMs - startMs;
   };

@@ -1,67 +1,90 @@
-/** Delays a write's reply until its changes are invalidated in all processes. It never fails the write. */
-import type { RingcacheError } from "../../base/errors.ts";
+/** Delays a write's reply until no process can answer from before it. It never fails the write. */
 import { keptAlive, type Runtime, raceTimeout } from "../../base/runtime.ts";
+import type { QueryBackend } from "../../library/query-backend.ts";
 import { Effect } from "../analysis/effect.ts";
-import type { CatchUpState } from "../follower.ts";
-import type { Freshness } from "../freshness.ts";
+import type { Changed, Freshness } from "../freshness.ts";
+import { mayHaveLegacyProcesses } from "../legacy.ts";
+import type { Signals } from "../signals.ts";
+import type { UnloggedTables } from "./unlogged-tables.ts";
 
-/** Just over the default `maxLag`, after which every process sees a write even if its catch-up has failed. */
+/** Just over the default `maxLag`, after which every process sees a write even if its signal has failed. */
 const waitMsMax = 1_010;
 /** In an outage, only one write per `waitMsMax` waits, for this long. More would exhaust the application's pool. */
 const trialMs = 100;
 
+export interface BarrierParts {
+  readonly backend: QueryBackend<unknown>;
+  readonly signals: Signals;
+  readonly unlogged: UnloggedTables;
+  /** The freshness of the results in this process, and of those in the cluster. */
+  readonly local: Freshness<unknown>;
+  readonly shared: Freshness<unknown>;
+}
+
 export class WriteBarrier {
   isClosed = false;
-  readonly #freshness: Freshness<CatchUpState | RingcacheError>;
+  readonly #parts: BarrierParts;
   readonly #runtime: Runtime;
-  /** The start of the first wait that has timed out since the last successful catch-up. */
+  /** The start of the first wait that has timed out since the cluster last answered. */
   #failingSinceMs = Infinity;
   #nextTrialAtMs = 0;
 
-  constructor(freshness: Freshness<CatchUpState | RingcacheError>, runtime: Runtime) {
-    this.#freshness = freshness;
+  constructor(parts: BarrierParts, runtime: Runtime) {
+    this.#parts = parts;
     this.#runtime = runtime;
   }
 
-  /** Whether writes to the database of this name certainly need no catch-up. */
+  /** Whether writes to the database of this name certainly change no result. */
   isOtherDatabase(database: string | undefined): boolean {
-    const { state } = this.#freshness;
     return (
-      !this.isClosed &&
-      database !== undefined &&
-      state !== undefined &&
-      "reading" in state &&
-      state.reading.database !== database
+      !this.isClosed && database !== undefined && (this.#parts.signals.database ?? database) !== database
     );
   }
 
-  /** Waits for a catch-up. If it doesn't succeed in time, this process bypasses the cache until a later one does. */
-  wait(effect: Effect, limitMs: number): Promise<void> | undefined {
+  /** Makes this process catch up before its next hit, because it may have seen a commit. */
+  suspendHits(changed: Changed): void {
+    this.#parts.local.suspend(changed);
+    this.#parts.shared.suspend(changed);
+  }
+
+  /** Tells all processes of a commit, and returns what its reply must wait for. `targets` are the tables that it has named. */
+  wait(effect: Effect, targets: readonly string[], limitMs: number): Promise<void> | undefined {
     if (this.isClosed) return undefined;
+    const { backend, unlogged } = this.#parts;
+    this.suspendHits(effect >= Effect.catalog ? "catalog" : "rows");
+    if (effect >= Effect.catalog) unlogged.freshness.suspend("catalog");
+    const isUnlogged =
+      effect === Effect.write && !mayHaveLegacyProcesses(backend) && unlogged.hasAll(targets);
+    if (isUnlogged === true) return undefined;
     const nowMs = this.#runtime.monotonicMs();
-    const catchUp = effect === Effect.catalog ? this.#freshness.sync() : this.#freshness.syncRows();
     const succeeded = new Promise<void>((resolve) => {
       const onSuccess = (): void => {
         this.#failingSinceMs = Infinity;
         resolve();
       };
-      catchUp.then(onSuccess, () => this.isClosed && resolve());
+      this.#signal(effect, isUnlogged).then(onSuccess, () => this.isClosed && resolve());
     });
     const waitMs = Math.min(limitMs, this.#allowedWaitMs(nowMs));
-    if (waitMs <= 0) {
-      this.#freshness.expire();
-      return undefined;
-    }
+    if (waitMs <= 0) return undefined;
     const giveUp = (): void => {
       this.#failingSinceMs = Math.min(this.#failingSinceMs, nowMs);
-      this.#freshness.expire();
     };
     return keptAlive(this.#runtime, raceTimeout(this.#runtime, succeeded, waitMs, giveUp));
   }
 
+  async #signal(effect: Effect, isUnlogged: false | Promise<boolean>): Promise<void> {
+    const { backend, signals, local, shared } = this.#parts;
+    if (await isUnlogged) return;
+    const isRows = effect < Effect.catalog;
+    await signals.send(isRows ? "rows" : "catalog");
+    if (mayHaveLegacyProcesses(backend)) await (isRows ? shared.syncRows() : shared.sync());
+    // The next statement is assessed with the new definitions.
+    if (effect === Effect.ddl) await local.sync().catch(() => {});
+  }
+
   #allowedWaitMs(nowMs: number): number {
     // A catch-up that a read has started also ends an outage.
-    if (nowMs - this.#freshness.lagMs > this.#failingSinceMs) this.#failingSinceMs = Infinity;
+    if (nowMs - this.#parts.local.lagMs > this.#failingSinceMs) this.#failingSinceMs = Infinity;
     if (this.#failingSinceMs === Infinity) return waitMsMax;
     if (nowMs < this.#nextTrialAtMs) return 0;
     this.#nextTrialAtMs = nowMs + waitMsMax;

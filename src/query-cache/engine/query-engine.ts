@@ -15,12 +15,15 @@ import { install, uninstall } from "../install.ts";
 import { Objects } from "../objects.ts";
 import { QueryReader } from "../query-reader.ts";
 import { bypassWarning, QueryWarnings } from "../query-warnings.ts";
+import { SharedPosition } from "../shared-position.ts";
+import { Signals, SignalWatcher } from "../signals.ts";
 import type { WatchedTables } from "../tables.ts";
 
 interface Settings {
   readonly target: PostgresTarget;
   readonly tables: WatchedTables;
   readonly maxLagMs: number;
+  readonly sizeBytesMax: number;
 }
 
 const catchUpTimeoutMs = 5_000;
@@ -35,6 +38,10 @@ export class QueryEngine {
   readonly objects: Objects;
   readonly database: Database;
   readonly log: ChangeLog;
+  readonly signals: Signals;
+  readonly maxLagMs: number;
+  readonly sizeBytesMax: number;
+  /** These two serve `getOrSet`. An attachment has its own. */
   readonly follower: Follower;
   readonly freshness: Freshness<CatchUpState | RingcacheError>;
   readonly warnings: QueryWarnings;
@@ -56,7 +63,7 @@ export class QueryEngine {
 
   private constructor(
     backend: QueryBackend<Cache>,
-    { target, tables, maxLagMs }: Settings,
+    { target, tables, maxLagMs, sizeBytesMax }: Settings,
     id: string | undefined,
   ) {
     this.id = id;
@@ -67,13 +74,16 @@ export class QueryEngine {
     this.objects = new Objects(target.schema);
     this.database = new Database(target, this.#runtime, catchUpTimeoutMs);
     this.log = new ChangeLog(this.database, this.objects, tables);
-    this.follower = new Follower(backend, this.log, target.schema, tables);
-    this.freshness = new Freshness(
-      { complete: (isSync) => this.#catchUp(isSync), rows: () => this.follower.catchUpOnRows() },
-      this.#runtime,
-      maxLagMs,
-    );
+    this.signals = new Signals(backend, this.log, target.schema);
+    this.maxLagMs = maxLagMs;
+    this.sizeBytesMax = sizeBytesMax;
     this.warnings = new QueryWarnings(backend.host, target.location);
+    this.follower = new Follower(this, new SharedPosition(backend));
+    const watcher = new SignalWatcher(this.signals, {
+      rows: () => this.freshness.suspend("rows"),
+      catalog: () => this.freshness.suspend("catalog"),
+    });
+    this.freshness = new Freshness(this.follower, watcher, this.#runtime, maxLagMs);
     this.reader = new QueryReader(backend, this.freshness, this.warnings);
     backend.host.queryCaches.add(this);
   }
@@ -93,7 +103,7 @@ export class QueryEngine {
   }
 
   sync(): Promise<void> {
-    return keptAlive(this.#runtime, this.freshness.sync());
+    return keptAlive(this.#runtime, this.#sync());
   }
 
   install(): Promise<void> {
@@ -105,15 +115,22 @@ export class QueryEngine {
   }
 
   status(): QueryCacheStatus {
-    const { state, failure, lagMs } = this.freshness;
+    const attachment = this.#attachment;
+    const own = attachment === undefined || attachment.isClosed || this.reader.isUsed ? [this] : [];
+    const used = attachment === undefined ? own : [attachment, ...own];
+    const { state, failure, lagMs } = used
+      .map(({ freshness }) => freshness)
+      .sort((a, b) => a.lagMs - b.lagMs)[0]!;
+    const total = (figure: "invalidations" | "resets"): number =>
+      used.reduce((sum, { follower }) => sum + follower[figure], 0);
     const coverage = state instanceof RingcacheError ? undefined : state?.coverage;
     const errors =
       state instanceof RingcacheError ? [state] : (coverage?.gaps.map(({ error }) => error) ?? []);
     return {
       database: this.target.location,
       ...(state !== undefined && { lag_ms: Math.round(lagMs) }),
-      invalidations: this.follower.invalidations,
-      resets: this.follower.resets,
+      invalidations: total("invalidations"),
+      resets: total("resets"),
       bypassed_reads: this.warnings.bypassedReads,
       warnings: (failure === undefined ? errors : [failure])
         .map(({ message }) => bypassWarning(message))
@@ -135,10 +152,10 @@ export class QueryEngine {
     return keptAlive(this.#runtime, this.database.close());
   }
 
-  async #catchUp(isSync: boolean): Promise<CatchUpState | RingcacheError> {
-    const state = await (this.#attachment?.catalog ?? this.follower).catchUp(isSync);
-    if ("coverage" in state) for (const problem of state.coverage.warnings) this.warnings.degraded(problem);
-    return state;
+  /** The results in the cluster are invalidated here, so that the readers of `getOrSet` need not catch up. */
+  async #sync(): Promise<void> {
+    await Promise.all([this.freshness.sync(), this.signals.send("sync")]);
+    if (this.#attachment?.isClosed === false) await this.#attachment.freshness.sync();
   }
 
   /** Runs DDL on a connection of its own, so that catch-ups continue while it waits for locks. */

@@ -20,6 +20,8 @@ export interface QueryCacheStatus {
   readonly warnings: readonly string[];
   /** The totals of all statements seen. Present only after `attach`. */
   readonly attached?: { readonly calls: number; readonly hits: number };
+  /** The results that `attach` holds in this process, and the estimate of their size that `maxMemory` limits. */
+  readonly results?: { readonly count: number; readonly memory_bytes: number };
   /** The 50 busiest statements, most calls first. Present only after `attach`. */
   readonly statements?: readonly StatementStatus[];
 }
@@ -90,5 +92,13 @@ export const queryMetrics: readonly Metric<Statuses>[] = [
     labels: ["database"],
     advice: "The dashboard and `queries.status()` say why a statement isn't cached.",
     read: byDatabase(({ attached }) => attached?.hits),
+  },
+  {
+    name: "ringcache_query_memory_bytes",
+    type: "gauge",
+    help: "Memory of the results that `attach` holds in this process.",
+    labels: ["database"],
+    advice: "If it stays near the query cache's `maxMemory` and the hit rate is low, raise that.",
+    read: byDatabase(({ results }) => results?.memory_bytes),
   },
 ];

@@ -7,7 +7,7 @@ import { runInNewContext } from "node:vm";
 import * as sharedPg from "pg";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { queryCache } from "../../../src/adapters/postgres.ts";
-import { TextResults } from "../../../src/library/query-backend.ts";
+import { Signals } from "../../../src/query-cache/signals.ts";
 import { expectCached, useServer } from "../shop.ts";
 import { attach, bySeven, copyOfPg } from "./application.ts";
 
@@ -193,7 +193,6 @@ test("a read doesn't wait for another caller's load, and a load that a write ove
   const app = await attach(shop);
   const slow = await app.connect();
   await app.cached("TABLE categories", slow);
-  await app.rows(bySeven);
   slow.connection.stream.pause();
   const loading = app.rows(bySeven, slow);
   await vi.waitFor(() => expect(slow.connection.stream.readableLength).toBeGreaterThan(0), 10_000);
@@ -204,13 +203,15 @@ test("a read doesn't wait for another caller's load, and a load that a write ove
   expect(await app.cached(bySeven)).toEqual([{ price: 11 }]);
 });
 
-test("a lookup that hangs falls back to the database, unless the connection ends meanwhile", async () => {
+test("a hit whose signals can't be read falls back to the database, unless the connection ends meanwhile", async () => {
   const app = await attach(await empty());
   await app.cached(bySeven);
-  const spy = vi.spyOn(TextResults.prototype, "lookUp").mockReturnValue(new Promise(() => {}));
+  const spy = vi.spyOn(Signals.prototype, "read");
   onTestFinished(() => spy.mockRestore());
-  expect(await app.rows(bySeven)).toEqual([{ price: 10 }]);
-  await app.queries.sync();
+  spy.mockReturnValueOnce(new Promise(() => {}));
+  expect(await app.isHit(bySeven)).toBe(false);
+  expect(await app.cached(bySeven)).toEqual([{ price: 10 }]);
+  spy.mockReturnValueOnce(new Promise(() => {}));
   await Promise.all([expect(app.rows(bySeven)).rejects.toThrow("Connection terminated"), app.client.end()]);
 });
 
@@ -229,7 +230,7 @@ test("a query waits for the ping that follows a hit, and end() doesn't", async (
   }
 });
 
-test("results inherit no defaults, and pass through a custom serializer", async () => {
+test("results inherit no defaults, and never reach the cluster", async () => {
   const shop = await empty();
   const encode = vi.fn((value: unknown) => Buffer.from(JSON.stringify(value)).reverse());
   const serializer = { encode, decode: (bytes: Buffer) => JSON.parse(String(Buffer.from(bytes).reverse())) };
@@ -241,7 +242,7 @@ test("results inherit no defaults, and pass through a custom serializer", async 
   await app.cached(bySeven);
   await cache.invalidateTag("a");
   expect(await app.isHit(bySeven)).toBe(true);
-  expect(encode).toHaveBeenCalledWith(expect.stringContaining("price"));
+  expect(encode).not.toHaveBeenCalled();
 });
 
 test("close() restores pg, even during statements, and attaching twice changes nothing", async () => {

@@ -111,7 +111,7 @@ test.for([
     await shop.admin("CREATE EXTENSION pg_trgm; ALTER FUNCTION similarity_op IMMUTABLE");
     const app = await attach(shop);
     const similar = "SELECT name FROM categories WHERE name % 'teaspoons'";
-    await app.rows("SET pg_trgm.similarity_threshold = 0.3");
+    await app.rows("SET pg_trgm.similarity_threshold = 0.3; SELECT show_limit()");
     await app.rows("UPDATE categories SET name = 'tee' WHERE id = 1");
     expect(await app.cached(similar)).toEqual([]);
     const other = await app.connect({ options });
@@ -135,7 +135,7 @@ test("statements bypass the cache with a warning if the settings of an extension
   const shop = await empty();
   await shop.admin("CREATE EXTENSION pg_trgm; REVOKE EXECUTE ON FUNCTION fmgr_c_validator FROM PUBLIC");
   const app = await attach(shop);
-  await app.expectRefused(bySeven, "catching up");
+  await app.expectRefused(bySeven, "fmgr_c_validator");
   await app.expectRefused("SELECT now() FROM products", "function now");
   expect(shop.warnings.join()).toContain("permission denied for function fmgr_c_validator");
 });

@@ -5,6 +5,8 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { queryCache } from "../../../src/adapters/postgres.ts";
 import { sharedCache } from "../../../src/index.ts";
 import { Follower } from "../../../src/query-cache/follower.ts";
+import { Freshness } from "../../../src/query-cache/freshness.ts";
+import { Signals } from "../../../src/query-cache/signals.ts";
 import { freePort } from "../../support/free-port.ts";
 import { useServer } from "../shop.ts";
 import { attach, bySeven, copyOfPg } from "./application.ts";
@@ -25,15 +27,12 @@ async function twoProcesses() {
   return { shop, writer, reader };
 }
 
-function spyOnCatchUps() {
-  const spies = {
-    full: vi.spyOn(Follower.prototype, "catchUp"),
-    rows: vi.spyOn(Follower.prototype, "catchUpOnRows"),
-  };
-  onTestFinished(() => {
-    for (const spy of Object.values(spies)) spy.mockRestore();
-  });
-  return spies;
+function spyOnSignals() {
+  const send = vi.spyOn(Signals.prototype, "send");
+  onTestFinished(() => send.mockRestore());
+  /** The signals since the previous call. */
+  const sent = () => send.mock.calls.splice(0).map(([signal]) => signal);
+  return { send, sent };
 }
 
 test.for(
@@ -98,10 +97,13 @@ test("a write that commits after its query_timeout is seen by the time of the cl
   await vi.waitFor(async () => expect(await reader.rows(bySeven)).toEqual([{ price: 11 }]), 10_000);
 });
 
-test("plain DML skips the catalog unless the log has an unknown table, and reads wait for no catch-up", async () => {
-  const { shop, writer } = await twoProcesses();
-  const { full, rows } = spyOnCatchUps();
-  const counts = () => [full.mock.calls.filter(([isSync]) => isSync).length, rows.mock.calls.length];
+test("only a commit sends a signal, and it neither waits for a catch-up nor needs the catalog", async () => {
+  const { shop, writer, reader } = await twoProcesses();
+  await writer.cached(bySeven);
+  const { sent } = spyOnSignals();
+  const spies = (["catchUp", "catchUpOnRows"] as const).map((name) => vi.spyOn(Follower.prototype, name));
+  onTestFinished(() => void spies.map((spy) => spy.mockRestore()));
+  const counts = () => [sent(), ...spies.map(({ mock }) => mock.calls.length)];
   for (const sql of [
     "SELECT now(), count(*) FROM orders",
     "BEGIN",
@@ -112,9 +114,11 @@ test("plain DML skips the catalog unless the log has an unknown table, and reads
     "ROLLBACK",
   ])
     await writer.rows(sql);
-  expect(counts()).toEqual([0, 0]);
+  expect(counts()).toEqual([[], 0, 0]);
   for (const sql of ["BEGIN", update, update, "COMMIT"]) await writer.rows(sql);
-  expect(counts()).toEqual([0, 1]);
+  expect(counts()).toEqual([["rows"], 0, 0]);
+  expect(await reader.cached(bySeven)).toEqual([{ price: 11 }]);
+  expect(counts()).toEqual([[], 0, 1]);
   const later = await attach(shop, { tables: ["orders"] });
   await later.cached("TABLE orders");
   await writer.rows("INSERT INTO orders VALUES (1)");
@@ -125,7 +129,7 @@ test("long statements that never repeat aren't parsed, and queries and writes am
   const shop = await empty();
   await shop.sql("CREATE TABLE events (id int, name text, body jsonb)");
   const app = await attach(shop);
-  const [{ full }, parse] = [spyOnCatchUps(), vi.spyOn(JSON, "parse")];
+  const [{ send }, parse] = [spyOnSignals(), vi.spyOn(JSON, "parse")];
   onTestFinished(() => parse.mockRestore());
   const rowsOf = (n: number) =>
     Array.from(
@@ -140,7 +144,7 @@ test("long statements that never repeat aren't parsed, and queries and writes am
       `SELECT count(*) FROM (VALUES ${rowsOf(n)}) v`,
     ])
       await app.rows(sql);
-  const syncs = () => full.mock.calls.filter(([isSync]) => isSync).length;
+  const syncs = () => send.mock.calls.filter(([signal]) => signal === "catalog").length;
   const parses = () => parse.mock.calls.filter(([json]) => json.includes('"stmts"')).length;
   expect([parses(), syncs()]).toEqual([0, 0]);
   await app.rows(`SELECT * INTO copied FROM (VALUES ${rowsOf(2)}) v`);
@@ -149,18 +153,13 @@ test("long statements that never repeat aren't parsed, and queries and writes am
   await app.cached(`SELECT count(*) FROM products, (VALUES ${rowsOf(2)}) v`);
 });
 
-test("other connections keep getting hits while a committed write waits for its catch-up", async () => {
+test("other connections keep getting hits while a committed write waits for its signal", async () => {
   const app = await attach(await empty());
   const other = await app.connect();
   await app.cached(bySeven, other);
-  const { rows } = spyOnCatchUps();
+  const { send } = spyOnSignals();
   const isHit = new Promise((resolve) =>
-    rows.mockImplementationOnce(() =>
-      app
-        .isHit(bySeven, other)
-        .then(resolve)
-        .then(() => false),
-    ),
+    send.mockImplementationOnce(() => app.isHit(bySeven, other).then(resolve).then(String)),
   );
   await app.rows("UPDATE categories SET name = name RETURNING id");
   expect(await isHit).toBe(true);
@@ -182,21 +181,18 @@ test("another writer's commit and DDL show within maxLag, although the process k
 });
 
 test.for([
-  { name: "fails", catchUp: () => Promise.reject(new Error("down")), query_timeout: undefined },
-  { name: "hangs", catchUp: () => new Promise<never>(() => {}), query_timeout: undefined },
-  { name: "would outlast query_timeout", catchUp: () => new Promise<never>(() => {}), query_timeout: 950 },
-])(
-  "a write succeeds and its process reads it although the catch-up $name",
-  async ({ catchUp, query_timeout }) => {
-    const app = await attach(await empty());
-    await app.cached(bySeven);
-    for (const spy of Object.values(spyOnCatchUps())) spy.mockImplementation(catchUp);
-    expect(await app.client.query({ text: update, query_timeout } as { text: string })).toMatchObject({
-      rowCount: 1,
-    });
-    expect(await app.rows(bySeven, await app.connect())).toEqual([{ price: 11 }]);
-  },
-);
+  { name: "fails", send: () => Promise.reject(new Error("down")), query_timeout: undefined },
+  { name: "hangs", send: () => new Promise<never>(() => {}), query_timeout: undefined },
+  { name: "would outlast query_timeout", send: () => new Promise<never>(() => {}), query_timeout: 950 },
+])("a write succeeds and its process reads it although its signal $name", async ({ send, query_timeout }) => {
+  const app = await attach(await empty());
+  await app.cached(bySeven);
+  spyOnSignals().send.mockImplementation(send);
+  expect(await app.client.query({ text: update, query_timeout } as { text: string })).toMatchObject({
+    rowCount: 1,
+  });
+  expect(await app.rows(bySeven, await app.connect())).toEqual([{ price: 11 }]);
+});
 
 test("with the cache down, the application reads and writes as without it", async () => {
   const shop = await empty();
@@ -208,10 +204,116 @@ test("with the cache down, the application reads and writes as without it", asyn
   await queries.attach(pg);
   const pool = new pg.Pool({ connectionString: shop.urlFor() });
   onTestFinished(() => pool.end());
-  // If each write waited for its catch-up, this would exceed the test's timeout.
+  // If each write waited for its signal, this would exceed the test's timeout.
   for (let price = 0; price < 500; price++) {
     await pool.query("UPDATE products SET price = $1", [price]);
     expect((await pool.query(bySeven)).rows).toEqual([{ price }]);
   }
   await vi.waitFor(() => expect(queries.status().warnings.join()).toContain("without the cache"), 20_000);
 });
+
+const insert = "INSERT INTO events (id) VALUES (1)";
+const repricing = `CREATE FUNCTION repricing() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN ${update}; RETURN NULL; END';
+  CREATE TRIGGER repricing AFTER INSERT ON events EXECUTE FUNCTION repricing()`;
+
+/** Two processes, one of which has found that its writes to `events` need no signal. */
+async function withUnloggedTable() {
+  const processes = await twoProcesses();
+  await processes.shop.sql(`CREATE TABLE events (id int CHECK (id > 0), n bigserial PRIMARY KEY, at timestamptz DEFAULT now(),
+    token uuid DEFAULT gen_random_uuid(), category int REFERENCES categories, tags text[])`);
+  const { sent } = spyOnSignals();
+  const isSilent = (sql = insert) =>
+    Promise.resolve(sent())
+      .then(() => processes.writer.rows(sql))
+      .then(() => sent().length === 0);
+  await expect.poll(() => isSilent(), { timeout: 30_000 }).toBe(true);
+  return { ...processes, isSilent };
+}
+
+test("a write to a table without triggers sends no signal, unless its transaction writes another", async () => {
+  const { writer, reader, isSilent } = await withUnloggedTable();
+  for (const script of [
+    ["BEGIN", "UPDATE products SET price = price + 1", insert, "COMMIT"],
+    [`WITH changed AS (UPDATE products SET price = price + 1) ${insert}`],
+    [
+      "SET standard_conforming_strings = off",
+      `${insert} RETURNING '\\' -- '; UPDATE products SET price = price + 1`,
+    ],
+  ]) {
+    const [{ price }] = await reader.cached(bySeven);
+    await expect.poll(() => isSilent(), { timeout: 30_000 }).toBe(true);
+    for (const sql of script) await writer.rows(sql);
+    expect(await reader.rows(bySeven), script.join()).toEqual([{ price: price + 1 }]);
+  }
+});
+
+test.for([
+  ["a trigger", repricing, insert],
+  ["a rule", "CREATE RULE repricing AS ON INSERT TO events DO ALSO SELECT reprice()", insert],
+  ["a default", "ALTER TABLE events ALTER category SET DEFAULT reprice()", insert],
+  ["a constraint", "ALTER TABLE events ADD CHECK (reprice() = 1) NOT VALID", insert],
+  [
+    "a domain",
+    "CREATE DOMAIN d AS int; ALTER TABLE events ADD d d; ALTER DOMAIN d SET DEFAULT reprice()",
+    insert,
+  ],
+  ["a cast", "CREATE DOMAIN d AS int CHECK (reprice() = 1)", `${insert} RETURNING id::d`],
+  [
+    "a policy",
+    "ALTER TABLE events ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON events USING (reprice() = 1)",
+    insert,
+  ],
+  [
+    "a child",
+    `CREATE TABLE child (CHECK (id < 2 OR reprice() = 1)) INHERITS (events); INSERT INTO child VALUES (1)`,
+    "UPDATE events SET id = 2",
+  ],
+  [
+    "a cascade",
+    "INSERT INTO events (n) VALUES (-10), (-11); ALTER TABLE events ADD p int UNIQUE; UPDATE events SET p = -n WHERE n = -10; ALTER TABLE products ADD FOREIGN KEY (price) REFERENCES events (p) ON UPDATE CASCADE NOT VALID",
+    "UPDATE events SET p = 11 WHERE p = 10",
+  ],
+  [
+    "a view of the same name",
+    "CREATE SCHEMA app; CREATE VIEW app.events AS TABLE products",
+    "UPDATE events SET price = 11",
+  ],
+] as const)(
+  "a write to an unlisted table is seen at once if it changes a listed one through %s",
+  async ([, ddl, write]) => {
+    const { writer, reader, isSilent } = await withUnloggedTable();
+    await reader.rows(ddl);
+    // Later writes use what the writer has read of the new catalog.
+    for (let round = 0; round < 3; round++) {
+      await writer.rows("UPDATE products SET price = 10 WHERE id = 7; UPDATE categories SET name = name");
+      expect(await reader.cached(bySeven)).toEqual([{ price: 10 }]);
+      expect(await isSilent(write)).toBe(false);
+      expect(await reader.rows(bySeven)).toEqual([{ price: 11 }]);
+      if (write.includes("p = 11")) await writer.rows("UPDATE events SET p = 10 WHERE p = 11");
+    }
+  },
+);
+
+test.for(["attach", "getOrSet"])(
+  "a table that a migration has just given triggers is cached by %s only once its writers know",
+  async (api) => {
+    const { shop, writer, isSilent } = await withUnloggedTable();
+    const queries = shop.open({ tables: { events: [] } });
+    const pg = copyOfPg();
+    const pool = new pg.Pool({ connectionString: shop.urlFor() });
+    onTestFinished(() => pool.end());
+    const count = async () => (await pool.query("SELECT count(*)::int FROM events")).rows[0].count;
+    const read =
+      api === "attach" ? count : () => queries.getOrSet("n", count, { ttl: "1h", reads: { events: true } });
+    // No time seems to pass, so only a signal can end what the writer has read of the catalog.
+    const clock = vi.spyOn(Freshness.prototype, "beginRead");
+    await expect.poll(() => isSilent(), { timeout: 30_000 }).toBe(true);
+    clock.mockReturnValue(0);
+    onTestFinished(() => clock.mockRestore());
+    await shop.sql(queries.installSql());
+    if (api === "attach") await queries.attach(pg);
+    const before = await read();
+    await writer.rows(insert);
+    expect(await read()).toBe(before + 1);
+  },
+);

@@ -79,7 +79,6 @@ export class RequestServer {
     for (const reading of namespaces) Object.assign(this.#handle.namespaces.of(reading.namespace), reading);
     if (this.#near === undefined) return;
     const { publisher, reader } = this.#near;
-    reader.hits = namespaces.reduce((sum, { nearHits }) => sum + nearHits, 0);
     const sources = new Map<number, Source | undefined>();
     for (const [i, partition] of partitions.entries()) {
       if (!sources.has(partition)) sources.set(partition, reader.sourceOf(partition));

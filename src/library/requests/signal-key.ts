@@ -1,0 +1,50 @@
+/** A key through which a process tells all others that something has changed. Only whether its value is new has a meaning. */
+import { unrestorableTag } from "../../cache/keyspace/unrestorable-tag.ts";
+import { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
+import { Codec } from "../encoding/codec.ts";
+import { Detail } from "../near/near-entry.ts";
+import type { Host } from "./host.ts";
+import { read } from "./reading.ts";
+import { Scope } from "./scope.ts";
+
+/** Keys expire so that unused ones don't accumulate. */
+const ttl = "7d";
+const rules = { isAlwaysAdmitted: true };
+
+export class SignalKey {
+  readonly #name: string;
+  readonly #near: Scope<unknown>;
+  readonly #remote: Scope<unknown>;
+
+  constructor(host: Host, prefix: string, name: string, mayBeEvicted: boolean) {
+    // These reads aren't the application's, so no report counts them.
+    const options = { prefix, codec: new Codec({ serializer: "string" }), counts: new NamespaceCounts("") };
+    const policy = { evict: mayBeEvicted, failFast: true };
+    this.#name = name;
+    this.#near = new Scope(host, { ...options, policy });
+    this.#remote = new Scope(host, { ...options, policy: { ...policy, near: false } });
+  }
+
+  /** Whether a near cache can hold the value. Writes don't wait for an eventual one, which therefore isn't used. */
+  get isNear(): boolean {
+    return this.#near.host.handle.near?.options.isEventual === false;
+  }
+
+  /** The current value, if that needs no request. */
+  peek(): string | undefined {
+    const entry = this.isNear ? this.#near.findNear(this.#name, Detail.value) : undefined;
+    return entry && (this.#near.near!.valueIn(entry, undefined) as string | undefined);
+  }
+
+  async read(): Promise<string | undefined> {
+    return (await read(this.isNear ? this.#near : this.#remote, this.#name, undefined, rules)) as string;
+  }
+
+  /** Sets and returns a random value. A counter could repeat a value after it has been lost. */
+  async change(): Promise<string> {
+    const scope = this.#remote;
+    const value = scope.host.runtime.randomBytes(12).toString("base64");
+    const put = scope.put({ ttl, tags: [unrestorableTag] }, "set");
+    return await scope.store(scope.key(this.#name), scope.codec.encode(value), put, () => value);
+  }
+}

@@ -1,0 +1,74 @@
+/** The catch-ups of an attached driver, which also keep the definitions current. */
+import { RingcacheError } from "../../base/errors.ts";
+import { Feature } from "../../config/features.ts";
+import { sqlStateOf } from "../../coordination/postgres/errors.ts";
+import { Definitions } from "../analysis/definitions.ts";
+import { definitionsSql, extensionSettingsSql } from "../analysis/definitions-sql.ts";
+import type { Database } from "../database.ts";
+import { type CatchUpState, Follower, type FollowerParts, type Position, upgradeError } from "../follower.ts";
+import { mayHaveLegacyProcesses } from "../legacy.ts";
+
+export interface AttachedState extends CatchUpState {
+  readonly definitions: Definitions;
+  /** The names of the extensions' settings that a session can change. */
+  readonly extensionSettings: readonly string[];
+}
+
+export interface CatalogParts extends FollowerParts {
+  readonly database: Database;
+}
+
+export class AttachedFollower extends Follower {
+  /** The latest definitions, kept to tell reads from writes even while the cache is unavailable. */
+  definitions: Definitions | undefined;
+  readonly #parts: CatalogParts;
+  #extensionSettings: { readonly version: string; readonly names: readonly string[] } | undefined;
+
+  constructor(parts: CatalogParts, position: Position) {
+    super(parts, position);
+    this.#parts = parts;
+  }
+
+  /** Needs only the database. Never rejects. */
+  async loadFirstDefinitions(): Promise<void> {
+    this.definitions ??= await this.#load().catch(() => undefined);
+  }
+
+  override async catchUp(_isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {
+    const isLegacy = mayHaveLegacyProcesses(this.#parts.backend);
+    const state = await super.catchUp(false);
+    if (state instanceof RingcacheError) return state;
+    const attached = await this.#addDefinitions(state).catch((error: RingcacheError) => error);
+    if (isLegacy) return upgradeError("attach needs", Feature.localResults);
+    if (attached !== undefined) return attached;
+    if (mayRepeat) return await this.catchUp(false, false);
+    return new RingcacheError("DATABASE_UNAVAILABLE", "functions, types or roles are being changed");
+  }
+
+  /** Undefined if they have changed since the reading. */
+  async #addDefinitions(state: CatchUpState): Promise<AttachedState | undefined> {
+    if (state.reading.definitions !== this.definitions?.version) this.definitions = await this.#load();
+    const { definitions } = this;
+    if (state.reading.definitions !== definitions.version) return undefined;
+    if (this.#extensionSettings?.version !== definitions.version) {
+      const names = await Promise.all(definitions.libraries.map((oid) => this.#settingsOfLibrary(oid)));
+      this.#extensionSettings = { version: definitions.version, names: [...new Set(names.flat())] };
+    }
+    return { ...state, definitions, extensionSettings: this.#extensionSettings.names };
+  }
+
+  async #load(): Promise<Definitions> {
+    const row = await this.#parts.database.query(definitionsSql(this.#parts.objects));
+    return new Definitions(JSON.parse(row!.json!));
+  }
+
+  async #settingsOfLibrary(functionOid: string): Promise<string[]> {
+    try {
+      return JSON.parse((await this.#parts.database.query(extensionSettingsSql(functionOid)))!.json!);
+    } catch (error) {
+      // The application can't use a library either that is missing, incompatible, or must be preloaded.
+      if (/^(58P01|42883|XX000|55000|0A000|22023)$/.test(sqlStateOf((error as Error).cause))) return [];
+      throw error;
+    }
+  }
+}

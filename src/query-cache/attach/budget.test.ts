@@ -1,0 +1,26 @@
+import { expect, test } from "vitest";
+import { systemRuntime } from "../../base/runtime.ts";
+import { Budget } from "./budget.ts";
+import { ShapeStats } from "./shape-stats.ts";
+
+/** The share of 100,000 calls that hit, if each run of `callsPerWrite` calls needs extra work of 2 ms. */
+function hitShare(statementMs: number, callsPerWrite: number): number {
+  let [nowMs, hits, isCurrent] = [0, 0, false];
+  const budget = new Budget({ ...systemRuntime, monotonicMs: () => nowMs });
+  const stats = new ShapeStats("");
+  stats.recordExecution(statementMs);
+  for (let call = 0; call < 100_000; call++, nowMs += statementMs) {
+    if (call % callsPerWrite === 0) isCurrent = false;
+    if (!isCurrent && budget.allows(stats)) [isCurrent] = [true, budget.spend(2)];
+    if (!isCurrent) continue;
+    budget.recordHit(stats);
+    hits++;
+  }
+  return hits / 100_000;
+}
+
+test("extra work is done only where hits repay it", () => {
+  expect(hitShare(0.2, 1)).toBeLessThan(0.01);
+  expect(hitShare(0.2, 25)).toBe(1);
+  expect(hitShare(10, 1)).toBe(1);
+});

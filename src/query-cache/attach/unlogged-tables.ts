@@ -1,0 +1,39 @@
+/** Finds the tables whose writes can't change any result, and so need no signal. */
+import type { Runtime } from "../../base/runtime.ts";
+import { unloggedTablesSql } from "../analysis/definitions-sql.ts";
+import type { Database } from "../database.ts";
+import { Freshness } from "../freshness.ts";
+import { type Signals, SignalWatcher } from "../signals.ts";
+
+/** For this long, a write may miss a trigger that another writer has added without a signal. */
+const lifeMs = 1_000;
+const namesMax = 1_000;
+
+export class UnloggedTables {
+  readonly freshness: Freshness<ReadonlySet<string>>;
+  /** The targets of this process's writes. */
+  readonly #names = new Set<string>();
+
+  constructor(database: Database, signals: Signals, runtime: Runtime) {
+    const catchUp = async (): Promise<ReadonlySet<string>> =>
+      new Set(JSON.parse((await database.query(unloggedTablesSql(this.#names)))!.json!));
+    const suspend = (): void => this.freshness.suspend("catalog");
+    const watcher = new SignalWatcher(signals, { catalog: suspend, sync: suspend });
+    this.freshness = new Freshness({ catchUp }, watcher, runtime, lifeMs);
+  }
+
+  /** Call it after the commit, because a process that starts to cache one of `targets` sends a signal first. Never rejects. */
+  hasAll(targets: readonly string[]): boolean | Promise<boolean> {
+    const { freshness } = this;
+    const areIn = (state: unknown): boolean =>
+      state instanceof Set && targets.every((name) => state.has(name));
+    const added = targets.filter((name) => !this.#names.has(name) && this.#names.size < namesMax);
+    for (const name of added) this.#names.add(name);
+    if (added.length > 0) freshness.expire();
+    // Writes to watched tables cause no further checks.
+    else if (freshness.state !== undefined && !areIn(freshness.state)) return false;
+    const neededMs = freshness.beginRead();
+    if (freshness.isBehind(neededMs)) return false;
+    return areIn(freshness.asOf(neededMs)) || freshness.wait(neededMs, lifeMs).then(areIn);
+  }
+}

@@ -1,0 +1,35 @@
+/** The position of the results in the cluster, which all processes advance together. */
+import { unrestorableTag } from "../cache/keyspace/unrestorable-tag.ts";
+import type { Cache } from "../library/cache.ts";
+import type { QueryBackend } from "../library/query-backend.ts";
+import type { Advance, Cursor } from "./cursor.ts";
+import { cursorKeyOf, type Position } from "./follower.ts";
+import { revokePermits } from "./legacy.ts";
+import type { Tags } from "./tags.ts";
+
+/** Cursors expire so that those of earlier generations don't accumulate. */
+const cursorTtl = "7d";
+
+export class SharedPosition implements Position {
+  readonly #backend: QueryBackend<Cache>;
+
+  constructor(backend: QueryBackend<Cache>) {
+    this.#backend = backend;
+  }
+
+  cursorOf(generation: string): Promise<Cursor | undefined> {
+    return this.#backend.cursors.get<Cursor>(cursorKeyOf(generation));
+  }
+
+  async invalidate({ invalidated, isCatalogChanged }: Omit<Advance, "next">, tags: Tags): Promise<void> {
+    if (isCatalogChanged) await revokePermits(this.#backend, tags);
+    if (invalidated.length > 0) await this.#backend.cursors.invalidateTag(invalidated);
+  }
+
+  async store(generation: string, cursor: Cursor): Promise<void> {
+    await this.#backend.cursors.set(cursorKeyOf(generation), cursor, {
+      ttl: cursorTtl,
+      tags: [unrestorableTag],
+    });
+  }
+}
