@@ -69,4 +69,6 @@ for (const name of names.length > 0 ? names : Object.keys(published)) {
     .map(({ case: title, value, baseline, ratio, unit }) => [title, [value, baseline, ratio, unit]]);
   results.runs[name] = { args, cases: Object.fromEntries(cases) };
   writeFileSync(file, `${JSON.stringify(results, null, 2)}\n`);
+  // The formatter can't follow in the npm script, because npm passes the names to the script's last command.
+  execFileSync(join(root, "node_modules", ".bin", "biome"), ["format", "--write", file], { cwd: root });
 }
