@@ -6,12 +6,15 @@
  * round is therefore a number of requests, which only approximates `--seconds`. An error fails the run, and so does a
  * response that differs between the sides in a scenario without writes.
  *
- * `--only` matches "write catch-up", or an application and a scenario, as in "Payload, repeated reads".
+ * `--only` matches an application and a scenario, as in "Payload, repeated reads", or a case that needs neither
+ * application: "unlisted writes", "write catch-up", "background cost" and "parser memory".
  * The first run installs and seeds the applications in `.artefacts/bench-vendure` and `.artefacts/bench-payload`.
  */
-import { measureCatchUp } from "./applications/catch-up.mjs";
+import { measureBackgroundCost, measureCatchUp } from "./applications/catch-up.mjs";
+import { measureParserMemory } from "./applications/parser-memory.mjs";
 import { payload } from "./applications/payload-requests.mjs";
 import { measureApplication } from "./applications/scenarios.mjs";
+import { measureUnlistedWrites } from "./applications/unlisted-writes.mjs";
 import { vendure } from "./applications/vendure-requests.mjs";
 
 /** @typedef {{ rounds: number, seconds: number, warmUpSeconds: number, only: RegExp, printsStatements: boolean }} Plan */
@@ -19,8 +22,12 @@ import { vendure } from "./applications/vendure-requests.mjs";
 /** @param {Plan} plan */
 export async function run(plan) {
   return [
+    // First, because too few hits on a busy machine fail the run.
+    ...(await measureBackgroundCost(plan)),
     ...(await measureApplication(vendure, plan)),
     ...(await measureApplication(payload, plan)),
+    ...(await measureUnlistedWrites(plan)),
     ...(await measureCatchUp(plan)),
+    ...(await measureParserMemory(plan)),
   ];
 }

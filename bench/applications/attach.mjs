@@ -1,10 +1,10 @@
-/** A preload for `node --import` that caches the queries on all of an application's tables. */
+/** A preload for `node --import` that caches the queries on all tables of the schema `public`. */
 import { createRequire } from "node:module";
 import { sharedCache } from "ringcache";
 import { queryCache } from "ringcache/postgres";
 import { serve } from "../support/serve.mjs";
 
-const { DATABASE_URL: url, COORDINATION_URL: coordination } = process.env;
+const { DATABASE_URL: url, COORDINATION_URL: coordination, DEFERS_ATTACH: defersAttach } = process.env;
 // The application's own copy.
 const pg = createRequire(process.argv[1])("pg");
 
@@ -17,6 +17,11 @@ const cache = sharedCache({ coordination });
 await cache.bindToProcess();
 const queries = queryCache(cache, { url, tables: rows.map((row) => row.tablename) });
 await queries.install();
-await queries.attach(pg);
+if (!defersAttach) await queries.attach(pg);
 
-serve({ status: () => cache.status(), queryStatus: () => queries.status() });
+serve({
+  status: () => cache.status(),
+  queryStatus: () => queries.status(),
+  sync: () => queries.sync(),
+  attach: () => queries.attach(pg),
+});

@@ -6,11 +6,11 @@ import { postgresCpuMicros, startPostgres } from "../support/postgres.mjs";
 import { freePort, startNats, startWorker } from "../support/processes.mjs";
 import { say } from "../support/progress.mjs";
 import { statusSettled } from "../support/settle.mjs";
-import { restore } from "./install.mjs";
 
 /**
  * @typedef {(stop: () => unknown) => void} Defer
  * @typedef {ReturnType<typeof startWorker> & { port: number }} Worker
+ * @typedef {import("../support/postgres.mjs").PostgresServer} PostgresServer
  * @typedef {Awaited<ReturnType<typeof deploy>>} Deployment
  */
 
@@ -33,9 +33,9 @@ function ready(worker) {
   });
 }
 
-/** @type {(options: { program: string, count: number, url: string, isAttached: boolean }, defer: Defer) => Promise<Worker[]>} */
-export async function startWorkers({ program, count, url, isAttached }, defer) {
-  const env = { NODE_ENV: "production", DATABASE_URL: url };
+/** @type {(options: { program: string, count: number, url: string, isAttached: boolean, variables?: Record<string, string> }, defer: Defer) => Promise<Worker[]>} */
+export async function startWorkers({ program, count, url, isAttached, variables }, defer) {
+  const env = { ...variables, NODE_ENV: "production", DATABASE_URL: url };
   const execArgv = ["--import", import.meta.resolve("../support/serve.mjs")];
   if (isAttached) {
     const nats = await startNats();
@@ -77,24 +77,24 @@ async function startDelayProxy(url, defer) {
 }
 
 /**
- * Starts one side of a comparison: a seeded database and two workers.
+ * Starts one side of a comparison: a seeded database and its workers.
  *
- * @param {{ program: string, dump: string, isAttached: boolean, isDelayed: boolean }} options
+ * @param {{ program: string, count: number, seed: (postgres: PostgresServer) => Promise<unknown>, isAttached: boolean, isDelayed?: boolean }} options
  * @param {Defer} defer
  */
-export async function deploy({ program, dump, isAttached, isDelayed }, defer) {
+export async function deploy({ program, count, seed, isAttached, isDelayed }, defer) {
   const postgres = await startPostgres([
     "shared_buffers = 128MB",
     "shared_preload_libraries = pg_stat_statements",
   ]);
   defer(() => postgres.stop());
-  await restore(postgres, dump);
+  await seed(postgres);
   const admin = await postgres.admin("postgres");
   defer(() => admin.end());
   await admin.query("CREATE EXTENSION pg_stat_statements");
   const url = isDelayed ? await startDelayProxy(postgres.url, defer) : postgres.url;
   return {
-    workers: await startWorkers({ program, count: 2, url, isAttached }, defer),
+    workers: await startWorkers({ program, count, url, isAttached }, defer),
     database: { cpuMicros: () => postgresCpuMicros(postgres) },
     /** Includes ringcache's own statements, except those inside triggers. */
     async countStatements() {

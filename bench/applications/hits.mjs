@@ -1,6 +1,13 @@
 import { sum } from "../support/compare.mjs";
 import { say } from "../support/progress.mjs";
 
+/** @type {(workers: import("./deployment.mjs").Worker[]) => Promise<{ hits: number, calls: number }>} Totals since `attach`. */
+export async function countHits(workers) {
+  const statuses = await Promise.all(workers.map((worker) => worker.call("queryStatus")));
+  const total = (field) => sum(statuses.map(({ attached }) => attached[field]));
+  return { hits: total("hits"), calls: total("calls") };
+}
+
 /**
  * Prints the attached workers' hits during `work` to stderr. `--statements` adds each worker's busiest statements
  * since it started, as lines of JSON.
@@ -12,15 +19,14 @@ import { say } from "../support/progress.mjs";
  * @param {() => Promise<T>} work
  */
 export async function reportingHits(name, workers, plan, work) {
-  const statuses = () => Promise.all(workers.map((worker) => worker.call("queryStatus")));
-  const before = await statuses();
+  const before = await countHits(workers);
   const result = await work();
-  const after = await statuses();
-  const added = (field) => sum(after.map(({ attached }, i) => attached[field] - before[i].attached[field]));
-  say(`${name}: ${added("hits")} hits in ${added("calls")} statements, including the warm-up`);
+  const { hits, calls } = await countHits(workers);
+  say(`${name}: ${hits - before.hits} hits in ${calls - before.calls} statements, including the warm-up`);
   if (plan.printsStatements) {
-    for (const [worker, { statements }] of after.entries())
-      for (const statement of statements) say(JSON.stringify({ worker, ...statement }));
+    for (const [i, worker] of workers.entries())
+      for (const statement of (await worker.call("queryStatus")).statements)
+        say(JSON.stringify({ worker: i, ...statement }));
   }
   return result;
 }

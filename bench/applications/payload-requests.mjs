@@ -9,6 +9,8 @@ export const payload = {
   name: "Payload",
   perSecond: 200,
   latencyTarget: 0.7,
+  // A speed-up of 1.05.
+  zipfLatencyTarget: 0.952,
   reads: [
     (id) => get(`posts/${id}`),
     (id) => get(`posts?where[slug][equals]=post-${id}&limit=1&depth=1`),

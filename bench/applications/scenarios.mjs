@@ -3,18 +3,19 @@ import { compare, measure, sum } from "../support/compare.mjs";
 import { zipfKeys } from "../support/eviction-workloads.mjs";
 import { deploy, withCleanup } from "./deployment.mjs";
 import { reportingHits } from "./hits.mjs";
-import { install, itemCount } from "./install.mjs";
+import { install, itemCount, restore } from "./install.mjs";
 import { sendAll } from "./load.mjs";
 
 /**
  * @typedef {import("./load.mjs").Request} Request
  * @typedef {import("../applications.mjs").Plan} Plan
- * @typedef {import("./deployment.mjs").Deployment & { authorization: string }} Side
+ * @typedef {import("./deployment.mjs").Deployment & { authorization?: string }} Side
  *
  * @typedef {object} Application
  * @property {string} name
  * @property {number} perSecond A round's requests for each of `--seconds`.
  * @property {number} latencyTarget The ratio for repeated reads.
+ * @property {number} zipfLatencyTarget The ratio for Zipf reads from a local database.
  * @property {((id: number) => Request)[]} reads Typical requests of a visitor who looks at this product or post.
  * @property {(id: number, absentId: number) => Request} lookUp Selects by both IDs, without relations.
  * @property {(page: number) => Request} recentlyUpdated
@@ -41,14 +42,14 @@ const figures = {
 };
 
 /** @type {(application: Application) => Scenario[]} Writes come last, because their timestamps differ between the sides. */
-function scenariosOf({ reads, lookUp, recentlyUpdated, latencyTarget }) {
+function scenariosOf({ reads, lookUp, recentlyUpdated, latencyTarget, zipfLatencyTarget }) {
   const zipf = {
     read: (i, zipfId) => reads[i % reads.length](zipfId),
     writeEvery: 100,
     inFlight: 1,
     targets: { mean: 1, p99: null, serverCpuMicros: null, messages: null },
   };
-  const worstCase = { inFlight: 8, targets: { perSecond: 0.9, messages: null } };
+  const worstCase = (perSecond) => ({ inFlight: 8, targets: { perSecond, messages: null } });
   return [
     {
       name: "repeated reads",
@@ -56,10 +57,10 @@ function scenariosOf({ reads, lookUp, recentlyUpdated, latencyTarget }) {
       inFlight: 1,
       targets: { mean: latencyTarget, p99: null, serverCpuMicros: 0.2, messages: null, rssMegabytes: null },
     },
-    { ...worstCase, name: "unique keys", read: (i) => lookUp(1 + (i % itemCount), itemCount + 1 + i) },
-    { ...zipf, name: "Zipf, local" },
+    { ...worstCase(0.97), name: "unique keys", read: (i) => lookUp(1 + (i % itemCount), itemCount + 1 + i) },
+    { ...zipf, name: "Zipf, local", targets: { ...zipf.targets, mean: zipfLatencyTarget } },
     // Each page is read once between two writes.
-    { ...worstCase, name: "changing table", read: (i) => recentlyUpdated(i % 10), writeEvery: 10 },
+    { ...worstCase(0.9), name: "changing table", read: (i) => recentlyUpdated(i % 10), writeEvery: 10 },
     { ...zipf, name: "Zipf, 1 ms delay", isDelayed: true },
   ];
 }
@@ -102,7 +103,7 @@ function assertSameResponses({ attached, plain }) {
 }
 
 /** @type {(application: Application, scenario: Scenario, sides: Record<"attached" | "plain", Side>, plan: Plan) => Promise<object[]>} */
-async function measureScenario(application, scenario, sides, plan) {
+export async function measureScenario(application, scenario, sides, plan) {
   const name = `${application.name}, ${scenario.name}`;
   const subjects = {
     attached: subjectOf(application, scenario, sides.attached),
@@ -126,10 +127,11 @@ export async function measureApplication(application, plan) {
   for (const isDelayed of [false, true]) {
     const scenarios = selected.filter((scenario) => Boolean(scenario.isDelayed) === isDelayed);
     if (scenarios.length === 0) continue;
-    const installed = await install(application.name.toLowerCase());
+    const { program, dump } = await install(application.name.toLowerCase());
+    const seed = (postgres) => restore(postgres, dump);
     await withCleanup(async (defer) => {
       const start = async (isAttached) => {
-        const deployment = await deploy({ ...installed, isAttached, isDelayed }, defer);
+        const deployment = await deploy({ program, count: 2, seed, isAttached, isDelayed }, defer);
         return { ...deployment, authorization: await application.logIn(deployment.workers[0].port) };
       };
       const sides = { attached: await start(true), plain: await start(false) };

@@ -29,6 +29,8 @@ export const vendure = {
   name: "Vendure",
   perSecond: 100,
   latencyTarget: 0.5,
+  // A speed-up of 1.1.
+  zipfLatencyTarget: 0.909,
   reads: [
     (id) =>
       product(`description variants { ${variant} options { name } } facetValues { name facet { name } }`, {

@@ -125,14 +125,19 @@ export const blocks: Labels = {
     { "Mean latency": "mean latency", "p99 latency": "p99 latency", "Database CPU time": "database CPU" },
     (name) => ratioText(ratioOf("applications", name)),
   ),
-  "uncachable queries": comparison(
-    "applications",
-    ["Requests a second", "With ringcache", "Without"],
-    inBothApplications({
-      "Keys never repeat": "unique keys: throughput",
-      "10% writes": "changing table: throughput",
+  "uncachable queries": [
+    comparison("applications", ["Requests a second", "With ringcache", "Without"], {
+      ...inBothApplications({
+        "Keys never repeat": "unique keys: throughput",
+        "10% writes": "changing table: throughput",
+      }),
+      "Eight workers that write an unlisted table": "node:http, unlisted writes: throughput",
     }),
-  ),
+    [
+      `With 100 tables and ten commits a second, eight processes that only get hits add ${figure(caseOf("applications", "background cost")[0])}% of a core to the database's load.`,
+      `With 300 statement shapes, \`attach\` adds ${figure(caseOf("applications", "parser memory")[0])} MB to a process's RSS.`,
+    ].join("\n"),
+  ].join("\n\n"),
   triggers: [
     comparison("query-cache", ["Updated rows a second", "With triggers", "Without"], {
       "Single rows, 1 connection": "single-row updates, one connection: over no triggers",
