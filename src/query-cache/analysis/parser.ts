@@ -25,8 +25,9 @@ const retainedBytesMax = 48 * 1024 * 1024;
 
 /** Rejects if WebAssembly is unavailable, as with `node --jitless`, or its memory can't be reserved. */
 export async function loadParser(): Promise<Parse> {
+  // The binary fits in one chunk. Many small ones would be copied, and stay resident after they are freed.
   const compiled = await WebAssembly.compile(
-    brotliDecompressSync(Buffer.from(parserProgram().binary, "base64")),
+    brotliDecompressSync(Buffer.from(parserProgram().binary, "base64"), { chunkSize: 2 * 1024 * 1024 }),
   );
   let instance: Instance | undefined = createInstance(compiled);
   return (sql) => {
