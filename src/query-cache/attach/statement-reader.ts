@@ -139,7 +139,10 @@ export class StatementReader {
     if (!state.reading.head.origin.startsWith(context.origin))
       return "the connection leads to another database or server";
     const key = context.id + id;
-    const plan = statements.planOf(statement, state, context, results.store.get(key) !== undefined);
+    // For a parameter without any values, `pg` gets another error than a miss would.
+    const mayAnalyze =
+      results.store.get(key) !== undefined || (parameters.length === 0 && /\$\d/.test(statement.text));
+    const plan = statements.planOf(statement, state, context, mayAnalyze);
     if (typeof plan !== "object") return plan ?? { state, context, result: undefined };
     statement.stats.tables = plan.tables;
     if (plan.parameterCount !== parameters.length) return "it has the wrong number of parameters";

@@ -7,7 +7,7 @@ import type { Cache } from "../../../src/index.ts";
 import { ChangeLog } from "../../../src/query-cache/change-log.ts";
 import { entryPoints } from "../../support/entry-points.ts";
 import { seven, useServer } from "../shop.ts";
-import { attach, bySeven } from "./application.ts";
+import { type Application, attach, bySeven } from "./application.ts";
 
 const { empty } = useServer();
 const byId = (id: number) => ({ text: "SELECT price FROM products WHERE id = $1", values: [id] });
@@ -74,7 +74,7 @@ test.for([
 
 test("processes share one check of the catalog, need none while nothing commits, and still see DDL within maxLag", async () => {
   const shop = await empty();
-  const apps = [];
+  const apps: Application[] = [];
   for (let i = 0; i < 4; i++) apps.push(await attach(shop, { maxLag: "2s" }));
   const spies = (["read", "readRows"] as const).map((name) => vi.spyOn(ChangeLog.prototype, name));
   onTestFinished(() => void spies.map((spy) => spy.mockRestore()));
