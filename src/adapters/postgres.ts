@@ -1,5 +1,6 @@
 /** `ringcache/postgres`: cached queries that PostgreSQL invalidates. `docs/contributing/internals/query-cache.md` describes the mechanism. */
 import { described, requireFunction, requireOptions } from "../config/options.ts";
+import { thisRelease } from "../config/release.ts";
 import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import type { Cache } from "../library/cache.ts";
 import type { FactoryContext } from "../library/loads/factory-call.ts";
@@ -73,7 +74,8 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   /** Use `queryCache` instead of calling this. */
   constructor(cache: Cache, options: QueryCacheOptions<T | TableNames>) {
     const backend: QueryBackend<Cache> =
-      Object(cache)[queryBackendMethod]?.() ?? invalid(`queryCache needs a cache, not ${described(cache)}`);
+      Object(cache)[queryBackendMethod]?.(thisRelease.level) ??
+      invalid(`queryCache needs a cache, not ${described(cache)}`);
     requireOptions(options, ["url", "tables", "maxLag", "maxMemory"], "queryCache", "{ url, tables }");
     const { url, tables, maxLag = 1, maxMemory = "64mb" } = options;
     if (typeof url !== "string")

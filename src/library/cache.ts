@@ -40,6 +40,7 @@ import {
   type QueryBackend,
   QueryResults,
   queryBackendMethod,
+  requireSignals,
   scopeIdOf,
   signalKeyOf,
 } from "./query-backend.ts";
@@ -79,7 +80,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
       },
     });
     Object.defineProperty(Cache.prototype, queryBackendMethod, {
-      value(this: Cache): QueryBackend<Cache> {
+      value(this: Cache, level?: number): QueryBackend<Cache> {
+        requireSignals(level);
         const { host } = this.#scope;
         const cursors = new Cache(host, cursorScope());
         return {

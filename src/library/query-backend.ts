@@ -1,5 +1,5 @@
 /** The internal operations that a cache provides to `ringcache/postgres`. */
-import type { RingcacheError } from "../base/errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
 import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
@@ -23,6 +23,15 @@ export interface QueryBackend<Cursors> {
   resultsOf(sourceId: string): QueryResults;
   /** See {@link signalKeyOf}. Absent like `scopeId`. */
   signalKeyOf?(name: string, endsWithResults: boolean): Pick<SignalKey, keyof SignalKey>;
+}
+
+/** An earlier copy of `ringcache/postgres` passes no feature level. It would neither send signals nor keep the cluster from relying on them. */
+export function requireSignals(level: number | undefined): void {
+  if (level === undefined)
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      "ringcache/postgres is from an earlier release than this cache: see `npm ls ringcache`",
+    );
 }
 
 /** Equal for caches that store results alike. A hot reload creates a new serializer, which has the same code. */

@@ -65,9 +65,9 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
   async catchUp(isSync: boolean): Promise<CatchUpState | RingcacheError> {
     const { backend, log, signals, objects } = this.#parts;
     const { cursor, reading } = await this.#read();
+    await signals.announce(reading);
     if (reading === undefined) return await this.#withoutLog(isSync);
     const tags = new Tags(reading.database, objects.schema);
-    await signals.announce(reading);
     // Writers must be listed before the invalidation, which then covers any that have ended since the reading.
     const writers = await log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
     const { next, ...changes } = advance(cursor, reading, writers, tags, isSync);

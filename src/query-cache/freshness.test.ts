@@ -174,3 +174,12 @@ test("a read that waits during a suspension of rows starts no complete catch-up"
   rowRuns[0]!(true);
   expect([await waiting, runs.length, rowRuns.length]).toEqual(["a", 1, 1]);
 });
+
+test("a change of the catalog counts for a read that began before it was noticed", async () => {
+  const { clock, freshness, finish } = await setUp();
+  await finish("a");
+  const neededMs = freshness.beginRead();
+  clock.nowMs = 10;
+  freshness.suspend("catalog");
+  expect(freshness.asOf(neededMs)).toBeUndefined();
+});

@@ -100,7 +100,7 @@ export class Freshness<State> {
 
   /** Whether a catch-up is needed, whatever the signals say. */
   isBehind(neededMs: number): boolean {
-    return this.#asOfMs.catalog < neededMs || this.#asOfMs.rows < this.#suspendedAtMs.rows;
+    return this.#needsCheck(neededMs) || this.#asOfMs.rows < this.#suspendedAtMs.rows;
   }
 
   /** The state, if a read may use it without any request. */
@@ -110,7 +110,7 @@ export class Freshness<State> {
 
   /** How long {@link wait} is likely to take, apart from a reading of the log. */
   expectedMs(neededMs: number): number {
-    return this.#asOfMs.catalog >= neededMs ? 0 : this.#durationMs[this.#mustCheck ? "check" : "refresh"];
+    return this.#needsCheck(neededMs) ? this.#durationMs[this.#mustCheck ? "check" : "refresh"] : 0;
   }
 
   /** Reads the signals and catches up as needed, waiting for at most `limitMs`. In an outage, returns the error at once. */
@@ -139,6 +139,11 @@ export class Freshness<State> {
   /** Like {@link sync} for commits that have changed only rows. It doesn't count towards `maxLag`. */
   syncRows(): Promise<void> {
     return this.#rows.request();
+  }
+
+  /** A signal from before the read may have been noticed only since {@link beginRead}. */
+  #needsCheck(neededMs: number): boolean {
+    return this.#asOfMs.catalog < Math.max(neededMs, this.#suspendedAtMs.catalog);
   }
 
   get #mustCheck(): boolean {

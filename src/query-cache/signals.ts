@@ -55,10 +55,14 @@ export class Signals {
     return this.#sends.get(signal)!.request();
   }
 
-  /** Must precede caching under a reading's catalog. Its triggers may be news to a writer, which sends no signal for their tables. */
-  async announce({ database, fingerprint }: LogReading): Promise<void> {
+  /**
+   * Sends `catalog` if the reading's catalog is new to this process, which must wait for that before it caches. A writer may know
+   * nothing of its triggers, and a reader nothing of their removal. `reading` is undefined without a log.
+   */
+  async announce(reading: LogReading | undefined): Promise<void> {
+    const { database = this.database!, fingerprint = "no log" } = reading ?? {};
     if (database !== this.database) this.#follow(database);
-    if (fingerprint !== this.#announcedFingerprint) await this.send("sync");
+    if (fingerprint !== this.#announcedFingerprint) await this.send("catalog");
     this.#announcedFingerprint = fingerprint;
   }
 

@@ -56,8 +56,8 @@ test.each([
   const other = open({ tables: { categories: [] } });
   await sql(migration);
   // `queries` hasn't noticed yet, and the process that writes doesn't list the table.
+  await expectCached(queries);
   for (let round = 0; round < 2; round++) {
-    await expectCached(queries);
     await sql(update);
     await other.sync();
     expect(await loads(queries)).toBe(true);

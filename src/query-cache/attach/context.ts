@@ -55,11 +55,11 @@ const contextSql = (extensionSettings: readonly string[]): string => `(WITH show
     WHERE split_part(name, '.', 1) NOT IN (SELECT split_part(name, '.', 1) FROM shown WHERE name LIKE '%.%')) settings
   WHERE source NOT IN ('default', 'override') AND name !~ '${ignoredSettings}')`;
 
-/** Checks a direct connection's context: apart from its own statements, only a configuration reload changes settings. */
-const reloadSql = "pg_catalog.pg_conf_load_time()";
+/** Checks a direct connection's context. Apart from its own statements, only a reload or access to a schema changes it. */
+const directCheckSql = "pg_catalog.concat(pg_catalog.pg_conf_load_time(), pg_catalog.current_schemas(true))";
 
 export function probeSql(extensionSettings: readonly string[]): string {
-  return `SELECT ${contextSql(extensionSettings)}, ${reloadSql}, pg_catalog.pg_backend_pid(),
+  return `SELECT ${contextSql(extensionSettings)}, ${directCheckSql}, pg_catalog.pg_backend_pid(),
     date_part('epoch', current_setting('idle_session_timeout', true)::interval) * 1000`;
 }
 
@@ -70,7 +70,7 @@ export function contextOf(
   { definitions, extensionSettings }: AttachedState,
   probeMs: number,
 ): Context {
-  const [json, reloadedAt, pid, idleTimeoutMs] = row as [string, string, string, string | null];
+  const [json, checked, pid, idleTimeoutMs] = row as [string, string, string, string | null];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;
   const isPooled = pid !== String(announcedPid);
   return {
@@ -81,7 +81,7 @@ export function contextOf(
       (isPooled && is_altered ? "the session has changed its role or settings behind a pooler" : undefined),
     check: isPooled
       ? { sql: contextSql(extensionSettings), expected: json, costMs: probeMs }
-      : { sql: reloadSql, expected: reloadedAt, costMs: 0 },
+      : { sql: directCheckSql, expected: checked, costMs: 0 },
     keepAliveMs: Math.min(
       keepAliveMsMax[isPooled ? "pooled" : "direct"],
       Number(idleTimeoutMs) / 2 || Infinity,

@@ -60,7 +60,7 @@ export class LocalResults {
     if (result === undefined || this.#runtime.monotonicMs() >= result.expiresAtMs) return undefined;
     const { coverage, tags, reading } = state;
     if (result.analysis?.fingerprint !== reading.fingerprint) {
-      const all = coverage.tagsOf(bindReads(plan, parameters), tags, 0);
+      const all = [tags.statements, ...coverage.tagsOf(bindReads(plan, parameters), tags, 1)];
       const analysis = { fingerprint: reading.fingerprint, tags: all, checkedAt: result.loadedAt };
       result = { ...result, analysis, sizeBytes: result.recording.sizeBytes + tagBytes * all.length };
       this.store.set(key, result, false);

@@ -239,6 +239,36 @@ test("a role that is granted and revoked between two catch-ups leaves no rows in
   await expect(app.rows(bySeven, other)).rejects.toThrow("permission denied");
 });
 
+test("a role that opens a schema between two catch-ups leaves none of its rows in the cache", async () => {
+  const shop = await empty();
+  await shop.sql(`${tenant}; GRANT SELECT ON products TO other`);
+  await shop.admin("ALTER ROLE other INHERIT");
+  const app = await attach(shop);
+  const other = await app.connect({
+    connectionString: shop.urlFor("other"),
+    options: "-c search_path=tenant,public",
+  });
+  await app.cached(bySeven.replace("7", "8"), other);
+  await shop.admin("GRANT app TO other");
+  expect(await app.rows(bySeven, other)).toEqual([{ price: 99 }]);
+  await shop.admin("REVOKE app FROM other");
+  await app.queries.sync();
+  expect(await app.rows(bySeven, other)).toEqual([{ price: 10 }]);
+});
+
+test("a table that hides another for a while leaves none of its rows in the cache", async () => {
+  const shop = await empty();
+  await shop.sql("CREATE SCHEMA app");
+  const app = await attach(shop, { tables: ["public.products"] });
+  await app.cached("TABLE products");
+  await shop.sql("CREATE TABLE app.products AS SELECT 7 AS id, 99 AS price");
+  expect(await app.rows(bySeven)).toEqual([{ price: 99 }]);
+  await app.queries.sync();
+  await shop.sql("DROP TABLE app.products");
+  await app.queries.sync();
+  expect(await app.rows(bySeven)).toEqual([{ price: 10 }]);
+});
+
 test("SET ROLE leaves the previous role's results behind", async () => {
   const shop = await empty();
   await shop.admin("CREATE ROLE guest ROLE app");

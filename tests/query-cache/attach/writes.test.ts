@@ -8,7 +8,7 @@ import { Follower } from "../../../src/query-cache/follower.ts";
 import { Freshness } from "../../../src/query-cache/freshness.ts";
 import { Signals } from "../../../src/query-cache/signals.ts";
 import { freePort } from "../../support/free-port.ts";
-import { useServer } from "../shop.ts";
+import { seven, useServer } from "../shop.ts";
 import { attach, bySeven, copyOfPg } from "./application.ts";
 
 const { empty } = useServer({ settings: ["max_prepared_transactions = 2"] });
@@ -315,5 +315,19 @@ test.for(["attach", "getOrSet"])(
     const before = await read();
     await writer.rows(insert);
     expect(await read()).toBe(before + 1);
+  },
+);
+
+test.for([["products"], undefined])(
+  "getOrSet sees a write after another process has uninstalled %s",
+  async (tables) => {
+    const { shop, writer } = await twoProcesses();
+    const read = () => shop.queries.getOrSet("seven", () => shop.sql(bySeven), { ttl: "1h", reads: seven });
+    await read();
+    await writer.queries.uninstall(tables);
+    for (let price = 11; price < 15; price++) {
+      await writer.rows(`UPDATE products SET price = ${price}`);
+      expect(await read()).toEqual([{ price }]);
+    }
   },
 );
