@@ -62,6 +62,19 @@ const isReplicated = `(EXISTS (SELECT FROM pg_replication_origin WHERE roname !~
   AND EXISTS (SELECT FROM pg_extension WHERE extname IN ('pglogical', 'spock', 'bdr', 'pgactive') AND 0 IS DISTINCT FROM
     (SELECT pg_relation_size(oid) FROM pg_class WHERE relnamespace = extnamespace AND relname = 'subscription' AND relkind = 'r')))`;
 
+const tableVersionSql = "c.oid, ' ', c.xmin, ' ', relnamespace::regnamespace";
+
+/** Expressions for the versions of what belongs to the tables whose OID equals `table`. Cursors store their values for one table. */
+function partsVersionSql(table: string): string {
+  return `ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = ${table} AND attnum > 0 ORDER BY attrelid, attnum),
+    ARRAY(SELECT xmin FROM ${enumLabelsSql(`SELECT atttypid FROM pg_attribute WHERE attrelid = ${table} AND attnum > 0 AND atttypid >= 16384`)} ORDER BY oid),
+    ARRAY(SELECT (oid, xmin) FROM pg_trigger WHERE tgrelid = ${table} AND NOT tgisinternal ORDER BY oid),
+    ARRAY(SELECT f FROM functions f WHERE oid = ANY (ARRAY(SELECT tgfoid FROM pg_trigger WHERE tgrelid = ${table})) ORDER BY oid),
+    ARRAY(SELECT (inhrelid, xmin) FROM pg_inherits WHERE inhparent = ${table} OR inhrelid = ${table} ORDER BY inhrelid, inhparent),
+    ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = ${table} ORDER BY oid),
+    EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = ${table}), (TABLE replication)`;
+}
+
 /**
  * The WITH clause for {@link fingerprintSql} and {@link tablesSql}. It covers the tables with triggers, whoever installed them,
  * and those in `sqlNames`. Row versions reveal a change that has been undone, such as disabling a trigger for one update.
@@ -72,22 +85,17 @@ export function catalogSql(objects: Objects, sqlNames: readonly string[]): strin
     replication AS MATERIALIZED (SELECT ${isReplicated}),
     triggers AS (${triggersSql(objects)}),
     functions AS MATERIALIZED (SELECT p.oid, p.xmin, ${objects.isWorking} AS is_working
-      FROM pg_proc p WHERE p.oid = ANY (ARRAY(SELECT tgfoid FROM triggers))),
-    versions AS (SELECT c.oid, ${digest(`concat(c.oid, ' ', c.xmin, ' ', relnamespace::regnamespace,
-        ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 ORDER BY attnum),
-        ARRAY(SELECT xmin FROM ${enumLabelsSql("SELECT atttypid FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= 16384")} ORDER BY oid),
-        ARRAY(SELECT (oid, xmin) FROM pg_trigger WHERE tgrelid = c.oid AND NOT tgisinternal ORDER BY oid),
-        ARRAY(SELECT f FROM functions f WHERE oid = ANY (ARRAY(SELECT tgfoid FROM pg_trigger WHERE tgrelid = c.oid)) ORDER BY oid),
-        ARRAY(SELECT (inhrelid, xmin) FROM pg_inherits WHERE inhparent = c.oid OR inhrelid = c.oid ORDER BY inhrelid, inhparent),
-        ARRAY(SELECT xmin FROM pg_policy WHERE polrelid = c.oid ORDER BY oid),
-        EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = c.oid), (TABLE replication))`)} AS version
-      FROM pg_class c WHERE c.oid = ANY (ARRAY(SELECT tgrelid FROM triggers UNION SELECT oid FROM requested)))`;
+      FROM pg_proc p WHERE p.oid = ANY (ARRAY(SELECT DISTINCT tgfoid FROM triggers))),
+    relations AS MATERIALIZED (SELECT tgrelid AS oid FROM triggers UNION SELECT oid FROM requested),
+    versions AS (SELECT c.oid, ${digest(`concat(${tableVersionSql}, ${partsVersionSql("c.oid")})`)} AS version
+      FROM pg_class c WHERE c.oid = ANY (ARRAY(TABLE relations)))`;
 }
 
-/** An expression that changes whenever the result of {@link tablesSql} does, and is cheaper. */
-export const fingerprintSql: string = digest(
-  "concat(current_schema(), ARRAY(SELECT oid FROM requested), ARRAY(SELECT version FROM versions ORDER BY oid))",
-);
+/** An expression that changes whenever the result of {@link tablesSql} does. It is cheaper, because it reads each catalog once. */
+export const fingerprintSql: string = digest(`concat(current_schema(), ARRAY(SELECT oid FROM requested),
+  ARRAY(SELECT srrelid FROM pg_subscription_rel WHERE srrelid = ANY (ARRAY(TABLE relations)) ORDER BY 1),
+  ARRAY(SELECT concat(${tableVersionSql}) FROM pg_class c WHERE c.oid = ANY (ARRAY(TABLE relations)) ORDER BY c.oid),
+  ${partsVersionSql("ANY (ARRAY(TABLE relations))")})`);
 
 const qualifiedName = "concat(relnamespace::regnamespace, '.', quote_ident(relname))";
 

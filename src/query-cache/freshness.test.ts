@@ -9,6 +9,7 @@ async function setUp() {
   const clock = { nowMs: 0, suspendedMs: 0 };
   const runtime = {
     ...systemRuntime,
+    random: () => 0,
     monotonicMs: () => clock.nowMs,
     wallMs: () => clock.nowMs + clock.suspendedMs,
   };
@@ -46,12 +47,12 @@ async function setUp() {
   return { clock, shared, runs, rowRuns, freshness, readAt, finish };
 }
 
-test("maxLag counts from the start of a catch-up, and the next one starts after half of it", async () => {
+test("maxLag counts from the start of a catch-up, and the next one starts before that has passed", async () => {
   const { runs, readAt, finish } = await setUp();
   expect(await readAt(400)).toBeUndefined();
   await finish("a");
-  expect([await readAt(499), runs.length]).toEqual(["a", 1]);
-  expect([await readAt(500), await readAt(1_000), await readAt(1_001), runs.length]).toEqual([
+  expect([await readAt(599), runs.length]).toEqual(["a", 1]);
+  expect([await readAt(600), await readAt(1_000), await readAt(1_001), runs.length]).toEqual([
     "a",
     "a",
     undefined,
@@ -153,15 +154,15 @@ test("a signal that is sent during a catch-up needs another", async () => {
 test("another process's check counts towards maxLag with its age, but not if it is old or the catalog may have changed", async () => {
   const { shared, runs, freshness, readAt, finish } = await setUp();
   await finish("a");
-  shared.ageMs = 300;
-  await readAt(500);
-  expect([freshness.lagMs, runs.length]).toEqual([300, 1]);
-  shared.ageMs = 450;
+  shared.ageMs = 400;
+  await readAt(600);
+  expect([freshness.lagMs, runs.length]).toEqual([400, 1]);
+  shared.ageMs = 550;
   expect([await readAt(1_200), await readAt(1_201), runs.length]).toEqual(["a", undefined, 2]);
   await finish("b");
   shared.ageMs = 0;
   freshness.suspend("catalog");
-  expect([await readAt(1_700), runs.length]).toEqual([undefined, 3]);
+  expect([await readAt(1_850), runs.length]).toEqual([undefined, 3]);
 });
 
 test("a read that waits during a suspension of rows starts no complete catch-up", async () => {

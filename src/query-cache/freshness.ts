@@ -14,10 +14,10 @@ const firstWaitMsMax = 3_000;
 const waitStepMs = 100;
 const retryMs = 250;
 /**
- * Shares of `maxLag`. The process that has checked the catalog does so again at `checkAfter`. The others come later, and adopt
- * that check. Their jitter lets one of them take over if it stops.
+ * Shares of `maxLag`. The process that has checked the catalog does so again after `checkAfter`. The others come later, and adopt
+ * that check. The jitter leaves one process to check if several or none have done so.
  */
-const lagShare = { checkAfter: 0.5, adoptAfter: 0.6, jitter: 0.2, adoptedAgeMax: 0.4 };
+const lagShare = { checkAfter: 0.6, adoptAfter: 0.78, jitter: 0.12, adoptedAgeMax: 0.5 };
 
 export interface CatchUps<State> {
   /** Checks the catalog and reads the log. */
@@ -43,7 +43,7 @@ export class Freshness<State> {
   /** Set if the latest catch-up has failed or is overdue. */
   failure: RingcacheError | undefined;
   /** Called with the duration of each catch-up that a read has asked for ahead of the schedule. */
-  onDemand: (durationMs: number) => void = () => {};
+  onDemand: (kind: Changed, durationMs: number) => void = () => {};
   readonly #catchUps: CatchUps<State>;
   readonly #watcher: Watcher;
   readonly #runtime: Runtime;
@@ -98,8 +98,8 @@ export class Freshness<State> {
     if (this.failure === undefined) this.#refreshAtMs = this.#suspendedAtMs.catalog;
   }
 
-  /** Whether a catch-up is needed, whatever the signals say. */
-  isBehind(neededMs: number): boolean {
+  /** Whether a catch-up is needed, whatever the signals say. Without `neededMs`, only a suspension counts. */
+  isBehind(neededMs: number = Number.NEGATIVE_INFINITY): boolean {
     return this.#needsCheck(neededMs) || this.#asOfMs.rows < this.#suspendedAtMs.rows;
   }
 
@@ -153,7 +153,7 @@ export class Freshness<State> {
   async #waitForCheck(neededMs: number, untilMs: number): Promise<RingcacheError | undefined> {
     while (this.#asOfMs.catalog < neededMs) {
       if (this.failure !== undefined) return this.failure;
-      if (this.#running === undefined) this.#reportDuration(this.#start(false));
+      if (this.#running === undefined) this.#reportDuration("catalog", this.#start(false));
       const [running, leftMs] = [this.#running!, untilMs - this.#runtime.monotonicMs()];
       running.doneOrOverdue ??= Promise.race([running.done.catch(() => {}), this.#failWhenOverdue(running)]);
       if (leftMs <= 0) return slowError;
@@ -190,9 +190,9 @@ export class Freshness<State> {
     return raceTimeout<RingcacheError | undefined>(this.#runtime, outcome, leftMs, () => slowError);
   }
 
-  #reportDuration(catchUp: Promise<unknown>): void {
+  #reportDuration(kind: Changed, catchUp: Promise<unknown>): void {
     const startMs = this.#runtime.monotonicMs();
-    const report = (): void => this.onDemand(this.#runtime.monotonicMs() - startMs);
+    const report = (): void => this.onDemand(kind, this.#runtime.monotonicMs() - startMs);
     catchUp.then(report, report);
   }
 
@@ -228,9 +228,7 @@ export class Freshness<State> {
       this.#asOfMs.catalog = startedAtMs - (ageMs ?? 0);
       this.#asOfMs.rows = Math.max(this.#asOfMs.rows, startedAtMs);
       this.#durationMs[mustCheck ? "check" : "refresh"] = this.#runtime.monotonicMs() - startedAtMs;
-      const share = ageMs
-        ? lagShare.adoptAfter + lagShare.jitter * this.#runtime.random()
-        : lagShare.checkAfter;
+      const share = lagShare[ageMs ? "adoptAfter" : "checkAfter"] + lagShare.jitter * this.#runtime.random();
       if (this.#refreshAtMs <= startedAtMs || !this.#mustCheck)
         this.#refreshAtMs = this.#asOfMs.catalog + share * this.#maxLagMs;
     } catch (error) {
@@ -255,7 +253,7 @@ export class Freshness<State> {
     const reading = (async (): Promise<void> => {
       if (!(await this.#catchUps.catchUpOnRows?.().catch(() => false))) await this.sync();
     })();
-    this.#reportDuration(reading);
+    this.#reportDuration("rows", reading);
     await reading;
     this.#asOfMs.rows = Math.max(this.#asOfMs.rows, startedAtMs);
   }

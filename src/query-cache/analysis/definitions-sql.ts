@@ -128,19 +128,26 @@ export function extensionSettingsSql(functionOid: string): string {
     SELECT to_json(ARRAY(SELECT name FROM pg_settings WHERE name LIKE '%.%' AND context ~ 'user|backend')) AS json`;
 }
 
+/** An expression that changes with the result of {@link unloggedTablesSql}, because triggers and the like depend on their table. */
+export function targetsVersionSql(names: ReadonlySet<string>): string {
+  return digest(`ARRAY(SELECT (oid, xmin, ARRAY(SELECT xmin FROM pg_attribute WHERE attrelid = c.oid),
+      ARRAY(SELECT xmin FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = c.oid))
+    FROM pg_class c WHERE relname = ANY (${textArray(names)}::name[]))::text`);
+}
+
 /**
- * Lists as `json` those of `names` whose writes can't reach the log: every relation so named is a plain table without triggers,
- * rules, cascades, children or policies, and its types, defaults, constraints and indexes call no function that may write.
+ * Lists as `json` those of `names` whose writes change nothing else: every relation so named is a plain table without triggers,
+ * rules, cascades, children or policies, and its types, defaults, constraints and indexes call no function with side effects.
  */
-export function unloggedTablesSql(names: Iterable<string>): string {
+export function unloggedTablesSql(names: ReadonlySet<string>): string {
   const trees = `SELECT adbin::text FROM pg_attrdef WHERE adrelid = c.oid UNION ALL SELECT conbin::text FROM pg_constraint WHERE conrelid = c.oid
     UNION ALL SELECT concat(indexprs, indpred) FROM pg_index WHERE indrelid = c.oid`;
-  return `SELECT to_json(ARRAY(SELECT relname FROM (SELECT relname, relkind = 'r' AND NOT (relhasrules OR relhassubclass OR relrowsecurity)
+  return `SELECT ${targetsVersionSql(names)} AS version, to_json(ARRAY(SELECT relname FROM (SELECT relname, relkind = 'r' AND NOT (relhasrules OR relhassubclass OR relrowsecurity)
       AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid
         AND (NOT tgisinternal OR tgfoid::regproc::text !~ '^("RI_FKey_(check|noaction|restrict)_|unique_key_recheck$)'))
       AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND atttypid >= ${firstUserOid} AND (
         SELECT (SELECT typtype FROM pg_type WHERE oid = coalesce(nullif(t.typelem, 0), t.oid)) FROM pg_type t WHERE oid = atttypid) NOT IN ('b', 'e'))
       AND NOT EXISTS (SELECT FROM (${trees}) trees (tree), regexp_matches(tree, ':(?:op)?funcid ([0-9]+)|COERCETODOMAIN', 'g') found
-        WHERE coalesce((SELECT effect FROM (${functionsSql}) f WHERE oid = found[1]::oid), ${Effect.rows}) > ${Effect.lock}) AS is_unlogged
+        WHERE coalesce((SELECT effect FROM (${functionsSql}) f WHERE oid = found[1]::oid), ${Effect.rows}) > ${Effect.readOnly}) AS is_unlogged
     FROM pg_class c WHERE relname = ANY (${textArray(names)}::name[])) relations GROUP BY relname HAVING bool_and(is_unlogged))) AS json`;
 }

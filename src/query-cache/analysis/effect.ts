@@ -8,9 +8,9 @@ export const Effect = {
   session: 2,
   /** May take a lock, and so reveal that its previous holder has committed. */
   lock: 3,
-  /** May change the rows of the tables that it names as targets, and whatever their triggers or rules change. */
+  /** Changes only the tables that it names as targets, and what their triggers or rules change. It doesn't include `session`. */
   write: 4,
-  /** May change any rows. */
+  /** May change any rows, and the session. */
   rows: 5,
   /** Calls a function that may change anything, including the catalog. */
   catalog: 6,
@@ -29,6 +29,9 @@ export const pure: Assessment = { effect: Effect.pure };
 
 /** Raises an assessment to `effect`. If it is already that high, it keeps its earlier refusal. */
 export function atLeast(current: Assessment, effect: Effect, refusal: string): Assessment {
+  const [lower, higher] = effect < current.effect ? [effect, current.effect] : [current.effect, effect];
+  if (higher === Effect.write && lower >= Effect.session && lower < higher)
+    return { effect: Effect.rows, refusal: "it is a write" };
   return effect > current.effect ? { effect, refusal } : current;
 }
 

@@ -83,7 +83,7 @@ export class Attachment {
       runtime,
       parts.maxLagMs,
     );
-    freshness.onDemand = (durationMs) => budget.spend(durationMs);
+    freshness.onDemand = (kind, durationMs) => budget.spend(kind, durationMs);
     const unlogged = new UnloggedTables(database, signals, runtime);
     this.#barrier = new WriteBarrier(
       { backend, signals, unlogged, local: freshness, shared: parts.freshness },

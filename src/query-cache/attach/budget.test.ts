@@ -1,19 +1,16 @@
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../base/runtime.ts";
 import { Budget } from "./budget.ts";
-import { ShapeStats } from "./shape-stats.ts";
 
 /** The share of 100,000 calls that hit, if each run of `callsPerWrite` calls needs extra work of 2 ms. */
 function hitShare(statementMs: number, callsPerWrite: number): number {
   let [nowMs, hits, isCurrent] = [0, 0, false];
   const budget = new Budget({ ...systemRuntime, monotonicMs: () => nowMs });
-  const stats = new ShapeStats("");
-  stats.recordExecution(statementMs);
   for (let call = 0; call < 100_000; call++, nowMs += statementMs) {
     if (call % callsPerWrite === 0) isCurrent = false;
-    if (!isCurrent && budget.allows(stats)) [isCurrent] = [true, budget.spend(2)];
+    if (!isCurrent && budget.allows(statementMs)) [isCurrent] = [true, budget.spend("rows", 2)];
     if (!isCurrent) continue;
-    budget.recordHit(stats);
+    budget.recordHit(statementMs);
     hits++;
   }
   return hits / 100_000;

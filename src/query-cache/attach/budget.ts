@@ -3,22 +3,24 @@
  * that hits have saved. Without credit, statements go to the database.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import type { ShapeStats } from "./shape-stats.ts";
+import type { Changed } from "../freshness.ts";
+import { FastTime } from "./fast-time.ts";
 
 /** Also the initial credit. */
-const creditMsMax = 500;
-/** A longer wait is more likely due to a busy machine than to the work. */
+const creditMsMax = 300;
+/** The first run of each kind of work can be far slower than the others. */
 const costMsMax = 20;
 const savedShare = 1 / 2;
 /** Statements that are turned away earn this share of their time, so that caching resumes when it pays again. */
 const refusedShare = 1 / 20;
 /** A debt lasts no longer than this. */
-const debtLifeMs = 1_000;
+const debtLifeMs = 5_000;
 /** A statement that takes this many times as long as the extra work needs no credit. */
 const slowFactor = 4;
 
 export class Budget {
   readonly #runtime: Runtime;
+  readonly #costs = { rows: new FastTime(), catalog: new FastTime(), probe: new FastTime() };
   #creditMs = creditMsMax;
   #last = { costMs: 0, atMs: 0 };
 
@@ -26,19 +28,21 @@ export class Budget {
     this.#runtime = runtime;
   }
 
-  /** Whether a call of this shape may cause extra work. */
-  allows({ fastMs, meanMs }: ShapeStats): boolean {
-    if (this.#creditMs > 0 || fastMs > slowFactor * this.#last.costMs) return true;
-    this.#creditMs += refusedShare * meanMs;
+  /** Whether a statement that takes this long may cause extra work. */
+  allows(statementMs: number): boolean {
+    if (this.#creditMs > 0 || statementMs > slowFactor * this.#last.costMs) return true;
+    this.#creditMs += refusedShare * statementMs;
     if (this.#runtime.monotonicMs() - this.#last.atMs > debtLifeMs) this.#creditMs = Number.MIN_VALUE;
     return this.#creditMs > 0;
   }
 
-  recordHit({ meanMs }: ShapeStats): void {
-    this.#creditMs = Math.min(creditMsMax, this.#creditMs + savedShare * meanMs);
+  recordHit(statementMs: number): void {
+    this.#creditMs = Math.min(creditMsMax, this.#creditMs + savedShare * statementMs);
   }
 
-  spend(costMs: number): void {
+  /** Without `durationMs`, the work is assumed to take as long as before. */
+  spend(work: Changed | "probe", durationMs?: number): void {
+    const costMs = durationMs === undefined ? this.#costs[work].ms : this.#costs[work].record(durationMs);
     this.#creditMs -= Math.min(costMs, costMsMax);
     this.#last = { costMs, atMs: this.#runtime.monotonicMs() };
   }

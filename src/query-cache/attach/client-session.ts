@@ -1,33 +1,28 @@
 /** Follows one connection of the application: its transaction, its context, and the replies that reveal or make a commit. */
 import type { Runtime } from "../../base/runtime.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
-import type { AttachedState } from "./attached-follower.ts";
 import type { Budget } from "./budget.ts";
-import { type Context, contextOf, probeSql } from "./context.ts";
 import { hasPipelinedQueries, type PgClient } from "./driver.ts";
 import type { Call } from "./hooks.ts";
 import { KeepAlive } from "./keep-alive.ts";
 import { isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
 import type { Message } from "./recorded-result.ts";
+import { SessionContext } from "./session-context.ts";
 import type { ShapeStats } from "./shape-stats.ts";
 import type { Statement } from "./statements.ts";
 import type { WriteBarrier } from "./write-barrier.ts";
 
-/** How long a probed context is reused. A connection with only hits may miss a configuration reload for this long. */
-const contextLifeMs = 10_000;
 /** A successful write stops waiting for its signal after this fraction of its `query_timeout`. */
 const timeoutShare = 0.9;
 
 export class ClientSession {
   readonly interceptor: MessageInterceptor;
   readonly keepAlive: KeepAlive;
+  readonly context: SessionContext;
   /** False inside a transaction, and while that is unknown. */
   isIdle: boolean;
-  /** The ID of the last probed context, which may no longer apply. */
-  lastContextId = "";
   readonly #runtime: Runtime;
   readonly #barrier: WriteBarrier;
-  readonly #budget: Budget;
   readonly #client: PgClient;
   #call: Pick<Call, "id" | "queuedAtMs" | "timeoutMs"> | undefined;
   /** A query in flight wasn't parsed, so only its command tags tell what it has done. */
@@ -47,15 +42,11 @@ export class ClientSession {
   /** The current query has committed, although another transaction or an error may follow. */
   #hasCommitted = false;
   #isRolledBack = false;
-  #probed:
-    | { readonly context: Context | undefined; readonly version: string; readonly untilMs: number }
-    | undefined;
   /** The name of the database, which behind a pooler may not be the one that the client has asked for. */
   #database: string | undefined;
 
   constructor(call: Call, runtime: Runtime, barrier: WriteBarrier, budget: Budget) {
     this.#client = call.client;
-    this.#budget = budget;
     this.#runtime = runtime;
     this.#barrier = barrier;
     // A client that was in use before `attach` may be in a transaction that has done anything.
@@ -65,6 +56,8 @@ export class ClientSession {
       this.#observe(name, message),
     );
     this.keepAlive = new KeepAlive(call.client, this.interceptor, runtime);
+    const select = (sql: string) => this.interceptor.select(sql).finally(() => this.keepAlive.recordReply());
+    this.context = new SessionContext(call.client, select, budget, runtime);
   }
 
   begin(
@@ -96,38 +89,10 @@ export class ClientSession {
     this.#timing = { stats, fromMs: this.#runtime.monotonicMs() };
   }
 
-  /** Whether {@link context} needs no probe. A new `version` of the definitions may change the search path. */
-  hasContext(version: string): boolean {
-    return this.#probed?.version === version && this.#runtime.monotonicMs() < this.#probed.untilMs;
-  }
-
-  /** Probes or reuses the context; undefined on failure. */
-  async context(state: AttachedState): Promise<Context | undefined> {
-    const { version } = state.definitions;
-    if (this.hasContext(version)) return this.#probed!.context;
-    const nowMs = this.#runtime.monotonicMs();
-    const row = await this.interceptor.select(probeSql(state.extensionSettings));
-    const probeMs = this.#runtime.monotonicMs() - nowMs;
-    this.#budget.spend(probeMs);
-    this.keepAlive.recordReply();
-    const context = row && contextOf(row, this.#client.processID, state, probeMs);
-    this.#probed = { context, version, untilMs: nowMs + contextLifeMs };
-    this.lastContextId = context?.id ?? "";
-    return context;
-  }
-
-  forgetContext(): void {
-    this.#probed = undefined;
-  }
-
-  /** Treats the last probe as failed. */
-  distrustContext(): void {
-    this.#probed &&= { ...this.#probed, context: undefined };
-  }
-
   #raise(effect: Effect): void {
     this.#effect = higherOf(this.#effect, effect);
-    if (effect >= Effect.session) this.forgetContext();
+    // For a plain write, that depends on its targets.
+    if (effect >= Effect.session && effect !== Effect.write) this.context.forget();
   }
 
   #observe(name: string, message: Message): Promise<unknown> | undefined {
@@ -136,16 +101,16 @@ export class ClientSession {
     if (name === "errorMessage" || (this.#isStreamed && this.#effect >= Effect.lock))
       this.#suspendHits(message);
     if (name === "rowDescription") this.#hasColumns = true;
-    else if (name === "parameterStatus") this.forgetContext();
+    else if (name === "parameterStatus") this.context.forget();
     else if (name === "errorMessage") {
       this.#hasFailed = true;
       // `pg` reports an error at once. A procedure or DO block outside a transaction may have committed before it.
       if (this.#hasCommitted || (this.isIdle && this.#effect >= Effect.catalog))
-        return this.#signal(this.#effect, this.#targets);
+        return this.#signal(this.#effect);
     } else if (isDisconnect(name)) {
       this.#hasFailed = true;
       // The outcome of a write is unknown, and the client must learn at once that its connection has ended.
-      if (this.#effect >= Effect.write) void this.#barrier.wait(this.#effect, this.#targets, 0);
+      if (this.#effect >= Effect.write) void this.#barrier.wait(this.#effect, false, 0);
     }
     return undefined;
   }
@@ -180,24 +145,27 @@ export class ClientSession {
     this.#hasFailed = this.#hasColumns = this.#hasCommitted = this.#isRolledBack = false;
     this.#isSkimmed &&= hasPipelinedQueries(client);
     if (isIdle && !hasPipelinedQueries(client)) [this.#effect, this.#targets] = [Effect.pure, []];
+    const isUnlogged = mayHaveCommitted && effect === Effect.write && this.#barrier.areUnlogged(targets);
+    if (isUnlogged === true) this.context.keepUntilExpiry();
+    else if (effect === Effect.write && isIdle) this.context.forget();
     // Only the reply to a committed write waits for a signal.
     if (!mayHaveCommitted || effect < Effect.write)
       return effect < Effect.lock ? undefined : void this.#suspendHits();
     const mayQueryName = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
     if (!mayQueryName || !this.#barrier.isOtherDatabase(client.database))
-      return this.#signal(effect, targets);
+      return this.#signal(effect, isUnlogged);
     return this.interceptor.select("SELECT current_database()").then((row) => {
       this.#database = row?.[0];
-      return this.#signal(effect, targets);
+      return this.#signal(effect, isUnlogged);
     });
   }
 
-  #signal(effect: Effect, targets: readonly string[]): Promise<void> | undefined {
+  #signal(effect: Effect, isUnlogged: boolean | Promise<boolean> = false): Promise<void> | undefined {
     if (effect < Effect.write || this.#barrier.isOtherDatabase(this.#database)) return undefined;
     const { queuedAtMs, timeoutMs } = this.#call!;
     return this.#barrier.wait(
       effect,
-      targets,
+      isUnlogged,
       queuedAtMs + timeoutMs * timeoutShare - this.#runtime.monotonicMs(),
     );
   }

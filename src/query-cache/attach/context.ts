@@ -20,8 +20,9 @@ export interface Context extends Pick<ContextReply, "origin" | "database" | "sch
   readonly id: string;
   /** Why the session can't use the cache. */
   readonly refusal: string | undefined;
-  /** An expression whose value is `expected` as long as this context applies, and what it costs unless that is negligible. */
-  readonly check: { readonly sql: string; readonly expected: string; readonly costMs: number };
+  readonly isPooled: boolean;
+  /** An expression whose value is `expected` as long as this context applies. Behind a pooler, it costs as much as a probe. */
+  readonly check: { readonly sql: string; readonly expected: string };
   /** The connection must send something this often while it gets hits, or it may be closed as idle. */
   readonly keepAliveMs: number;
 }
@@ -68,7 +69,6 @@ export function contextOf(
   row: readonly string[],
   announcedPid: number | null,
   { definitions, extensionSettings }: AttachedState,
-  probeMs: number,
 ): Context {
   const [json, checked, pid, idleTimeoutMs] = row as [string, string, string, string | null];
   const { is_altered, refusal, ...identity } = JSON.parse(json) as ContextReply;
@@ -79,9 +79,10 @@ export function contextOf(
     refusal:
       refusal ??
       (isPooled && is_altered ? "the session has changed its role or settings behind a pooler" : undefined),
+    isPooled,
     check: isPooled
-      ? { sql: contextSql(extensionSettings), expected: json, costMs: probeMs }
-      : { sql: directCheckSql, expected: checked, costMs: 0 },
+      ? { sql: contextSql(extensionSettings), expected: json }
+      : { sql: directCheckSql, expected: checked },
     keepAliveMs: Math.min(
       keepAliveMsMax[isPooled ? "pooled" : "direct"],
       Number(idleTimeoutMs) / 2 || Infinity,

@@ -1,4 +1,5 @@
 import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
+import { FastTime } from "./fast-time.ts";
 import type { Columns } from "./recorded-result.ts";
 
 /** After this many calls without a hit, a shape stores only one result in `sampledCalls`, until its next hit. */
@@ -10,8 +11,7 @@ export class ShapeStats {
   tables: readonly string[] = [];
   /** Why the latest call couldn't use the cache. */
   reason: string | undefined;
-  /** The time of a recent fast execution. Unlike the mean, it excludes waits for a busy event loop. */
-  fastMs = 0;
+  readonly time: FastTime = new FastTime();
   /** The columns of the latest stored result. */
   columns: Columns = [];
   readonly #statement: string;
@@ -25,10 +25,6 @@ export class ShapeStats {
     this.#statement = statement;
   }
 
-  get meanMs(): number {
-    return this.#executionsMs / (this.#executions || 1);
-  }
-
   /** Whether a miss should store its result. Call it once per cacheable call. */
   wantsResult(): boolean {
     // Multiplying by the golden ratio spreads the samples, so that they don't always fall on the same calls of a cycle.
@@ -39,7 +35,8 @@ export class ShapeStats {
   }
 
   recordExecution(durationMs: number): void {
-    this.fastMs = this.#executions++ === 0 ? durationMs : Math.min(durationMs, this.fastMs * 1.05);
+    this.time.record(durationMs);
+    this.#executions++;
     this.#executionsMs += durationMs;
   }
 
@@ -51,12 +48,13 @@ export class ShapeStats {
   }
 
   status(): StatementStatus {
+    const meanMs = this.#executionsMs / (this.#executions || 1);
     return {
       statement: this.#statement,
       calls: this.calls,
       hits: this.#hits,
       hit_rate: this.#hits / this.calls,
-      saved_ms: Math.max(0, Math.round((this.#hits * this.meanMs - this.#hitsMs) * 10) / 10),
+      saved_ms: Math.max(0, Math.round((this.#hits * meanMs - this.#hitsMs) * 10) / 10),
       tables: this.tables,
       ...(this.reason !== undefined && { reason: this.reason }),
     };

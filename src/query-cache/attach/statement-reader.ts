@@ -26,6 +26,14 @@ export interface StatementRead {
   readonly parameters: readonly Parameter[];
 }
 
+interface AdmittedRead extends StatementRead {
+  /** Identifies the statement with its parameters. */
+  readonly id: string;
+  readonly wantsResult: boolean;
+  /** The budget has already allowed this read extra work. */
+  readonly isInBudget: boolean;
+}
+
 export interface ReaderParts {
   readonly statements: Statements;
   readonly results: LocalResults;
@@ -72,25 +80,36 @@ export class StatementReader {
       send(read, `its parameters are longer than ${lengthMax} characters`);
       return;
     }
+    const { freshness, budget, results } = this.#parts;
+    const { state } = freshness;
+    const { stats } = statement;
+    const needsWork =
+      state !== undefined &&
+      "reading" in state &&
+      (freshness.isBehind() || session.context.needsProbe(state));
+    if (needsWork && !budget.allows(stats.time.ms)) {
+      send(read, overBudget);
+      return;
+    }
     const values = JSON.stringify(parameters);
     const id = statement.id + (values.length > keyLengthMax ? digestOf(values) : values);
-    const isWanted = statement.stats.wantsResult();
-    if (isWanted || this.#parts.results.store.get(session.lastContextId + id) !== undefined)
-      void this.#readThroughCache(read, id, isWanted);
-    else send(read, statement.stats.reason ?? neverRepeats);
+    const wantsResult = stats.wantsResult();
+    if (wantsResult || results.store.get(session.context.lastId + id) !== undefined)
+      void this.#readThroughCache({ ...read, id, wantsResult, isInBudget: needsWork });
+    else send(read, stats.reason ?? neverRepeats);
   }
 
-  async #readThroughCache(read: StatementRead, id: string, isWanted: boolean): Promise<void> {
+  async #readThroughCache(read: AdmittedRead): Promise<void> {
     const { call, session, statement } = read;
     const { stats } = statement;
     const startMs = this.#runtime.monotonicMs();
     await this.#parts.turn.next();
-    const found = await this.#lookUp(read, id).catch(() => "its analysis has failed");
+    const found = await this.#lookUp(read).catch(() => "its analysis has failed");
     if (typeof found === "string") return send(read, found);
     const { context, result } = found;
-    if (result === undefined) return isWanted ? await this.#load(read, id, found) : send(read);
-    this.#parts.results.recordHit(context.id + id, result);
-    this.#parts.budget.recordHit(stats);
+    if (result === undefined) return read.wantsResult ? await this.#load(read, found) : send(read);
+    this.#parts.results.recordHit(context.id + read.id, result);
+    this.#parts.budget.recordHit(stats.time.ms);
     if (session.isPending(call)) await session.keepAlive.beforeHit(context.keepAliveMs);
     this.hits++;
     stats.recordHit(this.#runtime.monotonicMs() - startMs);
@@ -103,7 +122,7 @@ export class StatementReader {
   }
 
   /** A string says why the cache can't be used. */
-  async #lookUp(read: StatementRead, id: string): Promise<Lookup | string> {
+  async #lookUp(read: AdmittedRead): Promise<Lookup | string> {
     const { call, session, statement, parameters } = read;
     const { freshness, budget } = this.#parts;
     if (parameters.some((value) => mayBeRelativeTime(String(value)))) return relativeTimeRefusal;
@@ -111,26 +130,23 @@ export class StatementReader {
     const state = (freshness.isBehind(neededMs) ? freshness.failure : undefined) ?? freshness.state;
     if (state instanceof RingcacheError) return this.#bypass(state);
     if (state === undefined || !session.isPending(call)) return catchingUp;
-    const needsProbe = !session.hasContext(state.definitions.version);
-    if (needsProbe && !budget.allows(statement.stats)) return overBudget;
-    const context = await session.context(state);
+    const context = await session.context.get(state);
     if (context === undefined) return unreadable;
-    const first = this.#find(read, id, state, context);
+    const first = this.#find(read, state, context);
     if (typeof first === "string" || freshness.asOf(neededMs) === state) return first;
     const hasResult = first.result !== undefined;
     // A miss catches up too, or a later reading would outdate its result with a change that the result already shows.
     if (!hasResult && !this.#parts.signals.areNear && !freshness.isBehind(neededMs)) return first;
-    if (!needsProbe && !budget.allows(statement.stats)) return hasResult ? overBudget : first;
+    if (!read.isInBudget && !budget.allows(statement.stats.time.ms)) return hasResult ? overBudget : first;
     const current = await freshness.wait(neededMs, this.#waitMsOf(read, neededMs, hasResult));
     if (current === slowError) return hasResult ? catchingUp : first;
     if (current instanceof RingcacheError) return this.#bypass(current);
     const isSameContext = current.definitions.version === state.definitions.version;
-    return isSameContext ? this.#find(read, id, current, context) : catchingUp;
+    return isSameContext ? this.#find(read, current, context) : catchingUp;
   }
 
   #find(
-    { statement, parameters }: StatementRead,
-    id: string,
+    { statement, parameters, id }: AdmittedRead,
     state: AttachedState,
     context: Context,
   ): Lookup | string {
@@ -150,7 +166,7 @@ export class StatementReader {
   }
 
   #waitMsOf({ call, statement }: StatementRead, neededMs: number, hasResult: boolean): number {
-    const usefulMs = Math.max(shortWaitMs, hasResult ? statement.stats.fastMs : 0);
+    const usefulMs = Math.max(shortWaitMs, hasResult ? statement.stats.time.ms : 0);
     if (this.#parts.freshness.expectedMs(neededMs) > usefulMs) return 0;
     const leftMs = call.queuedAtMs + call.timeoutMs / 4 - this.#runtime.monotonicMs();
     return Math.min(hasResult ? waitMsMax : shortWaitMs, leftMs);
@@ -162,14 +178,15 @@ export class StatementReader {
   }
 
   /** Executes a miss, and stores its result. */
-  async #load(read: StatementRead, id: string, { state, context }: Lookup): Promise<void> {
+  async #load(read: AdmittedRead, { state, context }: Lookup): Promise<void> {
     const { call, session, statement, parameters } = read;
     const { results, budget, freshness } = this.#parts;
     const { stats } = statement;
     if (!session.isPending(call)) return;
-    if (context.check.costMs > 0) {
-      if (!budget.allows(stats)) return send(read, "behind a pooler, its hits don't pay for its misses");
-      budget.spend(context.check.costMs);
+    if (context.isPooled) {
+      if (!budget.allows(stats.time.ms))
+        return send(read, "behind a pooler, its hits don't pay for its misses");
+      budget.spend("probe");
     }
     // Catch-ups miss a role that is granted and revoked between two of them, so a shape must succeed once with the roles they saw.
     const permission = statement.shapeId + context.id + state.reading.fingerprint;
@@ -181,14 +198,14 @@ export class StatementReader {
     const checked = await session.interceptor.record(checkSql, statement.text, parameters, recording);
     if (checked === undefined) return;
     if (checked === "unsent") {
-      session.distrustContext();
+      session.context.distrust();
       send(read, unreadable);
     } else if (checksRoles && checked[1] !== state.definitions.roles) freshness.expire();
-    else if (checked[0] !== context.check.expected) session.forgetContext();
+    else if (checked[0] !== context.check.expected) session.context.forget();
     else {
       this.#permitted.set(permission, true);
       stats.columns = recording.columns;
-      stats.reason = results.add(context.id + id, recording, loadedAt);
+      stats.reason = results.add(context.id + read.id, recording, loadedAt);
     }
   }
 }

@@ -1,6 +1,6 @@
 /** Finds the tables whose writes can't change any result, and so need no signal. */
 import type { Runtime } from "../../base/runtime.ts";
-import { unloggedTablesSql } from "../analysis/definitions-sql.ts";
+import { targetsVersionSql, unloggedTablesSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
 import { Freshness } from "../freshness.ts";
 import { type Signals, SignalWatcher } from "../signals.ts";
@@ -15,11 +15,19 @@ export class UnloggedTables {
   readonly #names = new Set<string>();
 
   constructor(database: Database, signals: Signals, runtime: Runtime) {
-    const catchUp = async (): Promise<ReadonlySet<string>> =>
-      new Set(JSON.parse((await database.query(unloggedTablesSql(this.#names)))!.json!));
+    let version: string | null | undefined;
+    const catchUp = async (): Promise<ReadonlySet<string>> => {
+      const row = (await database.query(unloggedTablesSql(this.#names)))!;
+      version = row.version;
+      return new Set(JSON.parse(row.json!));
+    };
+    const confirm = async (): Promise<number | undefined> =>
+      (await database.query(`SELECT ${targetsVersionSql(this.#names)} AS version`))!.version === version
+        ? 0
+        : undefined;
     const suspend = (): void => this.freshness.suspend("catalog");
     const watcher = new SignalWatcher(signals, { catalog: suspend, sync: suspend });
-    this.freshness = new Freshness({ catchUp }, watcher, runtime, lifeMs);
+    this.freshness = new Freshness({ catchUp, confirm }, watcher, runtime, lifeMs);
   }
 
   /** Call it after the commit, because a process that starts to cache one of `targets` sends a signal first. Never rejects. */

@@ -25,7 +25,7 @@ test("after one wait has timed out, writes wait only briefly once a second, unti
   );
   const write = async () => {
     const startMs = nowMs;
-    await barrier.wait(Effect.rows, [], Infinity);
+    await barrier.wait(Effect.rows, false, Infinity);
     await new Promise(setImmediate);
     return nowMs - startMs;
   };

@@ -47,14 +47,18 @@ export class WriteBarrier {
     this.#parts.shared.suspend(changed);
   }
 
-  /** Tells all processes of a commit, and returns what its reply must wait for. `targets` are the tables that it has named. */
-  wait(effect: Effect, targets: readonly string[], limitMs: number): Promise<void> | undefined {
+  /** See `UnloggedTables.hasAll`. */
+  areUnlogged(targets: readonly string[]): boolean | Promise<boolean> {
+    return (
+      !this.isClosed && !mayHaveLegacyProcesses(this.#parts.backend) && this.#parts.unlogged.hasAll(targets)
+    );
+  }
+
+  /** Tells all processes of a commit, unless it `isUnlogged`, and returns what its reply must wait for. */
+  wait(effect: Effect, isUnlogged: boolean | Promise<boolean>, limitMs: number): Promise<void> | undefined {
     if (this.isClosed) return undefined;
-    const { backend, unlogged } = this.#parts;
     this.suspendHits(effect >= Effect.catalog ? "catalog" : "rows");
-    if (effect >= Effect.catalog) unlogged.freshness.suspend("catalog");
-    const isUnlogged =
-      effect === Effect.write && !mayHaveLegacyProcesses(backend) && unlogged.hasAll(targets);
+    if (effect >= Effect.catalog) this.#parts.unlogged.freshness.suspend("catalog");
     if (isUnlogged === true) return undefined;
     const nowMs = this.#runtime.monotonicMs();
     const succeeded = new Promise<void>((resolve) => {
