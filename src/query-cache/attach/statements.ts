@@ -1,4 +1,4 @@
-/** Caches the analysis of recent statements. The maps are keyed by digests, and keep neither SQL text nor syntax trees. */
+/** Caches the analysis of recent statements. It keeps no syntax tree, and the text of only a few that repeat. */
 import { ownString } from "../../base/own-string.ts";
 import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { withoutComments } from "../analysis/comments.ts";
@@ -34,6 +34,8 @@ const shownShapesMax = 50;
 
 export class Statements {
   readonly #parse: Parse;
+  /** Saves the digest and the search for comments. */
+  readonly #repeated = new RecentMap<Statement>(250);
   /** The key in `#shapes`, by statement ID. */
   readonly #shapeKeys = new RecentMap<string>(10_000);
   readonly #shapes = new RecentMap<KnownShape>(1_000);
@@ -48,18 +50,22 @@ export class Statements {
 
   of(text: unknown): Statement {
     if (typeof text !== "string") return this.#unparsed("", new Syntax(undefined, "its text is unknown"));
+    const isShort = text.length <= parsedLengthMax.other;
+    const repeated = isShort ? this.#repeated.get(text) : undefined;
+    if (repeated !== undefined && this.#shapes.get(repeated.shapeId)?.stats === repeated.stats)
+      return repeated;
     if (text.length > lengthMax)
       return this.#unparsed(text, new Syntax(undefined, `it is longer than ${lengthMax} characters`));
     if (text.length > parsedLengthMax.write && commandOf(text) === "write")
       return this.#unparsed(text, skim(text, "it is a write"));
     const canonical = this.#canonicalOf(withoutComments(text));
     const id = digestOf(canonical);
-    const known =
-      this.#shapes.get(this.#shapeKeys.get(id) ?? id) ??
-      this.#add(canonical, id, text.length > parsedLengthMax.other);
-    return known === undefined
-      ? this.#unparsed(text, skim(text, "it is long and hasn't been repeated"))
-      : { text, id, ...known };
+    const seen = this.#shapes.get(this.#shapeKeys.get(id) ?? id);
+    const known = seen ?? this.#add(canonical, id, !isShort);
+    if (known === undefined) return this.#unparsed(text, skim(text, "it is long and hasn't been repeated"));
+    if (seen === undefined || !isShort || canonical !== text) return { text, id, ...known };
+    const own = ownString(text);
+    return this.#repeated.set(own, { text: own, id, ...known });
   }
 
   /** The statement's dependencies, or a string that says why it can't be cached. Undefined if it hasn't been analyzed. */
