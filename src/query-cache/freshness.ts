@@ -147,7 +147,7 @@ export class Freshness<State> {
   }
 
   get #mustCheck(): boolean {
-    return this.#asOfMs.catalog <= this.#suspendedAtMs.catalog || this.state instanceof RingcacheError;
+    return this.#asOfMs.catalog <= this.#suspendedAtMs.catalog || this.state instanceof Error;
   }
 
   async #waitForCheck(neededMs: number, untilMs: number): Promise<RingcacheError | undefined> {

@@ -1,5 +1,5 @@
 /** Executes `QueryCache.getOrSet`: through the cache if no change can have been missed, and otherwise without it. */
-import { RingcacheError } from "../base/errors.ts";
+import type { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
 import type { FactoryContext } from "../library/loads/factory-call.ts";
 import type { Factory } from "../library/loads/key-load.ts";
@@ -75,7 +75,7 @@ export class QueryReader {
   }
 
   #readFrom(state: CatchUpState | RingcacheError, query: Query): Promise<unknown> {
-    if (state instanceof RingcacheError) return this.#bypass(state, query);
+    if (state instanceof Error) return this.#bypass(state, query);
     const gap = state.coverage.gapIn(query.reads);
     if (gap !== undefined) return this.#bypass(gap.error, query);
     const results = this.#resultsOf(state, query);

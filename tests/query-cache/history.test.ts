@@ -8,9 +8,15 @@ import { needsPrograms } from "../support/requirements.ts";
 import { testSeed } from "../support/seed.ts";
 import { applications } from "./history/fleet.ts";
 import { type History, type Interval, violationsOf } from "./history/judge.ts";
+import {
+  addSerialColumn,
+  buildMutant,
+  serialCursor,
+  signalsAfterLog,
+  unawaitedSignal,
+} from "./history/mutants.ts";
 import { cachedQueries, nowMs } from "./history/queries.mjs";
 import { Scenario } from "./history/scenario.ts";
-import { addSerialColumn, buildSerialCursorMutant } from "./history/serial-cursor.ts";
 import { writeKinds } from "./history/writes.ts";
 
 const faults: Record<string, (scenario: Scenario) => Promise<void>> = {
@@ -89,8 +95,7 @@ test(`no cached query is stale through pruning, a kill, restarts and a promotion
 test(`every process sees a write through attach at once, through kills and restarts (seed ${testSeed})`, async () => {
   const scenario = await Scenario.start(testSeed);
   const { database, fleet } = scenario;
-  await fleet.attach();
-  database.writeAttached = (sql) => fleet.write(sql);
+  await scenario.attach();
   await fleet.each("resume");
   const writeAfterKill = async () => {
     await scenario.cacheCurrentResults();
@@ -109,6 +114,7 @@ test(`every process sees a write through attach at once, through kills and resta
       await scenario.outdate(kind);
       await (database.states.at(-1)!.isAttached ? fleet.each("readAll") : scenario.readAfterLag());
     }
+    for (let i = 0; i < 5; i++) await scenario.writeDuringReads();
     phases.push({ startMs, endMs: nowMs() });
   }
   const history = await scenario.finish();
@@ -117,7 +123,7 @@ test(`every process sees a write through attach at once, through kills and resta
 }, 600_000);
 
 test("the history check catches a cursor on a serial id, which misses late commits", async () => {
-  const scenario = await Scenario.start(testSeed, buildSerialCursorMutant());
+  const scenario = await Scenario.start(testSeed, buildMutant(serialCursor));
   await scenario.database.query(addSerialColumn);
   await scenario.fleet.each("resume");
   await scenario.runWorkload();
@@ -125,4 +131,18 @@ test("the history check catches a cursor on a serial id, which misses late commi
   await scenario.readAfterLag();
   const found = violationsOf(await scenario.finish()).map(({ rule, missed }) => `${rule}: ${missed?.cause}`);
   expect(new Set(found)).toEqual(new Set(["sync: late commit", "maxLag: late commit"]));
+});
+
+test.for([
+  ["reads the signals after the log", signalsAfterLog],
+  ["doesn't wait for its signal", unawaitedSignal],
+] as const)("the history check catches a process that %s", { timeout: 600_000 }, async ([, patches]) => {
+  const scenario = await Scenario.start(testSeed, buildMutant(patches));
+  await scenario.attach();
+  const rules = new Set<string>();
+  while (rules.size === 0) {
+    await scenario.writeDuringReads();
+    for (const { rule } of violationsOf(await scenario.finish())) rules.add(rule);
+  }
+  expect([...rules]).toEqual(["own write"]);
 });

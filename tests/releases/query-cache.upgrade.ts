@@ -98,17 +98,24 @@ test("the triggers of 0.6.0 serve ordinary tables unchanged, and each release's 
   expect(await sql("SELECT FROM pg_proc WHERE proname ~ '^ringcache_(log|prune)'")).toEqual([]);
 });
 
-test("attach caches beside 0.6.0: its writes reach that release's results, and that release's sync() its own", async () => {
+test("beside 0.6.0, attach caches nothing, and its writes reach that release's results", async () => {
   const shop = await besideRelease6();
   const app = await attach(shop);
   await shop.old.run("await queries.sync()");
   await expect.poll(() => shop.oldLoads(seven)).toBe(false);
   await app.rows(update);
   expect(await shop.oldLoads(seven)).toBe(true);
-  await app.cached(bySeven);
+  await app.expectRefused(bySeven, "feature level 8");
+  expect(app.queries.status().warnings.join()).toContain("attach needs feature level 8");
   await shop.sql(update);
   await shop.old.run("await queries.sync()");
   expect(await app.rows(bySeven)).toEqual([{ price: 12 }]);
+});
+
+test("an earlier ringcache/postgres refuses a cache of this release, whose cluster would rely on its signals", async () => {
+  const { cache, urlFor } = await empty();
+  const old = await import(`${pathToFileURL(folderOf("cfa4e1a4"))}/dist/adapters/postgres.js`);
+  expect(() => old.queryCache(cache, { url: urlFor(), tables })).toThrow("from an earlier release");
 });
 
 test("a partitioned table is bypassed while it has triggers of 0.6.0, and both releases follow MERGE after install()", async () => {

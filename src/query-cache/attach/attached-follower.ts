@@ -37,7 +37,7 @@ export class AttachedFollower extends Follower {
   override async catchUp(_isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {
     const isLegacy = mayHaveLegacyProcesses(this.#parts.backend);
     const state = await super.catchUp(false);
-    if (state instanceof RingcacheError) return state;
+    if (state instanceof Error) return state;
     const attached = await this.#addDefinitions(state).catch((error: RingcacheError) => error);
     if (isLegacy) return upgradeError("attach needs", Feature.localResults);
     if (attached !== undefined) return attached;

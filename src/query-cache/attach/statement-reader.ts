@@ -1,5 +1,5 @@
 /** Executes a pure statement: from the process's results if one is current, and otherwise in the database. */
-import { RingcacheError } from "../../base/errors.ts";
+import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
 import type { Parameter } from "../analysis/operands.ts";
@@ -128,7 +128,7 @@ export class StatementReader {
     if (parameters.some((value) => mayBeRelativeTime(String(value)))) return relativeTimeRefusal;
     const neededMs = freshness.beginRead();
     const state = (freshness.isBehind(neededMs) ? freshness.failure : undefined) ?? freshness.state;
-    if (state instanceof RingcacheError) return this.#bypass(state);
+    if (state instanceof Error) return this.#bypass(state);
     if (state === undefined || !session.isPending(call)) return catchingUp;
     const context = await session.context.get(state);
     if (context === undefined) return unreadable;
@@ -140,7 +140,7 @@ export class StatementReader {
     if (!read.isInBudget && !budget.allows(statement.stats.time.ms)) return hasResult ? overBudget : first;
     const current = await freshness.wait(neededMs, this.#waitMsOf(read, neededMs, hasResult));
     if (current === slowError) return hasResult ? catchingUp : first;
-    if (current instanceof RingcacheError) return this.#bypass(current);
+    if (current instanceof Error) return this.#bypass(current);
     const isSameContext = current.definitions.version === state.definitions.version;
     return isSameContext ? this.#find(read, current, context) : catchingUp;
   }

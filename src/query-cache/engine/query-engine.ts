@@ -1,5 +1,5 @@
 /** The parts of a query cache, wired together. Those with equal settings share one engine, because a hot reload never closes its own. */
-import { RingcacheError } from "../../base/errors.ts";
+import type { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
 import type { PostgresTarget } from "../../coordination/postgres/url.ts";
@@ -123,9 +123,8 @@ export class QueryEngine {
       .sort((a, b) => a.lagMs - b.lagMs)[0]!;
     const total = (figure: "invalidations" | "resets"): number =>
       used.reduce((sum, { follower }) => sum + follower[figure], 0);
-    const coverage = state instanceof RingcacheError ? undefined : state?.coverage;
-    const errors =
-      state instanceof RingcacheError ? [state] : (coverage?.gaps.map(({ error }) => error) ?? []);
+    const coverage = state instanceof Error ? undefined : state?.coverage;
+    const errors = state instanceof Error ? [state] : (coverage?.gaps.map(({ error }) => error) ?? []);
     return {
       database: this.target.location,
       ...(state !== undefined && { lag_ms: Math.round(lagMs) }),

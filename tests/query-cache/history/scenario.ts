@@ -24,6 +24,20 @@ export class Scenario {
     this.#random = random;
   }
 
+  /** Makes all reads and writes use an attached driver. */
+  async attach(): Promise<void> {
+    await this.fleet.attach();
+    this.database.writeAttached = (sql) => this.fleet.write(sql);
+  }
+
+  /** Commits while the processes are catching up with the previous write. */
+  async writeDuringReads(): Promise<void> {
+    const targets = await this.#prepare();
+    await this.#write("update of a category", targets);
+    await Promise.all([this.fleet.each("readAll"), this.#write("update", targets)]);
+    await this.fleet.each("readAll");
+  }
+
   /** Checks every kind of write on its own, so that no later write can hide a missed one, and then all in a burst. */
   async runWorkload(): Promise<void> {
     for (const kind of shuffled(writeKinds, this.#random)) {
