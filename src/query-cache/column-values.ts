@@ -1,5 +1,5 @@
 /** Hashes a column's value, with the same result in the trigger and in the application. */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import type { ColumnValue } from "./reads.ts";
 
 /** Returns the text that PostgreSQL prints for this input, or undefined if the input isn't recognized. */
@@ -65,5 +65,5 @@ function hashOf(column: string, value: string): string {
 }
 
 export function shortHash(input: string): string {
-  return createHash("sha256").update(input).digest().toString("hex", 0, hashBytes);
+  return hash("sha256", input).slice(0, 2 * hashBytes);
 }

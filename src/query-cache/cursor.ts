@@ -1,14 +1,6 @@
 /** Decides what a catch-up invalidates, from the cursor and what the database reports. This does no I/O. */
 import type { CatalogTable } from "./catalog-sql.ts";
-import {
-  type Change,
-  hasEnded,
-  hashesMax,
-  type LogReading,
-  seesAllOf,
-  statementsMax,
-  type Writer,
-} from "./change-log.ts";
+import { hasEnded, hashesMax, type LogReading, seesAllOf, statementsMax, type Writer } from "./change-log.ts";
 import type { Tags } from "./tags.ts";
 
 /** A position in the log: every change up to `snapshot` has been invalidated. An outdated cursor only repeats work. */
@@ -52,12 +44,10 @@ export function advance(
   isSync: boolean,
 ): Advance {
   const { snapshot, tables, head } = reading;
-  const logged = tables.filter(isLogged);
-  const fingerprints = Object.fromEntries(logged.map(({ name, fingerprint }) => [name, fingerprint]));
-  const known = [...Object.keys(cursor?.fingerprints ?? {}), ...(cursor?.lost ?? [])];
-  const lost = [...new Set([...known, ...tables.map(({ name }) => name)])].filter(
-    (name) => !(name in fingerprints),
-  );
+  const { fingerprints } = indexOf(tables);
+  // Most readings only add rows to the catalog from which the cursor was made.
+  const isSameCatalog = cursor?.fingerprints === fingerprints;
+  const lost = isSameCatalog ? cursor.lost : lostTables(cursor, tables);
   const definitions = reading.definitions ?? cursor?.definitions;
   const next = {
     snapshot,
@@ -70,9 +60,8 @@ export function advance(
     return { invalidated: [tags.everything], isCatalogChanged: true, next };
 
   const changes = changesByTable(reading);
-  const altered = Object.keys({ ...cursor.fingerprints, ...fingerprints }).filter(
-    (name) => cursor.fingerprints[name] !== fingerprints[name],
-  );
+  const names = isSameCatalog ? [] : Object.keys({ ...cursor.fingerprints, ...fingerprints });
+  const altered = names.filter((name) => cursor.fingerprints[name] !== fingerprints[name]);
   for (const name of altered) changes.set(name, undefined);
   for (const writer of cursor.writers) {
     if (hasEnded(writer, snapshot)) changes.set(writer.table, undefined);
@@ -84,6 +73,35 @@ export function advance(
   if (definitions !== cursor.definitions)
     return { invalidated: [...invalidated, tags.statements], isCatalogChanged: true, next };
   return { invalidated, isCatalogChanged: altered.length > 0, next: mustStore ? next : undefined };
+}
+
+function lostTables(cursor: Cursor | undefined, tables: readonly CatalogTable[]): string[] {
+  const known = [...Object.keys(cursor?.fingerprints ?? {}), ...(cursor?.lost ?? [])];
+  const { fingerprints } = indexOf(tables);
+  return [...new Set([...known, ...tables.map(({ name }) => name)])].filter(
+    (name) => !(name in fingerprints),
+  );
+}
+
+interface TableIndex {
+  readonly fingerprints: Cursor["fingerprints"];
+  /** The names of the tables to which an OID belongs. */
+  readonly byMember: ReadonlyMap<string, readonly string[]>;
+}
+
+const indexes = new WeakMap<object, TableIndex>();
+
+function indexOf(tables: readonly CatalogTable[]): TableIndex {
+  if (!indexes.has(tables)) {
+    const fingerprints = Object.fromEntries(
+      tables.filter(isLogged).map(({ name, fingerprint }) => [name, fingerprint]),
+    );
+    const byMember = new Map<string, string[]>();
+    for (const { name, members } of tables)
+      for (const oid of members) byMember.set(oid, [...(byMember.get(oid) ?? []), name]);
+    indexes.set(tables, { fingerprints, byMember });
+  }
+  return indexes.get(tables)!;
 }
 
 function isLogged({ obstacle, untracked }: CatalogTable): boolean {
@@ -107,19 +125,13 @@ function isComplete({ snapshot, head, changes }: LogReading, cursor: Cursor): bo
 type Changes = Map<string, readonly string[] | undefined>;
 
 function changesByTable({ tables, changes }: LogReading): Changes {
-  const byMember = new Map<string, Change[]>();
-  for (const change of changes)
-    byMember.set(change.relation, [...(byMember.get(change.relation) ?? []), change]);
+  const { byMember } = indexOf(tables);
   const byTable: Changes = new Map();
-  for (const { name, members } of tables) {
-    const own = members.flatMap((oid) => byMember.get(oid) ?? []);
-    if (own.some(({ hashes }) => hashes === null)) byTable.set(name, undefined);
-    else if (own.length > 0)
-      byTable.set(
-        name,
-        own.flatMap(({ hashes }) => hashes!),
-      );
-  }
+  for (const { relation, hashes } of changes)
+    for (const name of byMember.get(relation) ?? []) {
+      const earlier = byTable.has(name) ? byTable.get(name) : [];
+      byTable.set(name, hashes === null ? undefined : earlier?.concat(hashes));
+    }
   return byTable;
 }
 

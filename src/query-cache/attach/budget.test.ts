@@ -8,7 +8,7 @@ function hitShare(statementMs: number, callsPerWrite: number): number {
   const budget = new Budget({ ...systemRuntime, monotonicMs: () => nowMs });
   for (let call = 0; call < 100_000; call++, nowMs += statementMs) {
     if (call % callsPerWrite === 0) isCurrent = false;
-    if (!isCurrent && budget.allows(statementMs)) [isCurrent] = [true, budget.spend("rows", 2)];
+    if (!isCurrent && budget.allows(statementMs)) [isCurrent] = [true, budget.spend("rows", 1)];
     if (!isCurrent) continue;
     budget.recordHit(statementMs);
     hits++;

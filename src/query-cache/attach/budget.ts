@@ -1,5 +1,5 @@
 /**
- * Limits the extra work that hits need, which is catch-ups ahead of the schedule and probes of sessions, to half of the time
+ * Limits the extra work that hits need, which is catch-ups ahead of the schedule, probes and storing results, to half of the time
  * that hits have saved. Without credit, statements go to the database.
  */
 import type { Runtime } from "../../base/runtime.ts";
@@ -10,6 +10,8 @@ import { FastTime } from "./fast-time.ts";
 const creditMsMax = 300;
 /** The first run of each kind of work can be far slower than the others. */
 const costMsMax = 20;
+/** Estimates of work that is too short to time, or happens in other threads: a new signal is invalidated and read again. */
+const overheadMs = { miss: 0.1, signal: 1 };
 const savedShare = 1 / 2;
 /** Statements that are turned away earn this share of their time, so that caching resumes when it pays again. */
 const refusedShare = 1 / 20;
@@ -40,9 +42,15 @@ export class Budget {
     this.#creditMs = Math.min(creditMsMax, this.#creditMs + savedShare * statementMs);
   }
 
+  /** Doesn't run up a debt, which would outlast a scan. */
+  recordMiss(): void {
+    if (this.#creditMs > creditMsMax / 10) this.#creditMs -= overheadMs.miss;
+  }
+
   /** Without `durationMs`, the work is assumed to take as long as before. */
   spend(work: Changed | "probe", durationMs?: number): void {
-    const costMs = durationMs === undefined ? this.#costs[work].ms : this.#costs[work].record(durationMs);
+    const ownMs = durationMs === undefined ? this.#costs[work].ms : this.#costs[work].record(durationMs);
+    const costMs = ownMs + (work === "probe" ? 0 : overheadMs.signal);
     this.#creditMs -= Math.min(costMs, costMsMax);
     this.#last = { costMs, atMs: this.#runtime.monotonicMs() };
   }

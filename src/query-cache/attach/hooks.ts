@@ -30,7 +30,9 @@ export function installHooks(
   loads: Pick<QueryResults, "enclosingLoadAtMs" | "bindToLoads">,
   { onSubmit, onNotification }: { onSubmit(call: Call): Submitted; onNotification(): void },
 ): () => void {
-  const intercepted = new WeakSet<PgQuery>();
+  /** The property that marks a query while it waits. A WeakSet would be several times slower. */
+  const intercepted = Symbol("intercepted");
+  const marksOf = (query: PgQuery) => query as unknown as Record<symbol, boolean>;
   /** The `query_timeout` option of the `query` call in progress, which `pg` doesn't store on the query. */
   let callTimeout: unknown;
 
@@ -47,9 +49,9 @@ export function installHooks(
       timeoutMs: Number(callTimeout || client.connectionParameters.query_timeout) || Infinity,
       send: () => submit.call(query, client.connection),
     };
-    intercepted.add(query);
+    marksOf(query)[intercepted] = true;
     query.submit = () => {
-      intercepted.delete(query);
+      marksOf(query)[intercepted] = false;
       query.submit = submit;
       return onSubmit(call);
     };
@@ -66,7 +68,8 @@ export function installHooks(
     }),
     wrap(driver.Client.prototype, "_pulseQueryQueue", (client, _, proceed) => {
       const queue = ownClients.has(client) ? [] : queueOf(client);
-      for (let i = queue.length - 1; i >= 0 && !intercepted.has(queue[i]!); i--) intercept(client, queue[i]!);
+      for (let i = queue.length - 1; i >= 0 && !marksOf(queue[i]!)[intercepted]; i--)
+        intercept(client, queue[i]!);
       return proceed();
     }),
     // `pg` destroys the connection of a running query, which may never be answered. It doesn't know of ours.

@@ -1,7 +1,6 @@
 /** The results of an attached driver, which stay in its process, and the test of whether one is still current. */
 import type { Runtime } from "../../base/runtime.ts";
-import { bindReads, type Dependencies } from "../analysis/dependencies.ts";
-import type { Parameter } from "../analysis/operands.ts";
+import type { Read } from "../reads.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import { Clock } from "./clock.ts";
 import { type Recording, resultLengthMax } from "./recorded-result.ts";
@@ -49,26 +48,31 @@ export class LocalResults {
     return undefined;
   }
 
-  /** The result, unless it has expired or one of the changes that the process has read outdates it. */
-  find(
+  /** The result, if there is one that hasn't expired. */
+  get(key: string): Result | undefined {
+    const result = this.store.get(key);
+    return result !== undefined && this.#runtime.monotonicMs() < result.expiresAtMs ? result : undefined;
+  }
+
+  /** Replaces the result with one that has the tags of its `reads` under this catalog. */
+  analyze(
     key: string,
-    state: AttachedState,
-    parameters: readonly Parameter[],
-    plan: Dependencies,
-  ): Result | undefined {
-    let result = this.store.get(key);
-    if (result === undefined || this.#runtime.monotonicMs() >= result.expiresAtMs) return undefined;
-    const { coverage, tags, reading } = state;
-    if (result.analysis?.fingerprint !== reading.fingerprint) {
-      const all = [tags.statements, ...coverage.tagsOf(bindReads(plan, parameters), tags, 1)];
-      const analysis = { fingerprint: reading.fingerprint, tags: all, checkedAt: result.loadedAt };
-      result = { ...result, analysis, sizeBytes: result.recording.sizeBytes + tagBytes * all.length };
-      this.store.set(key, result, false);
-    }
-    const analysis = result.analysis!;
-    if (!this.clock.isUnchanged(analysis.tags, analysis.checkedAt)) return undefined;
+    result: Result,
+    { coverage, tags, reading }: AttachedState,
+    reads: readonly Read[],
+  ): Result {
+    const all = [tags.statements, ...coverage.tagsOf(reads, tags, 1)];
+    const analysis = { fingerprint: reading.fingerprint, tags: all, checkedAt: result.loadedAt };
+    const analyzed = { ...result, analysis, sizeBytes: result.recording.sizeBytes + tagBytes * all.length };
+    this.store.set(key, analyzed, false);
+    return analyzed;
+  }
+
+  /** Whether none of the changes that the process has read outdates an analyzed result. */
+  isCurrent({ analysis }: Result): boolean {
+    if (analysis === undefined || !this.clock.isUnchanged(analysis.tags, analysis.checkedAt)) return false;
     analysis.checkedAt = this.clock.now;
-    return result;
+    return true;
   }
 
   recordHit(key: string, result: Result): void {

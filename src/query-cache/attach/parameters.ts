@@ -2,11 +2,11 @@
 import type { Parameter } from "../analysis/operands.ts";
 import type { Call } from "./hooks.ts";
 
-/** Shared by all attachments, because one may pass a call on to another. */
-const serialized = new WeakSet<object>();
+/** Marks an array. Shared by all attachments, because one may pass a call on to another. */
+const serialized = Symbol.for("ringcache.serialized");
 
 export function isSerialized(values: unknown): values is Parameter[] {
-  return serialized.has(values as object);
+  return (values as Record<symbol, unknown> | undefined)?.[serialized] === true;
 }
 
 /** If `pg` would reject the parameters, returns the reason as a string. */
@@ -14,11 +14,11 @@ export function parametersOf({ driver, query }: Call): Parameter[] | string {
   const values = query.values ?? [];
   if (isSerialized(values)) return values;
   try {
-    const parameters = Array.isArray(values)
-      ? Array.from(values, driver.prepareValue()).map(copyOf)
-      : undefined;
-    if (parameters !== undefined) {
-      serialized.add(parameters);
+    if (Array.isArray(values)) {
+      const parameters: Parameter[] & { [serialized]?: true } = [];
+      const prepareValue = values.length > 0 ? driver.prepareValue() : undefined;
+      for (let i = 0; i < values.length; i++) parameters.push(copyOf(prepareValue!(values[i], i)));
+      parameters[serialized] = true;
       return parameters;
     }
   } catch {}

@@ -2,6 +2,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
+import { bindReads } from "../analysis/dependencies.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
 import { type Freshness, slowError } from "../freshness.ts";
@@ -48,6 +49,7 @@ export interface ReaderParts {
 interface Lookup {
   readonly state: AttachedState;
   readonly context: Context;
+  readonly key: string;
   readonly result: Result | undefined;
 }
 
@@ -106,11 +108,12 @@ export class StatementReader {
     await this.#parts.turn.next();
     const found = await this.#lookUp(read).catch(() => "its analysis has failed");
     if (typeof found === "string") return send(read, found);
-    const { context, result } = found;
+    const { context, key, result } = found;
     if (result === undefined) return read.wantsResult ? await this.#load(read, found) : send(read);
-    this.#parts.results.recordHit(context.id + read.id, result);
+    this.#parts.results.recordHit(key, result);
     this.#parts.budget.recordHit(stats.time.ms);
-    if (session.isPending(call)) await session.keepAlive.beforeHit(context.keepAliveMs);
+    const ping = session.isPending(call) ? session.keepAlive.beforeHit(context.keepAliveMs) : undefined;
+    if (ping !== undefined) await ping;
     this.hits++;
     stats.recordHit(this.#runtime.monotonicMs() - startMs);
     // Like a reply from the server, a hit lets the event loop run.
@@ -123,9 +126,8 @@ export class StatementReader {
 
   /** A string says why the cache can't be used. */
   async #lookUp(read: AdmittedRead): Promise<Lookup | string> {
-    const { call, session, statement, parameters } = read;
+    const { call, session, statement } = read;
     const { freshness, budget } = this.#parts;
-    if (parameters.some((value) => mayBeRelativeTime(String(value)))) return relativeTimeRefusal;
     const neededMs = freshness.beginRead();
     const state = (freshness.isBehind(neededMs) ? freshness.failure : undefined) ?? freshness.state;
     if (state instanceof Error) return this.#bypass(state);
@@ -155,14 +157,18 @@ export class StatementReader {
     if (!state.reading.head.origin.startsWith(context.origin))
       return "the connection leads to another database or server";
     const key = context.id + id;
-    // For a parameter without any values, `pg` gets another error than a miss would.
-    const mayAnalyze =
-      results.store.get(key) !== undefined || (parameters.length === 0 && /\$\d/.test(statement.text));
-    const plan = statements.planOf(statement, state, context, mayAnalyze);
-    if (typeof plan !== "object") return plan ?? { state, context, result: undefined };
-    statement.stats.tables = plan.tables;
-    if (plan.parameterCount !== parameters.length) return "it has the wrong number of parameters";
-    return { state, context, result: results.find(key, state, parameters, plan) };
+    let result = results.get(key);
+    if (result?.analysis?.fingerprint !== state.reading.fingerprint) {
+      // For a parameter without any values, `pg` gets another error than a miss would.
+      const mayAnalyze = result !== undefined || (parameters.length === 0 && /\$\d/.test(statement.text));
+      const plan = statements.planOf(statement, state, context, mayAnalyze);
+      if (typeof plan === "string") return plan;
+      if (plan !== undefined && plan.parameterCount !== parameters.length)
+        return "it has the wrong number of parameters";
+      statement.stats.tables = plan?.tables ?? statement.stats.tables;
+      result &&= results.analyze(key, result, state, bindReads(plan!, parameters));
+    }
+    return { state, context, key, result: result && results.isCurrent(result) ? result : undefined };
   }
 
   #waitMsOf({ call, statement }: StatementRead, neededMs: number, hasResult: boolean): number {
@@ -178,11 +184,12 @@ export class StatementReader {
   }
 
   /** Executes a miss, and stores its result. */
-  async #load(read: AdmittedRead, { state, context }: Lookup): Promise<void> {
+  async #load(read: AdmittedRead, { state, context, key }: Lookup): Promise<void> {
     const { call, session, statement, parameters } = read;
     const { results, budget, freshness } = this.#parts;
     const { stats } = statement;
     if (!session.isPending(call)) return;
+    if (parameters.some((value) => mayBeRelativeTime(String(value)))) return send(read, relativeTimeRefusal);
     if (context.isPooled) {
       if (!budget.allows(stats.time.ms))
         return send(read, "behind a pooler, its hits don't pay for its misses");
@@ -204,8 +211,9 @@ export class StatementReader {
     else if (checked[0] !== context.check.expected) session.context.forget();
     else {
       this.#permitted.set(permission, true);
+      budget.recordMiss();
       stats.columns = recording.columns;
-      stats.reason = results.add(context.id + read.id, recording, loadedAt);
+      stats.reason = results.add(key, recording, loadedAt);
     }
   }
 }

@@ -39,7 +39,7 @@ async function writeDuring(read: () => Promise<unknown>, write: () => Promise<un
     return readRows.apply(this, args).finally(() => (written ??= write()));
   });
   await read().finally(() => spy.mockRestore());
-  await (written ??= write());
+  await (written ?? write());
 }
 
 /** Counts the results that a write has changed, and those that stayed cached although it wrote to one of their tables. */
