@@ -56,7 +56,11 @@ function libraryChunkOf(id, context) {
   // A chunk that contained an entry point would add its internal exports to the public ones.
   if (context.getModuleInfo(id).isEntry) return null;
   if (closureOf("ring/index", context).has(id)) return "ring";
-  return closureOf("index", context).has(id) ? "cache" : null;
+  if (closureOf("index", context).has(id)) return "cache";
+  // `attach` loads its own chunk, which needs this code too.
+  return /[\\/]query-cache[\\/]/.test(id) && closureOf("adapters/postgres", context).has(id)
+    ? "queries"
+    : null;
 }
 
 /** Commands that run no node share small chunks, which the bundler chooses, so that they load only what they use. */

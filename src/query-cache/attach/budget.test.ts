@@ -18,6 +18,6 @@ function hitShare(statementMs: number, callsPerWrite: number): number {
 
 test("extra work is done only where hits repay it", () => {
   expect(hitShare(0.2, 1)).toBeLessThan(0.01);
-  expect(hitShare(0.2, 25)).toBe(1);
+  expect(hitShare(0.2, 40)).toBe(1);
   expect(hitShare(10, 1)).toBe(1);
 });

@@ -1,5 +1,5 @@
 /**
- * Limits the extra work that hits need, which is catch-ups ahead of the schedule, probes and storing results, to half of the time
+ * Limits the extra work that hits need, which is catch-ups ahead of the schedule, probes and storing results, to a third of the time
  * that hits have saved. Without credit, statements go to the database.
  */
 import type { Runtime } from "../../base/runtime.ts";
@@ -12,7 +12,7 @@ const creditMsMax = 300;
 const costMsMax = 20;
 /** Estimates of work that is too short to time, or happens in other threads: a new signal is invalidated and read again. */
 const overheadMs = { miss: 0.1, signal: 1 };
-const savedShare = 1 / 2;
+const savedShare = 1 / 3;
 /** Statements that are turned away earn this share of their time, so that caching resumes when it pays again. */
 const refusedShare = 1 / 20;
 /** A debt lasts no longer than this. */
