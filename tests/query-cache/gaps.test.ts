@@ -54,6 +54,7 @@ test.each([
 ])("reads are bypassed with a warning until install() after %s", async (migration) => {
   const { queries, open, sql, warnings } = await installed();
   const other = open({ tables: { categories: [] } });
+  await expectCached(queries);
   await sql(migration);
   // `queries` hasn't noticed yet, and the process that writes doesn't list the table.
   await expectCached(queries);

@@ -9,6 +9,7 @@ import {
   type Tables,
 } from "../../../src/adapters/postgres.ts";
 import type { Cache } from "../../../src/index.ts";
+import { Budget } from "../../../src/query-cache/attach/budget.ts";
 import { ofNewProcess } from "../shop.ts";
 
 const require = createRequire(import.meta.url);
@@ -26,12 +27,20 @@ export function copyOfPg(): typeof Pg {
 export type Application = Awaited<ReturnType<typeof attach>>;
 type Query = string | Pg.QueryConfig;
 
-/** By default it catches up only after its own writes and in `sync()`. */
+/** Lifts the budget until the test ends, because it would make hits depend on the speed of the machine. */
+export function liftBudget() {
+  const spy = vi.spyOn(Budget.prototype, "allows").mockReturnValue(true);
+  onTestFinished(() => spy.mockRestore());
+  return spy;
+}
+
+/** By default it catches up only after a signal or a reply that reveals a commit. It has no budget. */
 export async function attach(
   shop: { cache: Cache; urlFor(): string },
   options: Partial<QueryCacheOptions<Tables | TableNames>> = {},
   pg = copyOfPg(),
 ) {
+  liftBudget();
   const defaults = { url: ofNewProcess(shop.urlFor()), tables: ["products", "categories"], maxLag: "1h" };
   const queries = queryCache(shop.cache, { ...defaults, ...options } as QueryCacheOptions);
   await queries.install();

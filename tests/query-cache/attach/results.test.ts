@@ -7,7 +7,7 @@ import type { Cache } from "../../../src/index.ts";
 import { ChangeLog } from "../../../src/query-cache/change-log.ts";
 import { entryPoints } from "../../support/entry-points.ts";
 import { seven, useServer } from "../shop.ts";
-import { type Application, attach, bySeven } from "./application.ts";
+import { type Application, attach, bySeven, liftBudget } from "./application.ts";
 
 const { empty } = useServer();
 const byId = (id: number) => ({ text: "SELECT price FROM products WHERE id = $1", values: [id] });
@@ -22,6 +22,21 @@ test("the second call with the same values is a hit, also after a write of the p
     return [await app.isHit(bySeven), await app.isHit(bySeven)];
   };
   await expect.poll(writeAndRead, { timeout: 30_000 }).toEqual([false, true]);
+});
+
+test("a process whose every read follows a write stops reading the log, and gets hits again when the writes end", async () => {
+  const app = await attach(await empty());
+  liftBudget().mockRestore();
+  const readings = vi.spyOn(ChangeLog.prototype, "readRows");
+  onTestFinished(() => readings.mockRestore());
+  const countReadings = async () => {
+    readings.mockClear();
+    for (let i = 0; i < 100; i++)
+      for (const sql of ["UPDATE categories SET name = name", bySeven]) await app.rows(sql);
+    return readings.mock.calls.length;
+  };
+  await expect.poll(countReadings, { timeout: 120_000 }).toBeLessThan(10);
+  await expect.poll(() => app.isHit(bySeven), { interval: 2, timeout: 60_000 }).toBe(true);
 });
 
 test("a shape whose keys never repeat stores few results, and all again after a hit", async () => {

@@ -249,9 +249,10 @@ test("a role that opens a schema between two catch-ups leaves none of its rows i
     options: "-c search_path=tenant,public",
   });
   await app.cached(bySeven.replace("7", "8"), other);
-  await shop.admin("GRANT app TO other");
+  // ALTER ROLE makes a session resolve its search path again.
+  await shop.admin("GRANT app TO other; ALTER ROLE other INHERIT");
   expect(await app.rows(bySeven, other)).toEqual([{ price: 99 }]);
-  await shop.admin("REVOKE app FROM other");
+  await shop.admin("REVOKE app FROM other; ALTER ROLE other INHERIT");
   await app.queries.sync();
   expect(await app.rows(bySeven, other)).toEqual([{ price: 10 }]);
 });
