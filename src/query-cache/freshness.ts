@@ -30,7 +30,7 @@ export interface CatchUps<State> {
 
 /** See `SignalWatcher`, whose handlers call {@link Freshness.suspend}. */
 export interface Watcher {
-  isUnchanged(): boolean;
+  isUnchanged(nowMs: number): boolean;
   observe(): Promise<void>;
 }
 
@@ -105,7 +105,9 @@ export class Freshness<State> {
 
   /** The state, if a read may use it without any request. */
   asOf(neededMs: number): State | undefined {
-    return !this.isBehind(neededMs) && this.#watcher.isUnchanged() ? this.state : undefined;
+    return !this.isBehind(neededMs) && this.#watcher.isUnchanged(this.#runtime.monotonicMs())
+      ? this.state
+      : undefined;
   }
 
   /** How long {@link wait} is likely to take, apart from a reading of the log. */
@@ -163,8 +165,8 @@ export class Freshness<State> {
   }
 
   async #waitForSignals(untilMs: number): Promise<RingcacheError | undefined> {
-    if (this.#watcher.isUnchanged()) return undefined;
     const startMs = this.#runtime.monotonicMs();
+    if (this.#watcher.isUnchanged(startMs)) return undefined;
     const error = await this.#within(this.#watcher.observe(), untilMs);
     // Further reads don't wait for a cache that may be down, until a catch-up has reached it.
     if (error === slowError ? untilMs - startMs >= waitStepMs : error !== undefined) this.expire();

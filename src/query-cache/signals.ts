@@ -39,8 +39,8 @@ export class Signals {
     return this.#keys?.rows.isNear === true;
   }
 
-  peek(signal: Signal): string | undefined {
-    return this.#keys?.[signal].peek();
+  peek(signal: Signal, nowMs: number): string | undefined {
+    return this.#keys?.[signal].peek(nowMs);
   }
 
   /** A key that is missing gets a new value, so it counts as changed. */
@@ -103,9 +103,9 @@ export class SignalWatcher {
   }
 
   /** Whether the near cache proves that no signal has been sent since {@link observe} read them. */
-  isUnchanged(): boolean {
+  isUnchanged(nowMs: number): boolean {
     for (const { signal, value } of this.#watched)
-      if (value === undefined || this.#signals.peek(signal) !== value) return false;
+      if (value === undefined || this.#signals.peek(signal, nowMs) !== value) return false;
     return true;
   }
 

@@ -15,6 +15,7 @@ export class SignalKey {
   readonly #name: string;
   readonly #near: Scope<unknown>;
   readonly #remote: Scope<unknown>;
+  #peeked: { readonly entry?: object | undefined; readonly value?: string | undefined } = {};
 
   constructor(host: Host, prefix: string, name: string, mayBeEvicted: boolean) {
     // These reads aren't the application's, so no report counts them.
@@ -30,10 +31,14 @@ export class SignalKey {
     return this.#near.host.handle.near?.options.isEventual === false;
   }
 
-  /** The current value, if that needs no request. */
-  peek(): string | undefined {
-    const entry = this.isNear ? this.#near.findNear(this.#name, Detail.value) : undefined;
-    return entry && (this.#near.near!.valueIn(entry, undefined) as string | undefined);
+  /** The value at the monotonic time `nowMs`, if that needs no request. */
+  peek(nowMs: number): string | undefined {
+    const near = this.isNear ? this.#near.near : undefined;
+    const entry = near?.find(this.#name, Detail.value, undefined, nowMs);
+    // Every hit peeks, so an entry is decoded only once.
+    if (entry !== this.#peeked.entry)
+      this.#peeked = { entry, value: entry && (near!.valueIn(entry, undefined) as string) };
+    return this.#peeked.value;
   }
 
   async read(): Promise<string | undefined> {
