@@ -1,6 +1,7 @@
 /** The internal operations that a cache provides to `ringcache/postgres`. */
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
+import { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { Codec } from "./encoding/codec.ts";
 import { isBuiltIn, type Serializer } from "./encoding/serializers.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
@@ -48,11 +49,12 @@ export function scopeIdOf({ prefix, defaults, policy, codec }: Scope<unknown>): 
 
 const cursorPrefix = `query-cursors${separator}`;
 
-/** Cursors belong to the whole cluster, so they inherit nothing from a namespace. */
+/** Cursors belong to the whole cluster, so they inherit nothing from a namespace. No report counts their reads. */
 export function cursorScope(): ScopeOptions<unknown> {
   return {
     codec: new Codec({}),
     prefix: cursorPrefix,
+    counts: new NamespaceCounts(""),
     policy: { near: false, evict: false, failFast: true },
   };
 }

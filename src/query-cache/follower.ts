@@ -75,7 +75,8 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     if (changes.invalidated[0] === tags.everything) this.resets++;
     if (next !== undefined) await this.#position.store(reading.head.generation, next);
     this.#last = { check: new CatalogCheck(backend, log.sqlNames, reading), tags };
-    this.#last.check.publish();
+    // After `sync()`, each process checks for itself, and this one may be about to exit.
+    if (!isSync) this.#last.check.publish();
     // After a failure, a later catch-up or the triggers prune instead.
     if (reading.head.is_prunable) log.prune().catch(() => {});
     if (supports(backend.host.handle.facts.featureLevel, Feature.unrestorableTag))

@@ -146,7 +146,7 @@ export const blocks: Labels = {
         "single-row updates, synchronous_commit=off: over no triggers",
       "2,000 rows per statement": "bulk updates of 2000 rows: over no triggers",
     }),
-    `With four reading processes and 100 tables, a write also waits ${figure(caseOf("applications", "write catch-up, p50")[0])} ms at p50 for its invalidation.`,
+    `With four reading processes and 100 tables, a write also waits ${figure(caseOf("applications", "write catch-up, p50")[0])} ms at p50 for its signal.`,
   ].join("\n\n"),
   calls: [
     comparison("fleet", ["CPU time per call", ...againstRedis], fleetLoads),

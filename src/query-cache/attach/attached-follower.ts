@@ -34,14 +34,14 @@ export class AttachedFollower extends Follower {
     this.definitions ??= await this.#load().catch(() => undefined);
   }
 
-  override async catchUp(_isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {
+  override async catchUp(isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {
     const isLegacy = mayHaveLegacyProcesses(this.#parts.backend);
-    const state = await super.catchUp(false);
+    const state = await super.catchUp(isSync);
     if (state instanceof Error) return state;
     const attached = await this.#addDefinitions(state).catch((error: RingcacheError) => error);
     if (isLegacy) return upgradeError("attach needs", Feature.localResults);
     if (attached !== undefined) return attached;
-    if (mayRepeat) return await this.catchUp(false, false);
+    if (mayRepeat) return await this.catchUp(isSync, false);
     return new RingcacheError("DATABASE_UNAVAILABLE", "functions, types or roles are being changed");
   }
 

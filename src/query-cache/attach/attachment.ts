@@ -147,8 +147,8 @@ export class Attachment {
     const { follower, freshness } = this;
     await follower.loadFirstDefinitions();
     await freshness.sync();
-    // That catch-up may have sent a signal, which would keep the first statements from hitting.
-    await freshness.wait(freshness.beginRead(), firstCatchUpMsMax);
+    // The first catch-up sends a signal, which would keep the first statements from hitting.
+    await freshness.sync();
   }
 
   #submit(call: Call): Submitted {

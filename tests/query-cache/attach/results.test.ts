@@ -4,6 +4,7 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Cache } from "../../../src/index.ts";
+import { SignalKey } from "../../../src/library/requests/signal-key.ts";
 import { ChangeLog } from "../../../src/query-cache/change-log.ts";
 import { entryPoints } from "../../support/entry-points.ts";
 import { seven, useServer } from "../shop.ts";
@@ -132,8 +133,15 @@ describe.each(entryPoints)("with $name", ({ cluster }) => {
         await writer.rows(`UPDATE products SET price = ${price}`);
         expect(await reader.rows(bySeven)).toEqual([{ price }]);
       }
+      // However often the signals have changed, only a hit without a linearizable near cache requests them.
+      const requests = vi.spyOn(SignalKey.prototype, "read");
+      onTestFinished(() => requests.mockRestore());
+      const isSilentHit = async () =>
+        requests.mockClear() && (await reader.isHit(bySeven)) && requests.mock.calls.length === 0;
+      await reader.cached(bySeven);
+      await expect.poll(isSilentHit, { timeout: 30_000 }).toBe(near !== false && !("consistency" in near));
       const metrics = await cache.metrics();
-      expect(metrics).not.toContain('namespace="queries"');
+      expect(metrics).not.toMatch(/namespace="quer/);
       expect(Number(/^ringcache_near_hits_total (\d+)/m.exec(metrics)![1])).toBe(0);
       expect(metrics).toMatch(new RegExp(`^ringcache_query_statement_hits_total.* ${reader.hits()}$`, "m"));
       const computed = () =>
