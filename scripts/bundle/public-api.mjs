@@ -14,6 +14,8 @@ import { parseSync } from "rolldown/utils";
  */
 
 const useMetrics = "Internal. Use `cache.metrics()`.";
+/** @type {Rule} */
+const internal = { instead: "Internal." };
 /** @param {string} factory @returns {Rule} */
 const createdBy = (factory) => ({ members: { constructor: `Internal. Use \`${factory}\`.` } });
 /** @param {string} name @returns {Rule} */
@@ -52,6 +54,9 @@ export const rules = {
     structuredSerializer: serializer("structured"),
   },
   "library/locks": { Lease: createdBy("cache.lock()") },
+  "query-cache/objects": { serverStart: internal },
+  "query-cache/sql": { digest: internal, textArray: internal },
+  "query-cache/tables": { invalid: internal },
   "ring/member-options": {
     Embedded: { members: { store: "Internal. Use the instance itself as `coordination`." } },
     MemberOptions: { members: { nats: "Use `coordination`." } },

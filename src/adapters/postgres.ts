@@ -16,10 +16,14 @@ import { type Reads, readsOf } from "../query-cache/reads.ts";
 import { invalid, sqlNamesOf, type TableNames, type Tables, watchedTablesOf } from "../query-cache/tables.ts";
 import type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";
 
+// The bundle of release 0.7.0 exported these by accident.
+export { serverStart } from "../query-cache/objects.ts";
 export type { ColumnValue, Reads } from "../query-cache/reads.ts";
+export { digest, textArray } from "../query-cache/sql.ts";
 export type { TableNames, Tables } from "../query-cache/tables.ts";
 export type { QueryCacheStatus, StatementStatus } from "../telemetry/metrics/query-metrics.ts";
 export type { QueryCache };
+export { invalid };
 
 export interface QueryCacheOptions<T extends Tables | TableNames = Tables> {
   /** The URL of the primary, or of a pooler in front of it. Undefined is an error. */
