@@ -138,7 +138,10 @@ test("the manual and the examples mention no deprecated name", () => {
   const all = entryPoints.flatMap(exportsOf);
   const markedIn = (type: string): string => all.find(({ name }) => name === type)!.marked.join("|");
   const patterns = [
-    ...all.filter((one) => one.isMarked).map(({ name }) => (name === "Rates" ? "`Rates`" : `\\b${name}\\b`)),
+    // Two names are also ordinary words.
+    ...all
+      .filter((one) => one.isMarked)
+      .map(({ name }) => (/^(Rates|invalid)$/.test(name) ? `\`${name}\`` : `\\b${name}\\b`)),
     `\\bnode\\.(${markedIn("CacheNode")})\\b`,
     `\\bring\\.(${markedIn("Ring")})\\b`,
     `option \`(${markedIn("MemberOptions")})\``,

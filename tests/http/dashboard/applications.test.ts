@@ -145,7 +145,7 @@ test("the dashboard sums the SQL statements of createCache and sharedCache, and 
           tables,
         },
       ];
-      const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")]();
+      const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](8);
       host.queryCaches.add({ status: () => ({ statements }), close() {} });
     });
   await expect
