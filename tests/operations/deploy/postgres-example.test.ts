@@ -54,17 +54,17 @@ async function startInstances() {
   return { server, instances, ports };
 }
 
-test("three instances share entries, follow a change in psql, and keep entries through a graceful stop and a crash", async (context) => {
+test("three instances see each other's writes and a change in psql, and keep results through a graceful stop and a crash", async (context) => {
   needsPrograms(context, "postgres");
   const { server, instances, ports } = await startInstances();
   const user = async (index: number, init?: RequestInit): Promise<unknown> =>
     (await fetch(`http://127.0.0.1:${ports[index]}/users/1`, init)).json();
-  const untilCached = async (): Promise<void> => {
+  const untilCached = async (index = 1): Promise<void> => {
     const hits = async (): Promise<number> =>
-      ((await (await fetch(`http://127.0.0.1:${ports[1]}/statements`)).json()) as { hits: number }[])[0]!
+      ((await (await fetch(`http://127.0.0.1:${ports[index]}/statements`)).json()) as { hits: number }[])[0]!
         .hits;
     const before = await hits();
-    await expect.poll(() => user(1).then(hits)).toBeGreaterThan(before);
+    await expect.poll(() => user(index).then(hits)).toBeGreaterThan(before);
   };
   expect(await user(1)).toBeNull();
   await untilCached();
@@ -81,8 +81,8 @@ test("three instances share entries, follow a change in psql, and keep entries t
   expect(changed).toEqual({ name: "Bob" });
   expect([await user(1), await user(2)]).toEqual([changed, changed]);
 
-  // After a change that the log doesn't show, only the cached entry has the previous name.
-  await untilCached();
+  // After a change that the log doesn't show, only the cached results have the previous name.
+  for (const index of [0, 2]) await untilCached(index);
   await server.sql(
     "UPDATE users SET name = ''; DELETE FROM ringcache.ringcache_changes WHERE xid = pg_current_xact_id()",
   );
