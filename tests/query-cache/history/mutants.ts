@@ -22,8 +22,12 @@ export const serialCursor: Patches = [
   [/xid >= '\$\{xmax\}' OR .*(?=`;)/, `head IS NULL AND id > \${running.at(-1)}`],
 ];
 
+/** A process whose budget has run out gets no hits, which would hide the fault. */
+const noBudget = [/(?<=\ballows\(statementMs\) \{)/, "return true;"] as const;
+
 /** A reading of the log counts for the signals that are read after it. The pause stands for a slow reply. */
 export const signalsAfterLog: Patches = [
+  noBudget,
   [
     /(?<=this\.#reportDuration\("rows", reading\);\s*await reading;)/,
     `await sleep(this.#runtime, 150);
@@ -35,6 +39,7 @@ export const signalsAfterLog: Patches = [
 
 /** A write resolves without waiting for its signal, which is slow. */
 export const unawaitedSignal: Patches = [
+  noBudget,
   [/await signals\.send\((?=isRows)/, "void ((name) => setTimeout(() => signals.send(name), 300))("],
 ];
 
