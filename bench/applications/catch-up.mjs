@@ -51,7 +51,7 @@ function subjectOf(writer, readers) {
 }
 
 /**
- * How long a write through an attached `pg` waits for its catch-up. In alternating rounds, one of four readers or an
+ * How long a write through an attached `pg` waits for its signal. In alternating rounds, one of four readers or an
  * unattached process updates rows. Both pay for the triggers, so the wait is the difference between their latency
  * percentiles.
  *
@@ -117,7 +117,7 @@ export async function measureBackgroundCost(plan) {
       idle: backgroundSubjectOf(deployment, false),
       reading: backgroundSubjectOf(deployment, true),
     };
-    // Each key needs three calls in each process before it is a hit, and cold processes may not keep the pace.
+    // Each process must load each key once, and cold processes may not keep the pace.
     for (let i = 0; i < warmUpsMax; i++) if ((await subjects.reading.run(2)).hitShare >= hitShareMin) break;
     return reportingHits(name, deployment.readers, plan, () => measure(subjects, plan));
   });
