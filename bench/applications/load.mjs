@@ -15,7 +15,7 @@ export async function send(port, { path, method, authorization, json }, agent = 
   const [response] = await once(sent, "response");
   const body = await buffer(response);
   // GraphQL reports errors with status 200.
-  if (response.statusCode !== 200 || body.includes('"errors":[{'))
+  if (response.statusCode > 201 || body.includes('"errors":[{'))
     throw new Error(`${path}: ${response.statusCode} ${body}`);
   return { headers: response.headers, body };
 }

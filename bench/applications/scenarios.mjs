@@ -11,15 +11,21 @@ import { sendAll } from "./load.mjs";
  * @typedef {import("../applications.mjs").Plan} Plan
  * @typedef {import("./deployment.mjs").Deployment & { authorization?: string }} Side
  *
+ * @typedef {object} Turn A write's place in a rotation. Edits are undone, so that each changes data and none accumulate.
+ * @property {number} id The seeded product or post to edit.
+ * @property {boolean} isUndo Whether to restore what the previous rotation changed.
+ * @property {number} newId The ID that the database assigns to this rotation's insert.
+ *
  * @typedef {object} Application
  * @property {string} name
  * @property {number} perSecond A round's requests for each of `--seconds`.
  * @property {number} latencyTarget The ratio for repeated reads.
- * @property {number} zipfLatencyTarget The ratio for Zipf reads from a local database.
+ * @property {Record<"local" | "localCpu" | "delayed" | "mixed", number>} zipfSpeedUps The inverses of the target ratios.
  * @property {((id: number) => Request)[]} reads Typical requests of a visitor who looks at this product or post.
  * @property {(id: number, absentId: number) => Request} lookUp Selects by both IDs, without relations.
  * @property {(page: number) => Request} recentlyUpdated
  * @property {(id: number, text: string) => Request} update
+ * @property {((turn: Turn) => Request)[]} mixedWrites An insert, three kinds of edit and a delete.
  * @property {(port: number, authorization: string) => Promise<void>} [finishJobs] Waits for the background work of updates.
  * @property {(port: number) => Promise<string>} logIn Returns the Authorization header for updates.
  *
@@ -27,6 +33,7 @@ import { sendAll } from "./load.mjs";
  * @property {string} name
  * @property {(i: number, zipfId: number) => Request} read
  * @property {number} [writeEvery] One request in this many updates a uniformly chosen product or post.
+ * @property {Application["mixedWrites"]} [rotation] The writes that take turns in place of that update.
  * @property {number} inFlight
  * @property {boolean} [isDelayed]
  * @property {Partial<Record<keyof typeof figures, number | null>>} targets The figures to report.
@@ -41,14 +48,18 @@ const figures = {
   perSecond: { label: "throughput", unit: "requests/s" },
 };
 
+/** @type {(speedUp: number) => number} Rounded, because the report prints targets in full. */
+const ratioOf = (speedUp) => Number((1 / speedUp).toFixed(3));
+
 /** @type {(application: Application) => Scenario[]} Writes come last, because their timestamps differ between the sides. */
-function scenariosOf({ reads, lookUp, recentlyUpdated, latencyTarget, zipfLatencyTarget }) {
-  const zipf = {
+function scenariosOf({ reads, lookUp, recentlyUpdated, mixedWrites, latencyTarget, zipfSpeedUps }) {
+  const { local, localCpu, delayed, mixed } = zipfSpeedUps;
+  const zipf = (mean, serverCpuMicros = null) => ({
     read: (i, zipfId) => reads[i % reads.length](zipfId),
     writeEvery: 100,
     inFlight: 1,
-    targets: { mean: 1, p99: null, serverCpuMicros: null, messages: null },
-  };
+    targets: { mean, p99: null, serverCpuMicros, messages: null },
+  });
   const worstCase = (perSecond) => ({ inFlight: 8, targets: { perSecond, messages: null } });
   return [
     {
@@ -58,27 +69,39 @@ function scenariosOf({ reads, lookUp, recentlyUpdated, latencyTarget, zipfLatenc
       targets: { mean: latencyTarget, p99: null, serverCpuMicros: 0.2, messages: null, rssMegabytes: null },
     },
     { ...worstCase(0.97), name: "unique keys", read: (i) => lookUp(1 + (i % itemCount), itemCount + 1 + i) },
-    { ...zipf, name: "Zipf, local", targets: { ...zipf.targets, mean: zipfLatencyTarget } },
+    { ...zipf(ratioOf(local), ratioOf(localCpu)), name: "Zipf, local" },
     // Each page is read once between two writes.
     { ...worstCase(0.9), name: "changing table", read: (i) => recentlyUpdated(i % 10), writeEvery: 10 },
-    { ...zipf, name: "Zipf, 1 ms delay", isDelayed: true },
+    // Last on the local database, because it changes which rows the reads return.
+    { ...zipf(ratioOf(mixed)), name: "Zipf, mixed writes", rotation: mixedWrites },
+    { ...zipf(ratioOf(delayed)), name: "Zipf, 1 ms delay", isDelayed: true },
   ];
 }
 
 /** @type {(application: Application, scenario: Scenario, side: Side) => object} A subject for {@link measure}. */
-function subjectOf(application, { read, writeEvery, inFlight }, side) {
+function subjectOf(application, { read, writeEvery, rotation, inFlight }, side) {
   const { workers, database, authorization } = side;
   const nextRead = zipfKeys(1, itemCount, 1);
   const nextWritten = zipfKeys(0, itemCount, 12_345);
+  const editedIds = [];
+  const writeAt = (i) => {
+    if (rotation === undefined) return application.update(1 + nextWritten(), `Revision ${i}`);
+    const kind = Math.floor(i / writeEvery) % rotation.length;
+    const completed = Math.floor(i / writeEvery / rotation.length);
+    const isUndo = completed % 2 === 1;
+    if (!isUndo) editedIds[kind] = 1 + nextWritten();
+    return rotation[kind]({ id: editedIds[kind], isUndo, newId: itemCount + 1 + completed });
+  };
   // Writes fall in the middle of their period, so that their effects stay within the round.
   const requestAt = (i) =>
     writeEvery !== undefined && i % writeEvery === writeEvery / 2
-      ? { ...application.update(1 + nextWritten(), `Revision ${i}`), authorization }
+      ? { ...writeAt(i), authorization }
       : read(i, 1 + nextRead());
   let sent = 0;
   const run = async (seconds) => {
-    // Whole hundreds give each round the same share of writes.
-    const length = 100 * Math.ceil((seconds * application.perSecond) / 100);
+    // Whole hundreds, or whole rotations, give each round the same share of each kind of write.
+    const unit = rotation === undefined ? 100 : writeEvery * rotation.length;
+    const length = unit * Math.ceil((seconds * application.perSecond) / unit);
     const requests = Array.from({ length }, () => requestAt(sent++));
     const startMs = performance.now();
     const result = await sendAll(workers, requests, inFlight, sent);

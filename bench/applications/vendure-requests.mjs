@@ -23,14 +23,21 @@ const search = (fields, input) =>
   shop(`query($input: SearchInput!) { search(input: $input) { ${fields} } }`, {
     input: { groupByProduct: true, take: 12, ...input },
   });
+const edit = (input) =>
+  admin("mutation($input: UpdateProductInput!) { updateProduct(input: $input) { id } }", { input });
+
+/** In cents, for a product's first variant. */
+const priceOf = (id) => 100 * (10 + (id % 90));
+// The seed numbers facet values by first use, so categories and brands alternate until the 20 categories run out.
+const categoryIdOf = (id) => 2 * (id % 20 || 20) - 1;
+const brandIdOf = (id) => (id % 25 || 25) + Math.min(id % 25 || 25, 20);
 
 /** @type {import("./scenarios.mjs").Application} */
 export const vendure = {
   name: "Vendure",
   perSecond: 100,
   latencyTarget: 0.5,
-  // A speed-up of 1.1.
-  zipfLatencyTarget: 0.909,
+  zipfSpeedUps: { local: 1.35, localCpu: 2.5, delayed: 2, mixed: 1.1 },
   reads: [
     (id) =>
       product(`description variants { ${variant} options { name } } facetValues { name facet { name } }`, {
@@ -53,10 +60,42 @@ export const vendure = {
   lookUp: (id, absentId) => products("id name slug", { filter: { id: { in: [`${id}`, `${absentId}`] } } }),
   recentlyUpdated: (page) =>
     products("id name slug description", { skip: 12 * page, take: 12, sort: { updatedAt: "DESC" } }),
-  update: (id, description) =>
-    admin("mutation($input: UpdateProductInput!) { updateProduct(input: $input) { id } }", {
-      input: { id, translations: [{ languageCode: "en", description }] },
-    }),
+  update: (id, description) => edit({ id, translations: [{ languageCode: "en", description }] }),
+  mixedWrites: [
+    ({ newId }) => {
+      const named = { languageCode: "en", name: `Product ${newId}` };
+      return admin(
+        `mutation($product: CreateProductInput!, $variant: CreateProductVariantInput!) {
+          createProduct(input: $product) { id }
+          createProductVariants(input: [$variant]) { id }
+        }`,
+        {
+          product: {
+            translations: [{ ...named, slug: `product-${newId}`, description: "A new product." }],
+            facetValueIds: [categoryIdOf(newId), brandIdOf(newId)],
+          },
+          variant: {
+            productId: newId,
+            translations: [named],
+            sku: `P${newId}`,
+            price: priceOf(newId),
+            stockOnHand: 100,
+          },
+        },
+      );
+    },
+    ({ id, isUndo }) =>
+      admin(
+        "mutation($input: UpdateProductVariantInput!) { updateProductVariants(input: [$input]) { id } }",
+        {
+          input: { id: 3 * id - 2, price: priceOf(id) - (isUndo ? 0 : 100) },
+        },
+      ),
+    // The category stays, because the server doesn't recompute collections.
+    ({ id, isUndo }) => edit({ id, facetValueIds: [categoryIdOf(id), brandIdOf(isUndo ? id : id + 1)] }),
+    ({ id, isUndo }) => edit({ id, enabled: isUndo }),
+    ({ newId }) => admin("mutation($id: ID!) { deleteProduct(id: $id) { result } }", { id: newId }),
+  ],
   async finishJobs(port, authorization) {
     const pending = admin("{ jobs(options: { filter: { isSettled: { eq: false } } }) { totalItems } }");
     while (JSON.parse((await send(port, { ...pending, authorization })).body).data.jobs.totalItems > 0)
