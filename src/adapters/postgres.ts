@@ -11,7 +11,7 @@ import { checkLoad, type LoadOptions, loadOptionNames } from "../library/options
 import { type QueryBackend, queryBackendMethod } from "../library/query-backend.ts";
 import { closedError } from "../query-cache/database.ts";
 import { QueryEngine } from "../query-cache/engine/query-engine.ts";
-import { installSql, uninstallSql, uninstallTablesSql } from "../query-cache/install-sql.ts";
+import { installSql, uninstallSql, uninstallTablesSql } from "../query-cache/install/install-sql.ts";
 import { type Reads, readsOf } from "../query-cache/reads.ts";
 import { invalid, sqlNamesOf, type TableNames, type Tables, watchedTablesOf } from "../query-cache/tables.ts";
 import type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";

@@ -24,6 +24,9 @@ export interface CatalogTable {
   /** A column that the table's triggers log, but that has been dropped or renamed. */
   readonly missing_column: string | null;
   readonly columns: readonly CatalogColumn[] | null;
+  readonly primary_key: readonly string[];
+  /** See {@link layoutSql}. */
+  readonly layout: string;
 }
 
 export interface CatalogColumn {
@@ -46,6 +49,18 @@ export function triggersSql({ triggerFunctions }: Objects): string {
       tgenabled = 'A' AND tgtype IN (4, 8, 16, 32) AND tgqual IS NULL AS is_enabled,
       convert_from(nullif(btrim(tgargs, decode('00', 'hex')), ''), getdatabaseencoding())::jsonb AS columns
     FROM pg_trigger t WHERE tgfoid = ANY (ARRAY(${triggerFunctions}))`;
+}
+
+/** An expression for the names of the columns in a table's primary key. */
+export function primaryKeySql(relation: string): string {
+  return `ARRAY(SELECT a.attname FROM pg_constraint JOIN pg_attribute a ON a.attrelid = conrelid AND a.attnum = ANY (conkey)
+    WHERE conrelid = ${relation} AND contype = 'p' ORDER BY 1)`;
+}
+
+/** An expression for a digest of the format of the log's details, and of the names of a table's columns and primary key. */
+export function layoutSql(relation: string): string {
+  return digest(`concat('details 1', ${primaryKeySql(relation)},
+    ARRAY(SELECT a.attname FROM pg_attribute a WHERE a.attrelid = ${relation} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY 1))`);
 }
 
 /** The rows of `pg_enum` for the types that the query `types` returns, through any depth of domains and arrays. */
@@ -122,6 +137,7 @@ export const tablesSql: string = `(WITH RECURSIVE
       (SELECT nspname FROM pg_namespace WHERE oid = relnamespace) AS schema, relname AS relation, relrowsecurity AS has_row_security,
       relnamespace::regnamespace::text = quote_ident(current_schema()) AS is_in_first_schema,
       ARRAY(SELECT name FROM requested WHERE oid = root) AS requested_as,
+      ${primaryKeySql("root")} AS primary_key, ${layoutSql("root")} AS layout,
       (SELECT min(name) FROM unnest(logged) list, jsonb_array_elements_text(list) name
         WHERE NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = root AND attname = name::name)) AS missing_column,
       (SELECT json_agg(json_build_object('name', attname, 'type', atttypid::regtype, 'type_id', atttypid, 'output', typoutput,

@@ -26,6 +26,20 @@ export interface Change {
   readonly statements: number;
   /** The hashes of the changed values. Null if any row may have changed. */
   readonly hashes: readonly string[] | null;
+  /** The statements themselves. Null if there are too many, or `hashes` is null. */
+  readonly entries: readonly LogEntry[] | null;
+}
+
+/** One statement in the log. */
+export interface LogEntry {
+  readonly xid: string;
+  /** The hashes of the watched values, by row. */
+  readonly hashes: readonly (readonly string[])[];
+  /**
+   * The operation and the table's layout. Then, for an update, the names of the changed columns, and otherwise a salted digest
+   * of each row, or null if it is too large. Missing if the trigger or the log is from an earlier release.
+   */
+  readonly details?: readonly (string | null)[] | null;
 }
 
 /** An open or prepared transaction that has written to a table. */
@@ -51,10 +65,14 @@ export interface LogReading {
 }
 
 /** `head` is null if the head row is missing or has another `origin`. */
-type Reply = Omit<LogReading, "head" | "tables"> & { head: Head | null; tables: CatalogTable[] | null };
+interface Reply extends Omit<LogReading, "head" | "tables" | "changes"> {
+  readonly head: Head | null;
+  readonly tables: CatalogTable[] | null;
+  readonly changes: readonly (Omit<Change, "entries"> & { readonly rows: LogRow[] | null })[];
+}
 
 /** A row of the log as JSON: the head, or one statement with a list of hashes for each of its rows. */
-interface LogRow {
+interface LogRow extends Omit<LogEntry, "hashes"> {
   readonly head: Head | null;
   readonly relation: string;
   readonly hashes: (string | null)[][] | null;
@@ -66,6 +84,8 @@ export const statementsMax = 500_000;
 export const hashesMax = 2_000;
 /** A table with more logged statements than this is invalidated whole, without reading their hashes. */
 const examinedStatementsMax = 10_000;
+/** A table's statements are read one by one if they have up to this many hashes, including repeated ones. */
+const detailedHashesMax = 4_000;
 const quickReadRowsMax = 200;
 const pruneRowsMax = 5_000;
 const nowMsSql = "date_part('epoch', now()) * 1000";
@@ -181,7 +201,11 @@ export class ChangeLog {
       reply = await this.#select<Reply>(this.#columns(since, true));
     if (reply.head === null)
       throw new RingcacheError("DATABASE_UNAVAILABLE", "the change log is being reset");
-    return { ...reply, head: reply.head, tables: reply.tables ?? last!.tables };
+    const changes = reply.changes.map(({ rows, ...change }) => ({
+      ...change,
+      entries: rows?.map(entryOf) ?? null,
+    }));
+    return { ...reply, changes, head: reply.head, tables: reply.tables ?? last!.tables };
   }
 
   #columns(since: string | undefined, withTables: boolean): string {
@@ -197,16 +221,27 @@ export class ChangeLog {
   /** Selects all columns in one snapshot. Sequential scans are off because the log's statistics are always outdated. */
   async #select<T>(columns: string): Promise<T> {
     const row = await this.#database.query(
-      `SET LOCAL enable_seqscan = off; ${this.#catalogSql} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
+      `SET LOCAL enable_seqscan = off; SET LOCAL bytea_output = hex; ${this.#catalogSql} SELECT to_json(reply) AS json FROM (SELECT ${columns}) reply`,
     );
     return JSON.parse(row!.json!) as T;
   }
 }
 
-/** A table without watched columns logs null hashes. */
-function changeOf({ relation, hashes }: LogRow): Change {
-  const listed = hashes?.flat().flatMap((hash) => hash?.slice("\\x".length) ?? []) ?? [];
-  return { relation, statements: 1, hashes: hashes && [...new Set(listed)] };
+function changeOf(row: LogRow): Change {
+  if (row.hashes === null) return { relation: row.relation, statements: 1, hashes: null, entries: null };
+  const entry = entryOf(row);
+  return {
+    relation: row.relation,
+    statements: 1,
+    hashes: [...new Set(entry.hashes.flat())],
+    entries: [entry],
+  };
+}
+
+/** A table without watched columns logs a null hash for each row. */
+function entryOf(row: LogRow): LogEntry {
+  const hashes = row.hashes!.map((ofRow) => ofRow.flatMap((hash) => hash?.slice("\\x".length) ?? []));
+  return { ...row, hashes };
 }
 
 function unseenBySql(snapshot: string): string {
@@ -216,14 +251,16 @@ function unseenBySql(snapshot: string): string {
 
 function changesSql(log: string, since: string): string {
   return `(WITH
-    unseen AS (SELECT relation, hashes FROM ${log} WHERE ${unseenBySql(since)} LIMIT ${statementsMax}),
-    counted AS (SELECT relation, count(*) AS statements, bool_or(hashes IS NULL) OR count(*) > ${examinedStatementsMax} AS is_all
-      FROM unseen GROUP BY relation),
+    unseen AS (SELECT * FROM ${log} WHERE ${unseenBySql(since)} LIMIT ${statementsMax}),
+    counted AS (SELECT relation, count(*) AS statements, bool_or(hashes IS NULL) OR count(*) > ${examinedStatementsMax} AS is_all,
+      sum(cardinality(hashes)) <= ${detailedHashesMax} AS is_detailed FROM unseen GROUP BY relation),
+    detailed AS (SELECT relation, json_agg(unseen.*) AS rows FROM unseen
+      WHERE relation = ANY (ARRAY(SELECT relation FROM counted WHERE is_detailed AND NOT is_all)) GROUP BY relation),
     listed AS (SELECT relation, array_remove(array_agg(DISTINCT encode(hash, 'hex') COLLATE "C"), NULL) AS hashes
       FROM unseen, unnest(hashes) hash WHERE relation = ANY (ARRAY(SELECT relation FROM counted WHERE NOT is_all)) GROUP BY relation)
-    SELECT coalesce(json_agg(json_build_object('relation', relation::text, 'statements', statements,
+    SELECT coalesce(json_agg(json_build_object('relation', relation::text, 'statements', statements, 'rows', rows,
       'hashes', CASE WHEN cardinality(hashes) <= ${hashesMax} THEN hashes END)), '[]')
-    FROM counted LEFT JOIN listed USING (relation))`;
+    FROM counted LEFT JOIN listed USING (relation) LEFT JOIN detailed USING (relation))`;
 }
 
 /** A `pg_snapshot` sees the transactions below `xmax`, except those that were running. */

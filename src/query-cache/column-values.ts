@@ -58,7 +58,8 @@ export function hashesOf(column: string, value: ColumnValue, normalize: Normaliz
   return Array.from(spellings, (spelling) => hashOf(column, spelling));
 }
 
-function hashOf(column: string, value: string): string {
+/** `value` is the text that PostgreSQL prints. */
+export function hashOf(column: string, value: string): string {
   let end = value.length;
   while (value[end - 1] === " ") end--;
   return shortHash(`${column}=${value.slice(0, end)}`);

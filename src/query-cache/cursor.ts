@@ -1,6 +1,15 @@
 /** Decides what a catch-up invalidates, from the cursor and what the database reports. This does no I/O. */
 import type { CatalogTable } from "./catalog-sql.ts";
-import { hasEnded, hashesMax, type LogReading, seesAllOf, statementsMax, type Writer } from "./change-log.ts";
+import {
+  hasEnded,
+  hashesMax,
+  type LogEntry,
+  type LogReading,
+  seesAllOf,
+  statementsMax,
+  type Writer,
+} from "./change-log.ts";
+import { changedRowsOf } from "./changed-columns.ts";
 import type { Tags } from "./tags.ts";
 
 /** A position in the log: every change up to `snapshot` has been invalidated. An outdated cursor only repeats work. */
@@ -16,8 +25,12 @@ export interface Cursor {
   readonly definitions?: string | undefined;
 }
 
+type ColumnsByTag = ReadonlyMap<string, ReadonlySet<string> | undefined>;
+
 export interface Advance {
   readonly invalidated: readonly string[];
+  /** For some of those tags, the only columns that have changed. Results in the cluster don't use this. */
+  readonly columns?: ColumnsByTag;
   /** The reading's catalog differs from the cursor's, or may differ. */
   readonly isCatalogChanged: boolean;
   /** The cursor to store after the invalidation. Undefined if the stored one needs no update. */
@@ -69,10 +82,10 @@ export function advance(
   }
   const mustStore = changes.size + reading.changes.length > 0 || !seesAllOf(cursor.snapshot, head.pending);
   if (isSync) for (const name of lost) changes.set(name, undefined);
-  const invalidated = tagsOf(changes, tags);
+  const { invalidated, columns } = tagsOf(changes, tags);
   if (definitions !== cursor.definitions)
     return { invalidated: [...invalidated, tags.statements], isCatalogChanged: true, next };
-  return { invalidated, isCatalogChanged: altered.length > 0, next: mustStore ? next : undefined };
+  return { invalidated, columns, isCatalogChanged: altered.length > 0, next: mustStore ? next : undefined };
 }
 
 function lostTables(cursor: Cursor | undefined, tables: readonly CatalogTable[]): string[] {
@@ -85,8 +98,8 @@ function lostTables(cursor: Cursor | undefined, tables: readonly CatalogTable[])
 
 interface TableIndex {
   readonly fingerprints: Cursor["fingerprints"];
-  /** The names of the tables to which an OID belongs. */
-  readonly byMember: ReadonlyMap<string, readonly string[]>;
+  /** The tables to which an OID belongs. */
+  readonly byMember: ReadonlyMap<string, readonly CatalogTable[]>;
 }
 
 const indexes = new WeakMap<object, TableIndex>();
@@ -96,9 +109,9 @@ function indexOf(tables: readonly CatalogTable[]): TableIndex {
     const fingerprints = Object.fromEntries(
       tables.filter(isLogged).map(({ name, fingerprint }) => [name, fingerprint]),
     );
-    const byMember = new Map<string, string[]>();
-    for (const { name, members } of tables)
-      for (const oid of members) byMember.set(oid, [...(byMember.get(oid) ?? []), name]);
+    const byMember = new Map<string, CatalogTable[]>();
+    for (const table of tables)
+      for (const oid of table.members) byMember.set(oid, [...(byMember.get(oid) ?? []), table]);
     indexes.set(tables, { fingerprints, byMember });
   }
   return indexes.get(tables)!;
@@ -121,27 +134,52 @@ function isComplete({ snapshot, head, changes }: LogReading, cursor: Cursor): bo
   );
 }
 
-/** The hashes of changed values, by table name. Undefined means all rows. */
-type Changes = Map<string, readonly string[] | undefined>;
+interface TableChange {
+  readonly table: CatalogTable;
+  readonly hashes: readonly string[];
+  readonly entries: readonly LogEntry[] | undefined;
+}
+
+/** By table name. Undefined means all rows. */
+type Changes = Map<string, TableChange | undefined>;
 
 function changesByTable({ tables, changes }: LogReading): Changes {
   const { byMember } = indexOf(tables);
   const byTable: Changes = new Map();
-  for (const { relation, hashes } of changes)
-    for (const name of byMember.get(relation) ?? []) {
-      const earlier = byTable.has(name) ? byTable.get(name) : [];
-      byTable.set(name, hashes === null ? undefined : earlier?.concat(hashes));
+  for (const { relation, hashes, entries } of changes)
+    for (const table of byMember.get(relation) ?? []) {
+      const earlier: TableChange | undefined = byTable.has(table.name)
+        ? byTable.get(table.name)
+        : { table, hashes: [], entries: [] };
+      byTable.set(
+        table.name,
+        earlier && hashes
+          ? {
+              table,
+              hashes: earlier.hashes.concat(hashes),
+              entries: entries ? earlier.entries?.concat(entries) : undefined,
+            }
+          : undefined,
+      );
     }
   return byTable;
 }
 
-/** The tags to invalidate. Beyond {@link hashesMax} values, the tables with the most changes are invalidated whole. */
-function tagsOf(changes: Changes, tags: Tags): string[] {
+/** Beyond {@link hashesMax} values, the tables with the most changes are invalidated whole. */
+function tagsOf(changes: Changes, tags: Tags): { invalidated: string[]; columns: ColumnsByTag } {
+  const sizeOf = (change: TableChange | undefined): number => change?.hashes.length ?? 0;
+  const [invalidated, columns] = [[] as string[], new Map<string, Set<string> | undefined>()];
   let hashesLeft = hashesMax;
-  return [...changes]
-    .sort(([, a = []], [, b = []]) => a.length - b.length)
-    .flatMap(([name, hashes]) => {
-      hashesLeft -= hashes?.length ?? 0;
-      return tags.ofChange(name, hashesLeft < 0 ? undefined : hashes);
-    });
+  for (const [name, found] of [...changes].sort(([, a], [, b]) => sizeOf(a) - sizeOf(b))) {
+    hashesLeft -= sizeOf(found);
+    const change = hashesLeft < 0 ? undefined : found;
+    invalidated.push(...tags.ofChange(name, change?.hashes));
+    for (const rows of change?.entries ? changedRowsOf(change.table, change.entries) : [])
+      for (const tag of tags.ofChange(name, rows.hashes)) {
+        const known = columns.has(tag) ? columns.get(tag) : new Set<string>();
+        for (const column of rows.columns ?? []) known?.add(column);
+        columns.set(tag, rows.columns && known);
+      }
+  }
+  return { invalidated, columns };
 }

@@ -1,4 +1,4 @@
-/** The objects in the database: the change log, the trigger function that appends to it, and the function that prunes it. */
+/** The objects in the database: the change log, the function that prunes it, and the names of the trigger functions. */
 import { revokeDefaultGrants } from "../coordination/postgres/schema.ts";
 import { shortHash } from "./column-values.ts";
 import { digest } from "./sql.ts";
@@ -7,29 +7,8 @@ export const logName = "ringcache_changes";
 export const pruneName = "ringcache_prune";
 /** A change stays in the log for at least this long after its commit. */
 export const retention = "10 min";
-/** If no reader has pruned the log for this long, the triggers prune it. */
-const abandonedAfter = "30 min";
-/** A statement that changes more rows is logged as a change of all rows. */
-const rowsMax = 100;
-/** A longer query isn't searched for MERGE, because each statement of a script would search all of it. */
-const queryBytesMax = 100_000;
 
-/**
- * Part of a partitioned table's trigger function. There, the transition tables of a MERGE omit the rows that change partition,
- * and can have an inserted row in place of an updated one. A trigger isn't told the command, so an update counts as a change
- * of all rows unless the client has sent it directly, which leaves one line of context, and its text rules out MERGE.
- */
-export const mergeGuard: string = `
-      IF TG_OP = 'UPDATE' AND current_setting('server_version_num')::int >= 150000 THEN
-        DECLARE callers text;
-        BEGIN
-          GET DIAGNOSTICS callers = PG_CONTEXT;
-          IF strpos(callers, chr(10)) > 0 OR coalesce(octet_length(current_query()) > ${queryBytesMax}, true)
-            OR current_query() COLLATE "C" ~* '[[:<:]](merge|execute)[[:>:]]' THEN hashes := NULL; END IF;
-        END;
-      END IF;`;
-
-/** An SQL condition: a trigger's function needs {@link mergeGuard} but lacks it, as in release 0.6.0. */
+/** An SQL condition: a trigger's function needs the guard against MERGE but lacks it, as in release 0.6.0. */
 export const missesMerges: string = `(strpos(prosrc, 'PG_CONTEXT') = 0 AND current_setting('server_version_num')::int >= 150000
   AND tgrelid IN (SELECT partrelid FROM pg_partitioned_table))`;
 
@@ -76,7 +55,7 @@ export class Objects {
    * that emptying the log is noticed. The table is unlogged, which saves WAL and keeps it out of publications.
    */
   createLog(): string {
-    return `CREATE UNLOGGED TABLE ${this.log} (xid xid8 NOT NULL, relation oid, hashes bytea[], head jsonb)
+    return `CREATE UNLOGGED TABLE ${this.log} (xid xid8 NOT NULL, relation oid, hashes bytea[], head jsonb, details text[])
       WITH (vacuum_truncate = false);
     CREATE INDEX ON ${this.log} (xid);
     INSERT INTO ${this.log} (xid, head) VALUES ('0', jsonb_build_object('pending_at', now()));
@@ -113,47 +92,5 @@ export class Objects {
       GET DIAGNOSTICS deleted = ROW_COUNT;
       RETURN deleted = rows_max;
     END $prune$;`;
-  }
-
-  /**
-   * A trigger function's body, as a pattern for SQL's `format` with the list of hash expressions, and {@link mergeGuard} or
-   * nothing. Each set of columns has its own function, because dynamic SQL would be planned for every write.
-   *
-   * It must never fail that write. If it can't read a column, it logs a change of all rows; if it can't log at all, readers
-   * see that in the catalog. The INSERT is outside the exception block, where it would use a subtransaction ID per statement.
-   * About one call in 251 prunes an abandoned log, unless that could cause a serialization failure.
-   */
-  triggerBody(): string {
-    const { log } = this;
-    const hashesIn = (rows: string, countMax: number): string =>
-      `hashes := ARRAY(SELECT ARRAY[%1$s] FROM (${rows} LIMIT ${countMax + 1}) changed);
-          IF array_length(hashes, 1) > ${countMax} THEN hashes := NULL; END IF;`;
-    return `
-    DECLARE may_log boolean; hashes bytea[];
-    BEGIN
-      BEGIN
-        LOCK ${log} IN ROW EXCLUSIVE MODE;
-        may_log := has_table_privilege('${log}'::regclass, 'INSERT') AND NOT row_security_active('${log}'::regclass);
-        IF TG_OP = 'UPDATE' THEN
-          ${hashesIn("TABLE old_rows UNION ALL TABLE new_rows", 2 * rowsMax)}
-        ELSIF TG_OP <> 'TRUNCATE' THEN
-          ${hashesIn("TABLE changed_rows", rowsMax)}
-        END IF;
-        IF mod(date_part('microseconds', clock_timestamp())::int, 251) = 0 THEN
-          PERFORM ${this.prune}('${abandonedAfter}', 1000)
-          WHERE current_setting('transaction_isolation') = 'read committed' AND coalesce(
-            (SELECT (head->'is_abandoned')::boolean OR (head->>'pending_at')::timestamptz < now() - interval '${abandonedAfter}'
-              FROM ${log} WHERE xid = '0' LIMIT 1),
-            pg_postmaster_start_time() < now() - interval '${abandonedAfter}');
-        END IF;
-      EXCEPTION
-        WHEN undefined_table OR invalid_schema_name OR insufficient_privilege THEN NULL;
-        WHEN OTHERS THEN may_log := coalesce(may_log, true);
-      END;%2$s
-      IF may_log AND hashes IS DISTINCT FROM '{}' THEN
-        INSERT INTO ${log} (xid, relation, hashes) VALUES (pg_current_xact_id(), TG_RELID, hashes);
-      END IF;
-      RETURN NULL;
-    END`;
   }
 }

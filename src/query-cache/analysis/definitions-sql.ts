@@ -14,6 +14,8 @@ export interface DefinitionsReply {
   /** The functions whose first argument can be a row. */
   readonly row_functions: Effects;
   readonly operators: Effects;
+  /** The names of the set-returning functions and operators. */
+  readonly set_returning: readonly string[];
   /** The views and the tables with policies, with the effect of reading them. */
   readonly relations: Effects;
   /** For each name of a table with ringcache's triggers, all schemas that have a relation of that name. */
@@ -111,6 +113,8 @@ export function definitionsSql(objects: Objects): string {
     ${byName(`SELECT relname, effect FROM relations JOIN pg_class USING (oid) WHERE relkind <> 'm' AND effect > ${Effect.readOnly}`)} AS relations,
     (SELECT json_object_agg(relname, schemas) FROM (SELECT relname, array_agg((SELECT nspname FROM pg_namespace WHERE oid = relnamespace)) AS schemas
       FROM ${namesakes(objects)} GROUP BY relname) names) AS namesakes,
+    ARRAY(SELECT proname FROM pg_proc WHERE proretset
+      UNION SELECT oprname FROM pg_operator JOIN pg_proc p ON p.oid = oprcode WHERE proretset) AS set_returning,
     ARRAY(TABLE types) AS plain_types,
     ARRAY(SELECT typname FROM pg_type WHERE typtype <> 'c' AND (typcategory <> 'A' OR typtype = 'd')
       GROUP BY typname HAVING bool_and(typtype <> 'd' AND oid IN (TABLE types))) AS cast_types,

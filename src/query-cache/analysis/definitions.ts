@@ -11,6 +11,7 @@ export class Definitions {
   readonly roles: string;
   /** See {@link DefinitionsReply.libraries}. */
   readonly libraries: readonly string[];
+  readonly setReturningNames: ReadonlySet<string>;
   readonly #reply: DefinitionsReply;
   readonly #assessments = new WeakMap<Syntax, Assessment>();
 
@@ -18,6 +19,7 @@ export class Definitions {
     this.version = reply.version;
     this.roles = reply.roles;
     this.libraries = reply.libraries;
+    this.setReturningNames = new Set(reply.set_returning);
     this.#reply = { ...reply, functions: { ...newerFunctions, ...reply.functions } };
   }
 

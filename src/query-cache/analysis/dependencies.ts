@@ -1,7 +1,7 @@
-/** Derives a statement's `reads` for one search path and one version of the catalog. */
+/** Derives which rows and columns a statement depends on, for one search path and one version of the catalog. */
 import type { ParseResult, RangeVar } from "@pgsql/types";
+import { hashesOf, hashOf, type Normalize } from "../column-values.ts";
 import type { Coverage, CoveredTable } from "../coverage.ts";
-import type { Read } from "../reads.ts";
 import { type Definitions, notWatched, readsNoTable } from "./definitions.ts";
 import type { Reference } from "./name-scope.ts";
 import { type Operand, type Parameter, valuesOf } from "./operands.ts";
@@ -17,44 +17,88 @@ export interface Dependencies {
   readonly parameterCount: number;
   /** The tables and their filter columns, formatted for `status()`. */
   readonly tables: readonly string[];
-  readonly rows: readonly Rows[];
+  readonly mentions: readonly Mention[];
 }
 
-/** Like {@link Read}, before the parameters are known. */
-interface Rows {
+/** What a result takes from one mention of a table. See {@link Reference}. */
+export interface Mention {
+  /** The schema-qualified name. */
   readonly table: string;
-  readonly column: string | undefined;
+  readonly filters: readonly Filter[];
+  readonly control: readonly string[];
+  readonly output: readonly string[];
+  readonly witnesses: readonly Witness[];
+}
+
+interface Filter {
+  readonly column: string;
+  readonly normalize: Normalize;
   readonly operands: readonly Operand[];
 }
 
-/** The most tables that a cached statement may read, because each needs one of the result's tags. */
+/** A watched column that the result shows unchanged, as `field`, wherever it shows another value of the same row. */
+interface Witness {
+  readonly column: string;
+  readonly field: string;
+}
+
+/** The most tables that a cached statement may read. */
 const tablesMax = 50;
 
 /** The dependencies of a pure statement, or a string that says why it can't be cached. */
 export function dependenciesOf(tree: ParseResult, environment: Environment): Dependencies | string {
-  const { all, refusal, parameterCount } = new References(tree, (name) => resolve(name, environment));
+  const { all, refusal, parameterCount } = new References(
+    tree,
+    (name) => resolve(name, environment),
+    environment.definitions.setReturningNames,
+  );
   if (refusal !== undefined || all.length === 0) return refusal ?? readsNoTable;
-  const rows = all.map(rowsOf);
-  const tables = Array.from(new Set(all.map(({ table }) => table)), ({ key, catalog }) => {
-    const columns = new Set(rows.filter(({ table }) => table === key).map(({ column }) => column));
-    return columns.has(undefined) ? catalog.name : `${catalog.name} (${[...columns].join(", ")})`;
+  const mentions = all.map(mentionOf);
+  const tables = Array.from(new Set(mentions.map(({ table }) => table)), (name) => {
+    const filters = mentions.filter(({ table }) => table === name).map((mention) => mention.filters);
+    const columns = new Set(filters.flat().map(({ column }) => column));
+    return filters.some(({ length }) => length === 0) ? name : `${name} (${[...columns].join(", ")})`;
   });
-  return tables.length > tablesMax ? `it reads over ${tablesMax} tables` : { parameterCount, tables, rows };
+  return tables.length > tablesMax
+    ? `it reads over ${tablesMax} tables`
+    : { parameterCount, tables, mentions };
 }
 
-export function bindReads({ rows }: Dependencies, parameters: readonly Parameter[]): Read[] {
-  return rows.flatMap(({ table, column, operands }): Read[] => {
+/** For each filter whose values are recognized, the hashes that a change of the rows with those values may log. */
+export function filterHashesOf({ filters }: Mention, parameters: readonly Parameter[]): string[][] {
+  return filters.flatMap(({ column, normalize, operands }) => {
     const values = operands.flatMap((operand) => valuesOf(operand, parameters));
-    if (values.includes(undefined)) return [{ table, column: undefined, value: null }];
-    return (values.length === 0 ? [null] : values).map((value) => ({ table, column, value: value ?? null }));
+    const hashes = values.flatMap((value) =>
+      value === undefined ? value : hashesOf(column, value, normalize),
+    );
+    return hashes.includes(undefined) ? [] : [hashes as string[]];
   });
 }
 
-/** Picks one of the reference's filters. Any is correct; the most selective is usually `id`, or else the first column. */
-function rowsOf({ table, filters }: Reference): Rows {
-  const filtered = [...table.columns.keys()].filter((column) => filters.has(column));
-  const column = filtered.includes("id") ? "id" : filtered[0];
-  return { table: table.key, column, operands: column === undefined ? [] : filters.get(column)! };
+/** Undefined if the values are unknown, or the session's encoding may have changed one. */
+export function witnessHashesOf(
+  column: string,
+  values: ReadonlySet<string | null> | undefined,
+): string[] | undefined {
+  const texts = values && Array.from(values, (value) => value ?? "");
+  return texts?.every((text) => /^[ -[\]-}]*$/.test(text))
+    ? texts.map((text) => hashOf(column, text))
+    : undefined;
+}
+
+function mentionOf({ table, filters, control, output, shown, isShared }: Reference): Mention {
+  const watched = [...table.columns];
+  return {
+    table: table.catalog.name,
+    filters: watched
+      .filter(([key]) => filters.has(key))
+      .map(([key, { name, normalize }]) => ({ column: name, normalize, operands: filters.get(key)! })),
+    control: [...control],
+    output: [...output].filter((column) => !control.has(column)),
+    witnesses: watched
+      .filter(([, { name }]) => shown.has(name) && !isShared)
+      .map(([, { name }]) => ({ column: name, field: shown.get(name)! })),
+  };
 }
 
 function resolve(

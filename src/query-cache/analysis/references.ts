@@ -1,13 +1,30 @@
 /**
- * Finds the tables that a pure SELECT reads, and their equality filters. A table reference has a *filter* on a column if
+ * Finds the tables that a pure SELECT reads, with the columns that it uses and their equality filters. A table reference has a *filter* on a column if
  * removing all rows with other values in that column could never change the result.
  */
 import type * as Sql from "@pgsql/types";
 import type { CoveredTable } from "../coverage.ts";
-import { columnOf, type FromItem, type NameScope, type Reference } from "./name-scope.ts";
+import {
+  addControl,
+  addOutput,
+  fieldsOfTable,
+  groupAndSort,
+  mayMixRows,
+  opaque,
+  sourcesOf,
+} from "./column-usage.ts";
+import {
+  columnOf,
+  type Field,
+  type FromItem,
+  fieldsOf,
+  type NameScope,
+  type Reference,
+  type Source,
+} from "./name-scope.ts";
 import { type Operand, operandsOf } from "./operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal, timeConversionInput } from "./relative-time.ts";
-import { partsOf, walk } from "./tree.ts";
+import { baseNameOf, partsOf, walk } from "./tree.ts";
 
 /** Returns the table, or why a statement that reads it can't be cached. */
 export type ResolveTable = (name: Sql.RangeVar) => CoveredTable | string;
@@ -25,15 +42,18 @@ export class References {
   refusal: string | undefined;
   parameterCount = 0;
   readonly #resolve: ResolveTable;
+  readonly #setReturningNames: ReadonlySet<string>;
   readonly #comparisons: [WatchedColumn, Operand[]][] = [];
   /** Pairs of columns that must be equal. A filter on the second also applies to the first. */
   readonly #equalities: [WatchedColumn, WatchedColumn][] = [];
   /** How often each parameter is used outside `#comparisons`. Such a use could give it a type that rounds or truncates it. */
   readonly #otherUses = new Map<string | number, number>();
 
-  constructor(tree: Sql.ParseResult, resolve: ResolveTable) {
+  constructor(tree: Sql.ParseResult, resolve: ResolveTable, setReturningNames: ReadonlySet<string>) {
     this.#resolve = resolve;
-    this.#visit(tree, { items: [], ctes: [] });
+    this.#setReturningNames = setReturningNames;
+    const { SelectStmt } = tree.stmts![0]!.stmt as { SelectStmt: Sql.SelectStmt };
+    addOutput(this.#visitSelect(SelectStmt, { items: [], ctes: new Map() }));
     for (const [column, operands] of this.#comparisons)
       if (!operands.some(({ source }) => this.#otherUses.get(source))) this.#addFilter(column, operands);
   }
@@ -45,9 +65,17 @@ export class References {
       if (from.reference === reference && from.column === column) this.#addFilter(to, operands);
   }
 
-  #visit(tree: object, scope: NameScope): void {
+  /** Returns the columns from which the values of the expressions in `tree` are computed. */
+  #visit(tree: object, scope: NameScope): Source[] {
+    const fields: (readonly Field[])[] = [];
     walk(tree, (name, node) => {
-      if (name === "SelectStmt") this.#visitSelect(node, scope);
+      const { subLinkType, subselect } = node as Sql.SubLink;
+      if (subLinkType === "EXISTS_SUBLINK") {
+        this.#visit(subselect!, scope);
+        return false;
+      }
+      if (name === "SelectStmt") fields.push(this.#visitSelect(node, scope));
+      else if (name === "ColumnRef") fields.push(fieldsOf(node, scope));
       else if (name === "ParamRef") this.#countUse((node as Sql.ParamRef).number ?? 0, 1);
       else if (name === "sval" && mayBeRelativeTime((node as Sql.String).sval ?? ""))
         this.refusal ??= relativeTimeRefusal;
@@ -56,6 +84,7 @@ export class References {
         this.refusal ??= "it may convert text to a date relative to the current time";
       return name !== "SelectStmt" && name !== "ColumnRef";
     });
+    return sourcesOf(fields.flat());
   }
 
   #countUse(parameter: number, uses: number): void {
@@ -63,46 +92,104 @@ export class References {
     this.#otherUses.set(parameter, (this.#otherUses.get(parameter) ?? 0) + uses);
   }
 
-  #visitSelect({ withClause, fromClause = [], larg, rarg, ...rest }: Sql.SelectStmt, outer: NameScope): void {
-    const own = (withClause?.ctes ?? []) as { CommonTableExpr: Sql.CommonTableExpr }[];
-    const ctes = [...outer.ctes, ...own.map((cte) => cte.CommonTableExpr.ctename!)];
-    // Without RECURSIVE, a CTE sees only the earlier ones, so its own name means a table.
-    for (const [i, cte] of own.entries())
-      this.#visit(cte, {
-        ...outer,
-        ctes: withClause!.recursive ? ctes : ctes.slice(0, outer.ctes.length + i),
-      });
-    let scope: NameScope = { items: [], ctes, outer };
-    for (const side of [larg, rarg]) if (side !== undefined) this.#visitSelect(side, scope);
+  /** Returns the query's columns. */
+  #visitSelect(select: Sql.SelectStmt, outer: NameScope): Field[] {
+    const { withClause, fromClause = [], larg, rarg, targetList = [], ...clauses } = select;
+    const { sortClause, groupClause, distinctClause, ...rest } = clauses;
+    let scope: NameScope = { items: [], ctes: this.#visitWith(withClause, outer), outer };
+    const sides = [larg, rarg].map((side) => (side === undefined ? [] : this.#visitSelect(side, scope)));
     for (const item of fromClause)
       scope = { ...scope, items: [...scope.items, ...this.#visitFrom(item, scope)] };
     this.#addCondition(rest.whereClause, scope, scope.items);
-    this.#visit(rest, scope);
+    addControl(this.#visit(rest, scope));
+    addControl(sourcesOf(sides.flat()));
+    const fields = [
+      ...(rest.valuesLists === undefined ? [] : opaque([])),
+      ...sides[0]!.map(({ name }) => ({ name, sources: [], isPlain: false })),
+      ...targetList.flatMap((target) =>
+        this.#visitTarget((target as { ResTarget: Sql.ResTarget }).ResTarget, scope),
+      ),
+    ];
+    return groupAndSort(select, fields, scope, (key) => this.#visit(key, scope));
+  }
+
+  #visitWith(clause: Sql.WithClause | undefined, outer: NameScope): NameScope["ctes"] {
+    const own = (clause?.ctes ?? []).map(
+      (cte) => (cte as { CommonTableExpr: Sql.CommonTableExpr }).CommonTableExpr,
+    );
+    const ctes = new Map(outer.ctes);
+    // Without RECURSIVE, a CTE sees only the earlier ones, so its own name means a table.
+    if (clause?.recursive)
+      for (const { ctename } of own) ctes.set(ctename!, { fields: opaque([]), isUsed: false });
+    for (const { ctename, ctequery, ...rest } of own) {
+      const { SelectStmt } = ctequery as { SelectStmt: Sql.SelectStmt };
+      const fields = this.#visitSelect(SelectStmt, { ...outer, ctes });
+      this.#visit(rest, outer);
+      ctes.set(ctename!, {
+        fields: clause!.recursive || rest.aliascolnames ? opaque(fields) : fields,
+        isUsed: false,
+      });
+    }
+    return ctes;
+  }
+
+  #visitTarget({ name, val }: Sql.ResTarget, scope: NameScope): Field[] {
+    const sources = this.#visit(val!, scope);
+    if (mayMixRows(val!, this.#setReturningNames)) addControl(sources);
+    // PostgreSQL ignores the alias of `t.*` and `(t).*`.
+    if ("A_Indirection" in val! && "A_Star" in val.A_Indirection.indirection!.at(-1)!)
+      return [{ name: undefined, sources, isPlain: false }];
+    if (!("ColumnRef" in val!)) return [{ name, sources, isPlain: false }];
+    const [own, found] = [baseNameOf(val.ColumnRef.fields), fieldsOf(val.ColumnRef, scope)];
+    return own === ""
+      ? found
+      : [{ name: name ?? own, sources, isPlain: found.length === 1 && found[0]!.isPlain }];
   }
 
   /** `lateral` has the items to the left of this one, which only functions and LATERAL subqueries see. */
   #visitFrom(node: Sql.Node, lateral: NameScope): FromItem[] {
     if ("JoinExpr" in node) return this.#visitJoin(node.JoinExpr, lateral);
     if ("RangeVar" in node) return [this.#itemOf(node.RangeVar, lateral)];
-    const isIsolated = "RangeSubselect" in node && !node.RangeSubselect.lateral;
-    this.#visit(node, isIsolated ? { ...lateral, items: [] } : lateral);
     const [{ alias }] = Object.values(node) as [Sql.RangeSubselect | Sql.RangeFunction];
-    return [{ name: alias?.aliasname }];
+    if (!("RangeSubselect" in node)) {
+      addControl(this.#visit(node, lateral));
+      return [{ name: alias?.aliasname, fields: opaque([]) }];
+    }
+    const { SelectStmt } = node.RangeSubselect.subquery as { SelectStmt: Sql.SelectStmt };
+    const fields = this.#visitSelect(
+      SelectStmt,
+      node.RangeSubselect.lateral ? lateral : { ...lateral, items: [] },
+    );
+    return [{ name: alias?.aliasname, fields: alias?.colnames ? opaque(fields) : fields }];
   }
 
   #itemOf(range: Sql.RangeVar, { ctes }: NameScope): FromItem {
     const { schemaname, relname, alias } = range;
     const name = alias?.aliasname ?? relname;
-    if (schemaname === undefined && ctes.includes(relname!)) return { name };
+    const cte = schemaname === undefined ? ctes.get(relname!) : undefined;
+    if (cte !== undefined) {
+      for (const { sources, isPlain } of cte.fields)
+        if (isPlain && cte.isUsed) sources[0]!.reference.isShared = true;
+      cte.isUsed = true;
+      return { name, fields: alias?.colnames ? opaque(cte.fields) : cte.fields };
+    }
     const table = this.#resolve(range);
     if (typeof table === "string") {
       this.refusal ??= table;
-      return { name };
+      return { name, fields: [] };
     }
-    const reference = { table, filters: new Map() };
+    const reference: Reference = {
+      table,
+      filters: new Map(),
+      control: new Set(),
+      output: new Set(),
+      shown: new Map(),
+      isShared: false,
+    };
+    const fields = fieldsOfTable(reference);
     this.all.push(reference);
-    if (alias === undefined) return { name, reference, schema: table.catalog.schema };
-    return alias.colnames === undefined ? { name, reference } : { name };
+    if (alias === undefined) return { name, fields, reference, schema: table.catalog.schema };
+    return alias.colnames === undefined ? { name, fields, reference } : { name, fields: opaque(fields) };
   }
 
   #visitJoin(join: Sql.JoinExpr, lateral: NameScope): FromItem[] {
@@ -117,10 +204,15 @@ export class References {
       JOIN_RIGHT: left,
     };
     this.#addCondition(join.quals, scope, filtered[join.jointype!] ?? []);
-    this.#visit(join.quals ?? {}, scope);
-    if (join.alias !== undefined) return [{ name: join.alias.aliasname }];
+    addControl(this.#visit(join.quals ?? {}, scope));
+    const fields = items.flatMap((item) => item.fields);
+    if (join.alias !== undefined) return [{ name: join.alias.aliasname, fields: opaque(fields) }];
     if (join.usingClause === undefined && !join.isNatural) return items;
-    return [...items, { name: join.join_using_alias?.aliasname ?? "", isMerged: true }];
+    const merged = partsOf(join.usingClause);
+    addControl(
+      sourcesOf(fields.filter(({ name }) => join.isNatural || name === undefined || merged.includes(name))),
+    );
+    return [...items, { name: join.join_using_alias?.aliasname ?? "", fields: [], isMerged: true }];
   }
 
   /** Collects a condition's equalities. `filtered` are the items whose rows are discarded unless they meet it. */

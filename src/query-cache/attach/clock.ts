@@ -8,18 +8,33 @@ import { wholeTableOf } from "../tags.ts";
 
 const stampsMax = 20_000;
 
+interface Stamp {
+  /** The count of the last change. */
+  at: number;
+  /** The count of the last change of all columns. */
+  wholeAt: number;
+  /** The counts of the later changes, by column. */
+  columnsAt: Map<string, number> | undefined;
+}
+
 export class Clock implements Position {
   now = 0;
   /** Results from before this count are all outdated. */
   #resetAt = 0;
   /** The oldest stamp comes first. */
-  readonly #stamps = new Map<string, number>();
+  readonly #stamps = new Map<string, Stamp>();
   #position: { readonly generation: string; readonly cursor: Cursor } | undefined;
 
-  /** Whether a result that was current at the count `since` still is. */
-  isUnchanged(tags: readonly string[], since: number): boolean {
-    if (since === this.now) return true;
-    return since >= this.#resetAt && tags.every((tag) => (this.#stamps.get(tag) ?? 0) <= since);
+  /** Whether nothing with one of these tags has changed after the count `since`. Updates count only if they change `columns`. */
+  isUnchanged(tags: readonly string[], since: number, columns: readonly string[] = []): boolean {
+    if (since < this.#resetAt) return false;
+    return tags.every((tag) => {
+      const stamp = this.#stamps.get(tag);
+      if (stamp === undefined || stamp.at <= since) return true;
+      return (
+        stamp.wholeAt <= since && columns.every((column) => (stamp.columnsAt?.get(column) ?? 0) <= since)
+      );
+    });
   }
 
   reset(): void {
@@ -31,12 +46,9 @@ export class Clock implements Position {
     return this.#position?.generation === generation ? this.#position.cursor : undefined;
   }
 
-  async invalidate({ invalidated }: Omit<Advance, "next">): Promise<void> {
+  async invalidate({ invalidated, columns }: Omit<Advance, "next">): Promise<void> {
     if (invalidated.length > 0) this.now++;
-    for (const tag of invalidated) {
-      this.#stamps.delete(tag);
-      this.#stamps.set(tag, this.now);
-    }
+    for (const tag of invalidated) this.#stamp(tag, this.now, columns?.get(tag));
     if (this.#stamps.size > stampsMax) this.#coarsen();
   }
 
@@ -44,14 +56,24 @@ export class Clock implements Position {
     this.#position = { generation, cursor };
   }
 
+  #stamp(tag: string, at: number, columns?: ReadonlySet<string>): void {
+    const stamp = this.#stamps.get(tag) ?? { at, wholeAt: 0, columnsAt: undefined };
+    stamp.at = Math.max(stamp.at, at);
+    if (columns === undefined) stamp.wholeAt = Math.max(stamp.wholeAt, at);
+    stamp.columnsAt = columns && (stamp.columnsAt ?? new Map());
+    for (const column of columns ?? []) stamp.columnsAt!.set(column, at);
+    this.#stamps.delete(tag);
+    this.#stamps.set(tag, stamp);
+  }
+
   /** Moves the oldest stamps from their values to their tables. Results that have been used since then stay valid. */
   #coarsen(): void {
-    for (const [tag, at] of this.#stamps) {
+    for (const [tag, { at }] of this.#stamps) {
       if (this.#stamps.size <= stampsMax / 2) return;
       const table = wholeTableOf(tag);
       if (table === undefined) continue;
       this.#stamps.delete(tag);
-      this.#stamps.set(table, Math.max(at, this.#stamps.get(table) ?? 0));
+      this.#stamp(table, at);
     }
   }
 }

@@ -1,6 +1,8 @@
 /** The results of an attached driver, which stay in its process, and the test of whether one is still current. */
 import type { Runtime } from "../../base/runtime.ts";
-import type { Read } from "../reads.ts";
+import { filterHashesOf, type Mention, witnessHashesOf } from "../analysis/dependencies.ts";
+import type { Parameter } from "../analysis/operands.ts";
+import type { Tags } from "../tags.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import { Clock } from "./clock.ts";
 import { type Recording, resultLengthMax } from "./recorded-result.ts";
@@ -17,9 +19,11 @@ export interface Result {
 }
 
 interface Analysis {
-  /** The fingerprint of the catalog under which `tags` were derived. */
+  /** The fingerprint of the catalog under which the statement was analyzed. */
   readonly fingerprint: string;
-  readonly tags: readonly string[];
+  readonly mentions: readonly Mention[];
+  /** For each mention, the tags of each of its filters. */
+  readonly filters: readonly (readonly (readonly string[])[])[];
   /** The latest count at which the result was current. */
   checkedAt: number;
 }
@@ -54,25 +58,46 @@ export class LocalResults {
     return result !== undefined && this.#runtime.monotonicMs() < result.expiresAtMs ? result : undefined;
   }
 
-  /** Replaces the result with one that has the tags of its `reads` under this catalog. */
+  /** Replaces the result with one that has its dependencies under this catalog. */
   analyze(
     key: string,
     result: Result,
-    { coverage, tags, reading }: AttachedState,
-    reads: readonly Read[],
+    { tags, reading }: AttachedState,
+    mentions: readonly Mention[],
+    parameters: readonly Parameter[],
   ): Result {
-    const all = [tags.statements, ...coverage.tagsOf(reads, tags, 1)];
-    const analysis = { fingerprint: reading.fingerprint, tags: all, checkedAt: result.loadedAt };
-    const analyzed = { ...result, analysis, sizeBytes: result.recording.sizeBytes + tagBytes * all.length };
+    const filters = mentions.map((mention) => {
+      const known = filterHashesOf(mention, parameters);
+      return (known.length > 0 ? known : [undefined]).map((hashes) => tags.ofRead(mention.table, hashes));
+    });
+    const analysis = { fingerprint: reading.fingerprint, mentions, filters, checkedAt: result.loadedAt };
+    const sizeBytes = result.recording.sizeBytes + tagBytes * (filters.length + filters.flat(2).length);
+    const analyzed = { ...result, analysis, sizeBytes };
     this.store.set(key, analyzed, false);
     return analyzed;
   }
 
   /** Whether none of the changes that the process has read outdates an analyzed result. */
-  isCurrent({ analysis }: Result): boolean {
-    if (analysis === undefined || !this.clock.isUnchanged(analysis.tags, analysis.checkedAt)) return false;
-    analysis.checkedAt = this.clock.now;
-    return true;
+  isCurrent({ analysis, recording }: Result, tags: Tags): boolean {
+    if (analysis === undefined) return false;
+    const { clock } = this;
+    const { mentions, filters, checkedAt } = analysis;
+    const isUnaffected = (mention: Mention, i: number): boolean => {
+      const { table, control, output, witnesses } = mention;
+      const areFilteredOut = (columns: readonly string[]): boolean =>
+        filters[i]!.some((filter) => clock.isUnchanged(filter, checkedAt, columns));
+      const areNotShown = (): boolean =>
+        witnesses.some(({ column, field }) => {
+          const hashes = witnessHashesOf(column, recording.valuesOf(field));
+          return clock.isUnchanged(tags.ofRead(table, hashes), checkedAt, output);
+        });
+      return areFilteredOut(control) && (areFilteredOut(output) || areNotShown());
+    };
+    const isCurrent =
+      checkedAt === clock.now ||
+      (clock.isUnchanged([tags.everything, tags.statements], checkedAt) && mentions.every(isUnaffected));
+    if (isCurrent) analysis.checkedAt = clock.now;
+    return isCurrent;
   }
 
   recordHit(key: string, result: Result): void {

@@ -56,6 +56,13 @@ export class Recording {
     this.#rows.push(fields!);
   }
 
+  /** The distinct values of the column with this name. Undefined unless there is exactly one such column. */
+  valuesOf(name: string): ReadonlySet<string | null> | undefined {
+    const index = this.columns.findIndex((column) => column.name === name);
+    if (index < 0 || index !== this.columns.findLastIndex((column) => column.name === name)) return undefined;
+    return new Set(this.#rows.map((row) => row[index] as string | null));
+  }
+
   /** `pg` passes the columns on to the caller, but only reads the rows. */
   replay(deliver: (name: string, message: Message) => unknown, FieldClass: FieldClass): void {
     deliver("rowDescription", { fields: this.columns.map((field) => copyOf(field, new FieldClass())) });

@@ -2,7 +2,6 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
-import { bindReads } from "../analysis/dependencies.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
 import { type Freshness, slowError } from "../freshness.ts";
@@ -166,9 +165,14 @@ export class StatementReader {
       if (plan !== undefined && plan.parameterCount !== parameters.length)
         return "it has the wrong number of parameters";
       statement.stats.tables = plan?.tables ?? statement.stats.tables;
-      result &&= results.analyze(key, result, state, bindReads(plan!, parameters));
+      result &&= results.analyze(key, result, state, plan!.mentions, parameters);
     }
-    return { state, context, key, result: result && results.isCurrent(result) ? result : undefined };
+    return {
+      state,
+      context,
+      key,
+      result: result && results.isCurrent(result, state.tags) ? result : undefined,
+    };
   }
 
   #waitMsOf({ call, statement }: StatementRead, neededMs: number, hasResult: boolean): number {

@@ -11,7 +11,7 @@ import { ChangeLog } from "../change-log.ts";
 import { closedError, Database } from "../database.ts";
 import { type CatchUpState, Follower } from "../follower.ts";
 import { Freshness } from "../freshness.ts";
-import { install, uninstall } from "../install.ts";
+import { install, uninstall } from "../install/install.ts";
 import { Objects } from "../objects.ts";
 import { QueryReader } from "../query-reader.ts";
 import { bypassWarning, QueryWarnings } from "../query-warnings.ts";

@@ -33,15 +33,16 @@ export class RandomSql {
     };
   }
 
-  write(): string {
+  write(): { table: string; sql: string } {
     const table = this.#random.pick(tableNames);
     const oneRow = `${table}::text = (SELECT x::text FROM ${table} x ORDER BY md5(x::text || '${this.#random.next()}') LIMIT 1)`;
-    return this.#oneOf(
+    const sql = this.#oneOf(
       () => `INSERT INTO ${table} VALUES ${this.#row()}`,
       () => `UPDATE ${table} SET ${this.#random.pick(columns)} = ${this.#stored()} WHERE ${oneRow}`,
       () => `UPDATE ${table} SET (a, b, c) = ${this.#row()} WHERE ${oneRow}`,
       () => `DELETE FROM ${table} WHERE ${oneRow} AND (SELECT count(*) FROM ${table}) > 2`,
     );
+    return { table, sql };
   }
 
   /** A few are invalid, for example because a name is ambiguous. */

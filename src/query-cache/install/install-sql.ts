@@ -1,22 +1,34 @@
 /** The SQL that adds and removes ringcache's objects. Each is one statement, so that any migration tool can run it. */
-import { triggersSql } from "./catalog-sql.ts";
-import { hashPattern, supportedOutputs } from "./column-values.ts";
-import { logName, mergeGuard, missesMerges, type Objects } from "./objects.ts";
-import { grantSql } from "./privileges.ts";
-import { digest, literal, textArray } from "./sql.ts";
-import type { WatchedTable } from "./tables.ts";
+import { layoutSql, triggersSql } from "../catalog-sql.ts";
+import { supportedOutputs } from "../column-values.ts";
+import { logName, missesMerges, type Objects } from "../objects.ts";
+import { grantSql } from "../privileges.ts";
+import { digest, literal, textArray } from "../sql.ts";
+import type { WatchedTable } from "../tables.ts";
+import { hashesSql, triggerBodySql } from "./trigger-sql.ts";
 
 /** Marks a schema that `uninstall` may drop. */
 const schemaComment = "Created for ringcache/postgres";
 /** An advisory lock that serializes concurrent installs and uninstalls. The key is arbitrary. */
 const installLockSql = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
 
-/** The columns of the table `root` that are part of a primary, unique or foreign key, and can be watched. */
-const keyColumnsSql = `SELECT attname::text FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation
+/**
+ * The columns of the table `root` that are watched by default: those of its primary, unique and foreign keys, and integers or UUIDs
+ * that are named like one. Earlier releases didn't watch the latter, so only an upgrade adds them to existing triggers.
+ */
+const defaultColumnsSql = `SELECT attname::text FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_collation l ON l.oid = attcollation
         WHERE attrelid = root AND typoutput::text = ANY (${textArray(supportedOutputs)})
           AND collisdeterministic IS NOT false AND attgenerated <> 'v'
-          AND attnum IN (SELECT unnest(indkey[:indnkeyatts - 1]) FROM pg_index WHERE indrelid = root AND indisunique
-            UNION SELECT unnest(conkey) FROM pg_constraint WHERE conrelid = root AND contype = 'f')`;
+          AND (attnum IN (SELECT unnest(indkey[:indnkeyatts - 1]) FROM pg_index WHERE indrelid = root AND indisunique
+              UNION SELECT unnest(conkey) FROM pg_constraint WHERE conrelid = root AND contype = 'f')
+            OR attname ~ '(^|_)(id|Id|ID)$|[a-z0-9]I[dD]$' AND typoutput::text ~ '^(int|uuid)'
+              AND (is_upgrade OR root NOT IN (SELECT tgrelid FROM triggers)))`;
+
+const planned =
+  "jsonb_to_recordset(plan) AS planned (root oid, relation regclass, columns text[], mode text)";
+/** Sets `lock_timeout` to the time that is left until `deadline`. */
+const limitLockWait =
+  "PERFORM set_config('lock_timeout', greatest(1, date_part('epoch', deadline - clock_timestamp()) * 1000)::int::text, true);";
 
 /**
  * Locks the tables of the query `locks`, which has the columns `relation` and `mode`. Writers queue behind a waiting lock, so
@@ -29,7 +41,7 @@ function lockAll(locks: string): string {
       BEGIN
         deadline := clock_timestamp() + interval '500 ms';
         FOR wanted IN ${locks} LOOP
-          PERFORM set_config('lock_timeout', greatest(1, date_part('epoch', deadline - clock_timestamp()) * 1000)::int::text, true);
+          ${limitLockWait}
           EXECUTE format('LOCK ONLY %s IN %s MODE', wanted.relation, wanted.mode);
         END LOOP;
         EXIT;
@@ -44,31 +56,67 @@ function lockAll(locks: string): string {
   END;`;
 }
 
-/** Adds what is missing for these tables, and lets `role` read the log if that role exists. */
+/**
+ * Adds what is missing for these tables, and lets `role` read the log if that role exists. A second pass upgrades triggers that
+ * work but are less precise. It never fails: it waits for locks for 500 ms in all, and skips a table together with its members.
+ */
 export function installSql(objects: Objects, tables: Iterable<WatchedTable>, role: string): string {
   const rows = Array.from(
     tables,
     ({ sqlName, columns }) =>
       `(${literal(sqlName)}::regclass::oid, ${columns ? textArray(columns.values()) : "NULL::text[]"})`,
   );
-  const planned = "jsonb_to_recordset(plan) AS planned (relation regclass, columns text[], mode text)";
   return `DO $ringcache$
-DECLARE plan jsonb; step record; item record; body text; routine text; new_owner regrole;
+DECLARE plan jsonb; is_upgrade boolean; family oid; step record; item record; body text; routine text; new_owner regrole;
+  original_timeout text := current_setting('lock_timeout'); deadline timestamptz;
 BEGIN
   ${installLockSql}
   ${ensureLog(objects, role)}
-  WITH RECURSIVE requested (root, columns) AS (${rows.length === 0 ? "SELECT 0::oid, NULL::text[] WHERE false" : "VALUES"}
-    ${rows.join(",\n    ")}),
-  members (root, oid) AS (SELECT root, root FROM requested
-    UNION SELECT root, inhrelid FROM members JOIN pg_inherits ON inhparent = oid),
-  ${planOfMembers(objects)}
-  ${lockAll(`SELECT * FROM ${planned}`)}
-  FOR step IN SELECT * FROM ${planned} LOOP
-    ${ensureTriggerFunction(objects)}
-    ${replaceTriggers(objects)}
+  FOREACH is_upgrade IN ARRAY ARRAY[false, true] LOOP
+    BEGIN
+      WITH RECURSIVE requested (root, columns) AS (${rows.length === 0 ? "SELECT 0::oid, NULL::text[] WHERE false" : "VALUES"}
+        ${rows.join(",\n        ")}),
+      members (root, oid) AS (SELECT root, root FROM requested
+        UNION SELECT root, inhrelid FROM members JOIN pg_inherits ON inhparent = oid),
+      ${planOfMembers(objects)}
+      IF NOT is_upgrade THEN ${lockAll(`SELECT * FROM ${planned}`)} END IF;
+      deadline := clock_timestamp() + interval '300 ms';
+      FOR family IN SELECT DISTINCT root FROM ${planned} LOOP
+        BEGIN
+          FOR step IN SELECT * FROM ${planned} WHERE root = family LOOP
+            IF is_upgrade THEN ${limitLockWait} END IF;
+            ${ensureTriggerFunction(objects)}
+            ${replaceTriggers(objects)}
+          END LOOP;
+        EXCEPTION WHEN OTHERS THEN IF NOT is_upgrade THEN RAISE; END IF;
+        END;
+      END LOOP;
+      -- The log is locked last, because writers lock it after their table.
+      IF is_upgrade AND NOT ${hasDetailsSql(objects)} THEN
+        SET LOCAL lock_timeout = 200;
+        ALTER TABLE ${objects.log} ADD details text[];
+      END IF;
+    EXCEPTION WHEN OTHERS OR query_canceled THEN IF NOT is_upgrade THEN RAISE; END IF;
+    END;
   END LOOP;
+  PERFORM set_config('lock_timeout', original_timeout, true);
 END $ringcache$;
 `;
+}
+
+function hasDetailsSql({ log }: Objects): string {
+  return `EXISTS (SELECT FROM pg_attribute WHERE attrelid = '${log}'::regclass AND attname = 'details')`;
+}
+
+/** A condition on `pg_proc`: the function compares the columns that the table `relation` has now. */
+function comparesColumnsSql(relation: string): string {
+  return `strpos(prosrc, ${layoutSql(relation)}) > 0`;
+}
+
+/** A query whose column `names` lists those of these tables that have triggers, but log no usable details. */
+export function outdatedTablesSql(objects: Objects, sqlNames: readonly string[]): string {
+  return `SELECT string_agg(DISTINCT tgrelid::regclass::text, ', ') AS names FROM (${triggersSql(objects)}) t JOIN pg_proc p ON p.oid = tgfoid
+    WHERE tgrelid IN (SELECT to_regclass(unnest(${textArray(sqlNames)}))) AND NOT (${hasDetailsSql(objects)} AND ${comparesColumnsSql("tgrelid")})`;
 }
 
 /**
@@ -109,18 +157,22 @@ function ensureLog(objects: Objects, role: string): string {
  * versions of the application. Outdated triggers are left to the table's owner, so that another role's `install()` succeeds.
  */
 function planOfMembers(objects: Objects): string {
+  const isOwner = (relation: string): string =>
+    `(SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = ${relation})`;
   return `triggers AS (${triggersSql(objects)}),
-  wanted AS (SELECT oid, array_agg(DISTINCT name COLLATE "C" ORDER BY name COLLATE "C") FILTER (WHERE name IS NOT NULL) || '{}'::text[] AS columns
-    FROM members LEFT JOIN (SELECT root, unnest(coalesce(columns, ARRAY(${keyColumnsSql}))) AS name FROM requested
+  wanted AS (SELECT oid, min(root) AS root,
+      array_agg(DISTINCT name COLLATE "C" ORDER BY name COLLATE "C") FILTER (WHERE name IS NOT NULL) || '{}'::text[] AS columns
+    FROM members LEFT JOIN (SELECT root, unnest(coalesce(columns, ARRAY(${defaultColumnsSql}))) AS name FROM requested
       UNION SELECT attrelid, attname::text FROM triggers JOIN pg_attribute ON attrelid = tgrelid
         WHERE columns @> to_jsonb(attname::text)) names USING (root)
     GROUP BY oid)
-  SELECT jsonb_agg(jsonb_build_object('relation', oid, 'columns', columns, 'mode',
+  SELECT jsonb_agg(jsonb_build_object('root', root, 'relation', oid, 'columns', columns, 'mode',
       CASE WHEN oid IN (SELECT tgrelid FROM triggers) THEN 'ACCESS EXCLUSIVE' ELSE 'SHARE ROW EXCLUSIVE' END) ORDER BY oid)
     INTO plan FROM wanted w
     WHERE 4 <> (SELECT count(*) FROM triggers t JOIN pg_proc p ON p.oid = tgfoid
       WHERE tgrelid = w.oid AND is_enabled AND t.columns = to_jsonb(w.columns) AND ${objects.isWorking}
-        AND NOT (${missesMerges} AND (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = w.oid)));`;
+        AND NOT (${missesMerges} AND ${isOwner("w.oid")}) AND (NOT is_upgrade OR ${comparesColumnsSql("w.oid")}))
+      AND (NOT is_upgrade OR ${isOwner("root")} AND (${hasDetailsSql(objects)} OR ${isOwner(`'${objects.log}'::regclass`)}));`;
 }
 
 /**
@@ -128,12 +180,10 @@ function planOfMembers(objects: Objects): string {
  * restores without errors. Each role gets its own, because it may not attach another's.
  */
 function ensureTriggerFunction(objects: Objects): string {
-  return `SELECT coalesce(string_agg(format($hash$${hashPattern}$hash$, name), ', '), 'NULL::bytea')
-      INTO body FROM unnest(step.columns) name;
-    -- Fails if a column doesn't exist.
-    EXECUTE format('SELECT %s FROM (SELECT (NULL::%s).*) changed', body, (SELECT reltype::regtype FROM pg_class WHERE oid = step.relation));
-    body := format($body$${objects.triggerBody()}$body$, body,
-      (SELECT $guard$${mergeGuard}$guard$ FROM pg_partitioned_table WHERE partrelid = step.relation)) || ' -- Owner: ' || ${digest("new_owner::text")};
+  return `-- Fails if a column doesn't exist.
+    EXECUTE format('SELECT %s FROM (SELECT (NULL::%s).*) changed', ${hashesSql("step.columns")},
+      (SELECT reltype::regtype FROM pg_class WHERE oid = step.relation));
+    body := ${triggerBodySql(objects, "step.relation", "step.columns")} || ' -- Owner: ' || ${digest("new_owner::text")};
     SELECT CASE WHEN has_schema_privilege(relnamespace, 'CREATE') THEN relnamespace::regnamespace::text ELSE '"${objects.schema}"' END
       || '.${objects.functionPrefix}' || ${digest("body")} INTO routine FROM pg_class WHERE oid = step.relation;
     IF NOT EXISTS (SELECT FROM pg_proc WHERE oid = to_regprocedure(routine || '()') AND ${objects.isWorking}) THEN

@@ -1,13 +1,13 @@
 /** `install()` and `uninstall()`: the SQL of a migration, with checks before and after it. */
-import { RingcacheError } from "../base/errors.ts";
-import { ChangeLog } from "./change-log.ts";
-import { Coverage, type Gap } from "./coverage.ts";
-import type { Database } from "./database.ts";
-import { installSql } from "./install-sql.ts";
-import type { Objects } from "./objects.ts";
-import { addMissingGrants, isDenied } from "./privileges.ts";
-import type { QueryWarnings } from "./query-warnings.ts";
-import type { WatchedTable, WatchedTables } from "./tables.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { ChangeLog } from "../change-log.ts";
+import { Coverage, type Gap } from "../coverage.ts";
+import type { Database } from "../database.ts";
+import type { Objects } from "../objects.ts";
+import { addMissingGrants, isDenied } from "../privileges.ts";
+import type { QueryWarnings } from "../query-warnings.ts";
+import type { WatchedTable, WatchedTables } from "../tables.ts";
+import { installSql, outdatedTablesSql } from "./install-sql.ts";
 
 /** The `temp_file_limit` settings of all roles, because any role may write to a watched table. */
 const tempFileLimitsSql = `SELECT string_agg(value, ', ') AS limits FROM (SELECT current_setting('temp_file_limit') AS value
@@ -41,6 +41,12 @@ export async function install(
   } catch (error) {
     throw await addMissingGrants(error, database, objects, { sqlNames: log.sqlNames, altered });
   }
+  const { names } =
+    (await database.query(outdatedTablesSql(objects, log.sqlNames)).catch(() => undefined)) ?? {};
+  if (names)
+    warnings.degraded(
+      `An update of ${names} invalidates more results than necessary, because install() couldn't upgrade the triggers: run it again as the owner of the tables and the log, when no long transaction is open`,
+    );
   // The role may not be allowed to read the settings of others.
   const { limits } = (await database.query(tempFileLimitsSql).catch(() => undefined)) ?? {};
   if (limits)
