@@ -27,7 +27,7 @@ function wrap<K extends string, M extends Record<K, (...args: never) => unknown>
 ): () => void {
   return () => {
     const right = module[name];
-    const spy = vi.spyOn(module as Record<string, (...args: unknown[]) => unknown>, name as string);
+    const spy = vi.spyOn(module as unknown as Record<string, (...args: unknown[]) => unknown>, name as string);
     spy.mockImplementation((...args) => wrong(right, ...(args as Parameters<M[K]>)));
   };
 }
