@@ -63,6 +63,11 @@ export const programs = {
   // The oldest supported server, and a recent one with an extension that has settings.
   "postgres-13": { isExtended: true, conda: "postgresql=13", aliases: [condaServer("postgres-13")] },
   pgvector: { isExtended: true, conda: "postgresql pgvector", aliases: [condaServer("pgvector")] },
+  "postgres-postgis": {
+    isExtended: true,
+    conda: "postgresql postgis",
+    aliases: [condaServer("postgres-postgis")],
+  },
   pgbouncer: {
     variable: "PGBOUNCER",
     unpack: ["pgbouncer"],

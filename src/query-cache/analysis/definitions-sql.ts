@@ -39,9 +39,15 @@ const contextFunctions =
     /\s+/,
   );
 
+/**
+ * The same for the extensions unaccent, pg_trgm (its operators, whose thresholds are settings) and PostGIS. Like PostGIS's immutable
+ * functions, `ST_AsGeoJSON` of a row treats `spatial_ref_sys` as constant.
+ */
+const extensionContextFunction = "^(unaccent|((strict_)?word_)?similarity_(commutator_)?op|st_asgeojson)$";
+
 /** Volatile functions of PostgreSQL and its extensions that change neither rows nor the session's context. */
 const harmlessFunction =
-  "^(random|gen_random_|gen_salt$|uuid_generate_|uuidv|clock_timestamp$|timeofday$|(next|curr|last|set)val$|pg_sleep|pg_notify$|pg_is_in_recovery$|pg_.*_size$)";
+  "^(random|gen_random_|gen_salt$|pgp_(sym|pub)_encrypt|uuid_generate_|uuidv|st_(clusterkmeans|generatepoints)$|clock_timestamp$|timeofday$|(next|curr|last|set)val$|pg_sleep|pg_notify$|pg_is_in_recovery$|pg_.*_size$)";
 
 /** Objects with lower OIDs are built in. */
 const firstUserOid = 16384;
@@ -78,11 +84,12 @@ export function versionSql(objects: Objects): string {
 
 /** Each function's effect. A user-defined function is never pure, because PostgreSQL doesn't verify its volatility. */
 const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_type, is_trusted, CASE
-    WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)}) OR is_trusted AND proname = 'unaccent' THEN ${Effect.pure}
+    WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)})
+      OR is_trusted AND proname ~ '${extensionContextFunction}' THEN ${Effect.pure}
     WHEN NOT is_trusted THEN CASE provolatile WHEN 'v' THEN ${Effect.catalog} ELSE ${Effect.rows} END
     WHEN provolatile = 'i' AND proname !~ '^pg_|acl' THEN ${Effect.pure}
     WHEN provolatile <> 'v' OR proname ~ '${harmlessFunction}' THEN ${Effect.readOnly}
-    WHEN proname ~ '^(set_config$|pg_advisory_unlock)' THEN ${Effect.session}
+    WHEN proname ~ '^(set_(config|limit)$|pg_advisory_unlock)' THEN ${Effect.session}
     WHEN proname ~ '^pg_(try_)?advisory_' THEN ${Effect.lock}
     ELSE ${Effect.catalog} END AS effect
   FROM pg_proc p, LATERAL (SELECT p.oid < ${firstUserOid} OR ${isFromExtension("pg_proc", "p.oid")}) origin (is_trusted)`;

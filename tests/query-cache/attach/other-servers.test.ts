@@ -37,3 +37,50 @@ describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
       expect(await app.rows(nearest, await app.connect())).toHaveLength(40);
     });
 });
+
+describe("with PostGIS", () => {
+  const { empty } = useServer({ program: "postgres-postgis" });
+
+  async function withPlaces() {
+    const shop = await empty();
+    await shop.admin("CREATE EXTENSION postgis");
+    await shop.sql(`CREATE TABLE places (id int PRIMARY KEY, geom geometry(Point, 4326), geog geography, at timestamptz);
+      CREATE INDEX ON places USING gist (geom); INSERT INTO places VALUES (1, 'POINT(1 2)', 'POINT(1 2)', to_timestamp(0))`);
+    return { shop, app: await attach(shop, { tables: ["places"] }) };
+  }
+
+  test("the functions that applications commonly use are cached", async () => {
+    const { app } = await withPlaces();
+    for (const list of [
+      "ST_AsGeoJSON(geom), ST_AsGeoJSON(geog)::json, geom::jsonb, ST_AsText(geom), ST_AsEWKB(geom), ST_X(geom)",
+      "ST_DWithin(geog, ST_MakePoint(1, 2)::geography(Point, 4326), 10), ST_Distance(geog, geom::geography)",
+      "geom && ST_MakeEnvelope(0, 0, 3, 3, 4326), geom <-> ST_SetSRID(ST_Point(0, 0), 4326), ST_Contains(ST_Buffer(geom, 1), geom)",
+      "ST_GeomFromGeoJSON(ST_AsGeoJSON(geom)), ST_GeomFromText('POINT(0 0)'), (ST_Dump(geom)).geom",
+      "ST_Extent(geom), ST_Union(geom), ST_Collect(geom), ST_AsMVT(p)",
+    ])
+      await app.cached(`SELECT ${list} FROM places p`);
+    await app.expectRefused(
+      "SELECT ST_GeneratePoints(ST_Buffer(geom, 1), 1) FROM places",
+      "function st_generatepoints",
+    );
+  });
+
+  test("ST_AsGeoJSON of a row follows writes and the time zone", async () => {
+    const { app } = await withPlaces();
+    const feature = async () => (await app.cached("SELECT ST_AsGeoJSON(p.*)::json AS f FROM places p"))[0].f;
+    expect((await feature()).geometry.coordinates).toEqual([1, 2]);
+    await app.rows("UPDATE places SET geom = 'POINT(3 4)'");
+    expect((await feature()).geometry.coordinates).toEqual([3, 4]);
+    await app.rows("SET TIME ZONE 'Asia/Tokyo'");
+    expect((await feature()).properties.at).toBe("1970-01-01T09:00:00+09:00");
+  });
+
+  test("a change of spatial_ref_sys shows after the results are cleared", async () => {
+    const { shop, app } = await withPlaces();
+    const crs = "SELECT ST_AsGeoJSON(geom, 9, 2)::json #>> '{crs,properties,name}' AS name FROM places";
+    expect(await app.cached(crs)).toEqual([{ name: "EPSG:4326" }]);
+    await shop.admin("UPDATE spatial_ref_sys SET auth_name = 'OWN' WHERE srid = 4326");
+    await shop.cache.namespace("queries").clear();
+    expect(await app.rows(crs)).toEqual([{ name: "OWN:4326" }]);
+  });
+});

@@ -123,6 +123,23 @@ test.for([
   },
 );
 
+test.for([
+  ["%", "SELECT set_limit(0.1)"],
+  ["%", "SET pg_trgm.similarity_threshold = 0.1"],
+  ["%>", "SET pg_trgm.word_similarity_threshold = 0.1"],
+  ["%>>", "SET pg_trgm.strict_word_similarity_threshold = 0.1"],
+] as const)("the result of pg_trgm's operator %s follows %s", async ([operator, change]) => {
+  const shop = await empty();
+  await shop.admin("CREATE EXTENSION pg_trgm");
+  const app = await attach(shop);
+  const similar = `SELECT name FROM categories WHERE name ${operator} 'teaspoons'`;
+  expect(await app.cached(similar)).toEqual([]);
+  await app.rows(change);
+  expect(await app.rows(similar)).toEqual([{ name: "tea" }]);
+  expect(await app.cached(similar)).toEqual([{ name: "tea" }]);
+  expect(await app.rows(similar, await app.connect())).toEqual([]);
+});
+
 test("an extension whose library is missing doesn't prevent caching", async () => {
   const shop = await empty();
   await shop.admin(

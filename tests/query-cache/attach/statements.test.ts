@@ -216,10 +216,33 @@ test("an extension's immutable functions and types are cached, and nothing is on
   const app = await attach(shop);
   await app.cached("SELECT similarity(name, 'te'), at::date FROM categories WHERE mail = 'A'::citext");
   await app.cached("SELECT to_tsvector('english'::regconfig, unaccent(name)) FROM categories");
+  await shop.admin("ALTER FUNCTION similarity_op RENAME TO unknown_op");
+  await app.queries.sync();
   await app.expectRefused("SELECT name % 'te' FROM categories", "operator %");
   await app.rows(`CREATE FUNCTION noisy(products) RETURNS text LANGUAGE sql AS 'SELECT random()::text';
     CREATE CAST (products AS text) WITH FUNCTION noisy AS IMPLICIT`);
   await app.expectRefused("SELECT lower(p) FROM products p", "may call the function noisy");
+});
+
+test("the common extensions leave the built-in operators cached, and so are their own operators and types", async () => {
+  const shop = await empty();
+  const uses = {
+    pg_trgm: "id % 2, name % 'te', name <% 'te', name %> 'te', name <<% 'te', name %>> 'te', name <-> 'te'",
+    citext: "name::citext LIKE 'T%', replace(name::citext, 'T', 's'), max(name::citext) OVER ()",
+    hstore: "hstore(c) -> 'id', %% hstore(c), 'a=>1'::hstore ? 'a', hstore_to_jsonb(hstore(c))",
+    ltree: "name::ltree <@ 'tea', name::ltree ~ 't*'::lquery, nlevel(name::ltree)",
+    pgcrypto: "digest(name, 'sha256'), hmac(name, 'key', 'sha256'), crypt(name, 'ab')",
+    intarray: "ARRAY[id] && ARRAY[1], ARRAY[id] @@ '1|2'::query_int, sort(ARRAY[id] | 3)",
+    cube: "cube(id) <-> '(1)'::cube",
+    earthdistance: "earth_distance(ll_to_earth(id, id), ll_to_earth(0, 0)), point(id, id) <@> point(0, 0)",
+    fuzzystrmatch: "levenshtein(name, 'te'), soundex(name), dmetaphone(name)",
+    btree_gist: "id <-> 1",
+  };
+  for (const name of Object.keys(uses)) await shop.admin(`CREATE EXTENSION ${name}`);
+  await shop.sql("ALTER TABLE categories ADD a citext, ADD b hstore, ADD d ltree[], ADD e cube, ADD f earth");
+  const app = await attach(shop);
+  for (const list of Object.values(uses)) await app.cached(`SELECT ${list} FROM categories c`);
+  await app.expectRefused("SELECT pgp_sym_encrypt(name, 'key') FROM categories", "function pgp_sym_encrypt");
 });
 
 test("a list of tables watches their key columns of supported types, also from a migration and for getOrSet", async () => {

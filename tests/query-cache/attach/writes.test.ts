@@ -125,6 +125,15 @@ test("only a commit sends a signal, and it neither waits for a catch-up nor need
   expect(await later.rows("TABLE orders")).toEqual([{ id: 1 }]);
 });
 
+test("pgcrypto's encryption and pg_trgm's set_limit send no signal", async () => {
+  const shop = await empty();
+  await shop.admin("CREATE EXTENSION pgcrypto; CREATE EXTENSION pg_trgm");
+  const app = await attach(shop);
+  const { sent } = spyOnSignals();
+  await app.rows("SELECT pgp_sym_encrypt('a', 'key'), set_limit(0.5)");
+  expect(sent()).toEqual([]);
+});
+
 test("long statements that never repeat aren't parsed, and queries and writes among them skip the catalog", async () => {
   const shop = await empty();
   await shop.sql("CREATE TABLE events (id int, name text, body jsonb)");
