@@ -1,6 +1,6 @@
 /** Catalog queries for the *definitions*: the functions, operators, types, names and roles that results depend on. */
 import type { Objects } from "../objects.ts";
-import { digest, textArray } from "../sql.ts";
+import { digest, literal, textArray } from "../sql.ts";
 import { Effect } from "./effect.ts";
 
 /** The highest effect among the objects of each name. */
@@ -82,7 +82,7 @@ export function versionSql(objects: Objects): string {
     ${rolesSql}, ARRAY(SELECT (relnamespace, relname) FROM ${namesakes(objects)} ORDER BY relnamespace, relname))`);
 }
 
-/** Each function's effect. A user-defined function is never pure, because PostgreSQL doesn't verify its volatility. */
+/** Each function's effect by its declaration. A user-defined function is never pure, because PostgreSQL doesn't verify its volatility. */
 const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_type, is_trusted, CASE
     WHEN p.oid < ${firstUserOid} AND proname = ANY (${textArray(contextFunctions)})
       OR is_trusted AND proname ~ '${extensionContextFunction}' THEN ${Effect.pure}
@@ -94,14 +94,48 @@ const functionsSql = `SELECT p.oid, proname AS name, proargtypes[0] AS first_typ
     ELSE ${Effect.catalog} END AS effect
   FROM pg_proc p, LATERAL (SELECT p.oid < ${firstUserOid} OR ${isFromExtension("pg_proc", "p.oid")}) origin (is_trusted)`;
 
-/** The effects of views and policies, found in their expression trees because `pg_depend` omits built-in functions. */
-const relationsSql = `trees (relation, tree) AS (SELECT ev_class, ev_action::text FROM pg_rewrite WHERE ev_type = '1' AND oid >= ${firstUserOid}
-    UNION ALL SELECT polrelid, polqual::text FROM pg_policy WHERE polcmd IN ('r', '*')),
-  mentions AS MATERIALIZED (SELECT DISTINCT relation, found[1] = 'relid' AS is_relation, found[2]::oid AS oid
-    FROM trees, regexp_matches(tree, ':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([0-9]+)', 'g') found),
-  relations (oid, effect) AS (SELECT relation, effect FROM mentions JOIN functions USING (oid) WHERE NOT is_relation
-    UNION SELECT relation, ${Effect.lock} FROM trees WHERE strpos(tree, ':hasForUpdate true') > 0
-    UNION SELECT relation, effect FROM mentions JOIN relations USING (oid) WHERE is_relation)`;
+/** Searching this much source text takes about 0.4 s of a catch-up's timeout. The shortest bodies are searched first. */
+const sourceBytesMax = 1_000_000;
+
+/**
+ * The user-defined functions that have no effect beyond those of the objects that they use. PostgreSQL rejects writes, locks and
+ * commands in a non-volatile function, unless it inlines one that returns a set. Dynamic SQL and Unicode escapes hide names.
+ */
+const bodiesSql = `SELECT oid, prosrc, concat(proargdefaults, to_jsonb(p) ->> 'prosqlbody') AS tree,
+    sum(octet_length(prosrc)) OVER (ORDER BY octet_length(prosrc), oid) AS total_bytes
+  FROM pg_proc p JOIN declared USING (oid), LATERAL (SELECT lanname FROM pg_language WHERE oid = prolang) languages
+  WHERE NOT is_trusted AND provolatile <> 'v' AND lanname IN ('sql', 'plpgsql') AND prosrc !~* ${literal(String.raw`\mexecute\M|u&"`)}
+    AND NOT (proretset AND lanname = 'sql' AND prosrc ~* ${literal(String.raw`\m(insert|update|delete|merge|share)\M`)})`;
+
+/** The functions that a statement can call without naming them. */
+const implicitSql = `SELECT oid, name FROM declared WHERE NOT is_trusted
+  AND oid IN (SELECT castfunc FROM pg_cast JOIN pg_type t ON t.oid = casttarget WHERE typtype <> 'm' UNION SELECT amproc FROM pg_amproc)`;
+
+/**
+ * Which objects each view, policy and body may use. A node is a function's OID, a relation's negated OID, or 0 for the casts, operators
+ * and domains, all of which any body may use. Expression trees are searched because `pg_depend` omits built-in functions.
+ * Source text may use every object whose name starts with one of its words, even in a comment, so no quoting can hide a name.
+ */
+const usesSql = `trees (node, tree) AS (SELECT -ev_class::bigint, ev_action::text FROM pg_rewrite WHERE ev_type = '1' AND oid >= ${firstUserOid}
+    UNION ALL SELECT -polrelid::bigint, polqual::text FROM pg_policy WHERE polcmd IN ('r', '*')
+    UNION ALL SELECT oid::bigint, tree FROM bodies UNION ALL SELECT 0, conbin::text FROM pg_constraint WHERE contypid >= ${firstUserOid}),
+  first_words (used, word) AS MATERIALIZED (SELECT used, coalesce(substring(lower(name) FROM '[a-z0-9_]+'), '') FROM (
+    SELECT oid::bigint, proname FROM pg_proc WHERE prorettype <> 'trigger'::regtype AND 'internal'::regtype <> ALL (proargtypes)
+    UNION ALL SELECT -oid::bigint, relname FROM pg_class WHERE -oid::bigint IN (SELECT node FROM trees)) objects (used, name)),
+  words (node, word) AS MATERIALIZED (SELECT DISTINCT oid::bigint, left(word, 63)
+    FROM bodies, regexp_split_to_table(lower(' ' || prosrc), '[^a-z0-9_]+') word),
+  uses (node, used) AS MATERIALIZED (SELECT node, found[2]::bigint * CASE found[1] WHEN 'relid' THEN -1 ELSE 1 END
+      FROM trees, regexp_matches(tree, ':(relid|funcid|opfuncid|aggfnoid|winfnoid) ([1-9][0-9]*)', 'g') found
+    UNION SELECT node, used FROM words JOIN first_words USING (word) UNION SELECT oid::bigint, 0 FROM bodies
+    UNION SELECT 0, oid::bigint FROM implicit UNION SELECT 0, oprcode::oid::bigint FROM pg_operator WHERE oid >= ${firstUserOid})`;
+
+/** Propagates side effects to the nodes that use them. A word may match by chance, so a body gets at most `Effect.rows`. */
+const effectsSql = `effects (node, effect) AS (SELECT oid::bigint, effect FROM declared WHERE effect > ${Effect.readOnly} AND oid NOT IN (SELECT oid FROM bodies)
+    UNION SELECT node, ${Effect.lock} FROM trees WHERE strpos(tree, ':hasForUpdate true') > 0
+    UNION SELECT node, ${Effect.rows} FROM trees WHERE strpos(tree, ':hasModifyingCTE true') > 0
+    UNION SELECT uses.node, CASE WHEN uses.node > 0 THEN least(effect, ${Effect.rows}) ELSE effect END FROM uses JOIN effects ON effects.node = used),
+  functions AS MATERIALIZED (SELECT oid, name, first_type, coalesce(effects.effect, least(declared.effect, ${Effect.readOnly})) AS effect
+    FROM declared LEFT JOIN effects ON node = oid::bigint)`;
 
 /** The plain types. Excludes `aclitem` and most `reg` types (they print catalog names) and `timetz` (date-dependent). */
 const typesSql = `types (oid) AS (SELECT oid FROM pg_type t WHERE typtype = 'e' OR typtype IN ('b', 'r', 'm') AND typcategory <> 'A'
@@ -112,12 +146,14 @@ const typesSql = `types (oid) AS (SELECT oid FROM pg_type t WHERE typtype = 'e' 
 export function definitionsSql(objects: Objects): string {
   const byName = (rows: string): string =>
     `(SELECT json_object_agg(name, effect) FROM (SELECT name, max(effect) AS effect FROM (${rows}) objects (name, effect) GROUP BY name) names)`;
-  return `WITH RECURSIVE functions AS MATERIALIZED (${functionsSql}), ${relationsSql}, ${typesSql}
+  return `WITH RECURSIVE declared AS MATERIALIZED (${functionsSql}), implicit AS (${implicitSql}),
+    bodies AS (SELECT * FROM (${bodiesSql}) candidates WHERE total_bytes <= ${sourceBytesMax}),
+    ${usesSql}, ${effectsSql}, ${typesSql}
   SELECT to_json(reply) AS json FROM (SELECT ${versionSql(objects)} AS version, ${rolesSql} AS roles,
     ${byName("SELECT name, effect FROM functions")} AS functions,
     ${byName("SELECT name, effect FROM functions JOIN pg_type t ON t.oid = first_type WHERE typcategory = 'C' OR typname ~ '^(any|record$)'")} AS row_functions,
     ${byName(`SELECT oprname, CASE WHEN o.oid < ${firstUserOid} THEN ${Effect.pure} ELSE effect END FROM pg_operator o JOIN functions f ON f.oid = oprcode`)} AS operators,
-    ${byName(`SELECT relname, effect FROM relations JOIN pg_class USING (oid) WHERE relkind <> 'm' AND effect > ${Effect.readOnly}`)} AS relations,
+    ${byName("SELECT relname, effect FROM effects JOIN pg_class ON node = -oid::bigint WHERE relkind <> 'm'")} AS relations,
     (SELECT json_object_agg(relname, schemas) FROM (SELECT relname, array_agg((SELECT nspname FROM pg_namespace WHERE oid = relnamespace)) AS schemas
       FROM ${namesakes(objects)} GROUP BY relname) names) AS namesakes,
     ARRAY(SELECT proname FROM pg_proc WHERE proretset
@@ -125,9 +161,7 @@ export function definitionsSql(objects: Objects): string {
     ARRAY(TABLE types) AS plain_types,
     ARRAY(SELECT typname FROM pg_type WHERE typtype <> 'c' AND (typcategory <> 'A' OR typtype = 'd')
       GROUP BY typname HAVING bool_and(typtype <> 'd' AND oid IN (TABLE types))) AS cast_types,
-    (SELECT min(name) FROM functions WHERE NOT is_trusted
-      AND oid IN (SELECT castfunc FROM pg_cast JOIN pg_type t ON t.oid = casttarget WHERE typtype <> 'm'
-        UNION SELECT amproc FROM pg_amproc)) AS implicit_function,
+    (SELECT min(name) FROM implicit) AS implicit_function,
     ARRAY(SELECT min(oid) FROM pg_proc WHERE oid >= ${firstUserOid} AND probin IS NOT NULL AND has_function_privilege(oid, 'EXECUTE')
       AND (provolatile = 'i' OR oid IN (SELECT amhandler FROM pg_am UNION SELECT prsstart FROM pg_ts_parser UNION SELECT tmpllexize FROM pg_ts_template))
       GROUP BY probin) AS libraries) reply`;

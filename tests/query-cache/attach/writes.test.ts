@@ -125,6 +125,107 @@ test("only a commit sends a signal, and it neither waits for a catch-up nor need
   expect(await later.rows("TABLE orders")).toEqual([{ id: 1 }]);
 });
 
+test("a read sends no signal if the functions of its policy only read, as those of Supabase do", async () => {
+  const shop = await empty();
+  const user = "00000000-0000-0000-0000-000000000001";
+  await shop.sql(`CREATE SCHEMA auth; CREATE TABLE members (team int, member uuid, role text, updated_at date);
+    CREATE FUNCTION updated_at() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+    CREATE FUNCTION auth.uid() RETURNS uuid LANGUAGE sql STABLE AS $$ select coalesce(nullif(current_setting('request.jwt.claim.sub', true), ''),
+      (nullif(current_setting('request.jwt.claims', true), '')::jsonb ->> 'sub'))::uuid $$;
+    CREATE FUNCTION auth.jwt() RETURNS jsonb LANGUAGE sql STABLE AS $$ select nullif(current_setting('request.jwt.claims', true), '')::jsonb $$;
+    CREATE FUNCTION auth.role() RETURNS text LANGUAGE sql STABLE RETURN auth.jwt() ->> 'role';
+    CREATE FUNCTION teams() RETURNS SETOF int LANGUAGE sql STABLE SECURITY DEFINER SET search_path = ''
+      AS 'SELECT team FROM public.members WHERE member = auth.uid() ORDER BY updated_at';
+    CREATE FUNCTION may(action text, t int) RETURNS bool LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$ BEGIN
+      IF action = 'delete' THEN RETURN auth.role() = 'system' AND may('read', t); END IF; RETURN t IN (SELECT teams()); END $$;
+    INSERT INTO members VALUES (1, '${user}')`);
+  const policies = [
+    "member = auth.uid()",
+    "member = (select auth.uid())",
+    "auth.role() = 'authenticated' AND auth.jwt() ? 'sub'",
+    "team IN (SELECT teams())",
+    "may('read', team)",
+  ];
+  for (const [i, policy] of policies.entries())
+    await shop.sql(`CREATE TABLE notes${i} AS TABLE members; CREATE POLICY p ON notes${i} USING (${policy});
+      ALTER TABLE notes${i} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY`);
+  const app = await attach(shop);
+  const { sent } = spyOnSignals();
+  await app.rows(`SET request.jwt.claims = '{"sub": "${user}", "role": "authenticated"}'`);
+  for (const [i, policy] of policies.entries())
+    expect([await app.rows(`SELECT team FROM notes${i}`), sent()], policy).toEqual([[{ team: 1 }], []]);
+  await app.expectRefused("SELECT auth.uid() FROM products", "function uid");
+  expect(sent()).toEqual([]);
+});
+
+const stable = (body: string, head = "f() RETURNS int LANGUAGE sql") =>
+  `CREATE FUNCTION ${head} STABLE AS $f$${body}$f$`;
+// An inlined write fails on a table with AFTER triggers, so this one reaches `products` through a default.
+const notes = "CREATE TABLE notes (id int DEFAULT reprice())";
+const withInsert = "WITH added AS (INSERT INTO notes SELECT) SELECT 1";
+const writing = `(int, int) RETURNS int LANGUAGE sql AS 'SELECT reprice()'`;
+
+test.for([
+  ["a volatile function", stable("SELECT Public.REPRICE /* now */ ()")],
+  ["a quoted name", `CREATE FUNCTION "Größe neu"${writing}; ${stable(`SELECT /* " */ "Größe neu"(1, 1)`)}`],
+  ["a name without ASCII letters", `CREATE FUNCTION 値${writing}; ${stable("SELECT 値(1, 1)")}`],
+  [
+    "a truncated name",
+    `CREATE FUNCTION ${"a".repeat(63)}${writing}; ${stable(`SELECT ${"a".repeat(70)}(1, 1)`)}`,
+  ],
+  ["a Unicode escape", stable(String.raw`SELECT U&"\0072eprice"()`)],
+  [
+    "a function that is created later",
+    `${stable("BEGIN RETURN g(); END", "f() RETURNS int LANGUAGE plpgsql")};
+    ${stable("SELECT reprice()", "g() RETURNS int LANGUAGE sql")}`,
+  ],
+  ["a view", stable("TABLE repricing")],
+  [
+    "a policy",
+    `${stable("SELECT reprice()", "g() RETURNS int LANGUAGE sql")}; CREATE TABLE notes AS SELECT 1 AS id;
+    ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON notes USING (g() = 1); ${stable("TABLE notes")}`,
+  ],
+  [
+    "dynamic SQL",
+    stable("BEGIN EXECUTE 'SELECT rep' || 'rice()'; RETURN 1; END", "f() RETURNS int LANGUAGE plpgsql"),
+  ],
+  ["a body that is too long to search", stable(`SELECT reprice() -- ${"x".repeat(1_000_000)}`)],
+  ["a default argument", stable("SELECT n", "f(n int DEFAULT reprice()) RETURNS int LANGUAGE sql")],
+  ["a standard SQL body", "CREATE FUNCTION f() RETURNS int STABLE RETURN reprice()"],
+  ["an inlined CTE", `${notes}; ${stable(withInsert, "f() RETURNS SETOF int LANGUAGE sql")}`],
+  [
+    "an inlined CTE of a standard SQL body",
+    `${notes}; CREATE FUNCTION f() RETURNS SETOF int STABLE BEGIN ATOMIC ${withInsert}; END`,
+  ],
+  [
+    "an aggregate",
+    `CREATE FUNCTION g${writing}; CREATE AGGREGATE total(int) (SFUNC = g, STYPE = int); ${stable("SELECT total(1)")}`,
+  ],
+  [
+    "an operator",
+    `CREATE FUNCTION g${writing}; CREATE OPERATOR ### (LEFTARG = int, RIGHTARG = int, FUNCTION = g); ${stable("SELECT 1 ### 1")}`,
+  ],
+  [
+    "a domain",
+    `CREATE DOMAIN d AS int CHECK (reprice() = 1); ${stable("BEGIN RETURN 1; END", "f() RETURNS d LANGUAGE plpgsql")}`,
+  ],
+] as const)("another process sees what a stable function writes through %s", async ([, ddl]) => {
+  const { writer, reader } = await twoProcesses();
+  await writer.rows(ddl);
+  expect(await reader.cached(bySeven)).toEqual([{ price: 10 }]);
+  await writer.rows("SELECT * FROM f()");
+  expect(await reader.rows(bySeven)).toEqual([{ price: 11 }]);
+});
+
+test("a stable function sends a signal if a cast can write", async () => {
+  const { writer } = await twoProcesses();
+  await writer.rows(`CREATE FUNCTION g(orders) RETURNS int LANGUAGE sql AS 'SELECT reprice()';
+    CREATE CAST (orders AS int) WITH FUNCTION g; ${stable("SELECT ROW(1)::orders::int")}`);
+  const { sent } = spyOnSignals();
+  await writer.rows("SELECT f()");
+  expect(sent()).toEqual(["rows"]);
+});
+
 test("pgcrypto's encryption and pg_trgm's set_limit send no signal", async () => {
   const shop = await empty();
   await shop.admin("CREATE EXTENSION pgcrypto; CREATE EXTENSION pg_trgm");
