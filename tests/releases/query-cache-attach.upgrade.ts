@@ -2,7 +2,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
 import { bySeven } from "../query-cache/attach/application.ts";
-import { type Shop, useServer } from "../query-cache/shop.ts";
+import { log, type Shop, useServer } from "../query-cache/shop.ts";
 import { ringcache } from "../support/processes/deployment.ts";
 import { SharedProcess } from "../support/shared-process.ts";
 import { folderOf } from "./releases.ts";
@@ -62,10 +62,9 @@ async function expectWritesSeen(shop: Shop, instances: readonly Instance[]): Pro
   }
 }
 
-test("attached processes see each other's writes through an upgrade from 0.7.0, and keep its triggers and log", async () => {
+test("attached processes see each other's writes through an upgrade from 0.7.0, and of its triggers", async () => {
   const shop = await empty();
   const instances = await Promise.all([0, 1, 2].map(() => start(shop, "0.7.0")));
-  const installed = await shop.sql(installation);
   const during = async (change: Promise<unknown>, running: readonly Instance[]): Promise<void> => {
     let isOver = false;
     const check = async (): Promise<void> => {
@@ -99,5 +98,10 @@ test("attached processes see each other's writes through an upgrade from 0.7.0, 
     for (const { level } of instances) await expect.poll(level).toBe(thisRelease.level);
   };
   await during(finish(), instances);
-  expect(await shop.sql(installation)).toEqual(installed);
+  const upgraded = await shop.sql(installation);
+  await instances[0]!.child.run("await queries.install()");
+  expect(await shop.sql(installation)).toEqual(upgraded);
+  expect(
+    await shop.sql(`SELECT DISTINCT details[3:] AS columns FROM ${log} WHERE details IS NOT NULL`),
+  ).toEqual([{ columns: ["price"] }]);
 });

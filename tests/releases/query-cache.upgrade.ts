@@ -80,20 +80,22 @@ async function besideRelease6() {
   return { ...shop, cache, old, oldLoads, queries };
 }
 
-test("the triggers of 0.6.0 serve ordinary tables unchanged, and each release's sync() reaches the other", async () => {
+test("on the triggers of 0.6.0 and on their upgrade, each release's sync() reaches the other", async () => {
   const { old, oldLoads, queries, open, sql } = await besideRelease6();
-  for (const sync of [() => queries.sync(), () => old.run("await queries.sync()")]) {
-    await sync();
-    const readAll = () =>
-      Promise.all([seven, eight].flatMap((reads) => [loads(queries, reads), oldLoads(reads)]));
-    await expect.poll(readAll).toEqual([false, false, false, false]);
-    await sql(update);
-    await sync();
-    expect(await readAll()).toEqual([true, true, false, false]);
-  }
-  const before = await sql(triggers);
+  const expectEachSyncToReachBoth = async () => {
+    for (const sync of [() => queries.sync(), () => old.run("await queries.sync()")]) {
+      await sync();
+      const readAll = () =>
+        Promise.all([seven, eight].flatMap((reads) => [loads(queries, reads), oldLoads(reads)]));
+      await expect.poll(readAll).toEqual([false, false, false, false]);
+      await sql(update);
+      await sync();
+      expect(await readAll()).toEqual([true, true, false, false]);
+    }
+  };
+  await expectEachSyncToReachBoth();
   await open().install();
-  expect(await sql(triggers)).toEqual(before);
+  await expectEachSyncToReachBoth();
   await queries.uninstall();
   expect(await sql("SELECT FROM pg_proc WHERE proname ~ '^ringcache_(log|prune)'")).toEqual([]);
 });

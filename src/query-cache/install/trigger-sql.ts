@@ -43,7 +43,7 @@ export function triggerBodySql(objects: Objects, relation: string, watched: stri
   const list = (pattern: string, condition = "true"): string =>
     `string_agg(format(${pattern}, attname), ', ' ORDER BY attname) FILTER (WHERE ${condition})`;
   // Unlike `<>`, comparing the stored bytes works for every type, tells 1.0 from 1.00, and calls no user-defined function.
-  const ifUpdated = `'CASE WHEN ' || CASE WHEN attlen < 0 THEN 'pg_column_size(changed.%1$I) > ${valueBytesMax} OR ' ELSE '' END
+  const ifUpdated = `'CASE WHEN ' || CASE WHEN attlen < 0 THEN 'greatest(pg_column_size(previous.%1$I), pg_column_size(changed.%1$I)) > ${valueBytesMax} OR ' ELSE '' END
       || 'record_image_ne(ROW(previous.%1$I), ROW(changed.%1$I)) THEN %1$L END'`;
   return `(SELECT format($body$${bodyPattern(objects)}$body$,
       ${hashesSql(watched)}, ${watched}, ${layoutSql(relation)},

@@ -43,7 +43,7 @@ async function writeDuring(read: () => Promise<unknown>, write: () => Promise<un
 }
 
 /** Counts the results that a write has changed, and those that stayed cached although it wrote to one of their tables. */
-export async function compare({ empty }: Server, random: Workload) {
+export async function compare({ empty }: Server, random: Workload, queryCount = 150) {
   const shop = await empty();
   const { sql, tables } = random.schema();
   await shop.sql(sql);
@@ -52,7 +52,7 @@ export async function compare({ empty }: Server, random: Workload) {
     await attach(shop, { tables }),
     await shop.connect(),
   ];
-  const previous = new Map(Array.from({ length: 150 }, () => [random.query(), ""]));
+  const previous = new Map(Array.from({ length: queryCount }, () => [random.query(), ""]));
   const counts = { changed: 0, kept: 0 };
   const { stream } = app.client.connection as unknown as { stream: { bytesWritten: number } };
   for (let round = 0; round < 25; round++) {
@@ -91,8 +91,9 @@ export async function compare({ empty }: Server, random: Workload) {
 export async function expectWrongResult(
   server: Server,
   workloadOf: (seed: number) => Workload,
+  queryCount?: number,
 ): Promise<void> {
   await expect(async () => {
-    for (let i = 0; i < 30; i++) await compare(server, workloadOf(testSeed + i));
+    for (let i = 0; i < 30; i++) await compare(server, workloadOf(testSeed + i), queryCount);
   }).rejects.toThrow("wrong result");
 }
