@@ -9,7 +9,7 @@ import { identifier } from "./sql.ts";
  */
 export type Tables = Readonly<Record<string, readonly string[]>>;
 
-/** Names as in {@link Tables}. The columns of their primary, foreign and unique keys are watched, if their types allow it. */
+/** Names as in {@link Tables}. Their keys' columns are watched if their types allow it, as are integers and UUIDs named like `userId`. */
 export type TableNames = readonly string[];
 
 export interface WatchedTable {

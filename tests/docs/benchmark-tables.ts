@@ -120,6 +120,7 @@ export const blocks: Labels = {
     inBothApplications({
       "Repeated reads": "repeated reads",
       "1% writes": "Zipf, local",
+      "1% mixed writes": "Zipf, mixed writes",
       "1% writes, distant database": "Zipf, 1 ms delay",
     }),
     { "Mean latency": "mean latency", "p99 latency": "p99 latency", "Database CPU time": "database CPU" },

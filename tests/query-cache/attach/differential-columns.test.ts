@@ -105,7 +105,7 @@ const wrongAnalyses: Record<string, [RegExp, () => void]> = {
   "ignores NATURAL": [/NATURAL/, without("isNatural")],
   "ignores the arguments of a function in FROM": [/\) v$/, without("functions")],
   "ignores a window function": [
-    /OVER[^$]*LIMIT/,
+    /^SELECT x.id,[^ ]*x.b.*OVER[^$]*LIMIT/,
     wrap(
       usage,
       "mayMixRows",
@@ -129,7 +129,7 @@ const wrongAnalyses: Record<string, [RegExp, () => void]> = {
     wrap(usage, "groupAndSort", (right, select, fields, ...rest) => right(select, allPlain(fields), ...rest)),
   ],
   "takes a lateral subquery's copy for a witness": [
-    /LATERAL \(SELECT x/,
+    /^SELECT y.k/,
     wrap(names, "fieldsOf", (right, column, scope) => {
       const [item] = scope.outer?.items ?? [];
       return item?.reference && scope.items[0]?.name === "z"

@@ -74,6 +74,8 @@ export class RandomReports implements Workload {
       () => `SELECT x.id FROM ${from()}, unnest(string_to_array(${one}, NULL)) v`,
       () =>
         `SELECT n FROM (SELECT ${one} AS k, count(*) AS n FROM ${from()} GROUP BY ${random.pick(["k", "1", "(k, 1)", "ROLLUP (k)"])}) q`,
+      () =>
+        `SELECT y.k, ${other} FROM ${from()} LEFT JOIN LATERAL (SELECT x.id AS k FROM ${this.#table()} z WHERE z.id = x.id + 1) y ON true`,
       () => `SELECT x.id, ${other} AS v, y.id FROM ${from()} JOIN ${this.#table()} y ON x.id < y.id`,
     );
     return { text, values: [] };
