@@ -147,7 +147,7 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   /** The SQL that `install()` executes, as one idempotent statement for a migration. */
   installSql(): string {
     const { objects, tables, target } = this.#engine;
-    return installSql(objects, tables.values(), target.user);
+    return installSql(objects, [...tables.values()], target.user);
   }
 
   /**

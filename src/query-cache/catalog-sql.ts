@@ -57,10 +57,11 @@ export function primaryKeySql(relation: string): string {
     WHERE conrelid = ${relation} AND contype = 'p' ORDER BY 1)`;
 }
 
-/** An expression for a digest of the format of the log's details, and of the names of a table's columns and primary key. */
+/** An expression for a digest of the format of the log's details, and of the names of a table's stored columns and primary key. */
 export function layoutSql(relation: string): string {
   return digest(`concat('details 1', ${primaryKeySql(relation)},
-    ARRAY(SELECT a.attname FROM pg_attribute a WHERE a.attrelid = ${relation} AND a.attnum > 0 AND NOT a.attisdropped ORDER BY 1))`);
+    ARRAY(SELECT a.attname FROM pg_attribute a WHERE a.attrelid = ${relation} AND a.attnum > 0 AND NOT a.attisdropped
+      AND a.attgenerated <> 'v' ORDER BY 1))`);
 }
 
 /** The rows of `pg_enum` for the types that the query `types` returns, through any depth of domains and arrays. */

@@ -2,8 +2,11 @@
 import type { CatalogTable } from "./catalog-sql.ts";
 import type { LogEntry } from "./change-log.ts";
 
-/** Stands for the columns that were added after the catalog was read. Every update may change them, and `*` reads them. */
-export const laterColumns = "";
+/**
+ * Stands for virtual columns, and for those that were added after the catalog was read. Every update may change them, and `*` reads
+ * them. No identifier can contain this character.
+ */
+export const uncomparedColumns = "\0";
 
 /** The old or the new version of some rows. */
 export interface ChangedRows {
@@ -29,7 +32,7 @@ export function changedRowsOf(table: CatalogTable, entries: readonly LogEntry[])
     // Otherwise the trigger has compared other columns than the table has.
     const isKnown = layout === table.layout;
     if (isKnown && operation === "UPDATE")
-      rows.push({ hashes: hashes.flat(), columns: [laterColumns, ...(items as string[])] });
+      rows.push({ hashes: hashes.flat(), columns: [uncomparedColumns, ...(items as string[])] });
     else
       for (const [i, ofRow] of hashes.entries()) {
         const [row, digest] = [{ hashes: ofRow, columns: undefined }, items[i]];
@@ -39,7 +42,7 @@ export function changedRowsOf(table: CatalogTable, entries: readonly LogEntry[])
       }
   }
   pairUp(candidates, 2 * digestLength, []);
-  pairUp(candidates, digestLength, [laterColumns, ...table.primary_key]);
+  pairUp(candidates, digestLength, [uncomparedColumns, ...table.primary_key]);
   return [...rows, ...candidates];
 }
 

@@ -25,6 +25,7 @@ export interface Cursor {
   readonly definitions?: string | undefined;
 }
 
+/** Undefined means all columns. */
 type ColumnsByTag = ReadonlyMap<string, ReadonlySet<string> | undefined>;
 
 export interface Advance {
@@ -177,8 +178,8 @@ function tagsOf(changes: Changes, tags: Tags): { invalidated: string[]; columns:
     for (const rows of change?.entries ? changedRowsOf(change.table, change.entries) : [])
       for (const tag of tags.ofChange(name, rows.hashes)) {
         const known = columns.has(tag) ? columns.get(tag) : new Set<string>();
-        for (const column of rows.columns ?? []) known?.add(column);
-        columns.set(tag, rows.columns && known);
+        if (known === undefined || rows.columns === undefined) columns.set(tag, undefined);
+        else columns.set(tag, new Set([...known, ...rows.columns]));
       }
   }
   return { invalidated, columns };

@@ -18,7 +18,9 @@ async function installedBy(commit: (typeof releases)[number][1]) {
   const load = (file: string) => import(`${pathToFileURL(folderOf(commit))}/dist/${file}.js`);
   const cache = await (await load("testing")).createTestCache();
   onTestFinished(() => cache.close());
-  const old = (await load("adapters/postgres")).queryCache(cache, { url: shop.urlFor(), tables });
+  const { queryCache } = await load("adapters/postgres");
+  const openOld = (tables: object) => queryCache(cache, { url: shop.urlFor(), tables });
+  const old = openOld(tables);
   await old.install();
   const other = await shop.connect();
   await other.query(
@@ -41,7 +43,7 @@ async function installedBy(commit: (typeof releases)[number][1]) {
     for (const query of queries) hits.push(await app.isHit(query));
     return hits;
   };
-  return { ...shop, ...app, old, other, survivors };
+  return { ...shop, ...app, old, openOld, other, survivors };
 }
 
 const [byRow, byColumn] = [
@@ -51,7 +53,7 @@ const [byRow, byColumn] = [
 
 test.for(releases)("the triggers of %s work by row until install() can upgrade them", async ([, commit]) => {
   const { queries, old, survivors, warnings, sql } = await installedBy(commit);
-  expect(warnings.join()).toMatch(/categories, products .*couldn't upgrade/);
+  expect(warnings.join()).toMatch(/couldn't upgrade the triggers: .*lock on ringcache.ringcache_changes/);
   expect(await survivors()).toEqual(byRow);
   await queries.install();
   expect(await survivors()).toEqual(byColumn);
@@ -71,14 +73,57 @@ test.for(releases)("the triggers of %s work by row until install() can upgrade t
   expect(await price()).toEqual([{ price: 1 }]);
 });
 
-test("a migration upgrades the tables that it can lock, and keeps its lock_timeout", async () => {
+test("a migration upgrades the triggers if it can lock them, and keeps its lock_timeout", async () => {
   const { queries, other, survivors, sql } = await installedBy("cfa4e1a4");
   await other.query("BEGIN; TABLE categories");
-  await sql(`BEGIN; SET LOCAL lock_timeout = '7s'; ${queries.installSql()}`);
-  expect(await sql("SHOW lock_timeout")).toEqual([{ lock_timeout: "7s" }]);
-  await sql("COMMIT");
+  for (const expected of [byRow, byColumn]) {
+    await sql(`BEGIN; SET LOCAL lock_timeout = '7s'; ${queries.installSql()}`);
+    expect(await sql("SHOW lock_timeout")).toEqual([{ lock_timeout: "7s" }]);
+    await sql("COMMIT");
+    await other.query("COMMIT");
+    expect(await survivors()).toEqual(expected);
+  }
+  expect(
+    await sql(
+      "SELECT FROM pg_proc WHERE proname ~ '^ringcache_log' AND oid NOT IN (SELECT tgfoid FROM pg_trigger)",
+    ),
+  ).toEqual([]);
+});
+
+test("install() skips a busy table, and upgrades the others", async () => {
+  const { queries, other, survivors, warnings } = await installedBy("cfa4e1a4");
+  await other.query("BEGIN; TABLE categories");
+  await queries.install();
   await other.query("COMMIT");
+  expect(warnings.join()).toMatch(/couldn't upgrade the triggers: .*lock on categories/);
   expect(await survivors()).toEqual(byColumn);
+});
+
+test("an upgrade completes under transactions that write several tables, and fails none of them", async () => {
+  const { open, openOld, connect, sql } = await installedBy("cfa4e1a4");
+  const names = Array.from({ length: 100 }, (_, i) => `t${i}`);
+  await sql(
+    names.map((name) => `CREATE TABLE ${name} AS SELECT generate_series(0, 7) AS id, 0 AS n`).join(";"),
+  );
+  const many = Object.fromEntries(names.map((name) => [name, []]));
+  await openOld(many).install();
+  let isOver = false;
+  const writers = Array.from({ length: 8 }, async (_, id) => {
+    const client = await connect();
+    const update = (i: number) => `UPDATE t${i % names.length} SET n = n + 1 WHERE id = ${id}`;
+    for (let i = id; !isOver; i += 13)
+      await client.query(`${update(i)}; SELECT pg_sleep(0.02); ${update(i + 50)}`);
+  });
+  await Promise.all([
+    ...writers,
+    open({ tables: many })
+      .install()
+      .finally(() => (isOver = true)),
+  ]);
+  // Only the functions of the two other tables are left.
+  expect(
+    await sql("SELECT FROM pg_proc WHERE proname ~ '^ringcache_log' AND prosrc !~ 'details'"),
+  ).toHaveLength(2);
 });
 
 test("an upgrade fails neither for a role that owns nothing, nor by statement_timeout", async () => {

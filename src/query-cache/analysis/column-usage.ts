@@ -1,6 +1,6 @@
 /** Classifies the columns of each table reference as control, output or unused, by following their values through subqueries. */
 import type * as Sql from "@pgsql/types";
-import { laterColumns } from "../changed-columns.ts";
+import { uncomparedColumns } from "../changed-columns.ts";
 import type { Field, NameScope, Reference, Source } from "./name-scope.ts";
 import { partsOf, walk } from "./tree.ts";
 
@@ -8,12 +8,11 @@ import { partsOf, walk } from "./tree.ts";
 const fieldsMax = 2_000;
 
 export function fieldsOfTable(reference: Reference): Field[] {
-  const names = [...reference.table.catalog.columns!.map(({ name }) => name), laterColumns];
-  return names.map((column) => ({
-    name: column,
-    sources: [{ reference, column }],
-    isPlain: column !== laterColumns,
-  }));
+  const uncompared = { sources: [{ reference, column: uncomparedColumns }], isPlain: false };
+  const known = reference.table.catalog.columns!.map(({ name, is_virtual }) =>
+    is_virtual ? { name, ...uncompared } : { name, sources: [{ reference, column: name }], isPlain: true },
+  );
+  return [...known, { name: uncomparedColumns, ...uncompared }];
 }
 
 export function sourcesOf(fields: readonly Field[]): Source[] {

@@ -27,6 +27,8 @@ export type Columns = readonly Field[];
 
 /** The longest cached result, in characters. A longer one would block the event loop on each hit. */
 export const resultLengthMax: number = 1024 * 1024;
+/** Hashing the values of more rows can take as long as the query. */
+const listedRowsMax = 1_000;
 /** What V8 needs beyond the characters, which can take two bytes each. */
 const overheadBytes = { result: 300, column: 120, row: 64, value: 32 };
 
@@ -56,8 +58,9 @@ export class Recording {
     this.#rows.push(fields!);
   }
 
-  /** The distinct values of the column with this name. Undefined unless there is exactly one such column. */
+  /** The distinct values of the column with this name. Undefined unless there is exactly one such column, and few rows. */
   valuesOf(name: string): ReadonlySet<string | null> | undefined {
+    if (this.#rows.length > listedRowsMax) return undefined;
     const index = this.columns.findIndex((column) => column.name === name);
     if (index < 0 || index !== this.columns.findLastIndex((column) => column.name === name)) return undefined;
     return new Set(this.#rows.map((row) => row[index] as string | null));

@@ -7,12 +7,16 @@ import type { Objects } from "../objects.ts";
 import { addMissingGrants, isDenied } from "../privileges.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
 import type { WatchedTable, WatchedTables } from "../tables.ts";
-import { installSql, outdatedTablesSql } from "./install-sql.ts";
+import { addMissingSql, upgradeSql } from "./install-sql.ts";
+import { outdatedSql } from "./plan-sql.ts";
 
 /** The `temp_file_limit` settings of all roles, because any role may write to a watched table. */
 const tempFileLimitsSql = `SELECT string_agg(value, ', ') AS limits FROM (SELECT current_setting('temp_file_limit') AS value
   UNION SELECT split_part(setting, '=', 2) FROM pg_db_role_setting, unnest(setconfig) setting WHERE setting ~ '^temp_file_limit='
     AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) settings WHERE value !~ '^-'`;
+
+/** Each can take 500 ms. */
+const upgradeFailuresMax = 4;
 
 export async function install(
   database: Database,
@@ -22,6 +26,7 @@ export async function install(
 ): Promise<void> {
   const log = new ChangeLog(database, objects, tables);
   let altered: string[] = [];
+  let existing: WatchedTable[];
   try {
     const catalog = await log.describe();
     const { gaps } = new Coverage(tables, catalog);
@@ -37,22 +42,34 @@ export async function install(
         requested_as.some((name) => withGap.has(name) || missing_column !== null),
       )
       .flatMap(({ members }) => members);
-    await database.query(installSql(objects, without(tables, missing), database.target.user));
+    existing = [...without(tables, missing)];
+    await database.query(addMissingSql(objects, existing, database.target.user));
   } catch (error) {
     throw await addMissingGrants(error, database, objects, { sqlNames: log.sqlNames, altered });
   }
-  const { names } =
-    (await database.query(outdatedTablesSql(objects, log.sqlNames)).catch(() => undefined)) ?? {};
-  if (names)
+  await upgrade(database, objects, existing).catch(({ message }: Error) =>
     warnings.degraded(
-      `An update of ${names} invalidates more results than necessary, because install() couldn't upgrade the triggers: run it again as the owner of the tables and the log, when no long transaction is open`,
-    );
+      `Updates invalidate more results than necessary, because install() couldn't upgrade the triggers: ${message}`,
+    ),
+  );
   // The role may not be allowed to read the settings of others.
   const { limits } = (await database.query(tempFileLimitsSql).catch(() => undefined)) ?? {};
   if (limits)
     warnings.degraded(
       `A write to a watched table fails if its old and new rows exceed temp_file_limit (${limits}), because PostgreSQL copies them for the triggers: write in batches, or raise the limit`,
     );
+}
+
+/** Each table has its own transaction, so that it is locked only briefly, and a busy one doesn't hold up the others. */
+async function upgrade(database: Database, objects: Objects, tables: readonly WatchedTable[]): Promise<void> {
+  const { is_log_outdated, json } = (await database.query(outdatedSql(objects, tables)))!;
+  if (is_log_outdated === "t") await database.query(upgradeSql(objects, []));
+  const names = JSON.parse(json!) as string[];
+  const errors: unknown[] = [];
+  for (const table of tables.filter(({ sqlName }) => names.includes(sqlName)))
+    if (errors.length < upgradeFailuresMax)
+      await database.query(upgradeSql(objects, [table])).catch((error: unknown) => errors.push(error));
+  if (errors.length > 0) throw errors[0];
 }
 
 function* without(tables: WatchedTables, missing: readonly Gap[]): Iterable<WatchedTable> {

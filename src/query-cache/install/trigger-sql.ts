@@ -9,6 +9,8 @@ const abandonedAfter = "30 min";
 const rowsMax = 100;
 /** A larger value always counts as changed, because comparing it would fetch it from the TOAST table. */
 const valueBytesMax = 2_000;
+/** Later columns always count as changed, because each comparison adds about 3 µs to a statement. */
+const comparedColumnsMax = 100;
 /** A longer query isn't searched for MERGE, because each statement of a script would search all of it. */
 const queryBytesMax = 100_000;
 
@@ -43,8 +45,10 @@ export function triggerBodySql(objects: Objects, relation: string, watched: stri
   const list = (pattern: string, condition = "true"): string =>
     `string_agg(format(${pattern}, attname), ', ' ORDER BY attname) FILTER (WHERE ${condition})`;
   // Unlike `<>`, comparing the stored bytes works for every type, tells 1.0 from 1.00, and calls no user-defined function.
-  const ifUpdated = `'CASE WHEN ' || CASE WHEN attlen < 0 THEN 'greatest(pg_column_size(previous.%1$I), pg_column_size(changed.%1$I)) > ${valueBytesMax} OR ' ELSE '' END
-      || 'record_image_ne(ROW(previous.%1$I), ROW(changed.%1$I)) THEN %1$L END'`;
+  const differs = "record_image_ne(ROW(previous.%1$I), ROW(changed.%1$I))";
+  const isLarge = `greatest(pg_column_size(previous.%1$I), pg_column_size(changed.%1$I)) > ${valueBytesMax}`;
+  const ifUpdated = `CASE WHEN attnum > ${comparedColumnsMax} THEN '%1$L'
+      WHEN attlen < 0 THEN 'CASE WHEN ${isLarge} OR ${differs} THEN %1$L END' ELSE 'CASE WHEN ${differs} THEN %1$L END' END`;
   return `(SELECT format($body$${bodyPattern(objects)}$body$,
       ${hashesSql(watched)}, ${watched}, ${layoutSql(relation)},
       coalesce(${list(ifUpdated)}, 'NULL'),
@@ -69,12 +73,17 @@ function bodyPattern({ log, prune }: Objects): string {
     `hashes := ARRAY(SELECT ARRAY[${slot.hashes}] FROM (${rows} LIMIT ${countMax + 1}) changed);
             IF array_length(hashes, 1) > ${countMax} THEN hashes := NULL; END IF;`;
   // This fails if an earlier release has created the log, which then lacks the column.
-  const detailsOf = (items: string): string =>
-    `CASE WHEN has_column_privilege('${log}'::regclass, 'details', 'INSERT') THEN ARRAY[TG_OP, ${slot.layout}] || ${items} END`;
+  const detailsOf = (operation: string, items: string): string =>
+    `CASE WHEN has_column_privilege('${log}'::regclass, 'details', 'INSERT') THEN ARRAY[${operation}, ${slot.layout}] || ${items} END`;
+  const attempt = (statement: string): string => `BEGIN ${statement} EXCEPTION WHEN OTHERS THEN NULL; END;`;
   const updatedColumns = `array_remove(ARRAY[${slot.updatedColumns}], NULL)`;
   const numbered = (rows: string): string => `(SELECT row_number() OVER () AS ringcache_row, * FROM ${rows})`;
   const salted = (row: string): string =>
     `left(encode(sha256(textsend(ringcache_salt) || record_send(${row})), 'hex'), 16)`;
+  const ofUpdates = `ARRAY(SELECT DISTINCT unnest(${updatedColumns})
+              FROM ${numbered("old_rows")} previous JOIN ${numbered("new_rows")} changed USING (ringcache_row))`;
+  const digests = `ARRAY(SELECT CASE WHEN greatest(0, ${slot.sizes}) <= ${valueBytesMax}
+                THEN ${salted(`ROW(${slot.nonKeyValues})`)} || ${salted("changed.*")} END FROM changed_rows changed)`;
   return `
     DECLARE may_log boolean; hashes bytea[]; details text[]; ringcache_salt text;
     BEGIN
@@ -83,11 +92,8 @@ function bodyPattern({ log, prune }: Objects): string {
         may_log := has_table_privilege('${log}'::regclass, 'INSERT') AND NOT row_security_active('${log}'::regclass);
         IF TG_OP = 'UPDATE' THEN
           -- One statement is enough for a single row that keeps its watched values.
-          BEGIN
-            SELECT ARRAY[[${slot.hashes}]], ${detailsOf(updatedColumns)}
-              INTO STRICT hashes, details FROM old_rows previous, new_rows changed LIMIT 2;
-          EXCEPTION WHEN OTHERS THEN NULL;
-          END;
+          ${attempt(`SELECT ARRAY[[${slot.hashes}]], ${detailsOf("'UPDATE'", updatedColumns)}
+              INTO STRICT hashes, details FROM old_rows previous, new_rows changed LIMIT 2;`)}
           IF coalesce(details && ${slot.watched}, true) THEN
             hashes := NULL;
             ${setHashes("TABLE old_rows UNION ALL TABLE new_rows", 2 * rowsMax)}
@@ -104,9 +110,8 @@ function bodyPattern({ log, prune }: Objects): string {
         END IF;
         IF details IS NULL AND hashes <> '{}' THEN
           IF TG_OP = 'UPDATE' THEN
-            details := ${detailsOf(`ARRAY(SELECT DISTINCT unnest(${updatedColumns})
-              FROM ${numbered("old_rows")} previous JOIN ${numbered("new_rows")} changed USING (ringcache_row))`)}
-              WHERE (SELECT count(*) FROM old_rows) = (SELECT count(*) FROM new_rows);
+            ${attempt(`details := ${detailsOf("'UPDATE'", ofUpdates)}
+              WHERE (SELECT count(*) FROM old_rows) = (SELECT count(*) FROM new_rows);`)}
           -- The binary format depends on no other setting.
           ELSIF pg_client_encoding() = 'UTF8' THEN
             ringcache_salt := nullif(current_setting('ringcache.salt', true), '');
@@ -114,8 +119,7 @@ function bodyPattern({ log, prune }: Objects): string {
               ringcache_salt := set_config('ringcache.salt', gen_random_uuid()::text, true);
             END IF;
             IF ringcache_salt IS NOT NULL THEN
-              details := ${detailsOf(`ARRAY(SELECT CASE WHEN greatest(0, ${slot.sizes}) <= ${valueBytesMax}
-                THEN ${salted(`ROW(${slot.nonKeyValues})`)} || ${salted("changed.*")} END FROM changed_rows changed)`)};
+              ${attempt(`details := ${detailsOf("TG_OP", digests)};`)}
             END IF;
           END IF;
         END IF;

@@ -198,6 +198,14 @@ test("a large value counts as changed, and the trigger doesn't fetch it", async 
   await sql("COMMIT");
 });
 
+test("the columns after the hundredth count as changed", async () => {
+  const { survives } = await openBlog(
+    `ALTER TABLE tags ${Array.from({ length: 100 }, (_, i) => `ADD c${i} int`)}`,
+  );
+  expect(await survives("SELECT name FROM tags", "UPDATE tags SET c99 = 1")).toBe(true);
+  expect(await survives("SELECT c99 FROM tags", "UPDATE tags SET c99 = 2")).toBe(false);
+});
+
 test.for(["ADD summary text", "DROP body", "RENAME body TO content"])(
   "after %s, an update changes all columns of its rows until install()",
   async (change) => {

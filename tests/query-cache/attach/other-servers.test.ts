@@ -21,6 +21,35 @@ describe.each(["postgres-13", "pgvector"])("on the server %s", (program) => {
       await app.cached(`SELECT ${expression} FROM categories`);
   });
 
+  test("a result survives irrelevant updates and reinserted rows", async () => {
+    const app = await attach(await empty());
+    const prices = "SELECT price FROM products ORDER BY price";
+    await app.cached(prices);
+    await app.rows(`UPDATE products SET category_id = 2 WHERE id = 7; UPDATE products SET category_id = 1;
+      DELETE FROM products WHERE id = 8; INSERT INTO products VALUES (9, 1, 20)`);
+    await app.cached("SELECT FROM categories");
+    expect(await app.isHit(prices)).toBe(true);
+    await app.rows("UPDATE products SET price = 1");
+    expect(await app.rows(prices)).toEqual([{ price: 1 }, { price: 1 }]);
+  });
+
+  // That server is PostgreSQL 18.
+  if (program === "pgvector")
+    test("a virtual column follows the columns that it is computed from, and so does a stored one that replaces it", async () => {
+      const shop = await empty();
+      await shop.sql("ALTER TABLE products ADD half int GENERATED ALWAYS AS (price / 2) VIRTUAL");
+      const app = await attach(shop);
+      const half = "SELECT half FROM products WHERE id = 7";
+      await app.cached(half);
+      await app.rows("UPDATE products SET price = 100");
+      expect(await app.rows(half)).toEqual([{ half: 50 }]);
+      await shop.sql("ALTER TABLE products DROP half, ADD half int");
+      await app.queries.install();
+      await app.cached(half);
+      await app.rows("UPDATE products SET half = 7");
+      expect(await app.rows(half)).toEqual([{ half: 7 }]);
+    });
+
   if (program === "pgvector")
     test("a new connection that sets hnsw.ef_search doesn't get the rows of another session", async () => {
       const shop = await empty();
