@@ -174,7 +174,7 @@ function tagsOf(changes: Changes, tags: Tags): { invalidated: string[]; columns:
   for (const [name, found] of [...changes].sort(([, a], [, b]) => sizeOf(a) - sizeOf(b))) {
     hashesLeft -= sizeOf(found);
     const change = hashesLeft < 0 ? undefined : found;
-    invalidated.push(...tags.ofChange(name, change?.hashes));
+    for (const tag of tags.ofChange(name, change?.hashes)) invalidated.push(tag);
     for (const rows of change?.entries ? changedRowsOf(change.table, change.entries) : [])
       for (const tag of tags.ofChange(name, rows.hashes)) {
         const known = columns.has(tag) ? columns.get(tag) : new Set<string>();

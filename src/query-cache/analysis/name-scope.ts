@@ -81,7 +81,7 @@ export function columnOf(node: Node, scope: NameScope): Column | undefined {
 /** The fields that a name or `*` may read. If in doubt, as for a whole row, that is all of them, and none is plain. */
 export function fieldsOf(column: ColumnRef, scope: NameScope): Field[] {
   const [name, table, schema] = partsOf(column.fields).reverse();
-  const doubtful: Field[] = [];
+  let doubtful: Field[] = [];
   for (let level: NameScope | undefined = scope; level !== undefined; level = level.outer) {
     const items = level.items.filter((item) => table === undefined || isNamed(item, table, schema));
     const all = items.flatMap(({ fields }) => fields);
@@ -89,7 +89,7 @@ export function fieldsOf(column: ColumnRef, scope: NameScope): Field[] {
     // An outer join can turn a subquery's copy of an outer column into NULL, and USING can merge two columns.
     const isPlain = level === scope && !items.some(({ isMerged }) => isMerged && table === undefined);
     if (found.length > 0 && isPlain) return found;
-    doubtful.push(...(found.length > 0 ? found : all));
+    doubtful = doubtful.concat(found.length > 0 ? found : all);
     if (found.length > 0 || (table !== undefined && items.length > 0)) break;
   }
   return doubtful.map((field) => ({ ...field, isPlain: false }));

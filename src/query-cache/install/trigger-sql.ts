@@ -40,6 +40,8 @@ const mergeGuard = `
         END;
       END IF;`;
 
+const updatedColumns = `array_remove(ARRAY[${slot.updatedColumns}], NULL)`;
+
 /** An expression for the function's body, given expressions for the table's OID and the names of its watched columns. */
 export function triggerBodySql(objects: Objects, relation: string, watched: string): string {
   const list = (pattern: string, condition = "true"): string =>
@@ -72,61 +74,39 @@ function bodyPattern({ log, prune }: Objects): string {
   const setHashes = (rows: string, countMax: number): string =>
     `hashes := ARRAY(SELECT ARRAY[${slot.hashes}] FROM (${rows} LIMIT ${countMax + 1}) changed);
             IF array_length(hashes, 1) > ${countMax} THEN hashes := NULL; END IF;`;
-  // This fails if an earlier release has created the log, which then lacks the column.
-  const detailsOf = (operation: string, items: string): string =>
-    `CASE WHEN has_column_privilege('${log}'::regclass, 'details', 'INSERT') THEN ARRAY[${operation}, ${slot.layout}] || ${items} END`;
-  const attempt = (statement: string): string => `BEGIN ${statement} EXCEPTION WHEN OTHERS THEN NULL; END;`;
-  const updatedColumns = `array_remove(ARRAY[${slot.updatedColumns}], NULL)`;
-  const numbered = (rows: string): string => `(SELECT row_number() OVER () AS ringcache_row, * FROM ${rows})`;
-  const salted = (row: string): string =>
-    `left(encode(sha256(textsend(ringcache_salt) || record_send(${row})), 'hex'), 16)`;
-  const ofUpdates = `ARRAY(SELECT DISTINCT unnest(${updatedColumns})
-              FROM ${numbered("old_rows")} previous JOIN ${numbered("new_rows")} changed USING (ringcache_row))`;
-  const digests = `ARRAY(SELECT CASE WHEN greatest(0, ${slot.sizes}) <= ${valueBytesMax}
-                THEN ${salted(`ROW(${slot.nonKeyValues})`)} || ${salted("changed.*")} END FROM changed_rows changed)`;
+  const lock = `LOCK ${log} IN ROW EXCLUSIVE MODE;`;
+  const mayLog = `has_table_privilege('${log}'::regclass, 'INSERT') AND NOT row_security_active('${log}'::regclass)`;
   return `
     DECLARE may_log boolean; hashes bytea[]; details text[]; ringcache_salt text;
+      may_prune boolean := mod(date_part('microseconds', clock_timestamp())::int, 251) = 0;
     BEGIN
-      BEGIN
-        LOCK ${log} IN ROW EXCLUSIVE MODE;
-        may_log := has_table_privilege('${log}'::regclass, 'INSERT') AND NOT row_security_active('${log}'::regclass);
+      -- One statement is enough for an update of one row that keeps its watched values.
+      IF TG_OP = 'UPDATE' THEN
+        ${attempt(`${lock}
+          SELECT ${mayLog}, ARRAY[[${slot.hashes}]], ${detailsOf(log, "'UPDATE'", updatedColumns)}
+            INTO STRICT may_log, hashes, details FROM old_rows previous, new_rows changed LIMIT 2;`)}
+      END IF;
+      IF may_prune OR coalesce(details && ${slot.watched}, true) THEN BEGIN
+        hashes := NULL;
+        ${lock}
+        may_log := ${mayLog};
         IF TG_OP = 'UPDATE' THEN
-          -- One statement is enough for a single row that keeps its watched values.
-          ${attempt(`SELECT ARRAY[[${slot.hashes}]], ${detailsOf("'UPDATE'", updatedColumns)}
-              INTO STRICT hashes, details FROM old_rows previous, new_rows changed LIMIT 2;`)}
-          IF coalesce(details && ${slot.watched}, true) THEN
-            hashes := NULL;
-            ${setHashes("TABLE old_rows UNION ALL TABLE new_rows", 2 * rowsMax)}
-          END IF;
+          ${setHashes("TABLE old_rows UNION ALL TABLE new_rows", 2 * rowsMax)}
         ELSIF TG_OP <> 'TRUNCATE' THEN
           ${setHashes("TABLE changed_rows", rowsMax)}
         END IF;
-        IF mod(date_part('microseconds', clock_timestamp())::int, 251) = 0 THEN
+        IF details IS NULL AND hashes <> '{}' THEN ${setDetails(log)} END IF;
+        IF may_prune THEN
           PERFORM ${prune}('${abandonedAfter}', 1000)
           WHERE current_setting('transaction_isolation') = 'read committed' AND coalesce(
             (SELECT (head->'is_abandoned')::boolean OR (head->>'pending_at')::timestamptz < now() - interval '${abandonedAfter}'
               FROM ${log} WHERE xid = '0' LIMIT 1),
             pg_postmaster_start_time() < now() - interval '${abandonedAfter}');
         END IF;
-        IF details IS NULL AND hashes <> '{}' THEN
-          IF TG_OP = 'UPDATE' THEN
-            ${attempt(`details := ${detailsOf("'UPDATE'", ofUpdates)}
-              WHERE (SELECT count(*) FROM old_rows) = (SELECT count(*) FROM new_rows);`)}
-          -- The binary format depends on no other setting.
-          ELSIF pg_client_encoding() = 'UTF8' THEN
-            ringcache_salt := nullif(current_setting('ringcache.salt', true), '');
-            IF TG_OP = 'DELETE' AND ringcache_salt IS NULL THEN
-              ringcache_salt := set_config('ringcache.salt', gen_random_uuid()::text, true);
-            END IF;
-            IF ringcache_salt IS NOT NULL THEN
-              ${attempt(`details := ${detailsOf("TG_OP", digests)};`)}
-            END IF;
-          END IF;
-        END IF;
       EXCEPTION
         WHEN undefined_table OR invalid_schema_name OR insufficient_privilege THEN NULL;
         WHEN OTHERS THEN may_log := coalesce(may_log, true);
-      END;${slot.mergeGuard}
+      END; END IF;${slot.mergeGuard}
       IF may_log AND details IS NOT NULL THEN
         INSERT INTO ${log} (xid, relation, hashes, details) VALUES (pg_current_xact_id(), TG_RELID, hashes, details);
       ELSIF may_log AND hashes IS DISTINCT FROM '{}' THEN
@@ -134,4 +114,36 @@ function bodyPattern({ log, prune }: Objects): string {
       END IF;
       RETURN NULL;
     END`;
+}
+
+/** Compares the old and new rows of an update. A delete, and the later inserts of its transaction, get digests of their rows instead. */
+function setDetails(log: string): string {
+  const numbered = (rows: string): string => `(SELECT row_number() OVER () AS ringcache_row, * FROM ${rows})`;
+  const columns = `ARRAY(SELECT DISTINCT unnest(${updatedColumns})
+            FROM ${numbered("old_rows")} previous JOIN ${numbered("new_rows")} changed USING (ringcache_row))`;
+  // The binary format of a row depends on no setting but the client's encoding.
+  const salted = (row: string): string =>
+    `left(encode(sha256(textsend(ringcache_salt) || record_send(${row})), 'hex'), 16)`;
+  const digests = `ARRAY(SELECT CASE WHEN greatest(0, ${slot.sizes}) <= ${valueBytesMax}
+              THEN ${salted(`ROW(${slot.nonKeyValues})`)} || ${salted("changed.*")} END FROM changed_rows changed)`;
+  return `
+          IF TG_OP = 'UPDATE' THEN
+            ${attempt(`details := ${detailsOf(log, "'UPDATE'", columns)}
+            WHERE (SELECT count(*) FROM old_rows) = (SELECT count(*) FROM new_rows);`)}
+          ELSIF pg_client_encoding() = 'UTF8' THEN
+            ringcache_salt := nullif(current_setting('ringcache.salt', true), '');
+            IF TG_OP = 'DELETE' AND ringcache_salt IS NULL THEN
+              ringcache_salt := set_config('ringcache.salt', gen_random_uuid()::text, true);
+            END IF;
+            IF ringcache_salt IS NOT NULL THEN ${attempt(`details := ${detailsOf(log, "TG_OP", digests)};`)} END IF;
+          END IF;`;
+}
+
+/** The expression fails if an earlier release has created the log, which then lacks the column. */
+function detailsOf(log: string, operation: string, items: string): string {
+  return `CASE WHEN has_column_privilege('${log}'::regclass, 'details', 'INSERT') THEN ARRAY[${operation}, ${slot.layout}] || ${items} END`;
+}
+
+function attempt(statements: string): string {
+  return `BEGIN ${statements} EXCEPTION WHEN OTHERS THEN NULL; END;`;
 }
