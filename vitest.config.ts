@@ -122,7 +122,12 @@ export default defineConfig({
     hookTimeout: 180_000,
     expect: { poll: { timeout: 30_000 } },
     setupFiles: ["tests/support/cpu-time.ts", "tests/support/seed.ts"],
-    server: { deps: { external: [/\.artefacts\/simulation\//, /\/build\/.*\.js$/] } },
+    // The query cache's mutants replace its exports, which Node's own modules don't allow.
+    server: {
+      deps: {
+        external: [/\.artefacts\/simulation\//, /\/build\/(?!query-cache\/|adapters\/postgres\.js).*\.js$/],
+      },
+    },
     projects: [
       // Files share a process, because starting one costs more than most of them: tests must clean up.
       project("unit", ["src/**/*.test.ts"], {
