@@ -37,13 +37,28 @@ await cache.bindToProcess();
 const queries = queryCache(cache, { url: DATABASE_URL, tables: ["users"] });
 // Adds the triggers if they are missing.
 await queries.install();
-// From now on, repeated SELECTs of that table come from the cache, and all instances see a write once it has resolved.
+// From now on, repeated SELECTs of that table come from this instance's memory, and all instances see a write once it has resolved.
 await queries.attach(pg);
+
+async function findUser(id) {
+  const { rows } = await database.query("SELECT name FROM users WHERE id = $1", [id]);
+  return rows[0] ?? null;
+}
+
+/** A computed result is an entry of the cluster, so the instances share it and it survives a deployment. */
+function profileOf(id) {
+  const compute = async () => {
+    const user = await findUser(id);
+    return user && { ...user, computedAt: new Date() };
+  };
+  return queries.getOrSet(`profile:${id}`, compute, { ttl: "1h", reads: { users: { id } } });
+}
 
 async function handle(request) {
   if (request.url === "/statements") return queries.status().statements;
-  const id = /^\/users\/(\w+)$/.exec(request.url)?.[1];
+  const [, resource, id] = /^\/(users|profiles)\/(\w+)$/.exec(request.url) ?? [];
   if (id === undefined) return null;
+  if (resource === "profiles") return await profileOf(id);
   if (request.method === "PUT") {
     const name = await text(request);
     await database.query("INSERT INTO users VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET name = $2", [
@@ -51,8 +66,7 @@ async function handle(request) {
       name,
     ]);
   }
-  const { rows } = await database.query("SELECT name FROM users WHERE id = $1", [id]);
-  return rows[0] ?? null;
+  return await findUser(id);
 }
 
 const server = createServer(async (request, response) => {

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { parseAllDocuments } from "yaml";
 import type { StatusReport } from "../../../src/cache/reports/report.ts";
 import { defaultNodeConfig } from "../../../src/config/config.ts";
@@ -61,9 +61,14 @@ async function startPod(databaseUrl: string, machine: string) {
   await expect.poll(() => statusOf(container.startupProbe), { timeout: 120_000 }).toBe(200);
   expect(await statusOf(container.readinessProbe)).toBe(200);
   expect(await statusOf(container.livenessProbe)).toBe(200);
-  const user = async (id: number, init?: RequestInit): Promise<unknown> =>
-    (await fetch(`http://127.0.0.1:${ports.http}/users/${id}`, init)).json();
-  const users = (init?: RequestInit) => Promise.all(Array.from({ length: 50 }, (_, id) => user(id, init)));
+  const all = (resource: string, init?: RequestInit): Promise<unknown[]> =>
+    Promise.all(
+      Array.from({ length: 50 }, async (_, id) =>
+        (await fetch(`http://127.0.0.1:${ports.http}/${resource}/${id}`, init)).json(),
+      ),
+    );
+  const users = (init?: RequestInit) => all("users", init);
+  const profiles = () => all("profiles");
   const hits = async (): Promise<number> =>
     ((await (await fetch(`http://127.0.0.1:${ports.http}/statements`)).json()) as { hits: number }[]).reduce(
       (sum, each) => sum + each.hits,
@@ -74,7 +79,7 @@ async function startPod(databaseUrl: string, machine: string) {
     await users();
     return (await hits()) - before;
   };
-  return { program, machine, peer: `127.0.0.1:${ports.peers}`, users, hitsOfOneRead };
+  return { program, machine, peer: `127.0.0.1:${ports.peers}`, users, profiles, hitsOfOneRead };
 }
 
 test("the application's Deployment surges by one pod, and allows time to join and to hand over", () => {
@@ -106,6 +111,13 @@ test("the application's pods keep their entries through the loss of a machine an
   const saved = await survivor.users({ method: "PUT", body: "Alice" });
   expect(saved[0]).toEqual({ name: "Alice" });
   await expect.poll(survivor.hitsOfOneRead).toBe(saved.length);
+  // A profile has the time at which it was computed, so equal profiles are one entry.
+  let profiles: unknown[] = [];
+  await vi.waitFor(async () => {
+    profiles = await survivor.profiles();
+    expect(await lost[0]!.profiles()).toEqual(profiles);
+  }, 30_000);
+  expect(profiles).toMatchObject(saved);
   // After a change that the log doesn't show, a user that had to be selected again would have no name.
   await server.sql(
     "UPDATE users SET name = ''; DELETE FROM ringcache.ringcache_changes WHERE xid = pg_current_xact_id()",
@@ -113,13 +125,16 @@ test("the application's pods keep their entries through the loss of a machine an
   await Promise.all(lost.map(({ program }) => program.kill()));
   const pods = [survivor, ...(await Promise.all(["c", "d"].map(start)))];
   await expect.poll(survivor.users).toEqual(saved);
+  await expect.poll(survivor.profiles).toEqual(profiles);
 
   for (const [i, old] of pods.entries()) {
     pods[i] = await start(old.machine);
     old.program.signal("SIGTERM");
     expect(await old.program.exited).toEqual({ code: 0, signal: null });
   }
-  for (const pod of pods) await expect.poll(pod.users).toEqual(saved);
+  for (const pod of pods) await expect.poll(pod.profiles).toEqual(profiles);
+  // The results of `attach` end with their process.
+  for (const pod of pods) expect(await pod.users()).toEqual(saved.map(() => ({ name: "" })));
 
   const status = new Program([
     "status",
