@@ -7,7 +7,19 @@ import { createInterface } from "node:readline";
 import { sharedCache } from "ringcache";
 
 const AsyncFunction = (async () => {}).constructor;
-const say = (message) => writeSync(1, `${JSON.stringify(message)}\n`);
+
+/** Writes synchronously, so that the line survives a kill. A full pipe accepts only a part of it, or nothing. */
+function say(message) {
+  const line = Buffer.from(`${JSON.stringify(message)}\n`);
+  for (let written = 0; written < line.length; ) {
+    try {
+      written += writeSync(1, line, written);
+    } catch (error) {
+      if (error.code !== "EAGAIN") throw error;
+      block(1);
+    }
+  }
+}
 
 /** The events and lines of the log, the process warnings, and the threads that have been started. */
 const seen = { events: [], lines: [], warnings: [], threads: [] };
