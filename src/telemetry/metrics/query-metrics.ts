@@ -1,11 +1,17 @@
 /** The figures of a process's query caches (`ringcache/postgres`). */
 import type { Metric, Sample } from "./metric.ts";
-import type { StatementStatus } from "./statement-status.ts";
+import type { StatementStatus, TableStatus } from "./statement-status.ts";
 
-export type { StatementStatus };
+export type { StatementStatus, TableStatus };
 
 /** One query cache of one process. The counts start when it is created. */
 export interface QueryCacheStatus {
+  /** The share of all statements, including writes, that were hits. From 0 to 1. Present only after `attach`. */
+  readonly hit_rate?: number;
+  /** An estimate of the time that hits have saved, minus all costs in `time`. Negative if the cache costs time. */
+  readonly net_saved_ms?: number;
+  /** The terms of `net_saved_ms`. `trigger_ms` is the sum of those in `tables`, and `wait_ms` is what writes have waited for signals. */
+  readonly time?: Readonly<Record<"saved_ms" | "miss_ms" | "trigger_ms" | "wait_ms", number>>;
   /** The database's URL, without credentials. */
   readonly database: string;
   /** The age of the last complete catch-up; absent before the first. It grows while the process reads nothing. */
@@ -22,6 +28,8 @@ export interface QueryCacheStatus {
   readonly attached?: { readonly calls: number; readonly hits: number };
   /** The results that `attach` holds in this process, and the estimate of their size that `maxMemory` limits. */
   readonly results?: { readonly count: number; readonly memory_bytes: number };
+  /** The tables with advice, and then those with the most hits and writes. Present only after `attach`. */
+  readonly tables?: readonly TableStatus[];
   /** The 50 busiest statements, most calls first. Present only after `attach`. */
   readonly statements?: readonly StatementStatus[];
 }

@@ -12,4 +12,22 @@ export interface StatementStatus {
   readonly tables: readonly string[];
   /** Why its latest call wasn't cacheable. */
   readonly reason?: string;
+  /** The calls that went to the database, by reason, such as `first call` or `invalidated by public.products.price`. */
+  readonly misses?: Readonly<Record<string, number>>;
+}
+
+/** One table that a query cache watches, or would like to. */
+export interface TableStatus {
+  /** The schema-qualified name. */
+  readonly table: string;
+  /** The hits of the statements that read it. */
+  readonly hits: number;
+  /** The statements in the change log, from all writers. Every process counts the same ones. */
+  readonly writes: number;
+  /** Its share of the time that hits have saved, minus its misses, triggers and waits. Negative if it costs time. */
+  readonly net_saved_ms: number;
+  /** The part of those costs that is estimated from `writes`. */
+  readonly trigger_ms: number;
+  /** What to change, if anything. */
+  readonly advice?: string;
 }
