@@ -13,7 +13,16 @@ import { closedError } from "../query-cache/database.ts";
 import { QueryEngine } from "../query-cache/engine/query-engine.ts";
 import { installSql, uninstallSql, uninstallTablesSql } from "../query-cache/install/install-sql.ts";
 import { type Reads, readsOf } from "../query-cache/reads.ts";
-import { invalid, sqlNamesOf, type TableNames, type Tables, watchedTablesOf } from "../query-cache/tables.ts";
+import {
+  invalid,
+  isAuto,
+  sqlNamesOf,
+  type TableNames,
+  type Tables,
+  tableChoiceOf,
+  type WatchedTables,
+  watchedTablesOf,
+} from "../query-cache/tables.ts";
 import type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";
 
 // The bundle of release 0.7.0 exported these by accident.
@@ -21,15 +30,20 @@ export { serverStart } from "../query-cache/objects.ts";
 export type { ColumnValue, Reads } from "../query-cache/reads.ts";
 export { digest, textArray } from "../query-cache/sql.ts";
 export type { TableNames, Tables } from "../query-cache/tables.ts";
-export type { QueryCacheStatus, StatementStatus } from "../telemetry/metrics/query-metrics.ts";
+export type { QueryCacheStatus, StatementStatus, TableStatus } from "../telemetry/metrics/query-metrics.ts";
 export type { QueryCache };
 export { invalid };
 
-export interface QueryCacheOptions<T extends Tables | TableNames = Tables> {
+export interface QueryCacheOptions<T extends Tables | TableNames | "auto" = Tables> {
   /** The URL of the primary, or of a pooler in front of it. Undefined is an error. */
   readonly url: string | undefined;
-  /** The tables that cached queries read: a list of names, or each name with the columns by which they select rows. */
+  /**
+   * The tables that cached queries read: a list of names, or each name with the columns by which they select rows. With `"auto"`, a
+   * table gets its triggers in the background once its SELECTs repeat or `reads` names it.
+   */
   readonly tables: T;
+  /** The tables that `"auto"` leaves alone. A name without a schema applies to all schemas. */
+  readonly except?: TableNames;
   /** How long after a commit a read may still return the old result. With 0, every read waits for a catch-up. Default: 1 s. */
   readonly maxLag?: Duration;
   /** The memory for the results of `attach` in this process, in bytes or as a size such as `"256mb"`. At least 1 MiB. Default: 64 MiB. */
@@ -45,7 +59,7 @@ export interface QueryOptions<T extends Tables = Tables> extends LoadOptions {
 
 /**
  * Caches query results until the rows that they read change. It connects on first use, and changes nothing in the database
- * before `install()`. Calls with equal arguments share one connection, attachment and status. Throws OPTION_INVALID.
+ * before `install()`, unless `tables` is `"auto"`. Calls with equal arguments share one connection, attachment and status. Throws OPTION_INVALID.
  */
 export function queryCache<const Name extends string>(
   cache: Cache<never> | Cache,
@@ -56,9 +70,11 @@ export function queryCache<const T extends Tables>(
   cache: Cache<never> | Cache,
   options: QueryCacheOptions<T>,
 ): QueryCache<T>;
+/** Chooses the tables automatically. */
+export function queryCache(cache: Cache<never> | Cache, options: QueryCacheOptions<"auto">): QueryCache;
 export function queryCache(
   cache: Cache<never> | Cache,
-  options: QueryCacheOptions<Tables | TableNames>,
+  options: QueryCacheOptions<Tables | TableNames | "auto">,
 ): QueryCache {
   return new QueryCache(cache as Cache, options);
 }
@@ -76,18 +92,23 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   #isClosed = false;
 
   /** Use `queryCache` instead of calling this. */
-  constructor(cache: Cache, options: QueryCacheOptions<T | TableNames>) {
+  constructor(cache: Cache, options: QueryCacheOptions<T | TableNames | "auto">) {
     const backend: QueryBackend<Cache> =
       Object(cache)[queryBackendMethod]?.(thisRelease.level) ??
       invalid(`queryCache needs a cache, not ${described(cache)}`);
-    requireOptions(options, ["url", "tables", "maxLag", "maxMemory"], "queryCache", "{ url, tables }");
-    const { url, tables, maxLag = 1, maxMemory = "64mb" } = options;
+    requireOptions(
+      options,
+      ["url", "tables", "except", "maxLag", "maxMemory"],
+      "queryCache",
+      "{ url, tables }",
+    );
+    const { url, tables, except, maxLag = 1, maxMemory = "64mb" } = options;
     if (typeof url !== "string")
       invalid(`url must be a PostgreSQL URL as a string, but its type is ${typeof url}`);
     const target = parsePostgresUrl(url, process.env);
     const settings = {
       target,
-      tables: watchedTablesOf(tables),
+      tables: tableChoiceOf(tables, except),
       maxLagMs: requireDuration(maxLag, "maxLag"),
       sizeBytesMax: requireSize("maxMemory", maxMemory, resultBytesMin),
     };
@@ -137,17 +158,17 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   }
 
   /**
-   * Adds the change log and the triggers that are missing, for which the role must own the tables. It skips tables and columns
-   * that don't exist, with a warning. Throws DATABASE_REFUSED, and DATABASE_UNAVAILABLE if a table can't be locked within about 7 s.
+   * Adds the change log and the triggers that are missing, by default for the option `tables`. The role must own the tables. It skips
+   * tables and columns that don't exist, with a warning. Throws DATABASE_REFUSED, and DATABASE_UNAVAILABLE if a table can't be locked within about 7 s.
    */
-  async install(): Promise<void> {
-    await this.#open().install();
+  async install(tables?: Tables | TableNames): Promise<void> {
+    await this.#open().install(this.#toInstall(tables));
   }
 
   /** The SQL that `install()` executes, as one idempotent statement for a migration. */
-  installSql(): string {
-    const { objects, tables, target } = this.#engine;
-    return installSql(objects, [...tables.values()], target.user);
+  installSql(tables?: Tables | TableNames): string {
+    const { objects, target } = this.#engine;
+    return installSql(objects, [...this.#toInstall(tables).values()], target.user);
   }
 
   /**
@@ -183,6 +204,11 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   #open(): QueryEngine {
     if (this.#isClosed || this.#engine.isClosed) throw closedError();
     return this.#engine;
+  }
+
+  #toInstall(given: Tables | TableNames | undefined): WatchedTables {
+    if (given !== undefined) return watchedTablesOf(given);
+    return isAuto(this.#engine.tables) ? new Map() : this.#engine.tables;
   }
 
   #check(factory: Factory<unknown>, options: QueryOptions): void {

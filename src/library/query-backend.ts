@@ -88,6 +88,11 @@ export class QueryResults {
     return enclosingFactories().at(-1)?.startedAtMs;
   }
 
+  /** The contexts of the factories that enclose the current call. Absent in a copy of this package before 0.8.0. */
+  enclosingLoads?(): readonly object[] {
+    return enclosingFactories().map(({ call }) => call);
+  }
+
   /** Binds `callback` to the factories that enclose the current call. */
   bindToLoads<Args extends unknown[]>(callback: (...args: Args) => void): (...args: Args) => void {
     const factories = enclosingFactories();

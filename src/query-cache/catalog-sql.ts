@@ -93,11 +93,14 @@ function partsVersionSql(table: string): string {
 
 /**
  * The WITH clause for {@link fingerprintSql} and {@link tablesSql}. It covers the tables with triggers, whoever installed them,
- * and those in `sqlNames`. Row versions reveal a change that has been undone, such as disabling a trigger for one update.
+ * and those in `sqlNames`, or without that list, requests the former. Row versions reveal a change that has been undone, such as disabling a trigger for one update.
  */
-export function catalogSql(objects: Objects, sqlNames: readonly string[]): string {
+export function catalogSql(objects: Objects, sqlNames: readonly string[] | undefined): string {
+  const requested = sqlNames
+    ? `SELECT name, to_regclass(name)::oid AS oid FROM unnest(${textArray(sqlNames)}) name`
+    : `SELECT oid::regclass::text AS name, oid FROM (SELECT tgrelid FROM triggers EXCEPT SELECT inhrelid FROM pg_inherits) roots (oid) ORDER BY oid`;
   return `WITH RECURSIVE
-    requested AS MATERIALIZED (SELECT name, to_regclass(name)::oid AS oid FROM unnest(${textArray(sqlNames)}) name),
+    requested AS MATERIALIZED (${requested}),
     replication AS MATERIALIZED (SELECT ${isReplicated}),
     triggers AS (${triggersSql(objects)}),
     functions AS MATERIALIZED (SELECT p.oid, p.xmin, ${objects.isWorking} AS is_working
@@ -108,7 +111,8 @@ export function catalogSql(objects: Objects, sqlNames: readonly string[]): strin
 }
 
 /** An expression that changes whenever the result of {@link tablesSql} does. It is cheaper, because it reads each catalog once. */
-export const fingerprintSql: string = digest(`concat(current_schema(), ARRAY(SELECT oid FROM requested),
+export const fingerprintSql: string =
+  digest(`concat(current_schema(), ARRAY(SELECT (oid, name) FROM requested),
   ARRAY(SELECT srrelid FROM pg_subscription_rel WHERE srrelid = ANY (ARRAY(TABLE relations)) ORDER BY 1),
   ARRAY(SELECT concat(${tableVersionSql}) FROM pg_class c WHERE c.oid = ANY (ARRAY(TABLE relations)) ORDER BY c.oid),
   ${partsVersionSql("ANY (ARRAY(TABLE relations))")})`);

@@ -6,7 +6,7 @@ import type { Database } from "./database.ts";
 import { type Objects, retention, serverStart } from "./objects.ts";
 import { addMissingGrants } from "./privileges.ts";
 import { literal } from "./sql.ts";
-import type { WatchedTables } from "./tables.ts";
+import { isAuto, type TableChoice } from "./tables.ts";
 
 export interface Head {
   /** See `Objects.origin`. */
@@ -108,11 +108,11 @@ export class ChangeLog {
   readonly #catalogSql: string;
   #last: LogReading | undefined;
 
-  constructor(database: Database, objects: Objects, tables: WatchedTables) {
+  constructor(database: Database, objects: Objects, tables: TableChoice) {
     this.#database = database;
     this.#objects = objects;
-    this.sqlNames = Array.from(tables.values(), ({ sqlName }) => sqlName);
-    this.#catalogSql = catalogSql(objects, this.sqlNames);
+    this.sqlNames = isAuto(tables) ? [] : Array.from(tables.values(), ({ sqlName }) => sqlName);
+    this.#catalogSql = catalogSql(objects, isAuto(tables) ? undefined : this.sqlNames);
   }
 
   /** Reads only the catalog, which also works before the log is installed. */

@@ -4,7 +4,7 @@ import { unrestorableTag } from "../cache/keyspace/unrestorable-tag.ts";
 import type { CatalogColumn, CatalogTable } from "./catalog-sql.ts";
 import { hashesOf, type Normalize, normalizerOf } from "./column-values.ts";
 import type { Read } from "./reads.ts";
-import type { WatchedTable, WatchedTables } from "./tables.ts";
+import { isAuto, isExcepted, type TableChoice, type WatchedTable, watchedTableOf } from "./tables.ts";
 import type { Tags } from "./tags.ts";
 
 /** A reason why changes of a table, or only of one column, may be missed. Names are spelled as in `tables`. */
@@ -26,6 +26,15 @@ export interface CoveredTable {
 
 export const runInstall = "run install(), or installSql() in a migration";
 
+export function notWatched(name: string): string {
+  return `${name} is not a watched table`;
+}
+
+/** Whether triggers might remove this reason not to cache. */
+export function lacksTriggers(reason: string): boolean {
+  return reason.endsWith(notWatched("")) || reason.endsWith(runInstall);
+}
+
 const obstacles: Readonly<Record<NonNullable<CatalogTable["obstacle"]>, string>> = {
   view: "is a view: list the tables that it reads instead, or for a materialized view use cache.getOrSet with a ttl",
   foreign:
@@ -39,8 +48,13 @@ const obstacles: Readonly<Record<NonNullable<CatalogTable["obstacle"]>, string>>
   unsupported: "is not an ordinary or partitioned table: remove it from tables",
 };
 
+/** Completes a sentence that starts with the table's name. */
+export function obstacleOf({ obstacle }: CatalogTable): string | undefined {
+  return obstacle === null ? undefined : obstacles[obstacle];
+}
+
 /** An entry can have 64 tags. This limit leaves room for the tags from `defaults` and from the factory. */
-const tagsMax = 54;
+export const tagsMax = 54;
 
 export class Coverage {
   readonly gaps: Gap[] = [];
@@ -48,12 +62,11 @@ export class Coverage {
   readonly warnings: string[] = [];
   /** The tables found after the first schema of the search path, which a new table in an earlier schema could shadow. */
   readonly shadowable: string[] = [];
-  /** The watched tables that exist and are supported, by their names in the option `tables`. */
+  /** The watched tables that exist and are supported, by their names in a {@link Read}. */
   readonly tables = new Map<string, CoveredTable>();
 
-  constructor(watched: WatchedTables, catalog: readonly CatalogTable[]) {
-    for (const [key, table] of watched) {
-      const found = catalog.find(({ requested_as }) => requested_as.includes(table.sqlName));
+  constructor(choice: TableChoice, catalog: readonly CatalogTable[]) {
+    for (const [key, table, found] of tablesOf(choice, catalog)) {
       if (found === undefined)
         this.#addGap(
           `the table ${table.sqlName} doesn't exist: check its schema and letter case, and that the role has USAGE on the schema. If a migration will create it, run install() after that`,
@@ -61,7 +74,7 @@ export class Coverage {
           undefined,
           true,
         );
-      else if (found.obstacle !== null) this.#addGap(`${found.name} ${obstacles[found.obstacle]}`, key);
+      else if (found.obstacle !== null) this.#addGap(`${found.name} ${obstacleOf(found)}`, key);
       else this.#addTable(key, table, found);
     }
   }
@@ -70,7 +83,10 @@ export class Coverage {
     for (const gap of this.gaps)
       if (reads.some(({ table, column }) => table === gap.table && column === (gap.column ?? column)))
         return gap;
-    return undefined;
+    const table = reads.find((read) => !this.tables.has(read.table))?.table;
+    if (table === undefined) return undefined;
+    const error = new RingcacheError("DATABASE_REFUSED", notWatched(table));
+    return { table, column: undefined, error, remedy: "install" };
   }
 
   /** A result's tags. `reads` must have no gap. A table with unrecognized or too many values is tagged as read whole. */
@@ -122,10 +138,33 @@ export class Coverage {
   }
 }
 
+/** With `"auto"`, a table has its qualified name, and also its bare one if the search path finds it. */
+function* tablesOf(
+  choice: TableChoice,
+  catalog: readonly CatalogTable[],
+): Iterable<[key: string, WatchedTable, CatalogTable | undefined]> {
+  if (!isAuto(choice))
+    for (const [key, table] of choice)
+      yield [key, table, catalog.find(({ requested_as }) => requested_as.includes(table.sqlName))];
+  else
+    for (const found of catalog.filter((each) => each.requested_as.length > 0 && !isExcepted(choice, each)))
+      for (const name of new Set([found.name, ...found.requested_as])) {
+        const table = watchedTableOf(name);
+        yield [table.sqlName, table, found];
+      }
+}
+
 function loggedColumnsOf(table: CatalogTable): [string, string][] {
   return (table.columns ?? [])
     .filter((column) => column.is_logged && problemOf(column, table) === undefined)
     .map(({ name }) => [name, name]);
+}
+
+/** Whether the table's triggers could log a column whose values are selective. */
+export function isWorthWatching(column: CatalogColumn, table: CatalogTable): boolean {
+  return (
+    !/^(bool|enum)/.test(column.output) && problemOf({ ...column, is_logged: true }, table) === undefined
+  );
 }
 
 function problemOf(column: CatalogColumn | undefined, { untracked }: CatalogTable): string | undefined {

@@ -12,7 +12,7 @@ import type { CatchUps } from "./freshness.ts";
 import type { Objects } from "./objects.ts";
 import type { QueryWarnings } from "./query-warnings.ts";
 import type { Signals } from "./signals.ts";
-import type { WatchedTables } from "./tables.ts";
+import type { TableChoice } from "./tables.ts";
 import { Tags } from "./tags.ts";
 
 /** The state of the last catch-up, which a read needs before it can use a cached result. */
@@ -36,7 +36,9 @@ export interface FollowerParts {
   readonly log: ChangeLog;
   readonly signals: Signals;
   readonly objects: Objects;
-  readonly tables: WatchedTables;
+  readonly tables: TableChoice;
+  /** Set with `tables: "auto"`. */
+  readonly installer: { follow(fingerprint: string): void } | undefined;
   readonly warnings: QueryWarnings;
 }
 
@@ -50,6 +52,8 @@ export function cursorKeyOf(generation: string): string {
 export class Follower implements CatchUps<CatchUpState | RingcacheError> {
   invalidations = 0;
   resets = 0;
+  /** Called with each reading that has been applied, and the cursor from which it was read. */
+  onReading: (reading: LogReading, cursor: Cursor | undefined) => void = () => {};
   readonly #parts: FollowerParts;
   readonly #position: Position;
   #generation: string | undefined;
@@ -72,6 +76,8 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     const writers = await log.writersOf(tablesAfterGap(cursor, reading), reading.snapshot);
     const { next, ...changes } = advance(cursor, reading, writers, tags, isSync);
     await this.#invalidate(changes, tags);
+    this.onReading(reading, cursor);
+    this.#parts.installer?.follow(reading.fingerprint);
     if (changes.invalidated[0] === tags.everything) this.resets++;
     if (next !== undefined) await this.#position.store(reading.head.generation, next);
     this.#last = { check: new CatalogCheck(backend, log.sqlNames, reading), tags };
@@ -112,6 +118,7 @@ export class Follower implements CatchUps<CatchUpState | RingcacheError> {
     const { next, ...changes } = advance(cursor, reading, [], tags, isSync);
     if (changes.isCatalogChanged) return undefined;
     await this.#invalidate(changes, tags);
+    this.onReading(reading, cursor);
     if (next !== undefined) this.#position.store(generation, next).catch(() => {});
     return reading;
   }

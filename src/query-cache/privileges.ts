@@ -30,13 +30,21 @@ export async function addMissingGrants(
 ): Promise<unknown> {
   if (!isDenied(error)) return error;
   const { cause, message } = error;
-  const row = await database.query(missingGrantsSql(objects, access)).catch(() => undefined);
-  if (!row?.grants) return error;
+  const grants = await missingGrantsOf(database, objects, access).catch(() => undefined);
+  if (grants === undefined) return error;
   return new RingcacheError(
     "DATABASE_REFUSED",
-    `${message.replace(/: GRANT .*/, "")}. The role needs: ${row.grants}`,
+    `${message.replace(/: GRANT .*/, "")}. The role needs: ${grants}`,
     { cause },
   );
+}
+
+export async function missingGrantsOf(
+  database: Database,
+  objects: Objects,
+  access: Access,
+): Promise<string | undefined> {
+  return (await database.query(missingGrantsSql(objects, access)))!.grants ?? undefined;
 }
 
 /** A query for the missing grants. It searches the catalog, because resolving a name needs USAGE on its schema. */

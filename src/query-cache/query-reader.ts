@@ -6,6 +6,8 @@ import type { Factory } from "../library/loads/key-load.ts";
 import { timeoutMsOf, unlessAborted } from "../library/options/calls.ts";
 import type { LoadOptions } from "../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../library/query-backend.ts";
+import { lacksTriggers, tagsMax } from "./coverage.ts";
+import { FactoryReads, type Seen } from "./factory-reads.ts";
 import type { CatchUpState } from "./follower.ts";
 import type { Freshness } from "./freshness.ts";
 import type { QueryWarnings } from "./query-warnings.ts";
@@ -23,6 +25,11 @@ interface Query {
 
 export class QueryReader {
   isUsed = false;
+  readonly factories: FactoryReads;
+  /** Called before each factory whose result will be stored. */
+  onLoad: () => void = () => {};
+  /** Set with `tables: "auto"`. Called with the tables in `reads` if one of them lacks working triggers. */
+  onUnwatched: ((sqlName: string) => void) | undefined;
   readonly #runtime: Runtime;
   readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #warnings: QueryWarnings;
@@ -32,7 +39,6 @@ export class QueryReader {
     object,
     { readonly sourceId: string; readonly results: QueryResults }
   >();
-  #runningLoads = 0;
 
   constructor(
     { host }: QueryBackend<unknown>,
@@ -42,23 +48,19 @@ export class QueryReader {
     this.#runtime = host.runtime;
     this.#freshness = freshness;
     this.#warnings = warnings;
+    this.factories = new FactoryReads(warnings);
     this.#uncachedId = host.runtime.randomBytes(8).toString("hex");
-  }
-
-  /** Whether a factory is running whose result will be stored. */
-  get isLoading(): boolean {
-    return this.#runningLoads > 0;
   }
 
   read(query: Query): Promise<unknown> {
     this.isUsed = true;
     let neededMs = this.#freshness.beginRead();
-    // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
-    if (this.#runningLoads > 0)
-      neededMs = Math.max(
-        neededMs,
-        this.#resultsOf(this.#freshness.state, query).enclosingLoadAtMs ?? neededMs,
-      );
+    if (this.factories.isAnyRunning) {
+      const results = this.#resultsOf(this.#freshness.state, query);
+      this.factories.addNested(results.enclosingLoads?.() ?? [], query.reads);
+      // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
+      neededMs = Math.max(neededMs, results.enclosingLoadAtMs ?? neededMs);
+    }
     const state = this.#freshness.asOf(neededMs);
     return state === undefined ? this.#readAfterCatchUp(neededMs, query) : this.#readFrom(state, query);
   }
@@ -94,24 +96,45 @@ export class QueryReader {
   }
 
   async #load(
-    { coverage, tags }: CatchUpState,
+    state: CatchUpState,
     results: QueryResults,
-    { factory, options, reads }: Query,
+    query: Query,
     context: FactoryContext<unknown>,
   ): Promise<unknown> {
-    for (const tag of coverage.tagsOf(reads, tags, options.tags?.length ?? 0)) context.tags(tag);
-    this.#runningLoads++;
+    const seen = this.factories.begin(context);
+    this.onLoad();
     try {
-      const value = await factory(context);
+      const value = await query.factory(context);
       const alteration = alterationOf(value, results.serializer);
-      if (alteration === undefined) return value;
-      this.#warnings.bypassed(
-        `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`,
-      );
+      const problem =
+        alteration === undefined
+          ? this.#addTags(state, query, seen, context)
+          : `${alteration}. Return plain data, such as the rows alone, or give the cache a serializer that preserves it`;
+      if (problem === undefined) return value;
+      this.#warnings.bypassed(problem);
       return context.skip(value);
     } finally {
-      this.#runningLoads--;
+      this.factories.end(context);
     }
+  }
+
+  /** Returns why the result can't be stored, if it has read a table whose changes may be missed. */
+  #addTags(
+    { coverage, tags }: CatchUpState,
+    query: Query,
+    seen: Seen,
+    context: FactoryContext<unknown>,
+  ): string | undefined {
+    const { reads, hasUnwatched } = this.factories.complete(query.reads, seen, coverage);
+    const gap = coverage.gapIn(reads);
+    if (gap !== undefined) return gap.error.message;
+    // New triggers invalidate this tag, so the result is loaded again once the table is watched.
+    const extra = hasUnwatched && this.onUnwatched !== undefined ? [tags.statements] : [];
+    const otherCount = (query.options.tags?.length ?? 0) + extra.length;
+    const fits = new Set(reads.map(({ table }) => table)).size + otherCount < tagsMax;
+    for (const tag of extra.concat(coverage.tagsOf(fits ? reads : query.reads, tags, otherCount)))
+      context.tags(tag);
+    return undefined;
   }
 
   #bypass(why: RingcacheError, query: Query): Promise<unknown> {
@@ -119,6 +142,7 @@ export class QueryReader {
     const uncached = this.#resultsOf(why, query);
     if (why.code === "CLOSED") throw why;
     this.#warnings.bypassed(why.message);
+    if (lacksTriggers(why.message)) for (const { table } of query.reads) this.onUnwatched?.(table);
     // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared.
     const unaltered: Factory<unknown> = async (context) => {
       const value = await factory(context);

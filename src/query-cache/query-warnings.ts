@@ -1,19 +1,29 @@
 /** Reports a query cache's problems, each at most once a minute. Without a logger, each becomes one process warning. */
 import type { Host } from "../library/requests/host.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
+import { lacksTriggers } from "./coverage.ts";
 
 const logEveryMs = 60_000;
 const reasonsMax = 100;
+
+export const changingDefinitions = "functions, types or roles are being changed";
 
 export class QueryWarnings {
   bypassedReads = 0;
   readonly #host: Host;
   readonly #database: string;
+  readonly #isAuto: boolean;
   readonly #loggedAtMs = new Map<string, number>();
 
-  constructor(host: Host, database: string) {
+  constructor(host: Host, database: string, isAuto: boolean) {
     this.#host = host;
     this.#database = database;
+    this.#isAuto = isAuto;
+  }
+
+  /** Whether a problem is normal while triggers are installed automatically. The installer reports its own. */
+  isExpected(problem: string): boolean {
+    return this.#isAuto && (lacksTriggers(problem) || problem.endsWith(changingDefinitions));
   }
 
   /** Counts a read that doesn't use the cache. */
@@ -28,6 +38,7 @@ export class QueryWarnings {
   }
 
   #warn(fields: { event: "queries-bypassed" | "queries-degraded"; error: string }, message: string): void {
+    if (this.isExpected(fields.error)) return;
     const { log, runtime } = this.#host.handle;
     const [nowMs, lastMs] = [runtime.monotonicMs(), this.#loggedAtMs.get(fields.error)];
     if (lastMs === undefined ? !this.#makeRoom(nowMs) : nowMs - lastMs < logEveryMs) return;

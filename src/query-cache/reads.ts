@@ -1,6 +1,14 @@
 /** The option `reads`: the rows on which a result depends. */
 import { described } from "../config/options.ts";
-import { invalid, isRecord, type Tables, type WatchedTable, type WatchedTables } from "./tables.ts";
+import {
+  invalid,
+  isAuto,
+  isRecord,
+  type TableChoice,
+  type Tables,
+  type WatchedTable,
+  watchedTableOf,
+} from "./tables.ts";
 
 /** The value of a watched column. `7`, `"007"` and `7n` are the same integer. */
 export type ColumnValue = string | number | bigint | boolean | null;
@@ -14,7 +22,7 @@ export type Reads<T extends Tables = Tables> = {
   readonly [Table in keyof T]?: true | Rows<T[Table][number]>;
 };
 
-/** The rows in which a column has a value, or without a column, all rows. Names are spelled as in `tables`. */
+/** The rows in which a column has a value, or without a column, all rows. Names are spelled as in `tables`, or for `"auto"` as in SQL. */
 export interface Read {
   readonly table: string;
   readonly column: string | undefined;
@@ -22,12 +30,14 @@ export interface Read {
 }
 
 /** Checks and copies `reads`, which its caller may change before the factory runs. Throws OPTION_INVALID. */
-export function readsOf(reads: unknown, tables: WatchedTables): Read[] {
+export function readsOf(reads: unknown, tables: TableChoice): Read[] {
   const all: Read[] = [];
   if (isRecord(reads)) {
-    for (const table in reads) {
-      const { columns } = tables.get(table) ?? throwUnlisted("table", table, "tables", tables);
-      const rows = reads[table];
+    for (const name in reads) {
+      const { columns, sqlName } = isAuto(tables)
+        ? watchedTableOf(name)
+        : (tables.get(name) ?? throwUnlisted("table", name, "tables", tables));
+      const [table, rows] = [isAuto(tables) ? sqlName : name, reads[name]];
       if (rows === true) all.push({ table, column: undefined, value: null });
       else addRows(all, rows, table, columns);
     }

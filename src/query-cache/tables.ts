@@ -23,16 +23,50 @@ export interface WatchedTable {
 /** Keyed by each table's name as the option `tables` spells it. */
 export type WatchedTables = ReadonlyMap<string, WatchedTable>;
 
+/** The option `tables: "auto"`, which watches every table with triggers. A name in `except` without a schema applies to all schemas. */
+export interface AutoTables {
+  readonly except: readonly { readonly schema: string | undefined; readonly relation: string }[];
+}
+
+export type TableChoice = WatchedTables | AutoTables;
+
 /** PostgreSQL would silently truncate a longer name. */
 const nameBytesMax = 63;
 const quoted = '"(?:[^"]|"")+"';
 const quotedName = new RegExp(`^${quoted}$`);
 const tableName = new RegExp(`^(?:(${quoted}|[^.]+)\\.)??(${quoted}|[^.]+)$`);
 
-/** Validates and parses the option `tables`. Throws OPTION_INVALID. */
+/** Validates and parses the options `tables` and `except`. Throws OPTION_INVALID. */
+export function tableChoiceOf(
+  tables: Tables | TableNames | "auto",
+  except: TableNames | undefined,
+): TableChoice {
+  if (tables === "auto") return { except: requireNames(except ?? [], "except").map(partsOf) };
+  if (except !== undefined) invalid('except needs tables: "auto"');
+  return watchedTablesOf(tables);
+}
+
+export function isAuto(tables: TableChoice): tables is AutoTables {
+  return "except" in tables;
+}
+
+export function isExcepted({ except }: AutoTables, table: { schema: string; relation: string }): boolean {
+  return except.some(
+    ({ schema = table.schema, relation }) => schema === table.schema && relation === table.relation,
+  );
+}
+
+/** For names that are already quoted for SQL. */
+export function keyColumnsOf(sqlNames: readonly string[]): WatchedTables {
+  return new Map(sqlNames.map((sqlName) => [sqlName, { sqlName, hasSchema: true, columns: undefined }]));
+}
+
+/** Validates and parses a list of tables. Throws OPTION_INVALID. */
 export function watchedTablesOf(tables: Tables | TableNames): WatchedTables {
   if (typeof tables !== "object" || Object.keys(tables ?? {}).length === 0)
-    invalid(`tables must name at least one table, as in ["products"], not ${described(tables)}`);
+    invalid(
+      `tables must name at least one table, as in ["products"], or be "auto", not ${described(tables)}`,
+    );
   return new Map(
     isRecord(tables)
       ? Object.entries(tables).map(([name, given]) => [name, watchedTableOf(name, columnsOf(name, given))])
@@ -45,20 +79,21 @@ export function sqlNamesOf(names: TableNames): string[] {
   return requireNames(names).map((name) => watchedTableOf(name).sqlName);
 }
 
-function requireNames(names: TableNames): TableNames {
+function requireNames(names: TableNames, option = "tables"): TableNames {
   if (Array.isArray(names) && names.every((name) => typeof name === "string")) return names;
-  invalid(`tables must be an array of names, such as ["products"], not ${described(names)}`);
+  invalid(`${option} must be an array of names, such as ["products"], not ${described(names)}`);
 }
 
-function watchedTableOf(name: string, columns?: WatchedTable["columns"]): WatchedTable {
+export function watchedTableOf(name: string, columns?: WatchedTable["columns"]): WatchedTable {
+  const { schema, relation } = partsOf(name);
+  const sqlName = (schema === undefined ? [relation] : [schema, relation]).map(identifier).join(".");
+  return { sqlName, hasSchema: schema !== undefined, columns };
+}
+
+function partsOf(name: string): AutoTables["except"][number] {
   const [, schema, table] =
     tableName.exec(name) ?? invalid(`a table must be named as table or schema.table, not ${described(name)}`);
-  const parts = schema === undefined ? [table!] : [schema, table!];
-  return {
-    sqlName: parts.map((part) => identifier(catalogNameOf(part))).join("."),
-    hasSchema: schema !== undefined,
-    columns,
-  };
+  return { schema: schema && catalogNameOf(schema), relation: catalogNameOf(table!) };
 }
 
 function columnsOf(table: string, given: unknown): Map<string, string> {

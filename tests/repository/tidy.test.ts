@@ -56,7 +56,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
 const layers: Readonly<Record<string, string>> = {
   src: ".|cli|adapters query-cache http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next|rate-limit|session shared",
-  "src/query-cache": "engine attach install analysis .",
+  "src/query-cache": "engine attach statistics install analysis .",
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts|bitmaps|hyperloglog types",

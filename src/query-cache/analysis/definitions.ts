@@ -1,4 +1,5 @@
 /** Assesses a statement by the names that it uses. A name has the highest effect of any object so named, in any schema. */
+import { notWatched } from "../coverage.ts";
 import type { DefinitionsReply } from "./definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "./effect.ts";
 import type { Syntax } from "./syntax.ts";
@@ -64,20 +65,17 @@ export class Definitions {
     // A function that a cast calls could write to tables other than the targets.
     if (result.effect === Effect.write && (unsafeType ?? implicit_function) !== null)
       return { ...result, effect: Effect.rows };
-    for (const name of syntax.relations)
-      if (!syntax.ctes.has(name) && ownValue(namesakes, name) === undefined) refuse(notWatched(name));
     if (syntax.relations.size === 0) refuse(readsNoTable);
     if (implicit_function !== null)
       refuse(`a user-defined cast or operator class may call the function ${implicit_function}`);
+    // This comes last, because it is the only refusal that triggers remove.
+    for (const name of syntax.relations)
+      if (!syntax.ctes.has(name) && ownValue(namesakes, name) === undefined) refuse(notWatched(name));
     return result;
   }
 }
 
 export const readsNoTable = "it reads no table";
-
-export function notWatched(name: string): string {
-  return `${name} is not a watched table`;
-}
 
 /** Looks up an own property, so that a name such as `constructor` doesn't match `Object.prototype`. */
 function ownValue<V>(record: Readonly<Record<string, V>> | null, name: string): V | undefined {

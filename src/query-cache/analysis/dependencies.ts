@@ -1,8 +1,8 @@
 /** Derives which rows and columns a statement depends on, for one search path and one version of the catalog. */
 import type { ParseResult, RangeVar } from "@pgsql/types";
 import { hashesOf, hashOf, type Normalize } from "../column-values.ts";
-import type { Coverage, CoveredTable } from "../coverage.ts";
-import { type Definitions, notWatched, readsNoTable } from "./definitions.ts";
+import { type Coverage, type CoveredTable, isWorthWatching, notWatched } from "../coverage.ts";
+import { type Definitions, readsNoTable } from "./definitions.ts";
 import type { Reference } from "./name-scope.ts";
 import { type Operand, type Parameter, valuesOf } from "./operands.ts";
 import { References } from "./references.ts";
@@ -17,6 +17,7 @@ export interface Dependencies {
   readonly parameterCount: number;
   /** The tables and their filter columns, formatted for `status()`. */
   readonly tables: readonly string[];
+  readonly tableNames: readonly string[];
   readonly mentions: readonly Mention[];
 }
 
@@ -25,6 +26,8 @@ export interface Mention {
   /** The schema-qualified name. */
   readonly table: string;
   readonly filters: readonly Filter[];
+  /** The columns that would be filters if they were watched. */
+  readonly unwatched: readonly string[];
   readonly control: readonly string[];
   readonly output: readonly string[];
   readonly witnesses: readonly Witness[];
@@ -54,14 +57,15 @@ export function dependenciesOf(tree: ParseResult, environment: Environment): Dep
   );
   if (refusal !== undefined || all.length === 0) return refusal ?? readsNoTable;
   const mentions = all.map(mentionOf);
-  const tables = Array.from(new Set(mentions.map(({ table }) => table)), (name) => {
+  const tableNames = [...new Set(mentions.map(({ table }) => table))];
+  const tables = tableNames.map((name) => {
     const filters = mentions.filter(({ table }) => table === name).map((mention) => mention.filters);
     const columns = new Set(filters.flat().map(({ column }) => column));
     return filters.some(({ length }) => length === 0) ? name : `${name} (${[...columns].join(", ")})`;
   });
   return tables.length > tablesMax
     ? `it reads over ${tablesMax} tables`
-    : { parameterCount, tables, mentions };
+    : { parameterCount, tables, tableNames, mentions };
 }
 
 /** For each filter whose values are recognized, the hashes that a change of the rows with those values may log. */
@@ -86,13 +90,16 @@ export function witnessHashesOf(
     : undefined;
 }
 
-function mentionOf({ table, filters, control, output, shown, isShared }: Reference): Mention {
+function mentionOf({ table, filters, unwatched, control, output, shown, isShared }: Reference): Mention {
   const watched = [...table.columns];
   return {
     table: table.catalog.name,
     filters: watched
       .filter(([key]) => filters.has(key))
       .map(([key, { name, normalize }]) => ({ column: name, normalize, operands: filters.get(key)! })),
+    unwatched: [...unwatched]
+      .filter((column) => isWorthWatching(column, table.catalog))
+      .map(({ name }) => name),
     control: [...control],
     output: [...output].filter((column) => !control.has(column)),
     witnesses: watched

@@ -10,6 +10,8 @@ export interface Reference {
   readonly table: CoveredTable;
   /** Equality filters by watched column: a row can affect the result only if the column has one of these values. */
   readonly filters: Map<string, readonly Operand[]>;
+  /** The other columns that a condition compares with values. */
+  readonly unwatched: Set<CatalogColumn>;
   /** The columns that can affect which rows the result has, or their order. */
   readonly control: Set<string>;
   /** The columns from which the result's values are computed. */

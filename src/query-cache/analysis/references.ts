@@ -181,6 +181,7 @@ export class References {
     const reference: Reference = {
       table,
       filters: new Map(),
+      unwatched: new Set(),
       control: new Set(),
       output: new Set(),
       shown: new Map(),
@@ -224,9 +225,14 @@ export class References {
     const { kind, name, lexpr, rexpr } = node.A_Expr;
     if (!equalityKinds.includes(kind) || partsOf(name).join() !== "=" || lexpr === undefined) return;
     const add = (side: Sql.Node, otherSide: Sql.Node): void => {
-      const column = watchedColumnOf(side, scope);
-      if (column === undefined || !filtered.some(({ reference }) => reference === column.reference)) return;
-      const [other, operands] = [watchedColumnOf(otherSide, scope), operandsOf(kind, otherSide)];
+      const found = columnOf(side, scope);
+      if (found === undefined || !filtered.some(({ reference }) => reference === found.reference)) return;
+      const [column, other] = [watchedColumnOf(side, scope), watchedColumnOf(otherSide, scope)];
+      const operands = operandsOf(kind, otherSide);
+      if (column === undefined) {
+        if (operands !== undefined) found.reference.unwatched.add(found.catalog);
+        return;
+      }
       if (other !== undefined) this.#equalities.push([column, other]);
       if (operands === undefined) return;
       this.#comparisons.push([column, operands]);

@@ -7,6 +7,7 @@ import { definitionsSql, extensionSettingsSql } from "../analysis/definitions-sq
 import type { Database } from "../database.ts";
 import { type CatchUpState, Follower, type FollowerParts, type Position, upgradeError } from "../follower.ts";
 import { mayHaveLegacyProcesses } from "../legacy.ts";
+import { changingDefinitions } from "../query-warnings.ts";
 
 export interface AttachedState extends CatchUpState {
   readonly definitions: Definitions;
@@ -42,7 +43,7 @@ export class AttachedFollower extends Follower {
     if (isLegacy) return upgradeError("attach needs", Feature.localResults);
     if (attached !== undefined) return attached;
     if (mayRepeat) return await this.catchUp(isSync, false);
-    return new RingcacheError("DATABASE_UNAVAILABLE", "functions, types or roles are being changed");
+    return new RingcacheError("DATABASE_UNAVAILABLE", changingDefinitions);
   }
 
   /** Undefined if they have changed since the reading. */

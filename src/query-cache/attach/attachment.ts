@@ -6,10 +6,13 @@ import { versionSql } from "../analysis/definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "../analysis/effect.ts";
 import { loadParser, type Parse } from "../analysis/parser.ts";
 import type { Syntax } from "../analysis/syntax.ts";
+import { lacksTriggers } from "../coverage.ts";
 import { Freshness } from "../freshness.ts";
+import type { AutoInstaller } from "../install/auto-installer.ts";
 import { mayHaveLegacyProcesses } from "../legacy.ts";
 import type { QueryReader } from "../query-reader.ts";
 import { SignalWatcher } from "../signals.ts";
+import { type Advisor, Savings } from "../statistics/savings.ts";
 import { AttachedFollower, type AttachedState, type CatalogParts } from "./attached-follower.ts";
 import { Budget } from "./budget.ts";
 import { ClientSession } from "./client-session.ts";
@@ -18,7 +21,8 @@ import { type Call, installHooks, type Submitted } from "./hooks.ts";
 import { IoTurn } from "./io-turn.ts";
 import { LocalResults } from "./local-results.ts";
 import { parametersOf } from "./parameters.ts";
-import { StatementReader } from "./statement-reader.ts";
+import { RepeatedReads } from "./repeated-reads.ts";
+import { type StatementRead, StatementReader } from "./statement-reader.ts";
 import { type Statement, Statements } from "./statements.ts";
 import { UnloggedTables } from "./unlogged-tables.ts";
 import { WriteBarrier } from "./write-barrier.ts";
@@ -31,6 +35,7 @@ export interface QueryCacheParts extends CatalogParts {
   /** The freshness and the reader of `getOrSet`. */
   readonly freshness: Freshness<unknown>;
   readonly reader: QueryReader;
+  readonly installer: AutoInstaller | undefined;
 }
 
 const firstCatchUpMsMax = 3_000;
@@ -51,6 +56,8 @@ export class Attachment {
   readonly #results: LocalResults;
   readonly #statements: Statements;
   readonly #reader: StatementReader;
+  readonly #repeats: RepeatedReads | undefined;
+  readonly #savings = new Savings();
   readonly #sessions = new WeakMap<PgClient, ClientSession>();
   /** The functions that remove the hooks, by copy of `pg`. */
   readonly #hooks = new Map<Driver["Client"], () => void>();
@@ -59,7 +66,7 @@ export class Attachment {
   #calls = 0;
 
   constructor(parts: QueryCacheParts, parse: Parse) {
-    const { backend, database, objects, log, signals, warnings } = parts;
+    const { backend, database, objects, log, signals, warnings, installer } = parts;
     const { runtime } = backend.host;
     log.definitionsSql = versionSql(objects);
     this.#parts = parts;
@@ -77,6 +84,7 @@ export class Attachment {
       clear: () => results.clear(),
     });
     this.follower = new AttachedFollower(parts, results.clock);
+    this.follower.onReading = (reading, cursor) => this.#savings.recordReading(reading, cursor);
     const freshness = new Freshness<AttachedState | RingcacheError>(
       this.follower,
       watcher,
@@ -89,8 +97,20 @@ export class Attachment {
       { backend, signals, unlogged, local: freshness, shared: parts.freshness },
       runtime,
     );
+    this.#repeats = installer && new RepeatedReads(installer, signals, parse, runtime);
+    const onUnwatched = (read: StatementRead): Promise<void> | undefined => this.#onUnwatched(read);
     this.#reader = new StatementReader(
-      { statements, results, freshness, signals, budget, warnings, turn: this.#turn },
+      {
+        statements,
+        results,
+        freshness,
+        signals,
+        budget,
+        warnings,
+        turn: this.#turn,
+        savings: this.#savings,
+        onUnwatched,
+      },
       runtime,
     );
     [this.freshness, this.#results, this.#budget, this.#statements] = [
@@ -125,11 +145,19 @@ export class Attachment {
     await settledWithin(this.#runtime, this.#catchUpFirst(), firstCatchUpMsMax);
   }
 
-  status(): Pick<QueryCacheStatus, "attached" | "results" | "statements"> {
-    const { size, sizeBytes } = this.#results.store;
+  status(advisor: Advisor): Partial<QueryCacheStatus> {
+    const [{ size, sizeBytes }, { hits }, { state }] = [this.#results.store, this.#savings, this.freshness];
+    const covered = state !== undefined && "coverage" in state ? state.coverage.tables.values() : [];
+    const { tables, ...times } = this.#savings.status(
+      Array.from(covered, ({ catalog }) => catalog.name),
+      advisor,
+    );
     return {
-      attached: { calls: this.#calls, hits: this.#reader.hits },
+      hit_rate: this.#calls && hits / this.#calls,
+      ...times,
+      attached: { calls: this.#calls, hits },
       results: { count: size, memory_bytes: sizeBytes },
+      tables,
       statements: this.#statements.busiest(),
     };
   }
@@ -156,7 +184,10 @@ export class Attachment {
     const { client, query } = call;
     this.#refreshIfDue();
     if (!this.#sessions.has(client))
-      this.#sessions.set(client, new ClientSession(call, this.#runtime, this.#barrier, this.#budget));
+      this.#sessions.set(
+        client,
+        new ClientSession(call, this.#runtime, this.#barrier, this.#budget, this.#savings),
+      );
     const session = this.#sessions.get(client)!;
     const statement = this.#statements.of(preparedTextOf(call) ?? query.text ?? query.cursor?.text);
     const { syntax, stats } = statement;
@@ -164,14 +195,35 @@ export class Attachment {
     this.#calls++;
     stats.calls++;
     session.begin(call, effect, statement);
-    const parameters = refusal ?? this.#refusalOf(call, session, statement) ?? parametersOf(call);
-    if (typeof parameters !== "string") {
-      this.#reader.read({ call, session, statement, parameters });
-      return null;
+    const isInQueryFactory =
+      call.loads.length > 0 && this.#parts.reader.factories.addRelations(call.loads, relationsReadBy(syntax));
+    const isWatchable = this.#repeats !== undefined && refusal !== undefined && lacksTriggers(refusal);
+    // A factory would keep an outdated result for its whole TTL.
+    const isInFactory = call.loads.length > 0 && !(isWatchable && isInQueryFactory);
+    const parameters =
+      (isWatchable ? undefined : refusal) ??
+      this.#refusalOf(call, session, statement) ??
+      (isInFactory ? "it runs during a getOrSet factory" : parametersOf(call));
+    if (typeof parameters === "string") {
+      stats.recordMiss(parameters, true);
+      session.startTiming(stats);
+      return call.send();
     }
-    stats.reason = parameters;
-    session.startTiming(stats);
-    return call.send();
+    if (refusal === undefined) this.#reader.read({ call, session, statement, parameters });
+    else this.#reader.refuse({ call, session, statement, parameters }, refusal);
+    return null;
+  }
+
+  /** Triggers would only cost time until a catch-up has reached the cluster. */
+  #onUnwatched({ call, session, statement, parameters }: StatementRead): Promise<void> | undefined {
+    if (this.freshness.state === undefined || !session.isPending(call)) return undefined;
+    const { version } = this.follower.definitions ?? { version: "" };
+    return this.#repeats?.observe(
+      session,
+      statement,
+      call.loads.length > 0 ? undefined : parameters,
+      version,
+    );
   }
 
   #refreshIfDue(): void {
@@ -191,8 +243,6 @@ export class Attachment {
     if (query.binary || Array.isArray(query.types)) return "it uses binary mode or typed parameters";
     // A named statement must reach the server once, because a later call may give only its name.
     if (query.name && preparedTextOf(call) !== (query.text || text)) return "it is being prepared";
-    // A factory would keep an outdated result for its whole TTL. A batching ORM can run its statements in any async context.
-    if (call.isInFactory || this.#parts.reader.isLoading) return "it runs during a getOrSet factory";
     return undefined;
   }
 }
@@ -200,6 +250,10 @@ export class Attachment {
 function assessWithoutCatalog({ assessment, functions, targets }: Syntax): Assessment {
   const effect = functions.size > 0 ? Effect.catalog : targets.size > 0 ? Effect.rows : Effect.session;
   return atLeast(assessment, effect, "the catalog hasn't been read yet");
+}
+
+function relationsReadBy({ relations, ctes, targets }: Syntax): string[] {
+  return [...relations].filter((name) => !ctes.has(name) && !targets.has(name));
 }
 
 function preparedTextOf({ client, query }: Call): string | undefined {

@@ -4,7 +4,7 @@
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { Changed } from "../freshness.ts";
-import { FastTime } from "./fast-time.ts";
+import { FastTime } from "../statistics/fast-time.ts";
 
 /** Also the initial credit. */
 const creditMsMax = 300;

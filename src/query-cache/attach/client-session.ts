@@ -1,6 +1,8 @@
 /** Follows one connection of the application: its transaction, its context, and the replies that reveal or make a commit. */
 import type { Runtime } from "../../base/runtime.ts";
 import { Effect, higherOf } from "../analysis/effect.ts";
+import type { Savings } from "../statistics/savings.ts";
+import type { ShapeStats } from "../statistics/shape-stats.ts";
 import type { Budget } from "./budget.ts";
 import { hasPipelinedQueries, type PgClient } from "./driver.ts";
 import type { Call } from "./hooks.ts";
@@ -8,7 +10,6 @@ import { KeepAlive } from "./keep-alive.ts";
 import { isDisconnect, MessageInterceptor } from "./message-interceptor.ts";
 import type { Message } from "./recorded-result.ts";
 import { SessionContext } from "./session-context.ts";
-import type { ShapeStats } from "./shape-stats.ts";
 import type { Statement } from "./statements.ts";
 import type { WriteBarrier } from "./write-barrier.ts";
 
@@ -23,6 +24,7 @@ export class ClientSession {
   isIdle: boolean;
   readonly #runtime: Runtime;
   readonly #barrier: WriteBarrier;
+  readonly #savings: Savings;
   readonly #client: PgClient;
   #call: Pick<Call, "id" | "queuedAtMs" | "timeoutMs"> | undefined;
   /** A query in flight wasn't parsed, so only its command tags tell what it has done. */
@@ -45,7 +47,8 @@ export class ClientSession {
   /** The name of the database, which behind a pooler may not be the one that the client has asked for. */
   #database: string | undefined;
 
-  constructor(call: Call, runtime: Runtime, barrier: WriteBarrier, budget: Budget) {
+  constructor(call: Call, runtime: Runtime, barrier: WriteBarrier, budget: Budget, savings: Savings) {
+    this.#savings = savings;
     this.#client = call.client;
     this.#runtime = runtime;
     this.#barrier = barrier;
@@ -137,8 +140,7 @@ export class ClientSession {
     const [effect, targets] = [this.#effect, this.#targets];
     // If a failed statement had committed, `#observe` has already delayed its error until the signal.
     const mayHaveCommitted = !this.#hasFailed && (this.#hasCommitted || (isIdle && !this.#isRolledBack));
-    if (!this.#hasFailed)
-      this.#timing?.stats.recordExecution(this.#runtime.monotonicMs() - this.#timing.fromMs);
+    if (!this.#hasFailed) this.#timing?.stats.time.record(this.#runtime.monotonicMs() - this.#timing.fromMs);
     this.#timing = undefined;
     this.keepAlive.recordReply();
     this.isIdle = isIdle;
@@ -153,20 +155,22 @@ export class ClientSession {
       return effect < Effect.lock ? undefined : void this.#suspendHits();
     const mayQueryName = isIdle && !client.pipeline && timeoutMs === Infinity && this.#database === undefined;
     if (!mayQueryName || !this.#barrier.isOtherDatabase(client.database))
-      return this.#signal(effect, isUnlogged);
+      return this.#signal(effect, isUnlogged, targets);
     return this.interceptor.select("SELECT current_database()").then((row) => {
       this.#database = row?.[0];
-      return this.#signal(effect, isUnlogged);
+      return this.#signal(effect, isUnlogged, targets);
     });
   }
 
-  #signal(effect: Effect, isUnlogged: boolean | Promise<boolean> = false): Promise<void> | undefined {
+  #signal(
+    effect: Effect,
+    isUnlogged: boolean | Promise<boolean> = false,
+    targets = this.#targets,
+  ): Promise<void> | undefined {
     if (effect < Effect.write || this.#barrier.isOtherDatabase(this.#database)) return undefined;
-    const { queuedAtMs, timeoutMs } = this.#call!;
-    return this.#barrier.wait(
-      effect,
-      isUnlogged,
-      queuedAtMs + timeoutMs * timeoutShare - this.#runtime.monotonicMs(),
-    );
+    const [{ queuedAtMs, timeoutMs }, nowMs] = [this.#call!, this.#runtime.monotonicMs()];
+    return this.#barrier
+      .wait(effect, isUnlogged, queuedAtMs + timeoutMs * timeoutShare - nowMs)
+      ?.then(() => this.#savings.recordWait(targets, this.#runtime.monotonicMs() - nowMs));
   }
 }

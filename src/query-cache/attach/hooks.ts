@@ -13,7 +13,8 @@ export interface Call {
   readonly id: symbol;
   /** The client had executed no query when this one was queued. */
   readonly isFirst: boolean;
-  readonly isInFactory: boolean;
+  /** The `getOrSet` factories that enclose the call. */
+  readonly loads: readonly object[];
   readonly queuedAtMs: number;
   /** The query's `query_timeout`, or Infinity. */
   readonly timeoutMs: number;
@@ -27,7 +28,7 @@ export type Submitted = ReturnType<PgQuery["submit"]>;
 export function installHooks(
   driver: Driver,
   runtime: Runtime,
-  loads: Pick<QueryResults, "enclosingLoadAtMs" | "bindToLoads">,
+  loads: Pick<QueryResults, "enclosingLoads" | "bindToLoads">,
   { onSubmit, onNotification }: { onSubmit(call: Call): Submitted; onNotification(): void },
 ): () => void {
   /** The property that marks a query while it waits. A WeakSet would be several times slower. */
@@ -44,7 +45,7 @@ export function installHooks(
       query,
       id: Symbol(),
       isFirst: !client.hasExecuted,
-      isInFactory: loads.enclosingLoadAtMs !== undefined,
+      loads: loads.enclosingLoads?.() ?? [],
       queuedAtMs: runtime.monotonicMs(),
       timeoutMs: Number(callTimeout || client.connectionParameters.query_timeout) || Infinity,
       send: () => submit.call(query, client.connection),

@@ -1,7 +1,13 @@
 /** The results of an attached driver, which stay in its process, and the test of whether one is still current. */
 import type { Runtime } from "../../base/runtime.ts";
-import { filterHashesOf, type Mention, witnessHashesOf } from "../analysis/dependencies.ts";
+import {
+  type Dependencies,
+  filterHashesOf,
+  type Mention,
+  witnessHashesOf,
+} from "../analysis/dependencies.ts";
 import type { Parameter } from "../analysis/operands.ts";
+import { uncomparedColumns } from "../changed-columns.ts";
 import type { Tags } from "../tags.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import { Clock } from "./clock.ts";
@@ -18,10 +24,9 @@ export interface Result {
   readonly analysis: Analysis | undefined;
 }
 
-interface Analysis {
+interface Analysis extends Pick<Dependencies, "mentions" | "tableNames"> {
   /** The fingerprint of the catalog under which the statement was analyzed. */
   readonly fingerprint: string;
-  readonly mentions: readonly Mention[];
   /** For each mention, the tags of each of its filters. */
   readonly filters: readonly (readonly (readonly string[])[])[];
   /** The latest count at which the result was current. */
@@ -63,14 +68,20 @@ export class LocalResults {
     key: string,
     result: Result,
     { tags, reading }: AttachedState,
-    mentions: readonly Mention[],
+    { mentions, tableNames }: Dependencies,
     parameters: readonly Parameter[],
   ): Result {
     const filters = mentions.map((mention) => {
       const known = filterHashesOf(mention, parameters);
       return (known.length > 0 ? known : [undefined]).map((hashes) => tags.ofRead(mention.table, hashes));
     });
-    const analysis = { fingerprint: reading.fingerprint, mentions, filters, checkedAt: result.loadedAt };
+    const analysis = {
+      fingerprint: reading.fingerprint,
+      mentions,
+      tableNames,
+      filters,
+      checkedAt: result.loadedAt,
+    };
     const sizeBytes = result.recording.sizeBytes + tagBytes * (filters.length + filters.flat(2).length);
     const analyzed = { ...result, analysis, sizeBytes };
     this.store.set(key, analyzed, false);
@@ -78,26 +89,32 @@ export class LocalResults {
   }
 
   /** Whether none of the changes that the process has read outdates an analyzed result. */
-  isCurrent({ analysis, recording }: Result, tags: Tags): boolean {
+  isCurrent(result: Result, tags: Tags): boolean {
+    const [{ analysis }, { clock }] = [result, this];
     if (analysis === undefined) return false;
-    const { clock } = this;
-    const { mentions, filters, checkedAt } = analysis;
-    const isUnaffected = (mention: Mention, i: number): boolean => {
-      const { table, control, output, witnesses } = mention;
-      const areFilteredOut = (columns: readonly string[]): boolean =>
-        filters[i]!.some((filter) => clock.isUnchanged(filter, checkedAt, columns));
-      const areNotShown = (): boolean =>
-        witnesses.some(({ column, field }) => {
-          const hashes = witnessHashesOf(column, recording.valuesOf(field));
-          return clock.isUnchanged(tags.ofRead(table, hashes), checkedAt, output);
-        });
-      return areFilteredOut(control) && (areFilteredOut(output) || areNotShown());
-    };
     const isCurrent =
-      checkedAt === clock.now ||
-      (clock.isUnchanged([tags.everything, tags.statements], checkedAt) && mentions.every(isUnaffected));
+      analysis.checkedAt === clock.now ||
+      (clock.isUnchanged([tags.everything, tags.statements], analysis.checkedAt) &&
+        analysis.mentions.every((mention, i) => this.#isUnaffected(result, i, mention, tags)));
     if (isCurrent) analysis.checkedAt = clock.now;
     return isCurrent;
+  }
+
+  /** Why an analyzed result isn't current, and the mention of the table that has changed. */
+  causeOf(result: Result, tags: Tags): { reason: string; mention?: Mention } {
+    const { mentions, checkedAt } = result.analysis!;
+    const i = mentions.findIndex((mention, i) => !this.#isUnaffected(result, i, mention, tags));
+    if (i === -1 || !this.clock.isUnchanged([tags.everything, tags.statements], checkedAt))
+      return { reason: "invalidated with all results" };
+    const mention = mentions[i]!;
+    const affects = (control: readonly string[], output: readonly string[]): boolean =>
+      !this.#isUnaffected(result, i, { ...mention, control, output }, tags);
+    if (affects([], []))
+      return { reason: `invalidated by an insert, delete or bulk change in ${mention.table}`, mention };
+    const column =
+      mention.control.find((name) => name !== uncomparedColumns && affects([name], [])) ??
+      mention.output.find((name) => name !== uncomparedColumns && affects([], [name]));
+    return { reason: `invalidated by an update of ${mention.table}${column ? `.${column}` : ""}`, mention };
   }
 
   recordHit(key: string, result: Result): void {
@@ -107,5 +124,17 @@ export class LocalResults {
   clear(): void {
     this.clock.reset();
     this.store.clear();
+  }
+
+  #isUnaffected({ analysis, recording }: Result, i: number, mention: Mention, tags: Tags): boolean {
+    const [{ table, control, output, witnesses }, { filters, checkedAt }] = [mention, analysis!];
+    const areFilteredOut = (columns: readonly string[]): boolean =>
+      filters[i]!.some((filter) => this.clock.isUnchanged(filter, checkedAt, columns));
+    const areNotShown = (): boolean =>
+      witnesses.some(({ column, field }) => {
+        const hashes = witnessHashesOf(column, recording.valuesOf(field));
+        return this.clock.isUnchanged(tags.ofRead(table, hashes), checkedAt, output);
+      });
+    return areFilteredOut(control) && (areFilteredOut(output) || areNotShown());
   }
 }

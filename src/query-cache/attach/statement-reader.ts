@@ -4,9 +4,12 @@ import type { Runtime } from "../../base/runtime.ts";
 import { rolesSql } from "../analysis/definitions-sql.ts";
 import type { Parameter } from "../analysis/operands.ts";
 import { mayBeRelativeTime, relativeTimeRefusal } from "../analysis/relative-time.ts";
+import { lacksTriggers } from "../coverage.ts";
 import { type Freshness, slowError } from "../freshness.ts";
 import type { QueryWarnings } from "../query-warnings.ts";
+import { RecentMap } from "../recent-map.ts";
 import type { Signals } from "../signals.ts";
+import type { Savings } from "../statistics/savings.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import type { Budget } from "./budget.ts";
 import type { ClientSession } from "./client-session.ts";
@@ -15,7 +18,6 @@ import { digestOf } from "./digest.ts";
 import type { Call } from "./hooks.ts";
 import type { IoTurn } from "./io-turn.ts";
 import type { LocalResults, Result } from "./local-results.ts";
-import { RecentMap } from "./recent-map.ts";
 import { Recording } from "./recorded-result.ts";
 import { lengthMax, type Statement, type Statements } from "./statements.ts";
 
@@ -42,6 +44,9 @@ export interface ReaderParts {
   readonly budget: Budget;
   readonly warnings: QueryWarnings;
   readonly turn: IoTurn;
+  readonly savings: Savings;
+  /** Called before a statement is sent because its tables lack triggers. Returns what it must wait for. */
+  onUnwatched(read: StatementRead): Promise<void> | undefined;
 }
 
 /** A result, or the circumstances under which to store one. */
@@ -50,6 +55,8 @@ interface Lookup {
   readonly context: Context;
   readonly key: string;
   readonly result: Result | undefined;
+  /** The result that was found instead. */
+  readonly outdated: Result | undefined;
 }
 
 /** A read waits no longer than this, nor for more than a quarter of its `query_timeout`. */
@@ -64,7 +71,6 @@ const overBudget = "writes are too frequent for its hits to pay";
 const neverRepeats = "its recent calls had no hits";
 
 export class StatementReader {
-  hits = 0;
   readonly #parts: ReaderParts;
   readonly #runtime: Runtime;
   /** The shapes that a context's role is known to be allowed to execute, under one version of the catalog. */
@@ -97,24 +103,37 @@ export class StatementReader {
     const wantsResult = stats.wantsResult();
     if (wantsResult || results.store.get(session.context.lastId + id) !== undefined)
       void this.#readThroughCache({ ...read, id, wantsResult, isInBudget: needsWork });
-    else send(read, stats.reason ?? neverRepeats);
+    else this.refuse(read, stats.reason ?? neverRepeats);
+  }
+
+  /** Sends the statement uncached. */
+  refuse(read: StatementRead, reason: string): void {
+    const waiting = lacksTriggers(reason) ? this.#parts.onUnwatched(read) : undefined;
+    if (waiting === undefined) send(read, reason);
+    else void waiting.then(() => send(read, reason));
   }
 
   async #readThroughCache(read: AdmittedRead): Promise<void> {
     const { call, session, statement } = read;
     const { stats } = statement;
+    const { turn, results, budget, savings } = this.#parts;
+    await turn.next();
     const startMs = this.#runtime.monotonicMs();
-    await this.#parts.turn.next();
     const found = await this.#lookUp(read).catch(() => "its analysis has failed");
-    if (typeof found === "string") return send(read, found);
+    if (typeof found === "string" || found.result === undefined) {
+      const isStored = typeof found !== "string" && read.wantsResult;
+      savings.recordMiss(stats.tableNames, this.#runtime.monotonicMs() - startMs, isStored);
+      if (typeof found === "string") return this.refuse(read, found);
+      return isStored ? await this.#load(read, found) : send(read, this.#causeOf(found), false);
+    }
     const { context, key, result } = found;
-    if (result === undefined) return read.wantsResult ? await this.#load(read, found) : send(read);
-    this.#parts.results.recordHit(key, result);
-    this.#parts.budget.recordHit(stats.time.ms);
+    results.recordHit(key, result);
+    budget.recordHit(stats.time.ms);
     const ping = session.isPending(call) ? session.keepAlive.beforeHit(context.keepAliveMs) : undefined;
     if (ping !== undefined) await ping;
-    this.hits++;
-    stats.recordHit(this.#runtime.monotonicMs() - startMs);
+    const savedMs = stats.time.ms - (this.#runtime.monotonicMs() - startMs);
+    stats.recordHit(savedMs);
+    savings.recordHit(result.analysis!.tableNames, savedMs);
     // Like a reply from the server, a hit lets the event loop run.
     this.#runtime.soon(() => {
       if (!session.isPending(call)) return;
@@ -164,15 +183,20 @@ export class StatementReader {
       if (typeof plan === "string") return plan;
       if (plan !== undefined && plan.parameterCount !== parameters.length)
         return "it has the wrong number of parameters";
-      statement.stats.tables = plan?.tables ?? statement.stats.tables;
-      result &&= results.analyze(key, result, state, plan!.mentions, parameters);
+      if (plan !== undefined)
+        [statement.stats.tables, statement.stats.tableNames] = [plan.tables, plan.tableNames];
+      result &&= results.analyze(key, result, state, plan!, parameters);
     }
-    return {
-      state,
-      context,
-      key,
-      result: result && results.isCurrent(result, state.tags) ? result : undefined,
-    };
+    return result !== undefined && results.isCurrent(result, state.tags)
+      ? { state, context, key, result, outdated: undefined }
+      : { state, context, key, result: undefined, outdated: result };
+  }
+
+  #causeOf({ outdated, state }: Lookup): string {
+    if (outdated === undefined) return "first call";
+    const { reason, mention } = this.#parts.results.causeOf(outdated, state.tags);
+    if (mention !== undefined) this.#parts.savings.recordInvalidation(mention.table, mention.unwatched);
+    return reason;
   }
 
   #waitMsOf({ call, statement }: StatementRead, neededMs: number, hasResult: boolean): number {
@@ -188,7 +212,8 @@ export class StatementReader {
   }
 
   /** Executes a miss, and stores its result. */
-  async #load(read: AdmittedRead, { state, context, key }: Lookup): Promise<void> {
+  async #load(read: AdmittedRead, lookup: Lookup): Promise<void> {
+    const { state, context, key } = lookup;
     const { call, session, statement, parameters } = read;
     const { results, budget, freshness } = this.#parts;
     const { stats } = statement;
@@ -202,31 +227,38 @@ export class StatementReader {
     // Catch-ups miss a role that is granted and revoked between two of them, so a shape must succeed once with the roles they saw.
     const permission = statement.shapeId + context.id + state.reading.fingerprint;
     const checksRoles = this.#permitted.get(permission) === undefined;
-    const [loadedAt, recording] = [results.clock.now, new Recording(stats.columns)];
-    stats.reason = undefined;
+    const [loadedAt, recording] = [results.clock.now, new Recording(statement.latest.columns)];
+    const cause = this.#causeOf(lookup);
     session.startTiming(stats);
     const checkSql = `SELECT ${context.check.sql}${checksRoles ? `, ${rolesSql}` : ""}`;
     const checked = await session.interceptor.record(checkSql, statement.text, parameters, recording);
-    if (checked === undefined) return;
     if (checked === "unsent") {
       session.context.distrust();
-      send(read, unreadable);
-    } else if (checksRoles && checked[1] !== state.definitions.roles) freshness.expire();
+      return send(read, unreadable);
+    }
+    let refusal: string | undefined;
+    if (checked === undefined) return stats.recordMiss(cause, false);
+    if (checksRoles && checked[1] !== state.definitions.roles) freshness.expire();
     else if (checked[0] !== context.check.expected) session.context.forget();
     else {
       this.#permitted.set(permission, true);
       budget.recordMiss();
-      stats.columns = recording.columns;
-      stats.reason = results.add(key, recording, loadedAt);
+      statement.latest.columns = recording.columns;
+      refusal = results.add(key, recording, loadedAt);
     }
+    stats.recordMiss(refusal ?? cause, refusal !== undefined);
   }
 }
 
 /** Sends the statement uncached, with the parameters as serialized earlier: the application may have mutated them since. */
-function send({ call, session, statement: { stats }, parameters }: StatementRead, reason?: string): void {
+function send(
+  { call, session, statement: { stats }, parameters }: StatementRead,
+  reason: string,
+  isRefusal = true,
+): void {
   if (!session.isPending(call)) return;
   const { values } = call.query;
-  stats.reason = reason;
+  stats.recordMiss(reason, isRefusal);
   session.startTiming(stats);
   call.query.values = parameters;
   call.send();

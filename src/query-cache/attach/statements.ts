@@ -8,11 +8,12 @@ import { areOnlyAliases, withNumberedNames } from "../analysis/random-aliases.ts
 import { shapeOf } from "../analysis/shape.ts";
 import { commandOf, skim } from "../analysis/skim.ts";
 import { Syntax } from "../analysis/syntax.ts";
+import { RecentMap } from "../recent-map.ts";
+import { ShapeStats } from "../statistics/shape-stats.ts";
 import type { AttachedState } from "./attached-follower.ts";
 import type { Context } from "./context.ts";
 import { digestOf } from "./digest.ts";
-import { RecentMap } from "./recent-map.ts";
-import { ShapeStats } from "./shape-stats.ts";
+import type { Columns } from "./recorded-result.ts";
 
 export interface Statement {
   readonly text: string;
@@ -21,9 +22,11 @@ export interface Statement {
   readonly shapeId: string;
   readonly syntax: Syntax;
   readonly stats: ShapeStats;
+  /** The columns of the shape's latest stored result. */
+  readonly latest: { columns: Columns };
 }
 
-type KnownShape = Pick<Statement, "shapeId" | "syntax" | "stats">;
+type KnownShape = Pick<Statement, "shapeId" | "syntax" | "stats" | "latest">;
 
 /** The maximum length in characters of a cached statement, and separately of its parameters. */
 export const lengthMax = 100_000;
@@ -117,7 +120,7 @@ export class Statements {
       const syntax = new Syntax(tree);
       if (tree === undefined) key = id;
       const shown = syntax.isQuery ? abridge(shape.text) : firstWordOf(shape.text);
-      known = this.#shapes.set(key, { shapeId: key, syntax, stats: new ShapeStats(ownString(shown)) });
+      known = this.#shapes.set(key, newShape(key, syntax, ownString(shown)));
     }
     this.#shapeKeys.set(id, key);
     return known;
@@ -126,11 +129,13 @@ export class Statements {
   /** The statistics are shared by all such statements with the same first word, but `syntax` isn't kept. */
   #unparsed(text: string, syntax: Syntax): Statement {
     const id = ownString(firstWordOf(text));
-    const known =
-      this.#shapes.get(id) ??
-      this.#shapes.set(id, { shapeId: id, syntax: new Syntax(undefined), stats: new ShapeStats(id) });
+    const known = this.#shapes.get(id) ?? this.#shapes.set(id, newShape(id, new Syntax(undefined), id));
     return { ...known, text, id, syntax };
   }
+}
+
+function newShape(shapeId: string, syntax: Syntax, shown: string): KnownShape {
+  return { shapeId, syntax, stats: new ShapeStats(shown), latest: { columns: [] } };
 }
 
 /** Shortens a shape in the middle, because the statements of an ORM differ only after their long lists of columns. */

@@ -11,17 +11,19 @@ import { ChangeLog } from "../change-log.ts";
 import { closedError, Database } from "../database.ts";
 import { type CatchUpState, Follower } from "../follower.ts";
 import { Freshness } from "../freshness.ts";
+import { AutoInstaller } from "../install/auto-installer.ts";
 import { install, uninstall } from "../install/install.ts";
 import { Objects } from "../objects.ts";
 import { QueryReader } from "../query-reader.ts";
 import { bypassWarning, QueryWarnings } from "../query-warnings.ts";
 import { SharedPosition } from "../shared-position.ts";
 import { Signals, SignalWatcher } from "../signals.ts";
-import type { WatchedTables } from "../tables.ts";
+import { isAuto, type TableChoice, type WatchedTables } from "../tables.ts";
+import { advisorOf } from "./advisor.ts";
 
 interface Settings {
   readonly target: PostgresTarget;
-  readonly tables: WatchedTables;
+  readonly tables: TableChoice;
   readonly maxLagMs: number;
   readonly sizeBytesMax: number;
 }
@@ -33,7 +35,7 @@ export class QueryEngine {
   /** Equal for engines that can replace each other. They may belong to different copies of one release. */
   readonly id: string | undefined;
   readonly target: PostgresTarget;
-  readonly tables: WatchedTables;
+  readonly tables: TableChoice;
   readonly backend: QueryBackend<Cache>;
   readonly objects: Objects;
   readonly database: Database;
@@ -46,6 +48,7 @@ export class QueryEngine {
   readonly freshness: Freshness<CatchUpState | RingcacheError>;
   readonly warnings: QueryWarnings;
   readonly reader: QueryReader;
+  readonly installer: AutoInstaller | undefined;
   isClosed = false;
   readonly #runtime: Runtime;
   /** The open query caches, each with whether it has attached a driver. */
@@ -77,7 +80,9 @@ export class QueryEngine {
     this.signals = new Signals(backend, this.log, target.schema);
     this.maxLagMs = maxLagMs;
     this.sizeBytesMax = sizeBytesMax;
-    this.warnings = new QueryWarnings(backend.host, target.location);
+    this.warnings = new QueryWarnings(backend.host, target.location, isAuto(tables));
+    const installer = isAuto(tables) ? new AutoInstaller(this, tables, this.#runtime) : undefined;
+    this.installer = installer;
     this.follower = new Follower(this, new SharedPosition(backend));
     const watcher = new SignalWatcher(this.signals, {
       rows: () => this.freshness.suspend("rows"),
@@ -85,6 +90,9 @@ export class QueryEngine {
     });
     this.freshness = new Freshness(this.follower, watcher, this.#runtime, maxLagMs);
     this.reader = new QueryReader(backend, this.freshness, this.warnings);
+    // A batching ORM can run a factory's statement in any async context. Its hit must reflect the commits that precede the factory.
+    this.reader.onLoad = () => this.#attachment?.freshness.suspend("rows");
+    this.reader.onUnwatched = installer && ((sqlName) => installer.requestForReads(sqlName));
     backend.host.queryCaches.add(this);
   }
 
@@ -106,8 +114,8 @@ export class QueryEngine {
     return keptAlive(this.#runtime, this.#sync());
   }
 
-  install(): Promise<void> {
-    return this.#runDdl((database) => install(database, this.objects, this.tables, this.warnings));
+  install(tables: WatchedTables): Promise<void> {
+    return this.#runDdl((database) => install(database, this.objects, tables, this.warnings));
   }
 
   uninstall(sql: string): Promise<void> {
@@ -125,7 +133,10 @@ export class QueryEngine {
       used.reduce((sum, { follower }) => sum + follower[figure], 0);
     const coverage = state instanceof Error ? undefined : state?.coverage;
     const errors = state instanceof Error ? [state] : (coverage?.gaps.map(({ error }) => error) ?? []);
+    const isUnexpected = (problem: string): boolean => !this.warnings.isExpected(problem);
+    const { attached, results, tables, statements, ...answer } = attachment?.status(advisorOf(this)) ?? {};
     return {
+      ...answer,
       database: this.target.location,
       ...(state !== undefined && { lag_ms: Math.round(lagMs) }),
       invalidations: total("invalidations"),
@@ -133,8 +144,10 @@ export class QueryEngine {
       bypassed_reads: this.warnings.bypassedReads,
       warnings: (failure === undefined ? errors : [failure])
         .map(({ message }) => bypassWarning(message))
-        .concat(coverage?.warnings ?? [], this.#attachment?.warnings ?? []),
-      ...this.#attachment?.status(),
+        .concat(coverage?.warnings ?? [], attachment?.warnings ?? [])
+        .filter(isUnexpected)
+        .concat(this.installer?.problems.warnings ?? [], this.reader.factories.warnings),
+      ...(attachment && { attached, results, tables, statements }),
     };
   }
 
@@ -147,6 +160,7 @@ export class QueryEngine {
   close(): Promise<void> {
     this.isClosed = true;
     this.#attachment?.close();
+    this.installer?.close();
     this.backend.host.queryCaches.delete(this);
     return keptAlive(this.#runtime, this.database.close());
   }

@@ -8,6 +8,8 @@ import { hashesSql, triggerBodySql } from "./trigger-sql.ts";
 
 /** Marks a schema that `uninstall` may drop. */
 const schemaComment = "Created for ringcache/postgres";
+/** Marks the triggers that `except` may remove. */
+const autoComment = "Added automatically by ringcache/postgres";
 /** An advisory lock that serializes concurrent installs and uninstalls. The key is arbitrary. */
 const installLockSql = "PERFORM pg_advisory_xact_lock(1919512167, 1);";
 
@@ -17,8 +19,11 @@ const planned =
 /**
  * Locks the tables of the query `locks`, which has the columns `relation` and `mode`. Writers queue behind a waiting lock, so
  * each attempt takes at most 500 ms. That is also less than the default `deadlock_timeout`, which could abort a writer.
+ * With 0 attempts, it doesn't wait at all.
  */
 function lockAll(locks: string, attempts = 10): string {
+  if (attempts === 0)
+    return `FOR item IN ${locks} LOOP EXECUTE format('LOCK ONLY %s IN %s MODE NOWAIT', item.relation, item.mode); END LOOP;`;
   return `DECLARE usual_timeout text := current_setting('lock_timeout'); deadline timestamptz; wanted record;
   BEGIN
     FOR attempt IN 1..${attempts} LOOP
@@ -59,6 +64,28 @@ export function upgradeSql(objects: Objects, tables: readonly WatchedTable[]): s
   return block(`${setNewOwner(objects)} ${upgrade(objects, tables, 1)}`);
 }
 
+/** Adds or upgrades the triggers of one table without waiting for its lock. */
+export function autoInstallSql(objects: Objects, sqlName: string, role: string, isMarked: boolean): string {
+  const tables = [{ sqlName, hasSchema: true, columns: undefined }];
+  const mark = `COMMENT ON TRIGGER "${triggerPrefixOf(objects)}insert" ON ${sqlName} IS '${autoComment}'`;
+  return (
+    block(`${addMissing(objects, tables, role, 0)} ${upgrade(objects, tables, 0)}`) + (isMarked ? mark : "")
+  );
+}
+
+/** Lists as JSON the OIDs of the tables with triggers: those that the role owns, and those that `"auto"` hasn't marked. */
+export function ownershipSql({ triggerFunctions }: Objects): string {
+  return `WITH tables AS (SELECT tgrelid AS oid, bool_or(obj_description(oid, 'pg_trigger') = '${autoComment}') AS is_marked
+      FROM pg_trigger WHERE tgfoid IN (${triggerFunctions}) AND tgrelid NOT IN (SELECT inhrelid FROM pg_inherits) GROUP BY tgrelid)
+    SELECT to_json(ARRAY(SELECT oid::text FROM tables WHERE is_marked IS NULL OR NOT is_marked)) AS manual,
+      to_json(ARRAY(SELECT oid::text FROM tables JOIN pg_class USING (oid)
+        WHERE pg_has_role(relowner, 'USAGE') AND has_schema_privilege(relnamespace, 'USAGE'))) AS own`;
+}
+
+function triggerPrefixOf({ schema }: Objects): string {
+  return `${schema.slice(0, 50)}_log_`;
+}
+
 function block(statements: string): string {
   return `DO $ringcache$
 DECLARE plan jsonb; step record; item record; body text; routine text; new_owner regrole;
@@ -69,10 +96,15 @@ END $ringcache$;
 `;
 }
 
-function addMissing(objects: Objects, tables: readonly WatchedTable[], role: string): string {
+function addMissing(
+  objects: Objects,
+  tables: readonly WatchedTable[],
+  role: string,
+  attempts?: number,
+): string {
   return `${ensureLog(objects, role)}
   plan := ${planSql(objects, tables, false)};
-  ${lockAll(`SELECT * FROM ${planned}`)}
+  ${lockAll(`SELECT * FROM ${planned}`, attempts)}
   ${replaceTriggers(objects, planned)}`;
 }
 
@@ -145,7 +177,7 @@ function ensureTriggerFunction(objects: Objects): string {
 
 /** A trigger with transition tables can have only one event. ENABLE ALWAYS also covers `session_replication_role = replica`. */
 function replaceTriggers(objects: Objects, steps: string): string {
-  const { schema, triggerFunctions } = objects;
+  const { triggerFunctions } = objects;
   return `FOR step IN SELECT * FROM ${steps} LOOP
     ${dropTriggers(`pg_trigger WHERE tgrelid = step.relation AND tgfoid IN (${triggerFunctions})`)}
     ${ensureTriggerFunction(objects)}
@@ -154,7 +186,7 @@ function replaceTriggers(objects: Objects, steps: string): string {
     LOOP
       EXECUTE format('CREATE TRIGGER %1$I AFTER %2$s ON %3$s %4$s FOR EACH STATEMENT EXECUTE FUNCTION %5$s(%6$L);
         ALTER TABLE ONLY %3$s ENABLE ALWAYS TRIGGER %1$I',
-        '${schema.slice(0, 50)}_log_' || item.column1, item.column1, step.relation, item.column2, routine, to_jsonb(step.columns));
+        '${triggerPrefixOf(objects)}' || item.column1, item.column1, step.relation, item.column2, routine, to_jsonb(step.columns));
     END LOOP;
   END LOOP;`;
 }
@@ -191,7 +223,11 @@ END $ringcache$;
 }
 
 /** Removes the triggers of these tables and their members, and the functions that no other table uses. */
-export function uninstallTablesSql({ triggerFunctions }: Objects, sqlNames: readonly string[]): string {
+export function uninstallTablesSql(
+  { triggerFunctions }: Objects,
+  sqlNames: readonly string[],
+  attempts?: number,
+): string {
   const triggers = "pg_trigger WHERE oid = ANY (unwanted)";
   return `DO $ringcache$
 DECLARE unwanted oid[]; item record;
@@ -200,7 +236,7 @@ BEGIN
   WITH RECURSIVE members (oid) AS (SELECT unnest(${textArray(sqlNames)})::regclass::oid
     UNION SELECT inhrelid FROM members JOIN pg_inherits ON inhparent = oid)
   SELECT array_agg(oid) INTO unwanted FROM pg_trigger WHERE tgrelid IN (TABLE members) AND tgfoid IN (${triggerFunctions});
-  ${lockAll(`SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode FROM ${triggers}`)}
+  ${lockAll(`SELECT DISTINCT tgrelid::regclass AS relation, 'ACCESS EXCLUSIVE' AS mode FROM ${triggers}`, attempts)}
   ${dropTriggers(triggers)}
 END $ringcache$;
 `;

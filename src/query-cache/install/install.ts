@@ -52,12 +52,21 @@ export async function install(
       `Updates invalidate more results than necessary, because install() couldn't upgrade the triggers: ${message}`,
     ),
   );
-  // The role may not be allowed to read the settings of others.
-  const { limits } = (await database.query(tempFileLimitsSql).catch(() => undefined)) ?? {};
-  if (limits)
+  const limits = await tempFileLimitsOf(database).catch(() => undefined);
+  if (limits !== undefined)
     warnings.degraded(
       `A write to a watched table fails if its old and new rows exceed temp_file_limit (${limits}), because PostgreSQL copies them for the triggers: write in batches, or raise the limit`,
     );
+}
+
+/** Undefined if there are none. */
+export async function tempFileLimitsOf(database: Database): Promise<string | undefined> {
+  const row = await database.query(tempFileLimitsSql).catch((error: unknown) => {
+    // The role may not be allowed to read the settings of others.
+    if (!isDenied(error)) throw error;
+    return database.query("SELECT nullif(current_setting('temp_file_limit'), '-1') AS limits");
+  });
+  return row!.limits ?? undefined;
 }
 
 /** Each table has its own transaction, so that it is locked only briefly, and a busy one doesn't hold up the others. */

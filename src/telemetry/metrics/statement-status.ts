@@ -24,7 +24,7 @@ export interface TableStatus {
   readonly hits: number;
   /** The statements in the change log, from all writers. Every process counts the same ones. */
   readonly writes: number;
-  /** Its share of the time that hits have saved, minus its misses, triggers and waits. Negative if it costs time. */
+  /** What the hits of those statements have saved, minus their misses and its triggers and waits. Negative if it costs time. */
   readonly net_saved_ms: number;
   /** The part of those costs that is estimated from `writes`. */
   readonly trigger_ms: number;

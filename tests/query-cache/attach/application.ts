@@ -37,13 +37,13 @@ export function liftBudget() {
 /** By default it catches up only after a signal or a reply that reveals a commit. It has no budget. */
 export async function attach(
   shop: { cache: Cache; urlFor(): string },
-  options: Partial<QueryCacheOptions<Tables | TableNames>> = {},
+  options: Partial<QueryCacheOptions<Tables | TableNames | "auto">> = {},
   pg = copyOfPg(),
 ) {
   liftBudget();
   const defaults = { url: ofNewProcess(shop.urlFor()), tables: ["products", "categories"], maxLag: "1h" };
   const queries = queryCache(shop.cache, { ...defaults, ...options } as QueryCacheOptions);
-  await queries.install();
+  if (options.tables !== "auto") await queries.install();
   await queries.attach(pg);
   const connect = async (config: Pg.ClientConfig = {}) => {
     const client = new pg.Client({ connectionString: shop.urlFor(), ...config }).on("error", () => {});

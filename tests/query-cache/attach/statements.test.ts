@@ -295,6 +295,7 @@ test("the status groups statements by shape, and shows no literal, parameter or 
     hit_rate: 2 / calls,
     saved_ms: expect.any(Number),
     tables: ["public.products (id)"],
+    misses: expect.objectContaining({ "first call": expect.any(Number) }),
   });
   expect(calls).toBeGreaterThanOrEqual(23);
 });

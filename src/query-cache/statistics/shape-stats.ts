@@ -1,25 +1,25 @@
 import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { FastTime } from "./fast-time.ts";
-import type { Columns } from "./recorded-result.ts";
+import { rounded } from "./savings.ts";
 
 /** After this many calls without a hit, a shape stores only one result in `sampledCalls`, until its next hit. */
 const callsWithoutHitMax = 256;
 const sampledCalls = 16;
+const missReasonsMax = 12;
 
 export class ShapeStats {
   calls = 0;
+  /** The tables of the latest analysis: as `status` shows them, and only their names. */
   tables: readonly string[] = [];
+  tableNames: readonly string[] = [];
   /** Why the latest call couldn't use the cache. */
   reason: string | undefined;
   readonly time: FastTime = new FastTime();
-  /** The columns of the latest stored result. */
-  columns: Columns = [];
   readonly #statement: string;
+  readonly #misses = new Map<string, number>();
   #callsWithoutHit = 0;
   #hits = 0;
-  #hitsMs = 0;
-  #executions = 0;
-  #executionsMs = 0;
+  #savedMs = 0;
 
   constructor(statement: string) {
     this.#statement = statement;
@@ -34,29 +34,31 @@ export class ShapeStats {
     );
   }
 
-  recordExecution(durationMs: number): void {
-    this.time.record(durationMs);
-    this.#executions++;
-    this.#executionsMs += durationMs;
-  }
-
-  recordHit(durationMs: number): void {
+  recordHit(savedMs: number): void {
     this.#hits++;
     this.#callsWithoutHit = 0;
     this.reason = undefined;
-    this.#hitsMs += durationMs;
+    this.#savedMs += savedMs;
+  }
+
+  /** Counts a call that goes to the database: because it can't use the cache, or else because it has no current result. */
+  recordMiss(why: string, isRefusal: boolean): void {
+    const misses = this.#misses;
+    const key = misses.has(why) || misses.size < missReasonsMax ? why : "other reasons";
+    misses.set(key, (misses.get(key) ?? 0) + 1);
+    this.reason = isRefusal ? why : undefined;
   }
 
   status(): StatementStatus {
-    const meanMs = this.#executionsMs / (this.#executions || 1);
     return {
       statement: this.#statement,
       calls: this.calls,
       hits: this.#hits,
       hit_rate: this.#hits / this.calls,
-      saved_ms: Math.max(0, Math.round((this.#hits * meanMs - this.#hitsMs) * 10) / 10),
+      saved_ms: Math.max(0, rounded(this.#savedMs)),
       tables: this.tables,
       ...(this.reason !== undefined && { reason: this.reason }),
+      misses: Object.fromEntries([...this.#misses].sort(([, a], [, b]) => b - a)),
     };
   }
 }

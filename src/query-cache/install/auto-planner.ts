@@ -1,0 +1,179 @@
+/** Decides which tables get, keep or lose their triggers with `tables: "auto"`. */
+import type { CatalogTable } from "../catalog-sql.ts";
+import { ChangeLog } from "../change-log.ts";
+import { obstacleOf } from "../coverage.ts";
+import type { Database } from "../database.ts";
+import type { Objects } from "../objects.ts";
+import { missingGrantsOf } from "../privileges.ts";
+import { type AutoTables, isExcepted, keyColumnsOf } from "../tables.ts";
+import type { AutoProblems } from "./auto-problems.ts";
+import { tempFileLimitsOf } from "./install.ts";
+import { autoInstallSql, ownershipSql, uninstallTablesSql } from "./install-sql.ts";
+import { outdatedSql } from "./plan-sql.ts";
+
+/** The tables of one statement, which need triggers only if all can have them, or one table that `reads` names. */
+export interface TableRequest {
+  readonly sqlNames: readonly string[];
+  readonly isInReads: boolean;
+}
+
+/** One transaction. */
+interface Step {
+  readonly table: string;
+  readonly sql: string;
+  onDone?(): void;
+}
+
+/** Each table adds about 0.2 ms to a check of the catalog. */
+export const tablesMax = 500;
+
+export class AutoPlanner {
+  readonly #objects: Objects;
+  readonly #auto: AutoTables;
+  readonly #problems: AutoProblems;
+  /** The tables that the role may not alter. */
+  readonly #denied = new Map<string, CatalogTable>();
+  /** A process removes a table's triggers only once, so that two applications don't keep undoing each other's work. */
+  readonly #removed = new Set<string>();
+  /** The excepted tables that had triggers in the last plan. */
+  #excepted: readonly CatalogTable[] = [];
+
+  constructor(objects: Objects, auto: AutoTables, problems: AutoProblems) {
+    this.#objects = objects;
+    this.#auto = auto;
+    this.#problems = problems;
+  }
+
+  /** `isBehind`: another process has already installed triggers that this one has asked for. */
+  async plan(
+    database: Database,
+    requests: readonly TableRequest[],
+  ): Promise<{ steps: Step[]; isBehind: boolean }> {
+    const objects = this.#objects;
+    const sqlNames = requests.flatMap((request) => request.sqlNames);
+    const catalog = await new ChangeLog(database, objects, keyColumnsOf(sqlNames)).describe();
+    const { own, manual } = (await database.query(ownershipSql(objects)))!;
+    const isIn = (oids: string, { members }: CatalogTable): boolean =>
+      members.some((oid) => oids.includes(`"${oid}"`));
+    const logged = catalog.filter(({ untracked, obstacle }) => untracked === null && obstacle === null);
+    const excepted = logged.filter((table) => isExcepted(this.#auto, table));
+    const watched = logged.filter((table) => !excepted.includes(table));
+    for (const { name } of watched) this.#clear(name);
+    for (const { name } of this.#excepted) this.#clear(name);
+    this.#excepted = excepted;
+    for (const table of excepted)
+      this.#problems.advice.set(
+        table.name,
+        `it is in except but has triggers: run ${callOf("uninstall", [table])}`,
+      );
+    const wanted = new Set(requests.flatMap((request) => this.#tablesOf(request, catalog)));
+    const missing = [...wanted].filter((table) => !watched.includes(table));
+    const added = await this.#allowed(database, this.#withinLimit(missing, watched.length));
+    const outdated = await this.#outdated(
+      database,
+      watched.filter((table) => isIn(own!, table)),
+    );
+    const removed = excepted.filter(
+      (table) => isIn(own!, table) && !isIn(manual!, table) && !this.#removed.has(table.name),
+    );
+    const steps = [
+      ...[...added, ...outdated].map((table) => ({
+        table: table.name,
+        sql: autoInstallSql(objects, table.name, database.target.user, !isIn(manual!, table)),
+      })),
+      ...removed.map(({ name }) => ({
+        table: name,
+        sql: uninstallTablesSql(objects, [name], 0),
+        onDone: () => void this.#removed.add(name),
+      })),
+    ];
+    return { steps, isBehind: missing.length < wanted.size };
+  }
+
+  #tablesOf({ sqlNames, isInReads }: TableRequest, catalog: readonly CatalogTable[]): CatalogTable[] {
+    const tables = sqlNames.map((name) => catalog.find(({ requested_as }) => requested_as.includes(name)));
+    const obstacle = tables.map((table) => this.#obstacleOf(table, isInReads)).find(Boolean);
+    const [name] = sqlNames as [string];
+    if (obstacle === undefined) this.#problems.clear(name);
+    else if (isInReads)
+      this.#problems.warn(name, `Results whose reads name ${name} aren't cached, because it ${obstacle}`);
+    return obstacle === undefined ? (tables as CatalogTable[]) : [];
+  }
+
+  #obstacleOf(table: CatalogTable | undefined, isInReads: boolean): string | undefined {
+    if (table === undefined) return "doesn't exist: check its schema and letter case";
+    if (isExcepted(this.#auto, table)) return "is in except";
+    if (/^(pg_|information_schema$)/.test(table.schema) || table.relation.startsWith("ringcache_"))
+      return "is a system table";
+    return table.has_row_security && !isInReads ? "has row-level security" : obstacleOf(table);
+  }
+
+  #withinLimit(tables: readonly CatalogTable[], watchedCount: number): CatalogTable[] {
+    if (tables.length > 0 && watchedCount + tables.length > tablesMax)
+      this.#problems.warn(
+        "count",
+        `tables: "auto" has reached its limit of ${tablesMax} tables: add the least useful ones to except`,
+      );
+    return tables.slice(0, Math.max(0, tablesMax - watchedCount));
+  }
+
+  /** Those of the tables that may get triggers. The others get advice. */
+  async #allowed(database: Database, tables: CatalogTable[]): Promise<CatalogTable[]> {
+    if (tables.length === 0) return [];
+    const limits = await tempFileLimitsOf(database);
+    if (limits === undefined) {
+      this.#problems.clear("limit");
+      return await this.#permitted(database, tables);
+    }
+    for (const table of tables)
+      this.#problems.advice.set(
+        table.name,
+        `if its writes stay below temp_file_limit, run ${callOf("install", [table])}`,
+      );
+    this.#problems.warn(
+      "limit",
+      `No triggers are added automatically, because they could make a large write exceed temp_file_limit (${limits}): remove that limit, or run ${callOf("install", tables)}`,
+    );
+    return [];
+  }
+
+  /** Checks the privileges first, because each failed attempt would be an error in the server's log. */
+  async #permitted(database: Database, tables: CatalogTable[]): Promise<CatalogTable[]> {
+    const grantsOf = (some: readonly CatalogTable[]): Promise<string | undefined> =>
+      missingGrantsOf(database, this.#objects, {
+        sqlNames: [],
+        altered: some.flatMap(({ members }) => members),
+      });
+    for (const { name } of tables) this.#clear(name);
+    if ((await grantsOf(tables)) === undefined) return tables;
+    for (const table of tables) {
+      const grants = await grantsOf([table]);
+      if (grants === undefined) continue;
+      this.#denied.set(table.name, table);
+      this.#problems.advice.set(table.name, `the role needs: ${grants}`);
+    }
+    const denied = [...this.#denied.values()];
+    this.#problems.warn(
+      "denied",
+      `Queries run without the cache, because the role may not add triggers. Put ${callOf("installSql", denied)} into a migration, or run this as an administrator: ${await grantsOf(denied)}`,
+    );
+    return tables.filter(({ name }) => !this.#denied.has(name));
+  }
+
+  /** The tables whose triggers predate a column, a key or a release. */
+  async #outdated(database: Database, tables: readonly CatalogTable[]): Promise<CatalogTable[]> {
+    if (tables.length === 0) return [];
+    const sql = outdatedSql(this.#objects, [...keyColumnsOf(tables.map(({ name }) => name)).values()]);
+    const names = JSON.parse((await database.query(sql))!.json!) as string[];
+    return tables.filter(({ name }) => names.includes(name));
+  }
+
+  #clear(table: string): void {
+    this.#problems.clear(table);
+    if (this.#denied.delete(table) && this.#denied.size === 0) this.#problems.clear("denied");
+  }
+}
+
+function callOf(method: string, tables: readonly CatalogTable[]): string {
+  return `queries.${method}(${JSON.stringify(tables.map(({ name }) => name))})`;
+}

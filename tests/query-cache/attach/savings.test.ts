@@ -1,0 +1,93 @@
+import { expect, test } from "vitest";
+import { useServer } from "../shop.ts";
+import { type Application, attach, bySeven } from "./application.ts";
+
+const { empty } = useServer();
+
+const rowOf = (app: Application, name: string) =>
+  app.queries.status().tables!.find(({ table }) => table === `public.${name}`)!;
+const missesOf = (app: Application, start: string) =>
+  app.queries.status().statements!.find(({ statement }) => statement.startsWith(start))!.misses!;
+
+test("the status begins with the share of all statements that hit, and the time saved net of every cost", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const slow = "SELECT count(*) FROM products, generate_series(1, 200000)";
+  await app.cached(slow);
+  for (let i = 0; i < 3; i++) await app.rows("UPDATE categories SET name = name || '!'");
+  await shop.sql("UPDATE categories SET name = 'foreign'");
+  await app.queries.sync();
+
+  const status = app.queries.status();
+  const { attached, time } = status as Required<typeof status>;
+  expect(Object.keys(status).slice(0, 2)).toEqual(["hit_rate", "net_saved_ms"]);
+  expect(status.hit_rate).toBe(attached.hits / attached.calls);
+  for (const term of Object.values(time)) expect(term).toBeGreaterThan(0);
+  expect(status.net_saved_ms).toBeCloseTo(time.saved_ms - time.miss_ms - time.trigger_ms - time.wait_ms, 0);
+  const [products, categories] = [rowOf(app, "products"), rowOf(app, "categories")];
+  expect(products).toMatchObject({ hits: attached.hits, writes: 0, trigger_ms: 0 });
+  expect(categories).toMatchObject({ hits: 0, writes: 4, trigger_ms: time.trigger_ms });
+  expect(categories.net_saved_ms).toBeCloseTo(-time.trigger_ms - time.wait_ms, 0);
+  expect(products.net_saved_ms).toBeLessThanOrEqual(time.saved_ms);
+  expect(products.net_saved_ms).toBeGreaterThan(time.saved_ms - time.miss_ms - 1);
+});
+
+test("every call that goes to the database has a reason, which names the table and column that have changed", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const joined = "SELECT name, price FROM products p JOIN categories c ON c.id = category_id WHERE p.id = 7";
+  await app.cached(joined);
+  for (const change of [
+    "UPDATE products SET price = 11 WHERE id = 7",
+    "UPDATE categories SET name = 'mate'",
+    "UPDATE products SET category_id = 2 WHERE id = 7",
+    "INSERT INTO categories VALUES (3)",
+  ]) {
+    await app.rows(change);
+    await app.cached(joined);
+  }
+  for (const sql of ["BEGIN", joined, "COMMIT"]) await app.rows(sql);
+
+  expect(missesOf(app, "SELECT name")).toMatchObject({
+    "first call": expect.any(Number),
+    "invalidated by an update of public.products.price": 1,
+    "invalidated by an update of public.categories.name": 1,
+    "invalidated by an update of public.products.category_id": 1,
+    "invalidated by an insert, delete or bulk change in public.categories": 1,
+    "it runs inside a transaction": 1,
+  });
+  for (const { calls, hits, misses } of app.queries.status().statements!)
+    expect(Object.values(misses!).reduce((sum, count) => sum + count, hits)).toBe(calls);
+});
+
+test.each([
+  ["auto", "add it to except"],
+  [["products"], 'remove it from tables, and run queries.uninstall(["public.products"])'],
+] as const)("with tables %j, a table that is mostly written gets the advice: %s", async (tables, advice) => {
+  const shop = await empty();
+  const app = await attach(shop, { tables });
+  await app.cached(bySeven);
+  expect(rowOf(app, "products").advice).toBeUndefined();
+  for (let i = 0; i < 1_000 && rowOf(app, "products").advice === undefined; i++) {
+    await app.rows("UPDATE products SET price = price + 1");
+    await app.rows(bySeven);
+  }
+  expect(rowOf(app, "products").advice).toBe(`its writes cost more than its hits save: ${advice}`);
+});
+
+test("the advice to watch a column can be followed, and then the results survive", async () => {
+  const shop = await empty();
+  await shop.sql(`CREATE TABLE posts (id serial PRIMARY KEY, slug text, is_public boolean, at date);
+    INSERT INTO posts VALUES (0, 'first', true, '2020-01-01')`);
+  const app = await attach(shop, { tables: "auto" });
+  const bySlug = "SELECT id FROM posts WHERE is_public = true AND at = '2020-01-01' AND slug = 'first'";
+  const insert = () => app.rows("INSERT INTO posts (slug) VALUES ('other')");
+  for (let i = 0; i < 12; i++) await app.cached(bySlug).then(insert);
+  console.log(app.queries.status().statements);
+  expect(rowOf(app, "posts").advice).toBe('watch slug: run queries.install({"public.posts":["slug"]})');
+
+  await app.queries.install({ "public.posts": ["slug"] });
+  await app.cached(bySlug).then(insert);
+  expect(await app.isHit(bySlug)).toBe(true);
+  expect(rowOf(app, "posts").advice ?? "").not.toContain("watch slug");
+});
