@@ -113,8 +113,12 @@ export class AutoInstaller {
   }
 
   /** Reports an error unless it is from an outage, a lock or concurrent DDL. */
-  #isPermanent({ cause, message }: RingcacheError, subject: string, key = ""): boolean {
-    if (/^(08|23505|25006|3F|40|42703|42P01|53|55P03|57|XX000|$)/.test(sqlStateOf(cause))) return false;
+  #isPermanent({ code, cause, message }: RingcacheError, subject: string, key = ""): boolean {
+    if (
+      code !== undefined &&
+      /^(08|23505|25006|3F|40|42703|42P01|53|55P03|57|XX000|$)/.test(sqlStateOf(cause))
+    )
+      return false;
     this.problems.warn(key, `${subject}: ${message}`);
     return true;
   }

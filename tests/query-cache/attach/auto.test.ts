@@ -172,9 +172,9 @@ test.each(["the SQL in the warning", "installSql in a migration"])(
     await repeatUntil(app, allCategories, () =>
       expect(adviceFor(app, "public.categories")).toContain("GRANT"),
     );
+    const both = expect.stringContaining('queries.installSql(["public.products","public.categories"])');
+    await vi.waitFor(() => expect(app.queries.status().warnings).toEqual([both]), patiently);
     expect(shop.warnings).toEqual([expect.stringContaining("the role may not add triggers")]);
-    const [current] = app.queries.status().warnings;
-    expect(current).toContain('queries.installSql(["public.products","public.categories"])');
 
     if (remedy.includes("warning")) await shop.admin(shop.warnings[0]!.split("administrator: ")[1]!);
     else await shop.sql(app.queries.installSql(["public.products", "public.categories"]));

@@ -83,7 +83,6 @@ test("the advice to watch a column can be followed, and then the results survive
   const bySlug = "SELECT id FROM posts WHERE is_public = true AND at = '2020-01-01' AND slug = 'first'";
   const insert = () => app.rows("INSERT INTO posts (slug) VALUES ('other')");
   for (let i = 0; i < 12; i++) await app.cached(bySlug).then(insert);
-  console.log(app.queries.status().statements);
   expect(rowOf(app, "posts").advice).toBe('watch slug: run queries.install({"public.posts":["slug"]})');
 
   await app.queries.install({ "public.posts": ["slug"] });
