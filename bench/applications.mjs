@@ -1,8 +1,8 @@
 /**
- * Vendure (TypeORM) and Payload (Drizzle) from npm, with and without `queries.attach(pg)`. Ratios are with over without.
+ * Vendure (TypeORM) and Payload (Drizzle) from npm, with and without the query cache. Ratios are with over without.
  *
  * Each side has two workers and its own PostgreSQL server with the same data, so the baseline has no triggers. The only
- * difference is `node --import applications/attach.mjs`. Both sides get the same requests, in alternating rounds. A
+ * difference is `--import ringcache/postgres/register`. Both sides get the same requests, in alternating rounds. A
  * round is therefore a number of requests, which only approximates `--seconds`. An error fails the run, and so does a
  * response that differs between the sides in a scenario without writes.
  *

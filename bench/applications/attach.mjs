@@ -1,10 +1,10 @@
-/** A preload for `node --import` that caches the queries on all tables of the schema `public`. */
+/** A preload for `node --import` that watches all tables of the schema `public`, for cases that need a fixed number of them. */
 import { createRequire } from "node:module";
 import { sharedCache } from "ringcache";
 import { queryCache } from "ringcache/postgres";
 import { serve } from "../support/serve.mjs";
 
-const { DATABASE_URL: url, COORDINATION_URL: coordination, DEFERS_ATTACH: defersAttach } = process.env;
+const { DATABASE_URL: url, RINGCACHE_COORDINATION: coordination, DEFERS_ATTACH: defersAttach } = process.env;
 // The application's own copy.
 const pg = createRequire(process.argv[1])("pg");
 

@@ -33,15 +33,15 @@ function ready(worker) {
   });
 }
 
-/** @type {(options: { program: string, count: number, url: string, isAttached: boolean, variables?: Record<string, string> }, defer: Defer) => Promise<Worker[]>} */
-export async function startWorkers({ program, count, url, isAttached, variables }, defer) {
+/** @type {(options: { program: string, count: number, url: string, isAttached: boolean, preloads?: string[], variables?: Record<string, string> }, defer: Defer) => Promise<Worker[]>} */
+export async function startWorkers({ program, count, url, isAttached, preloads = ["./attach.mjs"], variables }, defer) {
   const env = { ...variables, NODE_ENV: "production", DATABASE_URL: url };
   const execArgv = ["--import", import.meta.resolve("../support/serve.mjs")];
   if (isAttached) {
     const nats = await startNats();
     defer(nats.stop);
-    env.COORDINATION_URL = nats.url;
-    execArgv.push("--import", import.meta.resolve("./attach.mjs"));
+    env.RINGCACHE_COORDINATION = nats.url;
+    for (const preload of preloads) execArgv.push("--import", import.meta.resolve(preload));
   }
   const workers = await Promise.all(
     Array.from({ length: count }, async () => {
@@ -93,8 +93,9 @@ export async function deploy({ program, count, seed, isAttached, isDelayed }, de
   defer(() => admin.end());
   await admin.query("CREATE EXTENSION pg_stat_statements");
   const url = isDelayed ? await startDelayProxy(postgres.url, defer) : postgres.url;
+  const preloads = ["ringcache/postgres/register", "./report-status.mjs"];
   return {
-    workers: await startWorkers({ program, count, url, isAttached }, defer),
+    workers: await startWorkers({ program, count, url, isAttached, preloads }, defer),
     database: { cpuMicros: () => postgresCpuMicros(postgres) },
     /** Includes ringcache's own statements, except those inside triggers. */
     async countStatements() {

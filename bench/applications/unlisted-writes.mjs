@@ -13,12 +13,10 @@ const scenario = {
   targets: { perSecond: 0.95, messages: null },
 };
 
-/** The events have their own schema, because `attach.mjs` lists every table of `public`. */
 const tables = `
   CREATE TABLE items (id int PRIMARY KEY, name text, stock int);
   INSERT INTO items SELECT id, 'Item ' || id, 100 FROM generate_series(1, ${itemCount}) id;
-  CREATE SCHEMA audit;
-  CREATE TABLE audit.events (id bigserial PRIMARY KEY, item_id int, created_at timestamptz DEFAULT now())`;
+  CREATE TABLE events (id bigserial PRIMARY KEY, item_id int, created_at timestamptz DEFAULT now())`;
 
 /** @param {import("../applications.mjs").Plan} plan */
 export async function measureUnlistedWrites(plan) {

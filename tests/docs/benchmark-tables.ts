@@ -132,7 +132,7 @@ export const blocks: Labels = {
         "Keys never repeat": "unique keys: throughput",
         "10% writes": "changing table: throughput",
       }),
-      "Eight workers that write an unlisted table": "node:http, unlisted writes: throughput",
+      "Eight workers that write an unwatched table": "node:http, unlisted writes: throughput",
     }),
     [
       `With 100 tables and ten commits a second, eight processes that only get hits add ${figure(caseOf("applications", "background cost")[0])}% of a core to the database's load.`,

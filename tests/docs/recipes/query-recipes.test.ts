@@ -4,7 +4,7 @@ import { symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { build } from "esbuild";
-import { beforeEach, expect, test } from "vitest";
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { installDevelopmentTools, projectWith } from "../../support/processes/development-project.ts";
 import { filesOf, recipe } from "../../support/recipes.ts";
 import { beforeAllWith } from "../../support/requirements.ts";
@@ -98,20 +98,45 @@ async function expectToFollowDatabase(project: string): Promise<void> {
   await expect.poll(() => one.evaluate("rename(1, 'Mug').catch(String)")).toBeUndefined();
 }
 
-/** The README's lines, with the cache that its first example creates. */
-const readmeFile = `// cache.mjs
-  import { sharedCache } from "ringcache";
-  const cache = sharedCache({ coordination: "./.ringcache" });
-  ${/```js\n(.*?)```/s.exec(sectionOf("../README.md", "Automatic queries"))![1]!.replace('"users"', '"products"')}
-  export { cache, queries };`;
+const flagInReadme = /```sh\n(.*?)```/s.exec(sectionOf("../README.md", "Automatic queries"))![1]!;
+const server = `import { createServer } from "node:http"; import pg from "pg";
+  const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
+  const server = createServer(async (request, response) => {
+    if (request.url === "/stop") return response.end(() => process.exit());
+    response.end(JSON.stringify((await pool.query("SELECT name FROM products")).rows));
+  }).listen(process.env.PORT, "127.0.0.1");`;
 
-test.each([
-  ["guide", recipe("Caching SQL queries")],
-  ["README", readmeFile],
-])("the file of the %s caches the queries of an unchanged application", async (_, text) => {
+test("the flag caches an unchanged application, the status says so, and undoing it leaves nothing behind", async () => {
+  expect(flagInReadme).toBe(recipe("Caching SQL queries"));
+  await postgres.sql(`${createTable}; INSERT INTO products VALUES (1, 7, 'Kettle')`);
+  const countObjects = () =>
+    postgres.sql(`SELECT (SELECT count(*) FROM pg_namespace) AS schemas, (SELECT count(*) FROM pg_proc) AS functions,
+      (SELECT count(*) FROM pg_trigger) AS triggers, (SELECT count(*) FROM pg_class) AS relations`);
+  const [before, port, project] = [await countObjects(), await freePort(), projectFor("", { "app.js": server })];
+  const running = shell(project, `PORT=${port} ${flagInReadme.replace("postgres://…", "$DATABASE_URL")}`);
+  const get = (path: string) => fetch(`http://127.0.0.1:${port}${path}`).then((response) => response.text());
+  onTestFinished(() => get("/stop").then(() => {}, () => {}));
+  const [status, dashboard] = recipe("Seeing what it does").split("\n") as [string, string];
+  expect(dashboard).toBe(status.replace("status", "dashboard"));
+  const command = status.replace("npx ringcache", "node node_modules/ringcache/dist/cli/main.js");
+  await vi.waitFor(
+    async () => {
+      for (let i = 0; i < 5; i++) expect(await get("/")).toBe('[{"name":"Kettle"}]');
+      expect(await shell(project, command)).toMatch(/public\.products +[1-9]/);
+    },
+    { timeout: 60_000 },
+  );
+  await get("/stop");
+  await running;
+
+  await shell(project, `PATH=${postgres.bin}:$PATH; ${recipe("Undoing it")}`);
+  expect(await countObjects()).toEqual(before);
+});
+
+test("the file of the guide caches the queries of an unchanged application", async () => {
   await postgres.sql(`${createTable}; INSERT INTO products VALUES (1, 7, 'Kettle')`);
   const project = projectFor("", {
-    ...filesOf(text),
+    ...filesOf(recipe("Setting it up in code")),
     "app.mjs": `import pg from "pg"; import { cache, queries } from "./cache.mjs";
       const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL }).on("error", () => {});${driver}`,
   });
@@ -134,7 +159,7 @@ const unchangedApplication = `import pg from "pg";
 
 test("the file of the guide lets an application migrate an empty database, and caches from the next start", async () => {
   const project = projectFor("", {
-    ...filesOf(recipe("Caching SQL queries")),
+    ...filesOf(recipe("Setting it up in code")),
     "migrate.mjs": `${unchangedApplication} await pool.query("CREATE TABLE products (id int)"); await pool.end();`,
     "app.mjs": `${unchangedApplication} await untilHit(); await pool.end(); console.log("hit");`,
   });
@@ -147,7 +172,7 @@ test("the file of the guide lets an application migrate an empty database, and c
 test("a hot reload of the guide's file, also with the package, leaves one attachment and one connection", async () => {
   await postgres.sql(createTable);
   const project = projectFor("", {
-    ...filesOf(recipe("Caching SQL queries")),
+    ...filesOf(recipe("Setting it up in code")),
     "app.mjs": `${unchangedApplication}
       const count = async () => (await pool.query("SELECT FROM pg_stat_activity WHERE usename = 'app'")).rowCount;
       await untilHit();

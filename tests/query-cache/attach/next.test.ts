@@ -16,7 +16,7 @@ const next = "node_modules/next/dist/bin/next";
 
 /** The module's own queries make those of the page hits, even in the build. */
 const files = (importsCache: string): Record<string, string> => ({
-  ...filesOf(recipe("Caching SQL queries")),
+  ...filesOf(recipe("Setting it up in code")),
   "next.config.mjs": "export default { cacheComponents: true, experimental: { cpus: 1 } };",
   "app/layout.jsx": "export default ({ children }) => <html><body>{children}</body></html>;",
   "app/database.js": `${importsCache}
