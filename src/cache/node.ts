@@ -107,7 +107,7 @@ export class CacheNode implements CacheService {
       maps: parts.maps,
       measure: () => measuresOf(ring, parts, runtime),
       health: () => livenessOf(ring, parts),
-      statements: () => parts.namespaces.statements(),
+      queryCaches: () => parts.namespaces.queryCaches(),
       sampleEveryMs,
     });
     this.#readiness = new Readiness(ring, runtime, log);

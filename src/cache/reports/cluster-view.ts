@@ -9,7 +9,7 @@ import { Feature, supports } from "../../config/features.ts";
 import { livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
-import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
+import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { collectWarnings, type Health, type HealthAnswer } from "./cluster-warnings.ts";
 import { logClusterEvents } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
@@ -18,6 +18,7 @@ import { countUnderReplicated, mapEvents, type NewEvent, redundancyEvents } from
 import { clientReport, mapChange, mapReport } from "./map-report.ts";
 import { type NamespaceReport, namespaceReport, type UsageAnswer } from "./namespace-report.ts";
 import { nodesOf, poll } from "./poll.ts";
+import { busiestStatements, type QueryAnswer, queryAnswer, queryWarningsAnswer } from "./query-report.ts";
 import type {
   ClusterEvent,
   ClusterReport,
@@ -51,7 +52,7 @@ export interface ClusterViewOptions {
   readonly platform: string;
   measure(): Measures;
   health(): Health;
-  statements(): Promise<readonly StatementStatus[]>;
+  queryCaches(): Promise<readonly QueryCacheStatus[]>;
   readonly sampleEveryMs: number | undefined;
   /** The maps that arrived before this view was created. */
   readonly maps: RecentMaps;
@@ -65,6 +66,8 @@ interface SampleRequest {
   readonly usage?: boolean;
   /** Asks for the statements of attached query caches. Sent with `Feature.statementReports`. */
   readonly statements?: boolean;
+  /** Asks for the query caches' warnings, and with `usage` for all their figures. Sent with `Feature.queryReports`. */
+  readonly queries?: boolean;
   /** Asks for the current warnings. Releases before 0.4.0 ignore it. */
   readonly standing?: boolean;
 }
@@ -145,8 +148,8 @@ export class ClusterView {
     });
     ring.on("fenced", () => this.#recordEvents([{ kind: "fenced", node: ring.nodeId }], true));
     ring.handle<SampleRequest, SampleAnswer>(sampleMethod, (request) =>
-      request.statements
-        ? options.statements().then((statements) => ({ ...this.#answer(request), statements }))
+      request.statements || request.queries
+        ? options.queryCaches().then((all) => ({ ...this.#answer(request), ...queryPartOf(request, all) }))
         : this.#answer(request),
     );
     ring.handle<undefined, readonly ClusterEvent[]>(eventsMethod, () => this.#log.events);
@@ -169,6 +172,7 @@ export class ClusterView {
       history: false,
       usage: true,
       ...(supports(ring.featureLevel, Feature.statementReports) && { statements: true }),
+      ...(supports(ring.featureLevel, Feature.queryReports) && { queries: true }),
     };
     this.#summing ??= poll<SampleAnswer>(ring, { method: sampleMethod, payload }, nodesOf(ring)).then(
       (answers) => {
@@ -181,16 +185,20 @@ export class ClusterView {
 
   /** Asks every member and client. Concurrent callers share one result. */
   warnings(): Promise<readonly string[]> {
-    const payload: SampleRequest = { since: Number.MAX_SAFE_INTEGER, history: false, standing: true };
-    this.#collecting ??= collectWarnings(this.#options.ring, { method: sampleMethod, payload }).then(
-      (warnings) => {
-        this.#collecting = undefined;
-        const isNew = warnings.join("\n") !== this.#warnings.join("\n");
-        this.#warnings = warnings;
-        if (isNew) for (const watcher of this.#watchers) watcher.warningsChanged?.(warnings);
-        return warnings;
-      },
-    );
+    const { ring } = this.#options;
+    const payload: SampleRequest = {
+      since: Number.MAX_SAFE_INTEGER,
+      history: false,
+      standing: true,
+      ...(supports(ring.featureLevel, Feature.queryReports) && { queries: true }),
+    };
+    this.#collecting ??= collectWarnings(ring, { method: sampleMethod, payload }).then((warnings) => {
+      this.#collecting = undefined;
+      const isNew = warnings.join("\n") !== this.#warnings.join("\n");
+      this.#warnings = warnings;
+      if (isNew) for (const watcher of this.#watchers) watcher.warningsChanged?.(warnings);
+      return warnings;
+    });
     return this.#collecting;
   }
 
@@ -402,6 +410,11 @@ export class ClusterView {
       this.#seeded = undefined;
     }
   }
+}
+
+function queryPartOf({ queries, usage }: SampleRequest, statuses: readonly QueryCacheStatus[]): QueryAnswer {
+  if (queries) return usage ? queryAnswer(statuses) : queryWarningsAnswer(statuses);
+  return { statements: busiestStatements(statuses).map(({ misses: _, ...statement }) => statement) };
 }
 
 function withoutId({ id: _, at_ms: __, ...newEvent }: ClusterEvent): NewEvent {

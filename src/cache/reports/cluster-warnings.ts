@@ -7,7 +7,12 @@ import type { NodeSample } from "./report.ts";
 /** A node's connection to the coordination store, and its own warnings. */
 export type Health = Pick<NodeSample, "coordination" | "warnings">;
 
-export interface HealthAnswer {
+export interface QueryWarningsAnswer {
+  /** Absent if the process has no query cache. */
+  readonly queryWarnings?: readonly string[];
+}
+
+export interface HealthAnswer extends QueryWarningsAnswer {
   /** Up to a second old, and absent while the node starts. */
   readonly sample?: NodeSample;
   /** Current. Absent from releases before 0.4.0. */
@@ -33,11 +38,20 @@ export async function collectWarnings(ring: Ring, question: Question): Promise<s
   return [
     ...silent.map(({ id, dead }) => (dead === "" ? `${id} doesn't answer ${ring.nodeId}` : `${id} is down`)),
     ...mergeWarnings(new Map(reported)),
+    ...mergeQueryWarnings(new Map(answers)),
   ];
 }
 
+/** Like {@link mergeWarnings}, among the processes that have a query cache. */
+export function mergeQueryWarnings(answers: ReadonlyMap<string, QueryWarningsAnswer>): string[] {
+  const reported = [...answers].flatMap(([node, { queryWarnings: warnings }]) =>
+    warnings === undefined ? [] : [[node, { warnings }] as const],
+  );
+  return mergeWarnings(new Map(reported));
+}
+
 /** Lists each warning once. It is prefixed with the nodes that report it, unless all do or it names its only source. */
-export function mergeWarnings(reported: ReadonlyMap<string, Health | undefined>): string[] {
+export function mergeWarnings(reported: ReadonlyMap<string, Partial<Health> | undefined>): string[] {
   const sources = new Map<string, string[]>();
   for (const [node, health] of [...reported].sort(([a], [b]) => (a < b ? -1 : 1))) {
     const lost = health?.coordination === "disconnected" ? ["no connection to the coordination store"] : [];

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
+import type { NamespaceReading } from "../../telemetry/metrics/snapshot.ts";
 import { NamespaceRates } from "./namespace-rates.ts";
 
 const reading = (namespace: string, hits: number, misses: number): NamespaceReading => {

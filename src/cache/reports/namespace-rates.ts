@@ -1,5 +1,6 @@
 /** Read rates per namespace over a sliding window, because one second says little about a namespace that is rarely read. */
-import { NamespaceCounts, type NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
+import { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
+import type { NamespaceReading } from "../../telemetry/metrics/snapshot.ts";
 import type { NamespaceSample } from "./report.ts";
 
 const windowSeconds = 30;

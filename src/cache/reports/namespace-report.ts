@@ -4,8 +4,8 @@ import { otherNamespaces } from "../../telemetry/metrics/namespaces.ts";
 import type { StatementStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { figuresOf, type NamespaceUsage } from "./namespace-rates.ts";
 import type { Poll } from "./poll.ts";
+import { busiestStatements, type QueryAnswer, type QueryReport, queryReport } from "./query-report.ts";
 import type { NamespaceSample, NodeSample } from "./report.ts";
-import { busiestStatements } from "./statement-report.ts";
 
 /** Each process limits its own namespaces, but different processes may use different names. */
 const listedMax = 256;
@@ -18,15 +18,16 @@ export interface NamespaceReport {
   readonly missing_nodes: readonly string[];
   /** Nodes of older releases. They report only the rates of reads, hits and loads, for their ten busiest namespaces. */
   readonly partial_nodes: readonly string[];
+  /** Absent if no query cache is attached or has a warning. */
+  readonly queries?: QueryReport;
   /** The 50 busiest statements of attached query caches, most calls first. Absent if there are none. */
   readonly statements?: readonly StatementStatus[];
 }
 
-export interface UsageAnswer {
+export interface UsageAnswer extends QueryAnswer {
   readonly sample?: NodeSample;
   /** Absent before 0.4.0. */
   readonly usage?: readonly NamespaceUsage[];
-  readonly statements?: readonly StatementStatus[];
 }
 
 export function namespaceReport({ answers, missing }: Poll<UsageAnswer>): NamespaceReport {
@@ -37,11 +38,13 @@ export function namespaceReport({ answers, missing }: Poll<UsageAnswer>): Namesp
   const bounded = summed(
     busiestFirst.map((usage, i) => (i < listedMax ? usage : { ...usage, namespace: otherNamespaces })),
   );
-  const statements = busiestStatements([...answers.values()].flatMap((answer) => answer.statements ?? []));
+  const statements = busiestStatements([...answers.values()]);
+  const queries = queryReport(answers);
   return {
     namespaces: bounded.sort((a, b) => (a.namespace < b.namespace ? -1 : 1)),
     missing_nodes: missing,
     partial_nodes: [...answers].filter(([, { usage }]) => usage === undefined).map(([node]) => node),
+    ...(queries !== undefined && { queries }),
     ...(statements.length > 0 && { statements }),
   };
 }

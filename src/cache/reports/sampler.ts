@@ -4,7 +4,7 @@
  */
 import { residentBytes } from "../../base/machine.ts";
 import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
-import type { NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
+import type { NamespaceReading } from "../../telemetry/metrics/snapshot.ts";
 import { type Counted, type DiskReading, ratesBetween } from "../../telemetry/metrics/snapshot.ts";
 import type { HotKey } from "../partition/hot-keys.ts";
 import { NamespaceRates, type NamespaceUsage } from "./namespace-rates.ts";

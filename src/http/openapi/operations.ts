@@ -138,8 +138,7 @@ export const descriptions = {
   },
   "/namespaces": {
     operationId: "getNamespaces",
-    summary:
-      "Reads, hits and loads per namespace, and the busiest SQL statements, of all members and clients",
+    summary: "Reads, hits and loads per namespace, and the query caches' figures, of all members and clients",
     responses: { 200: schemas.namespaces },
   },
   "/lookup": {

@@ -163,6 +163,22 @@ export const cluster: Schema = object({
 const figures = (figure: Schema): Schema =>
   object(Object.fromEntries(figureNames.map((name) => [name, figure])));
 
+const queries: Schema = object({
+  processes: count,
+  calls: count,
+  hits: count,
+  hit_rate: number,
+  net_saved_ms: number,
+  time: object({ saved_ms: number, miss_ms: number, trigger_ms: number, wait_ms: number }),
+  warnings: list(text),
+  tables: list(
+    object(
+      { database: text, table: text, hits: count, writes: count, net_saved_ms: number, trigger_ms: number },
+      { advice: text },
+    ),
+  ),
+});
+
 export const namespaces: Schema = object(
   {
     namespaces: list(object({ namespace: text, total: figures(count), per_second: figures(number) })),
@@ -170,6 +186,7 @@ export const namespaces: Schema = object(
     partial_nodes: list(text),
   },
   {
+    queries,
     statements: list(
       object(
         {
@@ -180,7 +197,7 @@ export const namespaces: Schema = object(
           saved_ms: number,
           tables: list(text),
         },
-        { reason: text },
+        { reason: text, misses: map(count) },
       ),
     ),
   },

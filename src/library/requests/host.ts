@@ -50,8 +50,7 @@ export class Host {
     this.counters = new LocalCounters(handle);
     this.touches = new DeferredTouches(handle.runtime);
     this.unsent = new UnsentRequests(handle.runtime);
-    handle.namespaces.statements = async () =>
-      this.#queryStatuses().flatMap(({ statements = [] }) => statements);
+    handle.namespaces.queryCaches = async () => this.#queryStatuses();
   }
 
   /** Waits for the node to join, with the same deadline as an operation. */

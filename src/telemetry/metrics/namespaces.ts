@@ -2,26 +2,8 @@
  * Counts the library's use of each namespace. The application chooses the names, so only a limited number are
  * tracked individually.
  */
-import type { StatementStatus } from "./statement-status.ts";
-
-/** Running totals. */
-export interface NamespaceReading {
-  /** Empty for the root cache. {@link otherNamespaces} combines the namespaces that are not tracked individually. */
-  readonly namespace: string;
-  /** Reads that found a fresh value. Below: those that got a stale value, and those that found none. */
-  readonly hits: number;
-  readonly stale: number;
-  readonly misses: number;
-  /** The hits that the near cache served. */
-  readonly nearHits: number;
-  /** Factory calls and, below, those that failed or timed out. */
-  readonly loads: number;
-  readonly failedLoads: number;
-  /** Calls of factories whose values couldn't be stored. */
-  readonly unstored: number;
-  /** Reads that waited for another caller's load. */
-  readonly waits: number;
-}
+import type { QueryCacheStatus } from "./query-metrics.ts";
+import type { NamespaceReading } from "./snapshot.ts";
 
 export class NamespaceCounts implements NamespaceReading {
   readonly namespace: string;
@@ -53,8 +35,8 @@ export const otherNamespaces = "*";
 
 /** The namespace counters of one node. */
 export class Namespaces {
-  /** Reads the statements of the application's query caches, which are reported with the namespaces. */
-  statements: () => Promise<readonly StatementStatus[]> = async () => [];
+  /** Reads the status of the application's query caches, which are reported with the namespaces. */
+  queryCaches: () => Promise<readonly QueryCacheStatus[]> = async () => [];
   readonly #counts = new Map<string, NamespaceCounts>();
 
   of(name: string): NamespaceCounts {

@@ -3,8 +3,26 @@
  */
 import { between, countOf, type HistogramReading, quantileMs, sumOf } from "./histogram.ts";
 import type { MovesReading } from "./moves.ts";
-import type { NamespaceReading } from "./namespaces.ts";
 import type { OperationsReading } from "./operations.ts";
+
+/** The running totals of one namespace. */
+export interface NamespaceReading {
+  /** Empty for the root cache. `otherNamespaces` combines the namespaces that are not tracked individually. */
+  readonly namespace: string;
+  /** Reads that found a fresh value. Below: those that got a stale value, and those that found none. */
+  readonly hits: number;
+  readonly stale: number;
+  readonly misses: number;
+  /** The hits that the near cache served. */
+  readonly nearHits: number;
+  /** Factory calls and, below, those that failed or timed out. */
+  readonly loads: number;
+  readonly failedLoads: number;
+  /** Calls of factories whose values couldn't be stored. */
+  readonly unstored: number;
+  /** Reads that waited for another caller's load. */
+  readonly waits: number;
+}
 
 /** A node's state and its counters since startup. It is plain data, so it can be sent to another node as JSON. */
 export interface NodeSnapshot {

@@ -146,7 +146,7 @@ test("the dashboard sums the SQL statements of createCache and sharedCache, and 
         },
       ];
       const { host } = Object(cache)[Symbol.for("ringcache.queryBackend")](8);
-      host.queryCaches.add({ status: () => ({ statements }), close() {} });
+      host.queryCaches.add({ status: () => ({ statements, warnings: [] }), close() {} });
     });
   await expect
     .poll(() => watched.page.locator("#statements tbody tr > *").allTextContents())

@@ -252,10 +252,10 @@ export class ThreadNode implements NodeHandle {
       case "facts":
         this.#updateFacts(event.facts, event.nodeCount);
         break;
-      case "statementsWanted":
+      case "queryCachesWanted":
         this.namespaces
-          .statements()
-          .then((statements) => thread.post({ type: "statements", statements }))
+          .queryCaches()
+          .then((statuses) => thread.post({ type: "queryCaches", statuses }))
           .catch(ignored);
         break;
       case "stalled":

@@ -4,7 +4,7 @@ import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, settledWithin } from "../../../base/runtime.ts";
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { Watcher } from "../../../cache/watches/watcher.ts";
-import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
 import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
@@ -17,8 +17,8 @@ import type { SpanRecorder } from "./span-recorder.ts";
 
 const changesPerReplyMax = 256;
 const stalledCheckMs = 100;
-/** How long to wait for the application's SQL statement statistics. Well below a node's time to answer a poll. */
-const statementsWaitMs = 300;
+/** How long to wait for the status of the application's query caches. Well below a node's time to answer a poll. */
+const queryCachesWaitMs = 300;
 const callsWithoutNode: readonly (keyof NodeCalls)[] = ["redisPort", "drain", "leave"];
 
 export interface NodeServerOptions {
@@ -44,10 +44,11 @@ export class NodeServer {
   #backlog: ToNode[] | undefined;
   #left: Promise<void> | undefined;
   #hasLeft = false;
-  #statements: readonly StatementStatus[] = [];
-  /** The unanswered request for statements. A blocked application gets only one. */
-  #statementsAsked: Promise<unknown> | undefined;
-  #onStatements: (() => void) | undefined;
+  /** The latest status of the application's query caches. */
+  #queryCaches: readonly QueryCacheStatus[] = [];
+  /** The unanswered request for that status. A blocked application gets only one. */
+  #queryCachesAsked: Promise<unknown> | undefined;
+  #onQueryCaches: (() => void) | undefined;
   #stalled: Promise<void> | undefined;
 
   /** Starts the node, unless it has joined already. */
@@ -59,7 +60,7 @@ export class NodeServer {
     this.#flags = flags;
     this.#requests = new RequestServer(handle, spans, post);
     post({ type: "started" });
-    handle.namespaces.statements = () => this.#askStatements();
+    handle.namespaces.queryCaches = () => this.#askQueryCaches();
     handle.onJoinChange = () => this.#reportJoin();
     if (handle.joining === undefined) this.#reportJoin();
     else handle.joining.start();
@@ -79,7 +80,7 @@ export class NodeServer {
       return message.byteLength > messageBytesMax / 2;
     }
     if (message.type === "usage") this.#requests.record(message);
-    else if (message.type === "statements") this.#receiveStatements(message.statements);
+    else if (message.type === "queryCaches") this.#receiveQueryCaches(message.statuses);
     else if (message.type === "read") this.#requests.window.release(message.sizeBytes);
     else if (message.type === "network") adoptNetworkDefaults(message.defaults);
     else if (message.type === "exit") void this.#exit(message.step);
@@ -96,24 +97,24 @@ export class NodeServer {
     });
   }
 
-  /** Fetches the SQL statement statistics from the application, or returns the previous ones if it is busy. */
-  async #askStatements(): Promise<readonly StatementStatus[]> {
-    this.#statementsAsked ??= settledWithin(
+  /** Fetches the status of the query caches from the application, or returns the previous one if it is busy. */
+  async #askQueryCaches(): Promise<readonly QueryCacheStatus[]> {
+    this.#queryCachesAsked ??= settledWithin(
       this.#runtime,
       new Promise<void>((resolve) => {
-        this.#onStatements = resolve;
-        this.#requests.post({ type: "statementsWanted" });
+        this.#onQueryCaches = resolve;
+        this.#requests.post({ type: "queryCachesWanted" });
       }),
-      statementsWaitMs,
+      queryCachesWaitMs,
     );
-    await this.#statementsAsked;
-    return this.#statements;
+    await this.#queryCachesAsked;
+    return this.#queryCaches;
   }
 
-  #receiveStatements(statements: readonly StatementStatus[]): void {
-    this.#statements = statements;
-    this.#statementsAsked = undefined;
-    this.#onStatements?.();
+  #receiveQueryCaches(statuses: readonly QueryCacheStatus[]): void {
+    this.#queryCaches = statuses;
+    this.#queryCachesAsked = undefined;
+    this.#onQueryCaches?.();
   }
 
   #reportJoin(): void {

@@ -6,8 +6,8 @@
 import type { StatusReport } from "../../../cache/reports/report.ts";
 import type { Change, Filter } from "../../../cache/watches/change.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
-import type { NamespaceReading } from "../../../telemetry/metrics/namespaces.ts";
-import type { StatementStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
+import type { NamespaceReading } from "../../../telemetry/metrics/snapshot.ts";
 import type { Attributes } from "../../../telemetry/tracing.ts";
 import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { NodeFacts } from "../../node/node-handle.ts";
@@ -43,7 +43,7 @@ export interface Usage {
 export type ToNode =
   | ArrayBuffer
   | Usage
-  | { readonly type: "statements"; readonly statements: readonly StatementStatus[] }
+  | { readonly type: "queryCaches"; readonly statuses: readonly QueryCacheStatus[] }
   /** The application has read results of this size since its last such message. */
   | { readonly type: "read"; readonly sizeBytes: number }
   | { readonly type: "network"; readonly defaults: NetworkDefaults }
@@ -99,7 +99,7 @@ export type FromNode =
       readonly table: SharedArrayBuffer | undefined;
     }
   | { readonly type: "facts"; readonly facts: NodeFacts; readonly nodeCount: number }
-  | { readonly type: "statementsWanted" }
+  | { readonly type: "queryCachesWanted" }
   | { readonly type: "stalled"; readonly isStalled: boolean }
   /** Precedes the result of the operation with this ID. */
   | { readonly type: "clientSpan"; readonly id: number; readonly span: SpanRecord }
