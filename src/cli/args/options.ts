@@ -246,8 +246,8 @@ export const commands = {
   status: {
     operands: [],
     summary:
-      "Prints the members, their load and the state of replication. Exits with code 1 if any partition is " +
-      "unowned or under-replicated.",
+      "Prints what query caches save, the members, their load and the state of replication. Exits with code 1 " +
+      "if any partition is unowned or under-replicated.",
   },
   top: {
     operands: [],

@@ -1,8 +1,10 @@
 /** Fetches cluster reports, failing over from the node at --url to the other members that it has listed. */
 import { mergeWarnings } from "../../cache/reports/cluster-warnings.ts";
+import type { NamespaceReport } from "../../cache/reports/namespace-report.ts";
 import type { Samples, StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { redactedUrl } from "../args/values.ts";
+import type { StatusSnapshot } from "../terminal/status-view.ts";
 import { type RequestContext, requestJson, UnreachableError } from "./client.ts";
 
 /** Timeout per member when there are several, so that time remains to try the next one. */
@@ -83,31 +85,36 @@ export class Members {
     return report;
   }
 
-  /** Fetches the status, all nodes' warnings and the samples. Takes at most twice `leftMs`. */
-  async snapshot(leftMs: number): Promise<{ report: StatusReport; samples: Samples }> {
+  /** Fetches the status, all nodes' warnings, the samples and the query caches' figures. Takes at most twice `leftMs`. */
+  async snapshot(leftMs: number): Promise<StatusSnapshot> {
     const report = await this.status(leftMs);
-    const [samples, collected] = await Promise.all([this.samples(leftMs), this.#warnings(leftMs)]);
-    const warnings = collected ?? warningsOfSamples(report, samples);
-    return { report: { ...report, warnings }, samples };
-  }
-
-  /** Undefined if the member is older than 0.4.0, or doesn't answer. */
-  async #warnings(timeoutMs: number): Promise<readonly string[] | undefined> {
-    try {
-      const { body } = await requestJson(this.#context, "GET", "/warnings", { url: this.url, timeoutMs });
-      return Array.isArray(body.warnings) ? body.warnings : undefined;
-    } catch (error) {
-      if (error instanceof CommandError) return undefined;
-      throw error;
-    }
+    const [samples, collected, { queries, statements = [], missing_nodes = [] }] = await Promise.all([
+      this.samples(leftMs),
+      this.#optional<{ warnings: readonly string[] }>("/warnings", leftMs),
+      this.#optional<NamespaceReport>("/namespaces", leftMs),
+    ]);
+    const warnings = Array.isArray(collected.warnings)
+      ? collected.warnings
+      : warningsOfSamples(report, samples);
+    return {
+      report: { ...report, warnings },
+      samples,
+      ...(queries !== undefined && { queries: { ...queries, statements, missing_nodes } }),
+    };
   }
 
   /** Fetches all nodes' metric samples from the member that last responded. Empty if the request fails. */
   async samples(timeoutMs: number): Promise<Samples> {
+    const { samples } = await this.#optional<{ samples: Samples }>("/cluster", timeoutMs);
+    // No prototype, so that a node id such as `constructor` doesn't find an inherited property.
+    return Object.assign(Object.create(null), samples) as Samples;
+  }
+
+  /** Fetches a report. Empty if the member is too old for the route, refuses the request or doesn't answer. */
+  async #optional<T>(path: string, timeoutMs: number): Promise<Partial<T>> {
     try {
-      const { body } = await requestJson(this.#context, "GET", "/cluster", { url: this.url, timeoutMs });
-      // No prototype, so that a node id such as `constructor` doesn't find an inherited property.
-      return Object.assign(Object.create(null), body.samples) as Samples;
+      const { body } = await requestJson(this.#context, "GET", path, { url: this.url, timeoutMs });
+      return body as Partial<T>;
     } catch (error) {
       if (error instanceof CommandError) return {};
       throw error;

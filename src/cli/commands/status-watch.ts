@@ -9,6 +9,7 @@ import type { ClientContext } from "../client/client.ts";
 import type { Members } from "../client/members.ts";
 import { viewOfNode } from "../terminal/node-view.ts";
 import { formatDuration, hasColours } from "../terminal/progress.ts";
+import { withQueryAnswer } from "../terminal/query-view.ts";
 import { type Choice, type Key, Screen } from "../terminal/screen.ts";
 import { asJson, isComplete, type StatusSnapshot, type View, viewOf } from "../terminal/status-view.ts";
 
@@ -155,7 +156,7 @@ export class StatusWatch {
     const { stdout, env } = this.#context.terminal;
     const options = { colours: hasColours(stdout, env), columns: this.#columns, choice: this.#choice };
     return this.#node === undefined
-      ? viewOf(this.#shown, options)
+      ? withQueryAnswer(viewOf(this.#shown, options), this.#shown, options)
       : viewOfNode(this.#shown, this.#node, options);
   }
 

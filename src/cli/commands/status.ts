@@ -2,6 +2,7 @@ import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, printResult } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 import { hasColours, isTerminal } from "../terminal/progress.ts";
+import { formatQueries } from "../terminal/query-view.ts";
 import { asJson, formatStatus, isComplete } from "../terminal/status-view.ts";
 import { StatusWatch, watchLines } from "./status-watch.ts";
 
@@ -28,7 +29,7 @@ export async function status(context: ClientContext): Promise<number> {
   await printResult(
     context,
     asJson(shown),
-    formatStatus(shown, { colours: hasColours(stdout, env), columns }),
+    formatQueries(shown) + formatStatus(shown, { colours: hasColours(stdout, env), columns }),
   );
   return isComplete(shown.report) ? 0 : 1;
 }

@@ -1,5 +1,7 @@
 /** Renders `ringcache status` as lines of text, with pure functions of the nodes' reports. */
 
+import type { NamespaceReport } from "../../cache/reports/namespace-report.ts";
+import type { QueryReport } from "../../cache/reports/query-report.ts";
 import type { NodeSample, Samples, StatusReport } from "../../cache/reports/report.ts";
 import { firstReleases } from "../../config/release.ts";
 import { printable } from "./printable.ts";
@@ -11,6 +13,7 @@ export interface StatusSnapshot {
   readonly report: StatusReport;
   /** By node id. Empty if the samples couldn't be fetched. */
   readonly samples: Samples;
+  readonly queries?: QueryReport & Required<Pick<NamespaceReport, "statements" | "missing_nodes">>;
 }
 
 export interface ViewOptions {
@@ -92,9 +95,9 @@ export function truncateTo(columns: number | undefined): (line: string) => strin
     columns === undefined || line.length <= columns ? line : `${line.slice(0, columns - 1)}…`;
 }
 
-/** For `--output json`: the report, the samples and a `healthy` flag. */
-export function asJson({ report, samples }: StatusSnapshot): object {
-  return { ...report, healthy: isHealthy(report), samples };
+/** For `--output json`: the report, the samples, the query caches' figures and a `healthy` flag. */
+export function asJson({ report, samples, queries }: StatusSnapshot): object {
+  return { queries, ...report, healthy: isHealthy(report), samples };
 }
 
 const [bold, red, green, yellow] = [1, 31, 32, 33];
@@ -146,7 +149,7 @@ function clusterState(report: StatusReport): string {
   return report.unsettled_partitions > 0 ? `${state}, partitions or replicas are moving` : state;
 }
 
-function largest(values: readonly number[]): number {
+export function largest(values: readonly number[]): number {
   return values.reduce((most, value) => Math.max(most, value), 0);
 }
 

@@ -1,0 +1,78 @@
+/** The query caches' part of `ringcache status`. Their warnings are listed with the cluster's. */
+import { missesOf, type QueryReport, type TableReport } from "../../cache/reports/query-report.ts";
+import { printable } from "./printable.ts";
+import {
+  type Fact,
+  factLine,
+  formatCount,
+  formatSeconds,
+  formatShare,
+  largest,
+  type StatusSnapshot,
+  truncateTo,
+  type View,
+  type ViewOptions,
+} from "./status-view.ts";
+
+const tablesShownMax = 10;
+const reasonsShownMax = 5;
+
+/** Empty if no query cache is attached. Lines are left whole, so that advice is never cut off. */
+export function formatQueries({ queries }: StatusSnapshot): string {
+  if (!queries?.processes) return "";
+  const { time, statements, missing_nodes: missing, tables } = queries;
+  const costs = `misses ${formatMs(time.miss_ms)}, triggers ${formatMs(time.trigger_ms)}, waits ${formatMs(time.wait_ms)}`;
+  const facts: Fact[] = [
+    answerOf(queries),
+    ["time", `hits saved ${formatMs(time.saved_ms)}; costs: ${costs}`],
+    ...missesOf(statements)
+      .slice(0, reasonsShownMax)
+      .map(([reason, count], i): Fact => [i === 0 ? "misses" : "", `${formatCount(count)} × ${reason}`]),
+  ];
+  if (missing.length > 0) facts.push(["not included", `no answer from ${missing.join(", ")}`]);
+  const lines = facts.map((fact) => printable(factLine(fact)));
+  return `${[...lines, ...(tables.length > 0 ? ["", ...tableLines(tables)] : [])].join("\n")}\n\n`;
+}
+
+/** Puts the answer above the live view, which has no room for the rest. */
+export function withQueryAnswer(view: View, { queries }: StatusSnapshot, { columns }: ViewOptions): View {
+  if (!queries?.processes) return view;
+  const line = truncateTo(columns)(factLine(answerOf(queries)));
+  return { ...view, facts: [line, ...view.facts], brief: [line, ...view.brief] };
+}
+
+function answerOf({ calls, hit_rate, net_saved_ms: netMs }: QueryReport): Fact {
+  const net = netMs < 0 ? `the cache COSTS ${formatMs(-netMs)}` : `${formatMs(netMs)} saved`;
+  return [
+    "query cache",
+    `${formatShare(hit_rate)} of ${formatCount(calls)} statements hit; ${net} (net, estimated)`,
+  ];
+}
+
+function tableLines(tables: readonly TableReport[]): string[] {
+  const hasOneDatabase = tables.every(({ database }) => database === tables[0]!.database);
+  const rows = [
+    ["TABLE", "HITS", "WRITES", "NET SAVED", "ADVICE"],
+    ...tables
+      .slice(0, tablesShownMax)
+      .map(({ database, table, hits, writes, net_saved_ms, advice = "" }) => [
+        printable(hasOneDatabase ? table : `${table} in ${database}`),
+        formatCount(hits),
+        formatCount(writes),
+        formatMs(net_saved_ms),
+        printable(advice),
+      ]),
+  ];
+  const widths = [0, 1, 2, 3].map((i) => largest(rows.map((row) => row[i]!.length)));
+  const pad = (cell: string, i: number): string =>
+    i === 0 ? cell.padEnd(widths[0]!) : cell.padStart(widths[i] ?? 0);
+  const more = tables.length - tablesShownMax;
+  return [
+    ...rows.map((row) => row.map(pad).join("  ").trimEnd()),
+    ...(more > 0 ? [`and ${more} more, which --json lists`] : []),
+  ];
+}
+
+function formatMs(ms: number): string {
+  return ms === 0 ? "0 ms" : `${ms < 0 ? "-" : ""}${formatSeconds(Math.abs(ms) / 1_000)}`;
+}
