@@ -73,6 +73,12 @@ export function nodeName(id) {
   return id.length > 14 ? `${id.slice(0, 5)}…${id.slice(-8)}` : id;
 }
 
+/** Names the first ten. @param {readonly string[]} nodes */
+export function nodeList(nodes) {
+  const named = nodes.slice(0, 10);
+  return named.join(", ") + (nodes.length > named.length ? ` and ${nodes.length - named.length} more` : "");
+}
+
 /** Rounds to about three significant digits. @param {number} value */
 function digits(value) {
   return String(Number(value >= 100 ? value.toFixed(0) : value >= 10 ? value.toFixed(1) : value.toFixed(2)));

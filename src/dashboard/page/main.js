@@ -13,6 +13,7 @@ import { LoginForm } from "./login.js";
 import { afterglowMs, Model } from "./model.js";
 import { NamespaceTable } from "./namespaces.js";
 import { Bar, EventList, NodeTable } from "./panels.js";
+import { QueryPanel } from "./queries.js";
 import { RingPicture } from "./ring.js";
 import { Selection } from "./selection.js";
 import { SlowLogPanel } from "./slow-log.js";
@@ -41,6 +42,8 @@ const charts = new Charts(place("charts"), model, selection);
 let isScheduled = false;
 let busyUntilMs = 0;
 let fadeTimer = 0;
+/** @type {readonly string[]} */
+let queryWarnings = [];
 
 function schedule() {
   if (isScheduled) return;
@@ -57,14 +60,17 @@ function draw() {
   charts.draw();
   render(html`<${Bar} model=${model} feed=${feed} theme=${theme} />`, place("bar"));
   render(
-    html`<${NodeTable} model=${model} selection=${selection} />
+    html`<${NodeTable} model=${model} selection=${selection} queryWarnings=${queryWarnings} />
       <${ClientTable} clients=${model.clients} />
       <${HotKeyTable} samples=${model.samples} />`,
     place("nodes"),
   );
   render(html`<${EventList} model=${model} />`, place("events"));
   const hasCluster = model.clusterName !== "" && feed.status !== "signed-out";
-  render(hasCluster ? html`<${NamespaceTable} feed=${feed} />` : null, place("namespaces"));
+  render(
+    hasCluster ? html`<${NamespaceTable} feed=${feed} onChange=${drawQueries} />` : null,
+    place("namespaces"),
+  );
   // A user who is restricted to some keys may browse them, but not see the cluster.
   const isRestricted = feed.status === "signed-out" && Boolean(feed.viewer?.role);
   const isOut = feed.status === "signed-out" && !isRestricted;
@@ -86,6 +92,12 @@ function draw() {
   clearTimeout(fadeTimer);
   if (model.pastMoves.length > 0 || model.changedAtMs.size > 0)
     fadeTimer = window.setTimeout(schedule, afterglowMs / 2);
+}
+
+/** @param {import("./namespaces.js").Usage} usage */
+function drawQueries(usage) {
+  queryWarnings = usage.report?.queries?.warnings ?? [];
+  render(html`<${QueryPanel} ...${usage} />`, place("queries"));
 }
 
 function legend() {

@@ -4,15 +4,14 @@ import { Component } from "preact";
 import { request } from "./api.js";
 import * as format from "./format.js";
 import { html } from "./html.js";
-import { StatementTable } from "./statements.js";
 import { visible } from "./value-text.js";
 
 /** @typedef {import("../../cache/reports/namespace-report.ts").NamespaceReport} Report */
+/** @typedef {{ report?: Report, error?: string }} Usage */
 /** @typedef {[name: string, text: (usage: Report["namespaces"][number]) => string]} Column */
 
 const refreshMs = 2_000;
 const timeoutMs = 10_000;
-const namedMax = 10;
 
 const whole = (/** @type {number} */ count) => count.toLocaleString("en");
 const ratio = (/** @type {{ hits: number, reads: number }} */ { hits, reads }) =>
@@ -39,8 +38,8 @@ const rates = [
 const columns = [...totals, ...rates];
 
 /**
- * Renders nothing until an application has read from the cache.
- * @extends {Component<{ feed: import("./feed.js").Feed }, { report?: Report, error?: string }>}
+ * Renders nothing until an application has read from the cache. `onChange` shares each report with the query cache's panel.
+ * @extends {Component<{ feed: import("./feed.js").Feed, onChange: (usage: Usage) => void }, Usage>}
  */
 export class NamespaceTable extends Component {
   #timer = 0;
@@ -55,6 +54,12 @@ export class NamespaceTable extends Component {
   componentWillUnmount() {
     this.#isMounted = false;
     clearTimeout(this.#timer);
+    this.props.onChange({});
+  }
+
+  /** @override */
+  componentDidUpdate() {
+    this.props.onChange(this.state);
   }
 
   /**
@@ -80,17 +85,15 @@ export class NamespaceTable extends Component {
   render() {
     const { report, error } = this.state;
     if (report === undefined) return null;
-    const statements = report.statements && html`<${StatementTable} statements=${report.statements} />`;
     // Clients that were not reached may be the only readers.
-    if (report.namespaces.length + report.missing_nodes.length === 0) return statements;
+    if (report.namespaces.length + report.missing_nodes.length === 0) return null;
     const { namespaces, missing_nodes: missing, partial_nodes: partial } = report;
     return html`
       <h2>Namespaces <small>library reads of all running processes</small></h2>
       ${error !== undefined && html`<p class="notice bad">These figures are out of date. ${error}</p>`}
-      ${missing.length > 0 && html`<p class="notice bad">Not included, because they could not be reached: ${listed(missing)}.</p>`}
-      ${partial.length > 0 && html`<p class="notice bad">Not included in totals and near-cache hits, because they run an older release: ${listed(partial)}.</p>`}
+      ${missing.length > 0 && html`<p class="notice bad">Not included, because they could not be reached: ${format.nodeList(missing)}.</p>`}
+      ${partial.length > 0 && html`<p class="notice bad">Not included in totals and near-cache hits, because they run an older release: ${format.nodeList(partial)}.</p>`}
       ${namespaces.length > 0 && html`<${Table} namespaces=${namespaces} />`}
-      ${statements}
     `;
   }
 }
@@ -123,10 +126,4 @@ function Table({ namespaces }) {
 function nameOf(namespace) {
   if (namespace === "") return html`<em>no namespace</em>`;
   return namespace === "*" ? html`<em>all others</em>` : visible(namespace);
-}
-
-/** @param {readonly string[]} nodes */
-function listed(nodes) {
-  const more = nodes.length - namedMax;
-  return nodes.slice(0, namedMax).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }

@@ -109,10 +109,13 @@ const columns = [
   "Up",
 ];
 
-/** @param {{ model: Model, selection: Selection }} props */
-export function NodeTable({ model, selection }) {
+/**
+ * `queryWarnings` are left out, because the query cache's panel shows them.
+ * @param {{ model: Model, selection: Selection, queryWarnings: readonly string[] }} props
+ */
+export function NodeTable({ model, selection, queryWarnings }) {
   const members = [...model.members].sort((a, b) => identityOf(a.id).number - identityOf(b.id).number);
-  const { warnings } = model;
+  const warnings = model.warnings.filter((text) => !queryWarnings.includes(text));
   const releases = model.releases();
   const onDisks = model
     .onDisks()

@@ -1,10 +1,18 @@
 /** Application processes that embed the library, and `ringcache dashboard` beside them. */
 import { fileURLToPath } from "node:url";
+import type { Pool } from "pg";
+import type { QueryCache } from "../../../src/adapters/postgres.ts";
 import type { Cache } from "../../../src/index.ts";
 import { Program } from "../../support/processes/node-process.ts";
 
 const script = fileURLToPath(new URL("application-child.mjs", import.meta.url));
 const waitMs = 60_000;
+
+/** Exists if the application has the option `queryOptions`. */
+export interface Database {
+  readonly queries: QueryCache;
+  readonly pool: Pool;
+}
 
 export class Application extends Program {
   #runs = 0;
@@ -15,7 +23,7 @@ export class Application extends Program {
   }
 
   /** Runs `work` in the application. It is sent as source text, so it can't use variables from outside. */
-  async run(work: (cache: Cache<unknown>) => unknown = () => {}): Promise<this> {
+  async run(work: (cache: Cache<unknown>, database: Database) => unknown = () => {}): Promise<this> {
     const id = ++this.#runs;
     this.send(JSON.stringify([id, String(work)]));
     await this.until(
@@ -28,8 +36,8 @@ export class Application extends Program {
 }
 
 export class Dashboard extends Program {
-  constructor(nats: string, args: readonly string[] = []) {
-    super(["dashboard", "--nats", nats, "--http", "127.0.0.1:0", ...args]);
+  constructor(store: string, args: readonly string[] = []) {
+    super(["dashboard", "--coordination", store, "--http", "127.0.0.1:0", ...args]);
   }
 
   /** Resolves with the dashboard's URL once the process has printed it. */
