@@ -35,6 +35,32 @@ export function openShared<V>(
   given: SharedNodeOptions & ValueOptions<V>,
   keepsIdentity = false,
 ): { cache: Cache<V>; node: SharedNode } {
+  const options = nodeOptionsOf(given);
+  // The node may belong to another copy of this package, which recognizes only its own serializers.
+  const serializer = builtInNameOf(given.serializer);
+  return openRegistered(
+    options,
+    // The nodes of releases before 0.8.0 lack `suits`.
+    (node) => (!keepsIdentity || node.hasIdentityOf(options)) && node.suits?.(options) !== false,
+    (node) => node.open(options, serializer === undefined ? given : { ...given, serializer }),
+  );
+}
+
+/** Like {@link openShared}, but a new node gets a `ProvisionalRole`, and an existing one is taken with its own options. */
+export function openProvisional(
+  given: NodeOptions,
+  memberLookupOf: (options: NodeOptions) => () => Promise<boolean>,
+): { cache: Cache; node: SharedNode } {
+  const options = nodeOptionsOf(given);
+  return openRegistered(
+    options,
+    (node) => "suits" in node,
+    (node) => node.open(undefined, {}),
+    memberLookupOf(options),
+  );
+}
+
+function nodeOptionsOf(given: SharedNodeOptions): SharedNodeOptions {
   const { redis = false } = given;
   // The message omits the value, which may be a URL with a password.
   if (typeof redis !== "boolean")
@@ -49,20 +75,24 @@ export function openShared<V>(
   if (options.coordination !== undefined && !(options.coordination instanceof Embedded))
     Object.assign(options, { coordination: String(options.coordination) });
   checkedConfigOf(options);
+  return options;
+}
+
+function openRegistered<V>(
+  options: SharedNodeOptions,
+  mayReuse: (node: SharedNode) => boolean,
+  open: (node: SharedNode) => Cache<V>,
+  hasMembers?: () => Promise<boolean>,
+): { cache: Cache<V>; node: SharedNode } {
   const holder = globalThis as { [registryName]?: Set<RegisteredNode> };
   holder[registryName] ??= new Set();
   const registry = holder[registryName];
   const key = registryKeyOf(options);
   const found = [...registry].find(
-    (other) =>
-      !other.node.isClosing &&
-      other.key.every((part, i) => part === key[i]) &&
-      (!keepsIdentity || other.node.hasIdentityOf(options)),
+    (other) => !other.node.isClosing && other.key.every((part, i) => part === key[i]) && mayReuse(other.node),
   );
-  const node = found?.node ?? new SharedNode(options, key);
-  // The node may belong to another copy of this package, which recognizes only its own serializers.
-  const serializer = builtInNameOf(given.serializer);
-  const cache = node.open(options, serializer === undefined ? given : { ...given, serializer });
+  const node = found?.node ?? new SharedNode(options, key, hasMembers);
+  const cache = open(node);
   if (found === undefined) {
     const registered = { key, node };
     registry.add(registered);

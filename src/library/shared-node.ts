@@ -1,5 +1,6 @@
 /** A node that several caches of one process share. It starts on first use, and leaves when the process ends. */
 import { isDeepStrictEqual } from "node:util";
+import type { RingcacheError } from "../base/errors.ts";
 import { machineName } from "../base/machine.ts";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import { warnOnce } from "../config/options.ts";
@@ -42,9 +43,15 @@ export class SharedNode {
   #successor: SharedNode | undefined;
   #caches = 0;
   #awaitsServer = false;
+  readonly #hasMembers: (() => Promise<boolean>) | undefined;
+  #isProvisional: boolean;
+  /** Takes the node's lasting role, if it has started with a provisional one. */
+  #takeRole: (() => void) | undefined;
 
-  /** `key` identifies the cluster. Throws OPTION_INVALID. */
-  constructor(options: SharedNodeOptions, key: readonly unknown[]) {
+  /** `key` identifies the cluster. With `hasMembers`, the node has a `ProvisionalRole`. Throws OPTION_INVALID. */
+  constructor(options: SharedNodeOptions, key: readonly unknown[], hasMembers?: () => Promise<boolean>) {
+    this.#hasMembers = hasMembers;
+    this.#isProvisional = hasMembers !== undefined && options.role !== "member";
     this.#options = options;
     this.#key = key;
     this.#redis = options.redis === true ? newRedisAddress(systemRuntime) : undefined;
@@ -81,8 +88,30 @@ export class SharedNode {
     return isNamed && role === (own.role ?? "member");
   }
 
+  get isProvisional(): boolean {
+    return this.#isProvisional;
+  }
+
+  /** Whether the application's own cache can use this node. One that the environment has configured must not override its options. */
+  suits(options: SharedNodeOptions): boolean {
+    return this.#hasMembers === undefined || this.#changesOf(options) === "";
+  }
+
+  /** Starts the node in its lasting role. */
   start(): void {
+    this.#settle();
     this.#host.handle.joining?.start();
+  }
+
+  /** Starts the node in its provisional role, if the cluster has a member. */
+  async startUnlessAlone(): Promise<void> {
+    const { handle } = this.#host;
+    if (!(await handle.provisional?.isAlone())) handle.joining?.start();
+  }
+
+  /** Keeps the node from starting. Its calls fail with `error`. */
+  refuse(error: RingcacheError): void {
+    this.#host.handle.joining?.stop(error);
   }
 
   /** Starts the node when an HTTP server of the process listens. */
@@ -91,10 +120,16 @@ export class SharedNode {
     this.#awaitsServer = true;
   }
 
-  /** Returns a new cache on this node. The last one to close closes the node. Throws OPTION_INVALID. */
-  open<V>(options: SharedNodeOptions, values: ValueOptions<V>): Cache<V> {
+  /**
+   * Returns a new cache on this node. The last one to close closes the node. Without `options`, the cache takes the node as it
+   * is, even with a provisional role. Throws OPTION_INVALID.
+   */
+  open<V>(options: SharedNodeOptions | undefined, values: ValueOptions<V>): Cache<V> {
     const scopeOptions = scopeOptionsOf(values);
-    this.#warnOfChanges(options);
+    if (options !== undefined) {
+      this.#warnOfChanges(options);
+      this.#settle();
+    }
     let isOpen = true;
     this.#caches++;
     return new Cache(this.#host, scopeOptions, async () => {
@@ -109,13 +144,23 @@ export class SharedNode {
     if (this.#successor !== undefined) await this.#successor.#close();
   }
 
-  #warnOfChanges(options: SharedNodeOptions): void {
+  #settle(): void {
+    if (!this.#isProvisional) return;
+    this.#isProvisional = false;
+    this.#takeRole?.();
+  }
+
+  #changesOf(options: SharedNodeOptions): string {
     const first = this.#options;
     // A hot reload creates a new logger. The store is the same, although an adapter may name it as `nats`.
     const names = Object.keys({ ...first, ...options }).filter(
       (name) => !["log", "coordination", "nats"].includes(name),
     ) as (keyof SharedNodeOptions)[];
-    const changed = names.filter((name) => !isDeepStrictEqual(first[name], options[name])).join(", ");
+    return names.filter((name) => !isDeepStrictEqual(first[name], options[name])).join(", ");
+  }
+
+  #warnOfChanges(options: SharedNodeOptions): void {
+    const changed = this.#changesOf(options);
     if (changed === "") return;
     warnOnce(
       `sharedCache.${changed}`,
@@ -157,6 +202,13 @@ export class SharedNode {
     const { role, node, data } = options;
     const mainNode = needsThisThread ? undefined : new MainThreadNode([...this.#key, node, data?.dir]);
     const trace = (): void => void findSpans(log).then((spans) => (handle.spans ??= spans));
+    const takeRole = (): void => {
+      if (role !== "client") mainNode?.announce(this.closed);
+      // The requests of Redis clients bypass `needsMember`.
+      if (role === undefined && redis === undefined && mainNode?.isRunning) this.#mainNode = mainNode;
+      if (this.#takeRole !== undefined && role === undefined && this.#mainNode === undefined)
+        handle.replaceThread();
+    };
     const handle: ThreadNode = new ThreadNode({
       ...{ runtime, log, config, redis },
       near: near && {
@@ -165,7 +217,7 @@ export class SharedNode {
         isEventual: near.consistency === "eventual",
       },
       startThread: (listener, isFallback) => {
-        const own = this.#mainNode === undefined ? options : asClient(options);
+        const own = this.#mainNode === undefined && !this.#isProvisional ? options : asClient(options);
         const setup = { options: withNodeId(own), near: near?.consistency, redis, isLogged };
         return startThread({ ...setup, isTraced: hasTracer() }, listener, isFallback || needsThisThread);
       },
@@ -173,11 +225,15 @@ export class SharedNode {
         // The tracer may have been registered since the cache was created.
         if (handle.spans === undefined) trace();
         this.#followProcess(needsThisThread ? undefined : handle);
-        if (role !== "client") mainNode?.announce(this.closed);
-        // The requests of Redis clients bypass `needsMember`.
-        if (role === undefined && redis === undefined && mainNode?.isRunning) this.#mainNode = mainNode;
+        if (this.#isProvisional) this.#takeRole = takeRole;
+        else takeRole();
       },
       needsMember: () => this.#succeedMainNode(),
+      provisional: this.#hasMembers && {
+        hasMembers: this.#hasMembers,
+        settle: () => this.#settle(),
+        isSettled: () => !this.#isProvisional,
+      },
     });
     trace();
     return handle;
@@ -216,8 +272,17 @@ function asClient<T extends NodeOptions>(options: T): Omit<T, "node" | "data"> {
 /** Adds a unique node ID, because processes may share one configuration. A data folder stores its own ID. */
 function withNodeId<T extends NodeOptions>(options: T): T {
   if (options.node !== undefined || options.data !== undefined) return options;
-  const machine = machineName()
+  return { ...options, node: `${idPrefix()}-${process.pid}-${systemRuntime.randomBytes(3).toString("hex")}` };
+}
+
+/** The PID in an ID from {@link withNodeId}, if a machine with this one's name has generated it. */
+export function localPidOf(nodeId: string): number | undefined {
+  const [, prefix, pid] = /^(.*)-(\d+)-[\da-f]{6}$/.exec(nodeId) ?? [];
+  return prefix === idPrefix() ? Number(pid) : undefined;
+}
+
+function idPrefix(): string {
+  return machineName()
     .replace(/[^A-Za-z0-9]+/g, "-")
     .slice(0, 48);
-  return { ...options, node: `${machine}-${process.pid}-${systemRuntime.randomBytes(3).toString("hex")}` };
 }

@@ -93,8 +93,11 @@ export class Signals {
 export class SignalWatcher {
   readonly #signals: Signals;
   readonly #watched: { readonly signal: Signal; readonly onChange: () => void; value?: string }[];
+  readonly #started: Promise<void> | undefined;
 
-  constructor(signals: Signals, handlers: Partial<Record<Signal, () => void>>) {
+  /** No signal is read before `started` has resolved, because a read would start the node. */
+  constructor(signals: Signals, handlers: Partial<Record<Signal, () => void>>, started?: Promise<void>) {
+    this.#started = started;
     this.#signals = signals;
     this.#watched = Object.entries(handlers).map(([signal, onChange]) => ({
       signal: signal as Signal,
@@ -111,6 +114,7 @@ export class SignalWatcher {
 
   /** Resolves once the handlers have been called for every signal that was sent before this call. */
   async observe(): Promise<void> {
+    if (this.#started !== undefined) await this.#started;
     await Promise.all(
       this.#watched.map(async (watched) => {
         const value = await this.#signals.read(watched.signal);

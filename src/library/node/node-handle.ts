@@ -31,6 +31,17 @@ export interface NodeFacts {
 
 export type KeyWatcher = Pick<Watcher, "next" | "close">;
 
+/**
+ * The role of a node whose process may be a short command. The node starts only when it is used: as a client if the cluster has
+ * a member, and otherwise as a member.
+ */
+export interface ProvisionalRole {
+  /** Lets work that can do without the node wait for it, without starting it. */
+  readonly started: Promise<void>;
+  /** Resolves with true if the node hasn't joined, and the cluster has had no member at some time since the call. */
+  isAlone(): Promise<boolean>;
+}
+
 export interface NodeHandle {
   readonly runtime: Runtime;
   readonly log: Log;
@@ -39,6 +50,7 @@ export interface NodeHandle {
   readonly writes: UnconfirmedWrites;
   /** Undefined once the node has joined. */
   readonly joining: Joining | undefined;
+  readonly provisional?: ProvisionalRole | undefined;
   /** Absent if the node is on another thread. Throws NOT_READY until it has joined. */
   readonly node?: CacheNode;
   /** Synchronous reads of local entries. Like `near` and `spans`, undefined if unavailable or disabled. */

@@ -11,7 +11,13 @@ export type PrepareValue = (value: unknown, index: number) => unknown;
 
 /** Sends the messages of PostgreSQL's protocol, and emits each one that it receives. */
 export interface PgConnection extends EventEmitter {
-  readonly stream: { readonly destroyed: boolean; destroy(): void; cork?(): void; uncork?(): void };
+  readonly stream: {
+    readonly destroyed: boolean;
+    readonly writable: boolean;
+    destroy(): void;
+    cork?(): void;
+    uncork?(): void;
+  };
   /** The texts of named statements. */
   readonly parsedStatements: Readonly<Record<string, string | undefined>>;
   query(text: string): void;

@@ -79,6 +79,9 @@ export class WriteBarrier {
   async #signal(effect: Effect, isUnlogged: false | Promise<boolean>): Promise<void> {
     const { backend, signals, local, shared } = this.#parts;
     if (await isUnlogged) return;
+    // Without a member, no process has hits. One that joins after this lookup catches up first.
+    const { provisional } = backend.host.handle;
+    if (provisional !== undefined && (await provisional.isAlone())) return;
     const isRows = effect < Effect.catalog;
     await signals.send(isRows ? "rows" : "catalog");
     if (mayHaveLegacyProcesses(backend)) await (isRows ? shared.syncRows() : shared.sync());

@@ -50,6 +50,8 @@ export class PendingRequests {
   #readBytes = 0;
   #hasConfirmed = false;
   #checkTimer: Timer | undefined;
+  /** Set while new requests are kept for the next thread. Called after each message of results. */
+  #onResults: (() => void) | undefined;
 
   constructor(runtime: Runtime, tracker: ThreadTracker, defaultDeadlineMs: number) {
     this.#runtime = runtime;
@@ -99,7 +101,7 @@ export class PendingRequests {
     this.#pending.set(id, pending);
     this.#sizeBytes += sizeBytes + overheadBytes;
     this.#checkTimer ??= this.#scheduleCheck();
-    if (this.#thread === undefined) return;
+    if (this.#thread === undefined || this.#onResults !== undefined) return;
     this.#write(pending);
     // Send a lone request at once. Batch concurrent requests until the end of the tick.
     if (this.#pending.size === 1) this.#outbox.flush();
@@ -118,6 +120,19 @@ export class PendingRequests {
       this.#readBytes = 0;
     }
     readResults(results, this.#end);
+    this.#onResults?.();
+  }
+
+  /** Keeps new requests until the next {@link attach}. Resolves once the writes that were sent have their results. */
+  hold(): Promise<void> {
+    this.#outbox.flush();
+    return new Promise((resolve) => {
+      this.#onResults = () => {
+        if (![...this.#pending.values()].some(({ isSent, request }) => isSent && mayChange(request)))
+          resolve();
+      };
+      this.#onResults();
+    });
   }
 
   endSpan(id: number, record: SpanRecord): void {
@@ -127,11 +142,12 @@ export class PendingRequests {
     pending.span = undefined;
   }
 
-  /** Sends all unanswered requests to a new thread. */
+  /** Sends the thread all unanswered requests that it doesn't have yet. */
   attach(thread: Thread): void {
+    if (thread !== this.#thread) this.#readBytes = 0;
     this.#thread = thread;
-    this.#readBytes = 0;
-    for (const pending of this.#pending.values()) this.#write(pending);
+    this.#onResults = undefined;
+    for (const pending of this.#pending.values()) if (!pending.isSent) this.#write(pending);
     this.#outbox.flush();
   }
 

@@ -2,7 +2,7 @@
 
 import { backoff } from "../../../base/backoff.ts";
 import { messageOf, RingcacheError, stackOf } from "../../../base/errors.ts";
-import type { Runtime, Timer } from "../../../base/runtime.ts";
+import { type Runtime, settledWithin, type Timer } from "../../../base/runtime.ts";
 import type { Log } from "../../../telemetry/log.ts";
 import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
@@ -13,6 +13,8 @@ import type { StartThread, Thread } from "./thread.ts";
 const restartDelayMs = backoff({ firstMs: 50, maxMs: 5_000 });
 /** The backoff starts over after a thread has run for this long. */
 const stableMs = 30_000;
+/** How long a thread that is being replaced may take to finish its writes. New requests wait meanwhile. */
+const finishMsMax = 1_000;
 
 /** The messages that describe the node, as opposed to answering a request. */
 export type NodeEvent = Exclude<FromNode, ArrayBuffer | { type: "started" | "reply" | "clientSpan" }>;
@@ -64,10 +66,18 @@ export class ThreadLink {
 
   start(): void {
     const { requests, startThread } = this.#options;
-    const listener = { received: this.#receive, died: (error: unknown) => this.#died(error) };
+    let thread: Thread;
+    // A replaced thread is closed once it has replied to `leave`, the only call with the ID 0.
+    const listener = {
+      received: (message: FromNode) => {
+        if (thread === this.#thread) this.#receive(message);
+        else if ("id" in message && message.id === 0) thread.close();
+      },
+      died: (error: unknown) => thread === this.#thread && this.#died(error),
+    };
     this.#startedAtMs = undefined;
     try {
-      this.#thread = startThread(listener, this.#isFallback);
+      this.#thread = thread = startThread(listener, this.#isFallback);
     } catch (error) {
       if (this.#isFallback) throw error;
       this.#fallBack(error);
@@ -75,6 +85,21 @@ export class ThreadLink {
     }
     requests.attach(this.#thread);
     for (const { message } of this.#calls.values()) this.#thread.post(message);
+  }
+
+  /** Makes the node leave, and starts another thread. For a client only. `leaving` is called before the old node leaves. */
+  async replace(mayReplace: () => boolean, leaving: () => void): Promise<void> {
+    const { requests, runtime } = this.#options;
+    const thread = this.#thread;
+    if (thread === undefined) return;
+    await settledWithin(runtime, requests.hold(), finishMsMax);
+    if (thread !== this.#thread) return;
+    if (!mayReplace()) return requests.attach(thread);
+    leaving();
+    this.#thread = undefined;
+    requests.detach(new RingcacheError("LINK_LOST", "the client became a member", { outcome: "unknown" }));
+    thread.post({ type: "call", id: 0, method: "leave", args: [] });
+    this.start();
   }
 
   /** Sends a message after the queued requests. It is lost if there is no thread. */

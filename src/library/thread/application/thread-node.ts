@@ -20,7 +20,7 @@ import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import { NearAdmission, threadAdmission } from "../../near/near-admission.ts";
 import { NearCache, type NearCacheOptions } from "../../near/near-cache.ts";
 import { Joining, notJoinedError } from "../../node/joining.ts";
-import type { KeyWatcher, NodeFacts, NodeHandle } from "../../node/node-handle.ts";
+import type { KeyWatcher, NodeFacts, NodeHandle, ProvisionalRole } from "../../node/node-handle.ts";
 import { UnconfirmedWrites } from "../../options/unconfirmed-writes.ts";
 import { type RedisAddress, redisUrlOf } from "../shared/redis-address.ts";
 import { errorOf } from "../shared/sent-error.ts";
@@ -52,6 +52,17 @@ export interface ThreadNodeOptions {
   starting?(): void;
   /** Called before each request, and while the join is overdue. */
   needsMember?(): void;
+  /** Absent unless the role is provisional. */
+  readonly provisional?: Provisional | undefined;
+}
+
+/** See {@link ProvisionalRole}. */
+export interface Provisional {
+  /** Resolves with false only if the cluster has had no member at some time since the call. Never rejects. */
+  hasMembers(): Promise<boolean>;
+  /** Makes the next thread a member, unless it must be a client. */
+  settle(): void;
+  isSettled(): boolean;
 }
 
 export class ThreadNode implements NodeHandle {
@@ -63,6 +74,7 @@ export class ThreadNode implements NodeHandle {
   readonly ownReads: undefined;
   readonly near: NearCache | undefined;
   readonly redisUrl: (() => Promise<string>) | undefined;
+  readonly provisional: ProvisionalRole | undefined;
   /** Undefined after the first join. A replacement thread holds operations itself until its node has joined. */
   joining: Joining | undefined;
   /** Taken from the options until the node has joined. */
@@ -83,9 +95,13 @@ export class ThreadNode implements NodeHandle {
   readonly #startTimeoutMs: number;
   #firstDeathAtMs: number | undefined;
   readonly #needsMember: (() => void) | undefined;
+  readonly #settle: (() => void) | undefined;
+  #isStopping = false;
+  #replaced: Promise<void> | undefined;
 
   constructor(options: ThreadNodeOptions) {
-    const { runtime: given, log, config, near, redis, startThread, starting } = options;
+    const { runtime: given, log, config, near, redis, startThread, starting, provisional } = options;
+    this.#settle = provisional?.settle;
     this.#needsMember = options.needsMember;
     const runtime = patientRuntime(given);
     this.runtime = runtime;
@@ -118,10 +134,29 @@ export class ThreadNode implements NodeHandle {
     });
     this.#startTimeoutMs = config.startTimeoutMs;
     this.redisUrl = redis && (() => this.#redisUrlOf(redis));
+    let onStarted: () => void;
+    this.provisional = provisional && {
+      started: new Promise((resolve) => (onStarted = resolve)),
+      isAlone: async () => this.joining !== undefined && !(await provisional.hasMembers()),
+    };
     this.joining = new Joining(runtime, () => {
       starting?.();
-      this.#link.start();
+      onStarted?.();
+      if (provisional?.isSettled() !== false) this.#link.start();
+      else
+        void provisional.hasMembers().then((hasMembers) => {
+          if (!hasMembers) provisional.settle();
+          if (!this.#link.isClosed) this.#link.start();
+        });
     });
+  }
+
+  /** Replaces a client's thread, if one is running. Calls wait for the next one to join. */
+  replaceThread(): void {
+    this.#replaced = this.#link.replace(
+      () => !this.#isStopping,
+      () => this.#dropTable(),
+    );
   }
 
   get backgroundProgress(): number | undefined {
@@ -158,6 +193,9 @@ export class ThreadNode implements NodeHandle {
   }
 
   async whenReady(): Promise<void> {
+    // Only a process that stays asks whether it is ready.
+    this.#settle?.();
+    if (this.#replaced !== undefined) await this.#replaced;
     await this.#link.call("whenReady").catch(ignored);
   }
 
@@ -172,6 +210,7 @@ export class ThreadNode implements NodeHandle {
 
   async drain(): Promise<void> {
     const hasJoined = this.joining === undefined;
+    this.#isStopping = true;
     // A cache that has joined must work during the application's shutdown, so a dead thread is still replaced.
     if (!hasJoined) this.#stopRestarting();
     try {
@@ -182,6 +221,7 @@ export class ThreadNode implements NodeHandle {
   }
 
   async leave(): Promise<void> {
+    this.#isStopping = true;
     this.#stopRestarting();
     try {
       await this.#link.call("leave").catch(ignoreClosedError);
