@@ -10,7 +10,7 @@ import { type Duration, requireDuration } from "../library/options/durations.ts"
 import { checkLoad, type LoadOptions, loadOptionNames } from "../library/options/load-options.ts";
 import { type QueryBackend, queryBackendMethod } from "../library/query-backend.ts";
 import { closedError } from "../query-cache/database.ts";
-import { QueryEngine } from "../query-cache/engine/query-engine.ts";
+import { hookMethod, QueryEngine } from "../query-cache/engine/query-engine.ts";
 import { installSql, uninstallSql, uninstallTablesSql } from "../query-cache/install/install-sql.ts";
 import { type Reads, readsOf } from "../query-cache/reads.ts";
 import {
@@ -90,6 +90,14 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
   /** The last `ttl` that passed validation, which saves parsing the same duration for every hit. */
   #validTtl: Duration = 1;
   #isClosed = false;
+
+  static {
+    Object.defineProperty(QueryCache.prototype, hookMethod, {
+      async value(this: QueryCache, pg: unknown): Promise<void> {
+        await this.#open().attach(pg, this.#id, true);
+      },
+    });
+  }
 
   /** Use `queryCache` instead of calling this. */
   constructor(cache: Cache, options: QueryCacheOptions<T | TableNames | "auto">) {

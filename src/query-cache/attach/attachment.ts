@@ -64,6 +64,7 @@ export class Attachment {
   readonly #turn = new IoTurn();
   readonly #unusedTimer: Timer;
   #calls = 0;
+  #isInUse = false;
 
   constructor(parts: QueryCacheParts, parse: Parse) {
     const { backend, database, objects, log, signals, warnings, installer } = parts;
@@ -77,12 +78,16 @@ export class Attachment {
       new Budget(runtime),
       new Statements(parse),
     ];
-    const watcher = new SignalWatcher(signals, {
-      rows: () => freshness.suspend("rows"),
-      catalog: () => freshness.suspend("catalog"),
-      sync: () => freshness.suspend("catalog"),
-      clear: () => results.clear(),
-    });
+    const watcher = new SignalWatcher(
+      signals,
+      {
+        rows: () => freshness.suspend("rows"),
+        catalog: () => freshness.suspend("catalog"),
+        sync: () => freshness.suspend("catalog"),
+        clear: () => results.clear(),
+      },
+      backend.host.handle.provisional?.started,
+    );
     this.follower = new AttachedFollower(parts, results.clock);
     this.follower.onReading = (reading, cursor) => this.#savings.recordReading(reading, cursor);
     const freshness = new Freshness<AttachedState | RingcacheError>(
@@ -120,7 +125,7 @@ export class Attachment {
       statements,
     ];
     this.#unusedTimer = runtime.after(unusedAfterMs, () => {
-      if (this.#calls === 0) warnings.degraded(unusedWarning);
+      for (const warning of this.warnings) warnings.degraded(warning);
     });
   }
 
@@ -129,10 +134,11 @@ export class Attachment {
   }
 
   get warnings(): string[] {
-    return this.#calls === 0 ? [unusedWarning] : [];
+    return this.#calls === 0 && !this.#isInUse ? [unusedWarning] : [];
   }
 
-  async add(driver: Driver): Promise<void> {
+  /** With `isInUse`, a client of the driver is waiting for the hooks, so this doesn't wait for a catch-up. */
+  async add(driver: Driver, isInUse: boolean): Promise<void> {
     const { backend } = this.#parts;
     if (!this.#hooks.has(driver.Client))
       this.#hooks.set(
@@ -142,7 +148,10 @@ export class Attachment {
           onNotification: () => this.#barrier.suspendHits("catalog"),
         }),
       );
-    await settledWithin(this.#runtime, this.#catchUpFirst(), firstCatchUpMsMax);
+    const caughtUp = this.#catchUpFirst();
+    if (!isInUse) return void (await settledWithin(this.#runtime, caughtUp, firstCatchUpMsMax));
+    caughtUp.catch(() => {});
+    this.#isInUse = true;
   }
 
   status(advisor: Advisor): Partial<QueryCacheStatus> {

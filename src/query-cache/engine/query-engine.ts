@@ -28,6 +28,9 @@ interface Settings {
   readonly sizeBytesMax: number;
 }
 
+/** Names the method of `QueryCache` that attaches a driver whose client is waiting, and resolves as soon as its hooks are installed. */
+export const hookMethod: unique symbol = Symbol("hook");
+
 const catchUpTimeoutMs = 5_000;
 const installTimeoutMs = 120_000;
 
@@ -100,14 +103,14 @@ export class QueryEngine {
     this.#users.set(user, false);
   }
 
-  async attach(pg: unknown, user: symbol): Promise<void> {
+  async attach(pg: unknown, user: symbol, isInUse = false): Promise<void> {
     const { Attachment, driverOf, loadParser } = await import("../attach/attachment.ts");
     const driver = driverOf(pg);
     const parse = this.#attachment?.parse ?? (await loadParser());
     if (this.isClosed || !this.#users.has(user)) throw closedError();
     this.#users.set(user, true);
     if (this.#attachment?.isClosed !== false) this.#attachment = new Attachment(this, parse);
-    await keptAlive(this.#runtime, this.#attachment.add(driver));
+    await keptAlive(this.#runtime, this.#attachment.add(driver, isInUse));
   }
 
   sync(): Promise<void> {
