@@ -104,7 +104,7 @@ const esm = defineConfig({
     ...startupPlugins,
     importedPrograms,
     functionScope,
-    declarations(libraryEntries),
+    declarations([...libraryEntries, "register/index"]),
   ],
   output: {
     dir: "dist",
@@ -163,7 +163,7 @@ const command = defineConfig({
  */
 const commonjs = defineConfig({
   ...common,
-  input: inputOf(libraryEntries),
+  input: inputOf([...libraryEntries, "register/setup"]),
   plugins: [...commonPlugins, readPrograms],
   output: {
     dir: "dist",
@@ -178,4 +178,12 @@ const commonjs = defineConfig({
   },
 });
 
-export default [esm, commonjs, executable, command];
+/** The preloaded module, which shares no chunk, so that it is one small file. It requires `register/setup` when needed. */
+const register = defineConfig({
+  ...common,
+  input: inputOf(["register/index"]),
+  external: ["./setup.cjs"],
+  output: commonjs.output,
+});
+
+export default [esm, commonjs, register, executable, command];

@@ -123,7 +123,7 @@ export async function openMembership(
   }
 }
 
-function natsSettingsOf(options: MemberOptions): StoreOptions["nats"] {
+export function natsSettingsOf(options: MemberOptions): StoreOptions["nats"] {
   return {
     files: options.natsFiles,
     domain: options.natsDomain,

@@ -54,7 +54,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
  * `.` stands for the folder's own files.
  */
 const layers: Readonly<Record<string, string>> = {
-  src: ".|cli|adapters query-cache http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
+  src: "register .|cli|adapters query-cache http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next|rate-limit|session shared",
   "src/query-cache": "engine attach statistics install analysis .",
   "src/cache":
@@ -320,7 +320,7 @@ test("only documented Node APIs are used", () => {
   ];
   const pattern = new RegExp(undocumented.join("|"));
   // These members belong to pg, and `attach` tries them before it relies on them.
-  const ofPg = /^src\/query-cache\/attach\/driver\.ts:.*client\._/;
+  const ofPg = /^src\/(query-cache\/attach\/driver\.ts:.*client\._|register\/.*\._pulseQueryQueue)/;
   expect(
     linesThatMatch([...everySource, ...tests, ...scripts], pattern).filter((line) => !ofPg.test(line)),
   ).toEqual([]);

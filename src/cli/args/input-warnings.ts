@@ -8,9 +8,10 @@ import type { Environment } from "./parse.ts";
 import { unquoted } from "./variable.ts";
 
 const prefix = "RINGCACHE_";
-const variables = Object.values(options).flatMap(({ env }) =>
-  env === undefined ? [] : [env, `${env}_FILE`],
-);
+const variables = Object.values(options)
+  .flatMap(({ env }) => (env === undefined ? [] : [env, `${env}_FILE`]))
+  // An application's container has those of `ringcache/postgres/register` too.
+  .concat("RINGCACHE_DATABASE_URL", "RINGCACHE_EXCEPT");
 
 export function inputWarnings(values: Values, env: Environment): string[] {
   return [

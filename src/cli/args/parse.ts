@@ -264,6 +264,15 @@ function variableOf(name: OptionName, env: Environment): string | undefined {
   return option.env === undefined ? undefined : cleanVariable(env[option.env], option.kind) || undefined;
 }
 
+/** The value of an option's variable alone, if that is set. Throws a {@link CommandError}. */
+export function readVariable<Name extends OptionName>(
+  name: Name,
+  env: Environment,
+): Values[Name] | undefined {
+  const text = variableOf(name, env);
+  return text === undefined ? undefined : (readOption(name, "start", undefined, text) as Values[Name]);
+}
+
 function readOption(
   name: OptionName,
   command: CommandName,

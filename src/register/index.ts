@@ -1,0 +1,65 @@
+/**
+ * `ringcache/postgres/register`: caches an application's queries without any code. Every process of a machine may preload it,
+ * so it loads the rest of the package only when that is needed.
+ */
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { QueryCache } from "../adapters/postgres.ts";
+import { onFirstServer } from "../library/lifecycle/first-server.ts";
+import type { SharedCache } from "../library/shared-cache.ts";
+import { PgCopies } from "./pg-copies.ts";
+import type { Setup } from "./setup.ts";
+
+/** This module ships only as CommonJS, whose `require` is lazy and synchronous, and which bundlers follow. */
+declare const require: (path: "./setup.cjs") => { Setup: typeof Setup };
+
+interface Registration {
+  readonly cache: SharedCache;
+  readonly queries: QueryCache;
+}
+
+const registrationName = Symbol.for("ringcache.postgres-register");
+const requestChannel = "http.server.request.start";
+
+function register(): Registration {
+  let setup: Setup | undefined;
+  let isServer = false;
+  const load = (): Setup => {
+    if (setup !== undefined) return setup;
+    setup = new (require("./setup.cjs").Setup)((pg) => copies.add(pg));
+    if (isServer) setup.serve();
+    return setup;
+  };
+  const copies = new PgCopies((client, pg, timeoutMs) => load().holds(client, pg, timeoutMs));
+  const serve = (): void => {
+    unsubscribe(requestChannel, serve);
+    isServer = true;
+    setup?.serve();
+  };
+  onFirstServer(serve);
+  // Next.js listens before it loads the application.
+  subscribe(requestChannel, serve);
+  return { cache: lazy(() => load().cache), queries: lazy(() => load().queries) };
+}
+
+/** Stands for an object that is created when one of its members is first read. */
+function lazy<T extends object>(load: () => T): T {
+  const get = (_: T, name: string | symbol): unknown => {
+    const value = Reflect.get(load(), name);
+    return typeof value === "function" && name !== "constructor" ? value.bind(load()) : value;
+  };
+  return new Proxy({} as T, {
+    get,
+    has: (_, name) => name in load(),
+    set: (_, name, value) => Reflect.set(load(), name, value),
+    getPrototypeOf: () => Reflect.getPrototypeOf(load()),
+  });
+}
+
+// A hot reload or a bundle evaluates this module again.
+const holder = globalThis as { [registrationName]?: Registration };
+holder[registrationName] ??= register();
+
+/** The process's cache, configured by the `RINGCACHE_` variables at its first use. */
+export const cache: SharedCache = holder[registrationName].cache;
+/** The query cache of `RINGCACHE_DATABASE_URL` or `DATABASE_URL`, with `tables: "auto"`. */
+export const queries: QueryCache = holder[registrationName].queries;
