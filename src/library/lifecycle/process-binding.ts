@@ -9,7 +9,7 @@ export interface BindOptions {
 }
 
 export interface Bindable {
-  readonly handle: Pick<NodeHandle, "joining" | "whenReady">;
+  readonly handle: Pick<NodeHandle, "joining" | "whenReady" | "provisional">;
   readonly closed: Promise<void>;
   closeOnSignals(): void;
 }
@@ -21,6 +21,7 @@ export async function bindToProcess(host: Bindable, options: BindOptions): Promi
   requireBoolean(reportReady, "reportReady");
   host.closeOnSignals();
   const { handle } = host;
+  if (handle.provisional !== undefined) await handle.provisional.settle();
   await handle.joining?.joinedOrStuck();
   if (handle.joining === undefined) await Promise.race([handle.whenReady(), host.closed]);
   // Other parents, such as test runners, fail on a message that they don't know.

@@ -36,10 +36,13 @@ export type KeyWatcher = Pick<Watcher, "next" | "close">;
  * a member, and otherwise as a member.
  */
 export interface ProvisionalRole {
-  /** Lets work that can do without the node wait for it, without starting it. */
+  /** Resolves once the node has joined, or has started in its lasting role. Optional work waits for it, so as not to start the node. */
   readonly started: Promise<void>;
   /** Resolves with true if the node hasn't joined, and the cluster has had no member at some time since the call. */
   isAlone(): Promise<boolean>;
+  /** Gives the node its lasting role. Once this resolves, `joining` refers to that. */
+  settle(): Promise<void>;
+  isSettled(): boolean;
 }
 
 export interface NodeHandle {

@@ -9,6 +9,8 @@ import { Scope } from "./scope.ts";
 
 /** Keys expire so that unused ones don't accumulate. */
 const ttl = "7d";
+/** Bounds how long an outage delays the exit of a short command. A write's reply doesn't wait longer for its signal either. */
+const briefly = { timeout: 1 };
 const rules = { isAlwaysAdmitted: true };
 
 export class SignalKey {
@@ -42,7 +44,8 @@ export class SignalKey {
   }
 
   async read(): Promise<string | undefined> {
-    return (await read(this.isNear ? this.#near : this.#remote, this.#name, undefined, rules)) as string;
+    const call = this.#near.host.handle.joining === undefined ? this.#call : undefined;
+    return (await read(this.isNear ? this.#near : this.#remote, this.#name, call, rules)) as string;
   }
 
   /** Sets and returns a random value. A counter could repeat a value after it has been lost. */
@@ -50,6 +53,10 @@ export class SignalKey {
     const scope = this.#remote;
     const value = scope.host.runtime.randomBytes(12).toString("base64");
     const put = scope.put({ ttl, tags: [unrestorableTag] }, "set");
-    return await scope.store(scope.key(this.#name), scope.codec.encode(value), put, () => value);
+    return await scope.store(scope.key(this.#name), scope.codec.encode(value), put, () => value, this.#call);
+  }
+
+  get #call(): typeof briefly | undefined {
+    return this.#near.host.handle.provisional?.isSettled() === false ? briefly : undefined;
   }
 }

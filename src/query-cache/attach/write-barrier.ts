@@ -71,6 +71,9 @@ export class WriteBarrier {
     const waitMs = Math.min(limitMs, this.#allowedWaitMs(nowMs));
     if (waitMs <= 0) return undefined;
     const giveUp = (): void => {
+      // A node that a write has started may take longer than this to join, which is no outage.
+      const { provisional, joining } = this.#parts.backend.host.handle;
+      if (provisional !== undefined && joining?.status.isOverdue === false) return;
       this.#failingSinceMs = Math.min(this.#failingSinceMs, nowMs);
     };
     return keptAlive(this.#runtime, raceTimeout(this.#runtime, succeeded, waitMs, giveUp));

@@ -95,13 +95,12 @@ export class ThreadNode implements NodeHandle {
   readonly #startTimeoutMs: number;
   #firstDeathAtMs: number | undefined;
   readonly #needsMember: (() => void) | undefined;
-  readonly #settle: (() => void) | undefined;
+  #onStarted: (() => void) | undefined;
   #isStopping = false;
   #replaced: Promise<void> | undefined;
 
   constructor(options: ThreadNodeOptions) {
     const { runtime: given, log, config, near, redis, startThread, starting, provisional } = options;
-    this.#settle = provisional?.settle;
     this.#needsMember = options.needsMember;
     const runtime = patientRuntime(given);
     this.runtime = runtime;
@@ -134,16 +133,21 @@ export class ThreadNode implements NodeHandle {
     });
     this.#startTimeoutMs = config.startTimeoutMs;
     this.redisUrl = redis && (() => this.#redisUrlOf(redis));
-    let onStarted: () => void;
     this.provisional = provisional && {
-      started: new Promise((resolve) => (onStarted = resolve)),
+      started: new Promise((resolve) => (this.#onStarted = resolve)),
+      isSettled: provisional.isSettled,
       isAlone: async () => this.joining !== undefined && !(await provisional.hasMembers()),
+      settle: async () => {
+        provisional.settle();
+        await this.#replaced;
+      },
     };
     this.joining = new Joining(runtime, () => {
       starting?.();
-      onStarted?.();
-      if (provisional?.isSettled() !== false) this.#link.start();
-      else
+      if (provisional?.isSettled() !== false) {
+        this.#onStarted?.();
+        this.#link.start();
+      } else
         void provisional.hasMembers().then((hasMembers) => {
           if (!hasMembers) provisional.settle();
           if (!this.#link.isClosed) this.#link.start();
@@ -151,11 +155,15 @@ export class ThreadNode implements NodeHandle {
     });
   }
 
-  /** Replaces a client's thread, if one is running. Calls wait for the next one to join. */
+  /** Replaces a client's thread, if one is running. The next one's join counts as a first join. */
   replaceThread(): void {
+    this.#onStarted?.();
     this.#replaced = this.#link.replace(
       () => !this.#isStopping,
-      () => this.#dropTable(),
+      () => {
+        this.#dropTable();
+        this.joining ??= new Joining(this.runtime, ignored);
+      },
     );
   }
 
@@ -193,9 +201,6 @@ export class ThreadNode implements NodeHandle {
   }
 
   async whenReady(): Promise<void> {
-    // Only a process that stays asks whether it is ready.
-    this.#settle?.();
-    if (this.#replaced !== undefined) await this.#replaced;
     await this.#link.call("whenReady").catch(ignored);
   }
 
@@ -287,6 +292,7 @@ export class ThreadNode implements NodeHandle {
         this.#table = event.table && new ValidityTable(event.table);
         this.#updateFacts(event.facts, event.nodeCount);
         joining?.succeed();
+        this.#onStarted?.();
         break;
       }
       case "facts":
