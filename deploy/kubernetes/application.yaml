@@ -1,4 +1,4 @@
-# An application whose pods share a cache. It runs examples/postgres/app.mjs, which passes the variables below to sharedCache.
+# An application whose pods share a cache. It runs examples/postgres/app.mjs. ringcache/postgres/register reads the variables below.
 # It needs Kubernetes 1.30 or later: earlier versions refuse preStop.sleep.
 #
 #     docker build -f examples/postgres/Dockerfile -t app .
@@ -79,7 +79,7 @@ spec:
           image: app:latest
           imagePullPolicy: IfNotPresent
           # Not `npm start`, whose shell may keep SIGTERM from the application.
-          command: ["node", "app.mjs"]
+          command: ["node", "--import", "ringcache/postgres/register", "app.mjs"]
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -88,16 +88,18 @@ spec:
             - name: DATABASE_URL
               valueFrom: { secretKeyRef: { name: app-database, key: url } }
             - { name: PORT, value: "3000" }
+            # So that whenJoined() waits for a member, not for a client.
+            - { name: RINGCACHE_ROLE, value: member }
             # Each application and environment needs its own.
-            - { name: CACHE_PLATFORM, value: app-production }
+            - { name: RINGCACHE_PLATFORM, value: app-production }
             # Replicas prefer a pod on another machine.
-            - name: CACHE_MACHINE
+            - name: RINGCACHE_MACHINE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
             # Behind a database proxy in a sidecar, the default may be loopback.
-            - name: CACHE_ADVERTISE_HOST
+            - name: RINGCACHE_ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
             # Fixed, so that the network policy can name it.
-            - { name: CACHE_PEER_PORT, value: "7400" }
+            - { name: RINGCACHE_PEER_PORT, value: "7400" }
           ports:
             - { name: http, containerPort: 3000 }
             - { name: peers, containerPort: 7400 }

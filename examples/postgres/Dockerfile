@@ -16,4 +16,4 @@ COPY --from=build /ringcache/dist node_modules/ringcache/dist
 COPY examples/postgres/app.mjs ./
 USER node
 EXPOSE 3000
-CMD ["node", "app.mjs"]
+CMD ["node", "--import", "ringcache/postgres/register", "app.mjs"]

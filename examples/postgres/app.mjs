@@ -2,14 +2,14 @@
  * An application whose instances share a cache, with no server but its own PostgreSQL. Cached queries follow the
  * database, whoever changes it. See compose.yaml, or run:
  *
- *     DATABASE_URL=postgres://… npm run example -- examples/postgres/app.mjs
+ *     DATABASE_URL=postgres://… npm run example -- --import ringcache/postgres/register examples/postgres/app.mjs
  */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import pg from "pg";
-import { sharedCache } from "ringcache";
-import { queryCache } from "ringcache/postgres";
+// The flag alone caches the queries. These objects are for the deployment, /profiles and /statements.
+import { cache, queries } from "ringcache/postgres/register";
 
 const { DATABASE_URL, PORT = "3000" } = process.env;
 if (!DATABASE_URL) throw new Error("Set DATABASE_URL.");
@@ -21,25 +21,12 @@ await database.query(`
   SELECT pg_advisory_xact_lock(1);
   CREATE TABLE IF NOT EXISTS users (id text PRIMARY KEY, name text NOT NULL)`);
 
-const cache = sharedCache({
-  coordination: DATABASE_URL,
-  // These are optional. deploy/kubernetes/application.yaml sets them.
-  platform: process.env.CACHE_PLATFORM,
-  machine: process.env.CACHE_MACHINE,
-  advertiseHost: process.env.CACHE_ADVERTISE_HOST,
-  peerPort: Number(process.env.CACHE_PEER_PORT ?? 0),
-});
 // Holds a deployment back if this instance can't join. Remove it on a platform without a private network.
 await cache.whenJoined();
 // Waits for this instance's share of the entries, so that an old instance can then be stopped.
 await cache.bindToProcess();
 
-const queries = queryCache(cache, { url: DATABASE_URL, tables: ["users"] });
-// Adds the triggers if they are missing.
-await queries.install();
-// From now on, repeated SELECTs of that table come from this instance's memory, and all instances see a write once it has resolved.
-await queries.attach(pg);
-
+// Repeated calls come from this instance's memory, and all instances see a write once it has resolved.
 async function findUser(id) {
   const { rows } = await database.query("SELECT name FROM users WHERE id = $1", [id]);
   return rows[0] ?? null;

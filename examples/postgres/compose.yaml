@@ -17,6 +17,8 @@ x-app: &app
     dockerfile: examples/postgres/Dockerfile
   environment:
     DATABASE_URL: postgres://app:example@postgres:5432/app
+    # So that whenJoined() waits for a member, not for a client.
+    RINGCACHE_ROLE: member
   depends_on:
     postgres:
       condition: service_healthy

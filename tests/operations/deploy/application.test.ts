@@ -18,7 +18,7 @@ interface Probe {
 }
 
 interface Container {
-  readonly command: [string, string];
+  readonly command: string[];
   readonly env: {
     name: string;
     value?: string;
@@ -53,8 +53,9 @@ async function startPod(databaseUrl: string, machine: string) {
   const ports: Record<string, number> = {};
   for (const { name } of container.ports) ports[name] = await freePort();
   const sources = { "app-database": databaseUrl, "spec.nodeName": machine, "status.podIP": "127.0.0.1" };
-  const script = join(root, "examples/postgres", container.command[1]);
-  const program = new Program([], script, ["env", ...environmentOf(sources, ports)]);
+  const script = join(root, "examples/postgres", container.command.at(-1)!);
+  const flags = `NODE_OPTIONS=${container.command.slice(1, -1).join(" ")}`;
+  const program = new Program([], script, ["env", flags, ...environmentOf(sources, ports)]);
   onTestFinished(async () => void (await program.kill()));
   const statusOf = async ({ httpGet: { port, path } }: Probe): Promise<number> =>
     (await fetch(`http://127.0.0.1:${ports[port]}${path}`)).status;

@@ -42,7 +42,8 @@ test("the Compose file has PostgreSQL and three instances that can log in to it 
 
 async function startInstances() {
   const server = await PostgresServer.start();
-  const launcher = ["env", `DATABASE_URL=${server.url}`, "PORT=0"];
+  const flags = JSON.parse(/^CMD (.*)/m.exec(read("Dockerfile"))![1]!).slice(1, -1);
+  const launcher = ["env", `NODE_OPTIONS=${flags.join(" ")}`, `DATABASE_URL=${server.url}`, "PORT=0"];
   const instances = [1, 2, 3].map(() => new Program([], join(example, "app.mjs"), launcher));
   onTestFinished(async () => {
     await Promise.all(instances.map((instance) => instance.kill()));
@@ -61,8 +62,9 @@ test("three instances see each other's writes and a change in psql, and keep res
     (await fetch(`http://127.0.0.1:${ports[index]}/users/1`, init)).json();
   const untilCached = async (index = 1): Promise<void> => {
     const hits = async (): Promise<number> =>
-      ((await (await fetch(`http://127.0.0.1:${ports[index]}/statements`)).json()) as { hits: number }[])[0]!
-        .hits;
+      (
+        (await (await fetch(`http://127.0.0.1:${ports[index]}/statements`)).json()) as { hits: number }[]
+      ).reduce((sum, each) => sum + each.hits, 0);
     const before = await hits();
     await expect.poll(() => user(index).then(hits)).toBeGreaterThan(before);
   };
