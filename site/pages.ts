@@ -50,6 +50,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
       "adapter-api",
       "adapters",
       "query-cache",
+      "register",
       "ring",
       "options",
       "http",

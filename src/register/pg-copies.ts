@@ -38,14 +38,18 @@ export class PgCopies {
     const prototype: PgClient | undefined = Object(Client).prototype;
     if (typeof prototype?._pulseQueryQueue !== "function" || this.#prototypes.has(prototype)) return;
     this.#prototypes.add(prototype);
-    const { query, _pulseQueryQueue: pulse } = prototype;
+    const pulse = prototype._pulseQueryQueue;
     const holds = this.#holds;
     const timeouts = new WeakMap<PgClient, unknown>();
-    prototype.query = function (...args) {
-      const timeoutMs = (args[0] as { query_timeout?: unknown } | undefined)?.query_timeout;
-      if (timeoutMs) timeouts.set(this, timeoutMs);
-      return query.apply(this, args);
-    };
+    // OpenTelemetry wraps `query` twice while `pg` loads, and would duplicate its spans if this wrapper were in between.
+    void Promise.resolve().then(() => {
+      const { query } = prototype;
+      prototype.query = function (...args) {
+        const timeoutMs = (args[0] as { query_timeout?: unknown } | undefined)?.query_timeout;
+        if (timeoutMs) timeouts.set(this, timeoutMs);
+        return query.apply(this, args);
+      };
+    });
     prototype._pulseQueryQueue = function () {
       // `attach` tries out `pg` on a client that has no socket.
       const isConnected = this.readyForQuery && this.connection.stream.writable;

@@ -14,9 +14,9 @@ test.each(menu.Guides!)("%s has at most 10 KB, and begins with an example", (fil
 });
 
 test("the troubleshooting page has a heading for each warning code, and for no other", () => {
-  // In the command's source, such names are environment variables.
+  // In the command's source and in `register/environment.ts`, such names are environment variables.
   const codes = readdirSync(join(root, "src"), { recursive: true, encoding: "utf8" })
-    .filter((path) => /(?<!\.test)\.ts$/.test(path) && !path.startsWith("cli"))
+    .filter((path) => /(?<!\.test)\.ts$/.test(path) && !/^(cli|register.environment)/.test(path))
     .flatMap((path) => textOf(`src/${path}`).match(/(?<=")RINGCACHE_[A-Z_]+(?=")/g) ?? []);
   expect(textOf("docs/troubleshooting.md").match(/(?<=^### )RINGCACHE_\w+$/gm)).toEqual(
     [...new Set(codes)].sort(),

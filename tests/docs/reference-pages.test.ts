@@ -284,7 +284,9 @@ test("docs/reference/api.md matches the library's type declarations", async () =
 
 test("docs/reference/adapter-api.md matches the type declarations of every adapter", async () => {
   const exported = Object.keys(JSON.parse(textOf("package.json")).exports).map((path) => path.slice(2));
-  expect([...Object.keys(entryPoints), "", "ring", "package.json"].sort()).toEqual(exported.sort());
+  expect([...Object.keys(entryPoints), "", "ring", "postgres/register", "package.json"].sort()).toEqual(
+    exported.sort(),
+  );
   const page = [
     "# Adapter API",
     "",

@@ -87,6 +87,7 @@ const typedProgram = `
   import { KeyvRingcache } from "ringcache/keyv";
   import { nextCaches } from "ringcache/next";
   import { queryCache } from "ringcache/postgres";
+  import * as registered from "ringcache/postgres/register";
   import { expressStore, fastifyStore } from "ringcache/rate-limit";
   import { RingcacheSessionStore } from "ringcache/session";
   import { UndiciRingcache } from "ringcache/undici";
@@ -109,6 +110,8 @@ const typedProgram = `
   }
   export async function main(): Promise<string | undefined> {
     driver({ cache: await createCache() });
+    new KeyvRingcache(registered.cache);
+    (await registered.queries.getOrSet("k", async () => 1, { ttl: "1h", reads: { users: { id: 1 } } })).toFixed();
     const cache = await createCache<{ name: string }>({ nats: new Embedded() });
     const isTyped: 0 extends 1 & typeof cache ? never : true = true;
     return isTyped && (await cache.get("user"))?.name;

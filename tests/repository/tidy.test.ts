@@ -320,7 +320,7 @@ test("only documented Node APIs are used", () => {
   ];
   const pattern = new RegExp(undocumented.join("|"));
   // These members belong to pg, and `attach` tries them before it relies on them.
-  const ofPg = /^src\/(query-cache\/attach\/driver\.ts:.*client\._|register\/.*\._pulseQueryQueue)/;
+  const ofPg = /^src\/(query-cache\/attach\/driver\.ts:.*client\._|register\/.*_pulse)/;
   expect(
     linesThatMatch([...everySource, ...tests, ...scripts], pattern).filter((line) => !ofPg.test(line)),
   ).toEqual([]);

@@ -8,7 +8,7 @@ export interface Recipe {
   readonly text: string;
 }
 
-function parse(page: string): Recipe[] {
+export function blocksOf(page: string): Recipe[] {
   const blocks: Recipe[] = [];
   let heading = "";
   for (const [, title, , text] of page.matchAll(/^#+ ([^\n]+)|^ *(```+|~~~+)[^\n]*\n(.*?)^ *\2$/gms)) {
@@ -29,7 +29,7 @@ const procedures = /(deploying|hosting|servers|migrating)\.md$/;
 export const recipes: readonly Recipe[] = menu
   .Guides!.filter((file) => !procedures.test(file))
   .map(textOf)
-  .flatMap(parse);
+  .flatMap(blocksOf);
 
 /** Call it with literals: `tests/docs/recipes/recipe-coverage.test.ts` searches for them. */
 export function recipe(heading: string, index = 0): string {

@@ -69,7 +69,8 @@ test.for(["the database", "a folder"])(
   "a command joins through %s as a client, and its first write shows at once",
   async (store) => {
     const { serve, run } = await open();
-    const variables = store === "a folder" ? { RINGCACHE_COORDINATION: "./store" } : {};
+    const variables: Record<string, string> =
+      store === "a folder" ? { RINGCACHE_COORDINATION: "./store" } : {};
     const lone = `${withPool} await pool.query("UPDATE products SET price = 1"); console.log(${threadCount});`;
     expect(await run(lone, variables)).toEqual(silently("0"));
     const { url } = await serve(undefined, variables);
@@ -116,6 +117,16 @@ test("a server that writes before it listens goes from client to member, with on
   expect(await printed(program, /threads (\d+)/)).toBe("1");
   await expect.poll(() => rolesOf(shop)).toEqual(["member", "member"]);
   expect(program.stderr).toBe("");
+});
+
+test("bindToProcess makes a client a member, and resolves although the member can't join", async () => {
+  const { serve, run } = await open();
+  const { url } = await serve();
+  const code = `${withObjects} await cache.whenJoined(); await cache.bindToProcess();
+    console.log(await cache.status().then(({ members }) => members.length, ({ code }) => code));`;
+  expect(await run(code)).toEqual(silently("2"));
+  const portInUse = { RINGCACHE_PEER_PORT: new URL(url).host, RINGCACHE_REQUEST_DEADLINE: "1s" };
+  expect(await run(code, portInUse)).toMatchObject({ code: 0, stdout: "NOT_READY" });
 });
 
 test("a process without a server becomes a member if it keeps querying, unless RINGCACHE_ROLE is client", async () => {
@@ -251,7 +262,7 @@ test("the ringcache command ignores the flag and its variables", async () => {
     ...variables,
     RINGCACHE_DATABASE_URL: shop.urlFor(),
   });
-  await printed(program, /"event":"(joined)"/);
+  await printed(program, /"event":"(serving)"/);
   expect(program.stdout + program.stderr).not.toMatch(/warn|unknown/i);
   expect(await hasSchema(shop)).toBe(false);
 });
