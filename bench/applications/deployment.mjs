@@ -34,7 +34,10 @@ function ready(worker) {
 }
 
 /** @type {(options: { program: string, count: number, url: string, isAttached: boolean, preloads?: string[], variables?: Record<string, string> }, defer: Defer) => Promise<Worker[]>} */
-export async function startWorkers({ program, count, url, isAttached, preloads = ["./attach.mjs"], variables }, defer) {
+export async function startWorkers(
+  { program, count, url, isAttached, preloads = ["./attach.mjs"], variables },
+  defer,
+) {
   const env = { ...variables, NODE_ENV: "production", DATABASE_URL: url };
   const execArgv = ["--import", import.meta.resolve("../support/serve.mjs")];
   if (isAttached) {

@@ -8,6 +8,7 @@ import { getOrSet } from "./loads/get-or-set.ts";
 import { type Factory, load } from "./loads/key-load.ts";
 import type { LoadOptions } from "./options/load-options.ts";
 import type { Host } from "./requests/host.ts";
+import { readRecord } from "./requests/reading.ts";
 import { enclosingFactories, runWithinFactories } from "./requests/running-factories.ts";
 import { Scope, type ScopeOptions, separator } from "./requests/scope.ts";
 import { SignalKey } from "./requests/signal-key.ts";
@@ -103,6 +104,15 @@ export class QueryResults {
   /** The caller has checked `factory` and `options`. */
   getOrSet(key: string, factory: Factory<unknown>, options: LoadOptions): Promise<unknown> {
     return getOrSet(this.#scope, key, factory, options);
+  }
+
+  /** The tags of a result. None if it is missing or can't be read. */
+  async tagsOf(key: string): Promise<readonly string[]> {
+    try {
+      return (await readRecord(this.#scope, key))?.tags ?? [];
+    } catch {
+      return [];
+    }
   }
 
   /** Loads the value as in an outage of the cache: nothing is read or stored, and local callers share one factory. */

@@ -107,6 +107,7 @@ export class ChangeLog {
   readonly #objects: Objects;
   readonly #catalogSql: string;
   #last: LogReading | undefined;
+  #isInstalled = false;
 
   constructor(database: Database, objects: Objects, tables: TableChoice) {
     this.#database = database;
@@ -128,12 +129,19 @@ export class ChangeLog {
   /** Returns the changes that are invisible in the snapshot `since`, or undefined if the log isn't installed. */
   async read(since: string | undefined): Promise<LogReading | undefined> {
     try {
+      // Each failed reading would put its whole statement into the server's log.
+      this.#isInstalled ||=
+        (await this.#database.query(`SELECT to_regclass('${this.#objects.log}') AS log`))!.log !== null;
+      if (!this.#isInstalled) return undefined;
       this.#last = await this.#read(since);
       return this.#last;
     } catch (error) {
       const { cause, message } = error as RingcacheError;
       const state = sqlStateOf(cause);
-      if (state === SqlState.unknownTable || state === SqlState.unknownSchema) return undefined;
+      if (state === SqlState.unknownTable || state === SqlState.unknownSchema) {
+        this.#isInstalled = false;
+        return undefined;
+      }
       if (state === SqlState.readOnlyTransaction)
         throw new RingcacheError(
           "DATABASE_REFUSED",

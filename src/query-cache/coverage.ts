@@ -54,7 +54,7 @@ export function obstacleOf({ obstacle }: CatalogTable): string | undefined {
 }
 
 /** An entry can have 64 tags. This limit leaves room for the tags from `defaults` and from the factory. */
-export const tagsMax = 54;
+const tagsMax = 54;
 
 export class Coverage {
   readonly gaps: Gap[] = [];

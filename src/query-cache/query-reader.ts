@@ -1,13 +1,14 @@
 /** Executes `QueryCache.getOrSet`: through the cache if no change can have been missed, and otherwise without it. */
 import type { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
-import type { FactoryContext } from "../library/loads/factory-call.ts";
+import type { FactoryCall, FactoryContext } from "../library/loads/factory-call.ts";
 import type { Factory } from "../library/loads/key-load.ts";
 import { timeoutMsOf, unlessAborted } from "../library/options/calls.ts";
 import type { LoadOptions } from "../library/options/load-options.ts";
 import type { QueryBackend, QueryResults } from "../library/query-backend.ts";
-import { lacksTriggers, tagsMax } from "./coverage.ts";
-import { FactoryReads, type Seen } from "./factory-reads.ts";
+import { tagsMax } from "../storage/extension.ts";
+import { lacksTriggers } from "./coverage.ts";
+import { FactoryReads, Seen } from "./factory-reads.ts";
 import type { CatchUpState } from "./follower.ts";
 import type { Freshness } from "./freshness.ts";
 import type { QueryWarnings } from "./query-warnings.ts";
@@ -28,8 +29,10 @@ export class QueryReader {
   readonly factories: FactoryReads;
   /** Called before each factory whose result will be stored. */
   onLoad: () => void = () => {};
-  /** Set with `tables: "auto"`. Called with the tables in `reads` if one of them lacks working triggers. */
-  onUnwatched: ((sqlName: string) => void) | undefined;
+  /** The tables that `reads` has named, by their keys in the coverage. */
+  readonly namedTables = new Set<string>();
+  /** Set with `tables: "auto"`. Called for a table that may lack triggers, and that `reads` names or only a factory's statement. */
+  onUnwatched: ((sqlName: string, isInReads: boolean) => void) | undefined;
   readonly #runtime: Runtime;
   readonly #freshness: Freshness<CatchUpState | RingcacheError>;
   readonly #warnings: QueryWarnings;
@@ -55,14 +58,30 @@ export class QueryReader {
   read(query: Query): Promise<unknown> {
     this.isUsed = true;
     let neededMs = this.#freshness.beginRead();
-    if (this.factories.isAnyRunning) {
+    let enclosing: Seen[] | undefined;
+    if (this.factories.running.size > 0) {
       const results = this.#resultsOf(this.#freshness.state, query);
-      this.factories.addNested(results.enclosingLoads?.() ?? [], query.reads);
+      enclosing = this.factories.of(results.enclosingLoads?.());
       // Invalidations reach keys at different times. An outer result that is being reloaded must not copy an inner one that is still outdated.
       neededMs = Math.max(neededMs, results.enclosingLoadAtMs ?? neededMs);
     }
     const state = this.#freshness.asOf(neededMs);
-    return state === undefined ? this.#readAfterCatchUp(neededMs, query) : this.#readFrom(state, query);
+    const result =
+      state === undefined ? this.#readAfterCatchUp(neededMs, query) : this.#readFrom(state, query);
+    return enclosing?.length ? this.#passOn(result, query, enclosing) : result;
+  }
+
+  /** Makes the enclosing factories depend on all that a nested result does, which its own factory may have extended. */
+  async #passOn(result: Promise<unknown>, query: Query, enclosing: readonly Seen[]): Promise<unknown> {
+    for (const { nestedReads } of enclosing) for (const read of query.reads) nestedReads.push(read);
+    const value = await result;
+    const { state } = this.#freshness;
+    if (state === undefined || state instanceof Error || state.coverage.gapIn(query.reads)) return value;
+    const declared = state.coverage.tagsOf(query.reads, state.tags, 0);
+    for (const tag of await this.#resultsOf(state, query).tagsOf(query.key))
+      if (tag.startsWith("pg:") && !declared.includes(tag))
+        for (const { nestedTags } of enclosing) nestedTags.add(tag);
+    return value;
   }
 
   /** Waits for a catch-up, for at most half of the call's `timeout`, and then reads. */
@@ -80,6 +99,7 @@ export class QueryReader {
     if (state instanceof Error) return this.#bypass(state, query);
     const gap = state.coverage.gapIn(query.reads);
     if (gap !== undefined) return this.#bypass(gap.error, query);
+    for (const { table } of query.reads) this.namedTables.add(table);
     const results = this.#resultsOf(state, query);
     return results.getOrSet(
       query.key,
@@ -101,7 +121,8 @@ export class QueryReader {
     query: Query,
     context: FactoryContext<unknown>,
   ): Promise<unknown> {
-    const seen = this.factories.begin(context);
+    const seen = new Seen();
+    this.factories.running.set(context, seen);
     this.onLoad();
     try {
       const value = await query.factory(context);
@@ -114,7 +135,7 @@ export class QueryReader {
       this.#warnings.bypassed(problem);
       return context.skip(value);
     } finally {
-      this.factories.end(context);
+      this.factories.running.delete(context);
     }
   }
 
@@ -125,15 +146,23 @@ export class QueryReader {
     seen: Seen,
     context: FactoryContext<unknown>,
   ): string | undefined {
-    const { reads, hasUnwatched } = this.factories.complete(query.reads, seen, coverage);
+    const { reads, unwatched } = this.factories.complete(query.reads, seen, coverage);
     const gap = coverage.gapIn(reads);
-    if (gap !== undefined) return gap.error.message;
+    if (gap !== undefined) {
+      this.onUnwatched?.(gap.table, false);
+      return gap.error.message;
+    }
+    const extra = [...seen.nestedTags];
+    for (const sqlName of unwatched) this.onUnwatched?.(sqlName, false);
     // New triggers invalidate this tag, so the result is loaded again once the table is watched.
-    const extra = hasUnwatched && this.onUnwatched !== undefined ? [tags.statements] : [];
-    const otherCount = (query.options.tags?.length ?? 0) + extra.length;
-    const fits = new Set(reads.map(({ table }) => table)).size + otherCount < tagsMax;
-    for (const tag of extra.concat(coverage.tagsOf(fits ? reads : query.reads, tags, otherCount)))
-      context.tags(tag);
+    if (unwatched.length > 0 && this.onUnwatched !== undefined) extra.push(tags.statements);
+    const isExtended = reads.length + extra.length > query.reads.length;
+    const ownCount = isExtended ? ((context as Partial<FactoryCall<unknown>>).tagCount ?? 0) : 0;
+    const otherCount = (query.options.tags?.length ?? 0) + ownCount + extra.length;
+    const all = extra.concat(coverage.tagsOf(reads, tags, otherCount));
+    if (isExtended && all.length - extra.length + otherCount > tagsMax)
+      return "a result depends on too many tables and tags, including those of its nested calls";
+    for (const tag of all) context.tags(tag);
     return undefined;
   }
 
@@ -142,7 +171,7 @@ export class QueryReader {
     const uncached = this.#resultsOf(why, query);
     if (why.code === "CLOSED") throw why;
     this.#warnings.bypassed(why.message);
-    if (lacksTriggers(why.message)) for (const { table } of query.reads) this.onUnwatched?.(table);
+    if (lacksTriggers(why.message)) for (const { table } of query.reads) this.onUnwatched?.(table, true);
     // Callers that share a load get serialized copies, so a value that serialization would alter isn't shared.
     const unaltered: Factory<unknown> = async (context) => {
       const value = await factory(context);

@@ -23,9 +23,15 @@ export interface WatchedTable {
 /** Keyed by each table's name as the option `tables` spells it. */
 export type WatchedTables = ReadonlyMap<string, WatchedTable>;
 
-/** The option `tables: "auto"`, which watches every table with triggers. A name in `except` without a schema applies to all schemas. */
+/** The parts of a name, without quotes. */
+export interface TableName {
+  readonly schema: string | undefined;
+  readonly relation: string;
+}
+
+/** The option `tables: "auto"`, which watches every table with triggers. */
 export interface AutoTables {
-  readonly except: readonly { readonly schema: string | undefined; readonly relation: string }[];
+  readonly except: readonly TableName[];
 }
 
 export type TableChoice = WatchedTables | AutoTables;
@@ -50,10 +56,17 @@ export function isAuto(tables: TableChoice): tables is AutoTables {
   return "except" in tables;
 }
 
-export function isExcepted({ except }: AutoTables, table: { schema: string; relation: string }): boolean {
-  return except.some(
-    ({ schema = table.schema, relation }) => schema === table.schema && relation === table.relation,
-  );
+export function isExcepted({ except }: AutoTables, table: TableName): boolean {
+  return except.some((name) => isNamedBy(table, name));
+}
+
+/** A name without a schema matches in all schemas. */
+export function isNamedBy(table: TableName, { schema = table.schema, relation }: TableName): boolean {
+  return schema === table.schema && relation === table.relation;
+}
+
+export function sqlNameOf({ schema, relation }: TableName): string {
+  return (schema === undefined ? [relation] : [schema, relation]).map(identifier).join(".");
 }
 
 /** For names that are already quoted for SQL. */
@@ -85,12 +98,11 @@ function requireNames(names: TableNames, option = "tables"): TableNames {
 }
 
 export function watchedTableOf(name: string, columns?: WatchedTable["columns"]): WatchedTable {
-  const { schema, relation } = partsOf(name);
-  const sqlName = (schema === undefined ? [relation] : [schema, relation]).map(identifier).join(".");
-  return { sqlName, hasSchema: schema !== undefined, columns };
+  const parts = partsOf(name);
+  return { sqlName: sqlNameOf(parts), hasSchema: parts.schema !== undefined, columns };
 }
 
-function partsOf(name: string): AutoTables["except"][number] {
+function partsOf(name: string): TableName {
   const [, schema, table] =
     tableName.exec(name) ?? invalid(`a table must be named as table or schema.table, not ${described(name)}`);
   return { schema: schema && catalogNameOf(schema), relation: catalogNameOf(table!) };

@@ -29,7 +29,12 @@ test("hits and times add up over processes, but writes and triggers count once p
 });
 
 test("a process's advice against a table is shown only if the table costs the whole cluster time", () => {
-  const advice = advisorOf({ tables: new Map(), installer: undefined }).toUnwatch(products.table);
+  const advice = advisorOf({
+    tables: new Map(),
+    installer: undefined,
+    reader: { namedTables: new Set() },
+    freshness: { state: undefined },
+  }).toUnwatch(products.table);
   const writer = attached([{ ...products, hits: 0, net_saved_ms: -25, advice }]);
   const adviceWith = (reader: TableStatus) =>
     reportOf({ a: [writer], b: [attached([reader])] })!.tables[0]!.advice;

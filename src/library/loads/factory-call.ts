@@ -52,6 +52,11 @@ export class FactoryCall<V> implements FactoryContext<V> {
     return this.#abort.signal;
   }
 
+  /** The number of tags that the factory has added. */
+  get tagCount(): number {
+    return this.#tags.size;
+  }
+
   // These are arrow functions, because factories destructure the context.
   readonly ttl = (ttl: Duration): void => {
     requireDuration(ttl, "ttl", { code: "TTL_INVALID" });

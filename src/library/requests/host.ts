@@ -29,6 +29,8 @@ export class Host {
   /** The open query caches, which are included in reports and closed with the node. */
   readonly queryCaches = new Set<{
     readonly id?: string | undefined;
+    /** Called when a factory of any of them starts. */
+    beforeLoad?(): void;
     status(): QueryCacheStatus;
     close(): Promise<void>;
   }>();

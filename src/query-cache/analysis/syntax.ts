@@ -1,5 +1,6 @@
 /** Analyzes a statement without the catalog: the effect of its syntax, and the names that it uses. */
 import type * as Sql from "@pgsql/types";
+import { sqlNameOf, type TableName } from "../tables.ts";
 import { type Assessment, atLeast, Effect, pure } from "./effect.ts";
 import { baseNameOf, partsOf, walk } from "./tree.ts";
 
@@ -39,6 +40,8 @@ export class Syntax {
   /** The text was only searched, and may have further statements. */
   isSkimmed = false;
   readonly relations = new Set<string>();
+  /** The relations and CTEs that are read, with the schema if the statement gives one. By SQL name. */
+  readonly sources = new Map<string, TableName>();
   /** The relations that are the target of a write. */
   readonly targets = new Set<string>();
   readonly ctes = new Set<string>();
@@ -75,6 +78,13 @@ export class Syntax {
 
   #add(name: string, node: object): void {
     if (name === "relation") this.targets.add((node as Sql.RangeVar).relname ?? "");
+    if (name === "RangeVar") {
+      const source = {
+        schema: (node as Sql.RangeVar).schemaname,
+        relation: (node as Sql.RangeVar).relname ?? "",
+      };
+      this.sources.set(sqlNameOf(source), source);
+    }
     if (/^[A-Z]/.test(name) && !pureNodes.has(name)) this.#addImpure(name, node);
     else if (name === "intoClause") this.#raise(Effect.ddl, "it creates a table");
     else if (name === "RangeVar" || name === "relation")

@@ -3,7 +3,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { Feature } from "../../config/features.ts";
 import { sqlStateOf } from "../../coordination/postgres/errors.ts";
 import { Definitions } from "../analysis/definitions.ts";
-import { definitionsSql, extensionSettingsSql } from "../analysis/definitions-sql.ts";
+import { definitionsSql, extensionSettingsSql, versionSql } from "../analysis/definitions-sql.ts";
 import type { Database } from "../database.ts";
 import { type CatchUpState, Follower, type FollowerParts, type Position, upgradeError } from "../follower.ts";
 import { mayHaveLegacyProcesses } from "../legacy.ts";
@@ -38,7 +38,7 @@ export class AttachedFollower extends Follower {
   override async catchUp(isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {
     const isLegacy = mayHaveLegacyProcesses(this.#parts.backend);
     const state = await super.catchUp(isSync);
-    if (state instanceof Error) return state;
+    if (state instanceof Error) return await this.#keepDefinitionsCurrent().then(() => state);
     const attached = await this.#addDefinitions(state).catch((error: RingcacheError) => error);
     if (isLegacy) return upgradeError("attach needs", Feature.localResults);
     if (attached !== undefined) return attached;
@@ -56,6 +56,14 @@ export class AttachedFollower extends Follower {
       this.#extensionSettings = { version: definitions.version, names: [...new Set(names.flat())] };
     }
     return { ...state, definitions, extensionSettings: this.#extensionSettings.names };
+  }
+
+  /** Without the log, a statement that uses a new type or function would never ask for triggers. */
+  async #keepDefinitionsCurrent(): Promise<void> {
+    const { database, installer, objects } = this.#parts;
+    if (installer === undefined) return;
+    const { version } = (await database.query(`SELECT ${versionSql(objects)} AS version`))!;
+    if (version !== this.definitions?.version) this.definitions = await this.#load();
   }
 
   async #load(): Promise<Definitions> {

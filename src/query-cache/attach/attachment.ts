@@ -102,7 +102,7 @@ export class Attachment {
       { backend, signals, unlogged, local: freshness, shared: parts.freshness },
       runtime,
     );
-    this.#repeats = installer && new RepeatedReads(installer, signals, parse, runtime);
+    this.#repeats = installer && new RepeatedReads(installer, signals, runtime);
     const onUnwatched = (read: StatementRead): Promise<void> | undefined => this.#onUnwatched(read);
     this.#reader = new StatementReader(
       {
@@ -204,15 +204,10 @@ export class Attachment {
     this.#calls++;
     stats.calls++;
     session.begin(call, effect, statement);
-    const isInQueryFactory =
-      call.loads.length > 0 && this.#parts.reader.factories.addRelations(call.loads, relationsReadBy(syntax));
+    if (call.loads.length > 0) this.#recordInFactories(call, syntax);
     const isWatchable = this.#repeats !== undefined && refusal !== undefined && lacksTriggers(refusal);
-    // A factory would keep an outdated result for its whole TTL.
-    const isInFactory = call.loads.length > 0 && !(isWatchable && isInQueryFactory);
     const parameters =
-      (isWatchable ? undefined : refusal) ??
-      this.#refusalOf(call, session, statement) ??
-      (isInFactory ? "it runs during a getOrSet factory" : parametersOf(call));
+      (isWatchable ? undefined : refusal) ?? this.#refusalOf(call, session, statement) ?? parametersOf(call);
     if (typeof parameters === "string") {
       stats.recordMiss(parameters, true);
       session.startTiming(stats);
@@ -227,12 +222,13 @@ export class Attachment {
   #onUnwatched({ call, session, statement, parameters }: StatementRead): Promise<void> | undefined {
     if (this.freshness.state === undefined || !session.isPending(call)) return undefined;
     const { version } = this.follower.definitions ?? { version: "" };
-    return this.#repeats?.observe(
-      session,
-      statement,
-      call.loads.length > 0 ? undefined : parameters,
-      version,
-    );
+    return this.#repeats?.observe(session, statement, parameters, version);
+  }
+
+  #recordInFactories({ loads }: Call, { sources, ctes }: Syntax): void {
+    for (const { relations } of this.#parts.reader.factories.of(loads))
+      for (const [sqlName, name] of sources)
+        if (name.schema !== undefined || !ctes.has(name.relation)) relations.set(sqlName, name);
   }
 
   #refreshIfDue(): void {
@@ -252,6 +248,8 @@ export class Attachment {
     if (query.binary || Array.isArray(query.types)) return "it uses binary mode or typed parameters";
     // A named statement must reach the server once, because a later call may give only its name.
     if (query.name && preparedTextOf(call) !== (query.text || text)) return "it is being prepared";
+    // A factory would keep an outdated result for its whole TTL.
+    if (call.loads.length > 0) return "it runs during a getOrSet factory";
     return undefined;
   }
 }
@@ -259,10 +257,6 @@ export class Attachment {
 function assessWithoutCatalog({ assessment, functions, targets }: Syntax): Assessment {
   const effect = functions.size > 0 ? Effect.catalog : targets.size > 0 ? Effect.rows : Effect.session;
   return atLeast(assessment, effect, "the catalog hasn't been read yet");
-}
-
-function relationsReadBy({ relations, ctes, targets }: Syntax): string[] {
-  return [...relations].filter((name) => !ctes.has(name) && !targets.has(name));
 }
 
 function preparedTextOf({ client, query }: Call): string | undefined {

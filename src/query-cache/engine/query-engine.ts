@@ -93,9 +93,11 @@ export class QueryEngine {
     });
     this.freshness = new Freshness(this.follower, watcher, this.#runtime, maxLagMs);
     this.reader = new QueryReader(backend, this.freshness, this.warnings);
-    // A batching ORM can run a factory's statement in any async context. Its hit must reflect the commits that precede the factory.
-    this.reader.onLoad = () => this.#attachment?.freshness.suspend("rows");
-    this.reader.onUnwatched = installer && ((sqlName) => installer.requestForReads(sqlName));
+    this.reader.onLoad = () => {
+      for (const engine of backend.host.queryCaches) engine.beforeLoad?.();
+    };
+    this.reader.onUnwatched =
+      installer && ((sqlName, isInReads) => installer.requestForFactory(sqlName, isInReads));
     backend.host.queryCaches.add(this);
   }
 
@@ -111,6 +113,11 @@ export class QueryEngine {
     this.#users.set(user, true);
     if (this.#attachment?.isClosed !== false) this.#attachment = new Attachment(this, parse);
     await keptAlive(this.#runtime, this.#attachment.add(driver, isInUse));
+  }
+
+  /** A batching ORM can run a factory's statement in any async context. Its hit must reflect the commits that precede the factory. */
+  beforeLoad(): void {
+    this.#attachment?.freshness.suspend("rows");
   }
 
   sync(): Promise<void> {

@@ -1,5 +1,6 @@
 /** The option `tables: "auto"`: installs, upgrades and removes triggers in the background, one table at a time. */
-import type { RingcacheError } from "../../base/errors.ts";
+import { backoff } from "../../base/backoff.ts";
+import { messageOf, type RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { sqlStateOf } from "../../coordination/postgres/errors.ts";
 import type { PostgresTarget } from "../../coordination/postgres/url.ts";
@@ -19,8 +20,11 @@ export interface InstallerParts {
   sync(): Promise<void>;
 }
 
-/** Each installation drops the results of `attach`, so the first delay collects the tables of a whole web request. */
-const delayMs = { first: 200, retryMin: 500, retryMax: 30_000 };
+/** Each installation drops the results of `attach`, so this delay collects the tables of a whole web request. */
+const delayMs = 200;
+const retryMs = backoff({ firstMs: 500, maxMs: 30_000 });
+/** From this many failed runs, a table gets advice. */
+const quietFailures = 3;
 const timeoutMs = 30_000;
 
 export class AutoInstaller {
@@ -36,7 +40,7 @@ export class AutoInstaller {
   #database: Database | undefined;
   #isDue = false;
   #isClosed = false;
-  #retryMs = delayMs.retryMin;
+  #failures = 0;
 
   constructor(parts: InstallerParts, auto: AutoTables, runtime: Runtime) {
     this.problems = new AutoProblems(parts.warnings);
@@ -50,16 +54,17 @@ export class AutoInstaller {
     this.#request({ sqlNames, isInReads: false });
   }
 
-  requestForReads(sqlName: string): void {
-    const key = sqlName + this.#fingerprint;
+  /** Only the connection of ringcache resolves this name, because the factory may have used any. */
+  requestForFactory(sqlName: string, isInReads: boolean): void {
+    const key = sqlName + isInReads + this.#fingerprint;
     if (this.#pauses.has(key)) return;
     this.#pauses.start(key);
-    this.#request({ sqlNames: [sqlName], isInReads: true });
+    this.#request({ sqlNames: [sqlName], isInReads });
   }
 
   /** Call it with each check of the catalog, because a migration may have outdated a trigger. */
   follow(fingerprint: string): void {
-    if (fingerprint !== this.#fingerprint) this.#schedule(delayMs.first);
+    if (fingerprint !== this.#fingerprint) this.#schedule(delayMs);
     this.#fingerprint = fingerprint;
   }
 
@@ -71,7 +76,7 @@ export class AutoInstaller {
 
   #request(request: TableRequest): void {
     if (this.#requests.size < tablesMax) this.#requests.set(JSON.stringify(request), request);
-    this.#schedule(delayMs.first);
+    this.#schedule(delayMs);
   }
 
   #schedule(afterMs: number): void {
@@ -83,14 +88,26 @@ export class AutoInstaller {
     const requests = this.#requests;
     [this.#requests, this.#isDue] = [new Map(), false];
     this.#database = new Database(this.#parts.target, this.#runtime, timeoutMs);
-    const isDone = await this.#execute(this.#database, [...requests.values()]).catch((error) =>
-      this.#isPermanent(error, "Tables can't be watched"),
-    );
+    const isDone = await this.#attempt(this.#database, [...requests.values()]);
     await this.#database.close();
     this.#timer = undefined;
     if (!isDone) this.#requests = new Map([...requests, ...this.#requests]);
-    if (this.#isDue || !isDone) this.#schedule(this.#isDue ? delayMs.first : this.#retryMs);
-    this.#retryMs = isDone ? delayMs.retryMin : Math.min(2 * this.#retryMs, delayMs.retryMax);
+    if (this.#isDue || !isDone) this.#schedule(this.#isDue ? delayMs : retryMs(this.#failures));
+    this.#failures = isDone ? 0 : this.#failures + 1;
+  }
+
+  /** A name that the role can't resolve fails the whole plan, so each request is then tried alone. */
+  async #attempt(database: Database, requests: readonly TableRequest[]): Promise<boolean> {
+    try {
+      return await this.#execute(database, requests);
+    } catch (error) {
+      if (isTransient(error as RingcacheError)) return false;
+      let isDone = true;
+      if (requests.length <= 1)
+        this.problems.warn(requests[0]?.sqlNames[0] ?? "", `A table can't be watched: ${messageOf(error)}`);
+      else for (const request of requests) isDone = (await this.#attempt(database, [request])) && isDone;
+      return isDone;
+    }
   }
 
   /** Resolves with false if a step must be retried, as when its table is locked or another process is installing. */
@@ -104,22 +121,25 @@ export class AutoInstaller {
         this.problems.clear(table);
         hasChanged = true;
       } catch (error) {
-        if (!this.#isPermanent(error as RingcacheError, `The triggers of ${table} can't be changed`, table))
-          isDone = false;
+        const problem = `the triggers of ${table} can't be changed: ${messageOf(error)}`;
+        if (isTransient(error as RingcacheError)) isDone = false;
+        else this.problems.warn(table, `Queries may run without the cache, because ${problem}`);
+        if (this.#failures >= quietFailures)
+          this.problems.advice.set(
+            table,
+            `run queries.install(${JSON.stringify([table])}), which waits for its lock. So far, ${problem}`,
+          );
       }
     }
+    this.problems.clear("");
     if (hasChanged || isBehind) await this.#parts.sync().catch(() => {});
     return isDone;
   }
+}
 
-  /** Reports an error unless it is from an outage, a lock or concurrent DDL. */
-  #isPermanent({ code, cause, message }: RingcacheError, subject: string, key = ""): boolean {
-    if (
-      code !== undefined &&
-      /^(08|23505|25006|3F|40|42703|42P01|53|55P03|57|XX000|$)/.test(sqlStateOf(cause))
-    )
-      return false;
-    this.problems.warn(key, `${subject}: ${message}`);
-    return true;
-  }
+/** Whether an error is from an outage, a lock or concurrent DDL. */
+function isTransient({ code, cause, message }: RingcacheError): boolean {
+  // The name of a table that has just been dropped is its OID.
+  if (/syntax error at or near "\d+"/.test(message)) return true;
+  return code !== undefined && /^(08|23505|3F|40|42703|42P01|53|55P03|57|XX000|$)/.test(sqlStateOf(cause));
 }

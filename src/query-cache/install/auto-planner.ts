@@ -66,6 +66,11 @@ export class AutoPlanner {
         table.name,
         `it is in except but has triggers: run ${callOf("uninstall", [table])}`,
       );
+    for (const table of watched.filter((each) => each.missing_column !== null && !isIn(own!, each)))
+      this.#problems.warn(
+        table.name,
+        `Every write to ${table.name} invalidates all its results, because a watched column no longer exists: put ${callOf("installSql", [table])} into a migration`,
+      );
     const wanted = new Set(requests.flatMap((request) => this.#tablesOf(request, catalog)));
     const missing = [...wanted].filter((table) => !watched.includes(table));
     const added = await this.#allowed(database, this.#withinLimit(missing, watched.length));
@@ -94,7 +99,7 @@ export class AutoPlanner {
     const tables = sqlNames.map((name) => catalog.find(({ requested_as }) => requested_as.includes(name)));
     const obstacle = tables.map((table) => this.#obstacleOf(table, isInReads)).find(Boolean);
     const [name] = sqlNames as [string];
-    if (obstacle === undefined) this.#problems.clear(name);
+    if (isInReads && obstacle === undefined) this.#problems.clear(name);
     else if (isInReads)
       this.#problems.warn(name, `Results whose reads name ${name} aren't cached, because it ${obstacle}`);
     return obstacle === undefined ? (tables as CatalogTable[]) : [];

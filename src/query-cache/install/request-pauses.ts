@@ -1,12 +1,13 @@
 /** Makes the requests for the same triggers rarer while they don't help. A key includes the catalog's version, so DDL ends a pause. */
+import { backoff } from "../../base/backoff.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { RecentMap } from "../recent-map.ts";
 
-const pauseMs = { min: 1_000, max: 600_000 };
+const pauseMs = backoff({ firstMs: 1_000, maxMs: 600_000 });
 
 export class RequestPauses {
   readonly #runtime: Runtime;
-  readonly #pauses = new RecentMap<{ readonly lengthMs: number; readonly untilMs: number }>(1_000);
+  readonly #pauses = new RecentMap<{ readonly count: number; readonly untilMs: number }>(1_000);
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -17,7 +18,7 @@ export class RequestPauses {
   }
 
   start(key: string): void {
-    const lengthMs = Math.min(2 * (this.#pauses.get(key)?.lengthMs ?? pauseMs.min / 2), pauseMs.max);
-    this.#pauses.set(key, { lengthMs, untilMs: this.#runtime.monotonicMs() + lengthMs });
+    const count = this.#pauses.get(key)?.count ?? 0;
+    this.#pauses.set(key, { count: count + 1, untilMs: this.#runtime.monotonicMs() + pauseMs(count) });
   }
 }

@@ -31,8 +31,8 @@ class Account {
 /** Words the advice, which depends on the option `tables`. */
 export interface Advisor {
   /** Advice that doesn't depend on the figures, by table. */
-  readonly standing: ReadonlyMap<string, string>;
-  toUnwatch(table: string): string;
+  readonly problems: ReadonlyMap<string, string>;
+  toUnwatch(table: string): string | undefined;
   toWatch(table: string, column: string): string;
 }
 
@@ -50,7 +50,8 @@ export class Savings {
   recordHit(tables: readonly string[], savedMs: number): void {
     for (const account of this.#accountsOf(tables)) {
       account.hits++;
-      account.savedMs += savedMs;
+      if (savedMs > 0) account.savedMs += savedMs;
+      else account.missMs -= savedMs;
     }
   }
 
@@ -67,7 +68,10 @@ export class Savings {
 
   /** Divides a commit's wait among those of its targets that have triggers. Their names have no schema. */
   recordWait(targets: readonly string[], waitMs: number): void {
-    const tables = this.#reading?.tables.filter(({ relation }) => targets.includes(relation)) ?? [];
+    const tables =
+      this.#reading?.tables.filter(
+        ({ relation, requested_as }) => requested_as.length > 0 && targets.includes(relation),
+      ) ?? [];
     this.#total.waitMs += waitMs;
     for (const { name } of tables) this.#accountOf(name).waitMs += waitMs / tables.length;
   }
@@ -79,7 +83,9 @@ export class Savings {
     if (reading.changes.length === 0 || cursor === this.#countedFrom) return;
     this.#countedFrom = cursor;
     for (const { relation, statements } of reading.changes) {
-      const table = reading.tables.find(({ members }) => members.includes(relation));
+      const table = reading.tables.find(
+        ({ members, requested_as }) => requested_as.length > 0 && members.includes(relation),
+      );
       if (table !== undefined)
         for (const account of this.#accountsOf([table.name])) account.writes += statements;
     }
@@ -90,7 +96,7 @@ export class Savings {
     advisor: Advisor,
   ): Required<Pick<QueryCacheStatus, "net_saved_ms" | "time" | "tables">> {
     const { netMs, savedMs, missMs, triggerMs, waitMs } = this.#total;
-    const names = new Set([...watched, ...this.#accounts.keys(), ...advisor.standing.keys()]);
+    const names = new Set([...watched, ...this.#accounts.keys(), ...advisor.problems.keys()]);
     const rows = Array.from(names, (name) => rowOf(name, this.#accounts.get(name) ?? new Account(), advisor));
     return {
       net_saved_ms: rounded(netMs),
@@ -129,7 +135,7 @@ export class Savings {
 
 function rowOf(table: string, account: Account, advisor: Advisor): TableStatus {
   const { hits, writes, netMs, triggerMs } = account;
-  const advice = advisor.standing.get(table) ?? adviceOf(table, account, advisor);
+  const advice = advisor.problems.get(table) ?? adviceOf(table, account, advisor);
   const times = { net_saved_ms: rounded(netMs), trigger_ms: rounded(triggerMs) };
   return { table, hits, writes, ...times, ...(advice !== undefined && { advice }) };
 }

@@ -38,7 +38,7 @@ export class ShapeStats {
     this.#hits++;
     this.#callsWithoutHit = 0;
     this.reason = undefined;
-    this.#savedMs += savedMs;
+    this.#savedMs += Math.max(0, savedMs);
   }
 
   /** Counts a call that goes to the database: because it can't use the cache, or else because it has no current result. */
@@ -55,7 +55,7 @@ export class ShapeStats {
       calls: this.calls,
       hits: this.#hits,
       hit_rate: this.#hits / this.calls,
-      saved_ms: Math.max(0, rounded(this.#savedMs)),
+      saved_ms: rounded(this.#savedMs),
       tables: this.tables,
       ...(this.reason !== undefined && { reason: this.reason }),
       misses: Object.fromEntries([...this.#misses].sort(([, a], [, b]) => b - a)),

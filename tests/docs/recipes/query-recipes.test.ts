@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { build } from "esbuild";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
+import { freePort } from "../../support/free-port.ts";
 import { installDevelopmentTools, projectWith } from "../../support/processes/development-project.ts";
 import { filesOf, recipe } from "../../support/recipes.ts";
 import { beforeAllWith } from "../../support/requirements.ts";
@@ -112,10 +113,19 @@ test("the flag caches an unchanged application, the status says so, and undoing 
   const countObjects = () =>
     postgres.sql(`SELECT (SELECT count(*) FROM pg_namespace) AS schemas, (SELECT count(*) FROM pg_proc) AS functions,
       (SELECT count(*) FROM pg_trigger) AS triggers, (SELECT count(*) FROM pg_class) AS relations`);
-  const [before, port, project] = [await countObjects(), await freePort(), projectFor("", { "app.js": server })];
+  const [before, port, project] = [
+    await countObjects(),
+    await freePort(),
+    projectFor("", { "app.js": server }),
+  ];
   const running = shell(project, `PORT=${port} ${flagInReadme.replace("postgres://…", "$DATABASE_URL")}`);
   const get = (path: string) => fetch(`http://127.0.0.1:${port}${path}`).then((response) => response.text());
-  onTestFinished(() => get("/stop").then(() => {}, () => {}));
+  onTestFinished(() =>
+    get("/stop").then(
+      () => {},
+      () => {},
+    ),
+  );
   const [status, dashboard] = recipe("Seeing what it does").split("\n") as [string, string];
   expect(dashboard).toBe(status.replace("status", "dashboard"));
   const command = status.replace("npx ringcache", "node node_modules/ringcache/dist/cli/main.js");
@@ -129,7 +139,7 @@ test("the flag caches an unchanged application, the status says so, and undoing 
   await get("/stop");
   await running;
 
-  await shell(project, `PATH=${postgres.bin}:$PATH; ${recipe("Undoing it")}`);
+  await shell(project, recipe("Undoing it"));
   expect(await countObjects()).toEqual(before);
 });
 

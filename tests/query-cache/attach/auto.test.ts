@@ -226,3 +226,53 @@ test.each([
   const shop = await empty();
   expect(() => shop.open(options as never)).toThrow(message);
 });
+
+test("a temporary table, or a schema that the role can't use, doesn't keep other tables from being watched", async () => {
+  const shop = await empty();
+  await shop.admin(
+    "CREATE SCHEMA private AUTHORIZATION other; SET ROLE other; CREATE TABLE private.notes (id int)",
+  );
+  const app = await attach(shop, { tables: "auto" });
+  const [temporary, other] = [
+    await app.connect(),
+    await app.connect({ connectionString: shop.urlFor("other") }),
+  ];
+  await temporary.query("CREATE TEMP TABLE scratch (id int)");
+  for (let i = 0; i < 2; i++)
+    await Promise.all([
+      temporary.query("TABLE scratch"),
+      other.query("TABLE private.notes"),
+      app.rows(bySeven),
+    ]);
+  await vi.waitFor(async () => expect(await watched(shop)).toEqual(["products"]), patiently);
+  const warning = expect.stringContaining("permission denied for schema private");
+  await vi.waitFor(() => expect(shop.warnings).toEqual([warning]), patiently);
+});
+
+test("the first table can use a type that a migration has created after the start", async () => {
+  const shop = await empty();
+  const app = await attach(shop, { tables: "auto" });
+  await app.rows("CREATE TYPE mood AS ENUM ('calm'); CREATE TABLE days (mood mood)");
+  expect(await app.cached("SELECT FROM days WHERE mood = 'calm'::mood")).toEqual([]);
+});
+
+test("a table that stays locked gets advice", async () => {
+  const shop = await empty();
+  const [app, writer] = [await attach(shop, { tables: "auto" }), await shop.connect()];
+  await writer.query("BEGIN; UPDATE products SET price = 11");
+  await repeatUntil(app, bySeven, () =>
+    expect(adviceFor(app, "public.products")).toContain("which waits for its lock"),
+  );
+});
+
+test("a dropped column of a table that the role doesn't own causes a warning", async () => {
+  const shop = await empty();
+  await shop.sql("GRANT ALL ON ALL TABLES IN SCHEMA public TO other");
+  const app = await attach({ ...shop, urlFor: () => shop.urlFor("other") }, { tables: "auto" });
+  await shop.sql(`${app.queries.installSql(["products"])} ALTER TABLE products DROP category_id`);
+  await app.queries.sync();
+  await vi.waitFor(
+    () => expect(shop.warnings).toEqual([expect.stringContaining("no longer exists")]),
+    patiently,
+  );
+});

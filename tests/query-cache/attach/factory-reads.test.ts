@@ -63,7 +63,7 @@ test("with automatic tables, one that reads omits gets triggers, and the result 
   const shop = await empty();
   const app = await attach(shop, { tables: "auto" });
   await app.queries.install(["products"]);
-  const read = resultOf(app, "name", seven, () => app.rows(categoryOfSeven));
+  const read = resultOf(app, "name", seven, () => app.rows(`${categoryOfSeven} AND now() IS NOT NULL`));
   await read();
   await app.rows("UPDATE categories SET name = 'mate'");
   await vi.waitFor(async () => expect(await read()).toEqual([{ name: "mate" }]), { timeout: 20_000 });
@@ -121,3 +121,60 @@ test.each([
     expect(await read()).toEqual([{ price: 11 }]);
   },
 );
+
+test("a nested hit also passes on what its own factory has added to its reads", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const inner = resultOf(app, "inner", { categories: { id: 1 } }, () => shop.sql(categoryOfSeven));
+  const middle = resultOf(app, "middle", seven, inner);
+  const outer = resultOf(app, "outer", seven, middle);
+  await middle();
+  await outer();
+  await app.rows("UPDATE categories SET name = 'mate' WHERE id = 1");
+  expect(await outer()).toEqual([{ name: "mate" }]);
+});
+
+test("a result with many nested calls and tags of its own is still stored", async () => {
+  const shop = await empty();
+  const { queries } = await attach(shop);
+  const factory = vi.fn(async ({ tags }) => {
+    for (let id = 0; id < 35; id++) {
+      tags(`category:${id}`);
+      await queries.getOrSet(`inner:${id}`, () => id, { ttl: "1h", reads: { categories: { id } } });
+    }
+    return 1;
+  });
+  for (let i = 0; i < 2; i++) await queries.getOrSet("outer", factory, { ttl: "1h", reads: seven });
+  expect([factory.mock.calls.length, shop.warnings]).toEqual([1, []]);
+});
+
+test("a schema in a factory's statement tells tables of the same name apart", async () => {
+  const shop = await empty();
+  for (const schema of ["listed", "unlisted"])
+    await shop.sql(`CREATE SCHEMA ${schema}; CREATE TABLE ${schema}.products AS SELECT 1 AS price`);
+  const app = await attach(shop, { tables: ["products", "listed.products", "categories"] });
+  const both = resultOf(app, "both", seven, () =>
+    app.rows("SELECT l.price FROM products, listed.products l LIMIT 1"),
+  );
+  const other = resultOf(app, "other", { categories: true }, () => app.rows("TABLE unlisted.products"));
+  await Promise.all([both(), other()]);
+  await app.rows("UPDATE listed.products SET price = 2");
+  expect([await both(), await other()]).toEqual([[{ price: 2 }], [{ price: 1 }]]);
+  expect(other.factory).toHaveBeenCalledTimes(1);
+});
+
+test("a factory of another query cache in the process doesn't get an outdated hit through a batched statement", async () => {
+  const shop = await empty();
+  const app = await attach(shop);
+  const other = { ...app, queries: shop.open({ maxLag: 0 }) };
+  const read = resultOf(
+    other,
+    "price",
+    seven,
+    AsyncResource.bind(() => app.rows(bySeven)),
+  );
+  await read();
+  await app.cached(bySeven);
+  await shop.sql("UPDATE products SET price = 11");
+  expect(await read()).toEqual([{ price: 11 }]);
+});

@@ -90,3 +90,16 @@ test("the advice to watch a column can be followed, and then the results survive
   expect(await app.isHit(bySlug)).toBe(true);
   expect(rowOf(app, "posts").advice ?? "").not.toContain("watch slug");
 });
+
+test("a table that getOrSet needs, or that only another application lists, gets no advice to remove it", async () => {
+  const shop = await empty();
+  await shop.queries.install();
+  const app = await attach(shop, { tables: ["products"] });
+  await app.queries.getOrSet("all", () => 1, { ttl: "1h", reads: { products: true } });
+  for (let i = 0; i < 12; i++)
+    await app.rows("UPDATE products SET price = 1; UPDATE categories SET name = ''");
+  await app.queries.sync();
+  expect(app.queries.status().tables).toEqual([
+    { table: "public.products", hits: 0, writes: 12, net_saved_ms: expect.any(Number), trigger_ms: 1.8 },
+  ]);
+});
