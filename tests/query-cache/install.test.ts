@@ -1,9 +1,10 @@
 /** What `install()` does to the database, and that its triggers never fail a write. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
 import { connectPostgres } from "../../src/coordination/postgres/postgres.ts";
+import { Database } from "../../src/query-cache/database.ts";
 import { defaultLog } from "../../src/telemetry/default-log.ts";
 import { expectBypassed, expectCached, invalidatedBy, log, type Shop, seven, useServer } from "./shop.ts";
 
@@ -461,4 +462,30 @@ test("uninstall() of one table bypasses its reads, and neither locks nor invalid
   for (const wrong of ["products", [undefined], null])
     await expect(queries.uninstall(wrong as never)).rejects.toMatchObject({ code: "OPTION_INVALID" });
   expect(await invalidatedBy(queries, () => queries.uninstall([]))).toEqual([]);
+});
+
+test("install() says so if a table is dropped and recreated while it waits for the lock", async () => {
+  const shop = await empty();
+  await shop.sql("CREATE TABLE drafts (id int)");
+  const migration = await shop.connect();
+  await migration.query("BEGIN; DROP TABLE drafts; CREATE TABLE drafts (id int)");
+  const installing = shop.queries.install(["drafts"]).catch((error) => error);
+  await vi.waitFor(
+    async () => expect(await shop.sql("SELECT FROM pg_locks WHERE NOT granted")).toHaveLength(1),
+    {
+      timeout: 10_000,
+    },
+  );
+  await migration.query("COMMIT");
+  expect((await installing).message).toContain("a table has just been dropped: retry");
+  await shop.queries.install(["drafts"]);
+});
+
+test("a process without the change log sends no statement that fails", async () => {
+  const shop = await empty();
+  const query = vi.spyOn(Database.prototype, "query");
+  await shop.queries.sync();
+  expect(query.mock.settledResults.map(({ type }) => type)).not.toContain("rejected");
+  expect(query).toHaveBeenCalled();
+  query.mockRestore();
 });

@@ -43,20 +43,30 @@ export class SignalKey {
     return this.#peeked.value;
   }
 
-  async read(): Promise<string | undefined> {
-    const call = this.#near.host.handle.joining === undefined ? this.#call : undefined;
-    return (await read(this.isNear ? this.#near : this.#remote, this.#name, call, rules)) as string;
+  read(): Promise<string | undefined> {
+    const isJoining = this.#near.host.handle.joining !== undefined;
+    const scope = this.isNear ? this.#near : this.#remote;
+    return this.#bounded(
+      async (call) => (await read(scope, this.#name, isJoining ? undefined : call, rules)) as string,
+    );
   }
 
   /** Sets and returns a random value. A counter could repeat a value after it has been lost. */
-  async change(): Promise<string> {
+  change(): Promise<string> {
     const scope = this.#remote;
-    const value = scope.host.runtime.randomBytes(12).toString("base64");
-    const put = scope.put({ ttl, tags: [unrestorableTag] }, "set");
-    return await scope.store(scope.key(this.#name), scope.codec.encode(value), put, () => value, this.#call);
+    return this.#bounded(async (call) => {
+      const value = scope.host.runtime.randomBytes(12).toString("base64");
+      const put = scope.put({ ttl, tags: [unrestorableTag] }, "set");
+      return await scope.store(scope.key(this.#name), scope.codec.encode(value), put, () => value, call);
+    });
   }
 
-  get #call(): typeof briefly | undefined {
-    return this.#near.host.handle.provisional?.isSettled() === false ? briefly : undefined;
+  /** A request of a provisional client is repeated if it has failed while that became a member, which can take longer. */
+  #bounded<T>(request: (call: typeof briefly | undefined) => Promise<T>): Promise<T> {
+    const { provisional } = this.#near.host.handle;
+    if (provisional?.isSettled() !== false) return request(undefined);
+    return request(briefly).catch((error) =>
+      provisional.isSettled() ? request(undefined) : Promise.reject(error),
+    );
   }
 }

@@ -138,8 +138,6 @@ export class AutoInstaller {
 }
 
 /** Whether an error is from an outage, a lock or concurrent DDL. */
-function isTransient({ code, cause, message }: RingcacheError): boolean {
-  // The name of a table that has just been dropped is its OID.
-  if (/syntax error at or near "\d+"/.test(message)) return true;
+function isTransient({ code, cause }: RingcacheError): boolean {
   return code !== undefined && /^(08|23505|3F|40|42703|42P01|53|55P03|57|XX000|$)/.test(sqlStateOf(cause));
 }

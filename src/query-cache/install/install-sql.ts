@@ -22,8 +22,7 @@ const planned =
  * With 0 attempts, it doesn't wait at all.
  */
 function lockAll(locks: string, attempts = 10): string {
-  if (attempts === 0)
-    return `FOR item IN ${locks} LOOP EXECUTE format('LOCK ONLY %s IN %s MODE NOWAIT', item.relation, item.mode); END LOOP;`;
+  if (attempts === 0) return `FOR item IN ${locks} LOOP ${lockOne("item", "NOWAIT")} END LOOP;`;
   return `DECLARE usual_timeout text := current_setting('lock_timeout'); deadline timestamptz; wanted record;
   BEGIN
     FOR attempt IN 1..${attempts} LOOP
@@ -31,7 +30,7 @@ function lockAll(locks: string, attempts = 10): string {
         deadline := clock_timestamp() + interval '500 ms';
         FOR wanted IN ${locks} LOOP
           PERFORM set_config('lock_timeout', greatest(1, date_part('epoch', deadline - clock_timestamp()) * 1000)::int::text, true);
-          EXECUTE format('LOCK ONLY %s IN %s MODE', wanted.relation, wanted.mode);
+          ${lockOne("wanted", "")}
         END LOOP;
         EXIT;
       EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
@@ -43,6 +42,13 @@ function lockAll(locks: string, attempts = 10): string {
     END LOOP;
     PERFORM set_config('lock_timeout', usual_timeout, true);
   END;`;
+}
+
+/** A dropped table prints as its OID. The check follows the lock too, because a new table may have taken its name. */
+function lockOne(row: string, option: string): string {
+  const isDropped = `${row}.relation::text ~ '^[0-9]'`;
+  return `IF NOT ${isDropped} THEN EXECUTE format('LOCK ONLY %s IN %s MODE ${option}', ${row}.relation, ${row}.mode); END IF;
+          IF ${isDropped} THEN RAISE undefined_table USING MESSAGE = 'a table has just been dropped: retry'; END IF;`;
 }
 
 /** For a migration: {@link addMissingSql}, and then {@link upgradeSql} unless that fails. */
