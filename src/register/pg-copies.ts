@@ -44,9 +44,15 @@ export class PgCopies {
     // OpenTelemetry wraps `query` twice while `pg` loads, and would duplicate its spans if this wrapper were in between.
     void Promise.resolve().then(() => {
       const { query } = prototype;
+      let isFirst = true;
       prototype.query = function (...args) {
         const timeoutMs = (args[0] as { query_timeout?: unknown } | undefined)?.query_timeout;
         if (timeoutMs) timeouts.set(this, timeoutMs);
+        // Loading the rest of the package blocks the event loop, which must not use up the query's timeout.
+        if (isFirst && this.connection.stream.writable) {
+          isFirst = false;
+          holds(this, pg(), timeoutMs);
+        }
         return query.apply(this, args);
       };
     });

@@ -16,7 +16,7 @@ export interface Call {
   /** The `getOrSet` factories that enclose the call. */
   readonly loads: readonly object[];
   readonly queuedAtMs: number;
-  /** The query's `query_timeout`, or Infinity. */
+  /** What is left of the query's `query_timeout` at `queuedAtMs`, or Infinity. */
   readonly timeoutMs: number;
   send(): Submitted;
 }
@@ -36,6 +36,8 @@ export function installHooks(
   const marksOf = (query: PgQuery) => query as unknown as Record<symbol, boolean>;
   /** The `query_timeout` option of the `query` call in progress, which `pg` doesn't store on the query. */
   let callTimeout: unknown;
+  /** False for a query that was queued before the hooks were installed. It may have waited for half of its timeout. */
+  let isInCall = false;
 
   function intercept(client: PgClient, query: PgQuery): void {
     const { submit } = query;
@@ -47,7 +49,8 @@ export function installHooks(
       isFirst: !client.hasExecuted,
       loads: loads.enclosingLoads?.() ?? [],
       queuedAtMs: runtime.monotonicMs(),
-      timeoutMs: Number(callTimeout || client.connectionParameters.query_timeout) || Infinity,
+      timeoutMs:
+        Number(callTimeout || client.connectionParameters.query_timeout) / (isInCall ? 1 : 4) || Infinity,
       send: () => submit.call(query, client.connection),
     };
     marksOf(query)[intercepted] = true;
@@ -61,10 +64,11 @@ export function installHooks(
   const removals = [
     wrap(driver.Client.prototype, "query", (_, args, proceed) => {
       callTimeout = (args[0] as { query_timeout?: unknown } | undefined)?.query_timeout;
+      isInCall = true;
       try {
         return proceed();
       } finally {
-        callTimeout = undefined;
+        [callTimeout, isInCall] = [undefined, false];
       }
     }),
     wrap(driver.Client.prototype, "_pulseQueryQueue", (client, _, proceed) => {

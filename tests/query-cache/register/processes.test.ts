@@ -289,7 +289,7 @@ test.for([
 test("an unreachable database or store fails no statement, and delays no connection", async () => {
   const { run } = await open();
   const closed = urlOf(await freePort());
-  const code = `${withPool.replace("allowExitOnIdle", "connectionTimeoutMillis: 2000, query_timeout: 2000, $&")}
+  const code = `${withPool.replace("allowExitOnIdle", "connectionTimeoutMillis: 2000, query_timeout: 5000, $&")}
     await pool.query("UPDATE products SET price = 1").then(async () => console.log(await price()), ({ code }) => console.log(code));`;
   for (const name of ["RINGCACHE_DATABASE_URL", "RINGCACHE_COORDINATION"])
     expect(await run(code, { [name]: closed })).toMatchObject({ code: 0, stdout: "1" });
@@ -297,8 +297,8 @@ test("an unreachable database or store fails no statement, and delays no connect
 });
 
 test.for([
-  ["client", "query_timeout: 1000, $&", '"SELECT 1"'],
-  ["query", "$&", '{ text: "SELECT 1", query_timeout: 1000 }'],
+  ["client", "query_timeout: 5000, $&", '"SELECT 1"'],
+  ["query", "$&", '{ text: "SELECT 1", query_timeout: 5000 }'],
 ])("a statement doesn't wait for the hooks beyond the query_timeout of its %s", async ([, option, query]) => {
   const { run } = await open();
   const code = `${withPool.replace("allowExitOnIdle", option!)}
