@@ -21,7 +21,7 @@ export interface Cursor {
   readonly lost: readonly string[];
   /** The writers that were open when a gap ended. The log may lack their changes, so their end invalidates the table. */
   readonly writers: readonly Writer[];
-  /** See {@link LogReading.definitions}. Processes without an attached driver copy it from the previous cursor. */
+  /** See {@link resultsVersionOf}. Processes without an attached driver copy it from the previous cursor. */
   readonly definitions?: string | undefined;
 }
 
@@ -39,6 +39,11 @@ export interface Advance {
 }
 
 const lostMax = 200;
+
+/** The part of {@link LogReading.definitions} whose change outdates all results of an attached driver. */
+export function resultsVersionOf(definitions: string): string {
+  return definitions.split(" ")[0]!;
+}
 
 /** The tables whose changes may not all have been logged since the cursor. */
 export function tablesAfterGap(cursor: Cursor | undefined, reading: LogReading): CatalogTable[] {
@@ -62,7 +67,8 @@ export function advance(
   // Most readings only add rows to the catalog from which the cursor was made.
   const isSameCatalog = cursor?.fingerprints === fingerprints;
   const lost = isSameCatalog ? cursor.lost : lostTables(cursor, tables);
-  const definitions = reading.definitions ?? cursor?.definitions;
+  const definitions =
+    reading.definitions === null ? cursor?.definitions : resultsVersionOf(reading.definitions);
   const next = {
     snapshot,
     fingerprints,

@@ -7,6 +7,7 @@ import { Effect } from "./effect.ts";
 type Effects = Readonly<Record<string, Effect>> | null;
 
 export interface DefinitionsReply {
+  /** The value of {@link versionSql}. */
   readonly version: string;
   /** The value of {@link rolesSql}. */
   readonly roles: string;
@@ -66,20 +67,27 @@ export const rolesSql: string =
   digest(`pg_catalog.concat(ARRAY(SELECT xmin FROM pg_catalog.pg_auth_members ORDER BY xmin::text::bigint),
   ARRAY(SELECT (oid, rolname, rolsuper, rolinherit) FROM pg_catalog.pg_roles ORDER BY oid))`);
 
-/** An SQL expression that changes with the definitions and the roles' privileges. Its value is the same for every role. */
+/**
+ * An SQL expression that changes with the definitions and the roles' privileges. Its value is the same for every role.
+ * Only its second word changes when a table gets its triggers, unless another relation has the same name.
+ */
 export function versionSql(objects: Objects): string {
   const rows = [
     ...["operator", "cast", "amproc", "collation", "rewrite"].map(
       (name) => `pg_${name} WHERE oid >= ${firstUserOid}`,
     ),
     ...["enum", "policy", "extension", "ts_config", "ts_config_map", "ts_dict"].map((name) => `pg_${name}`),
-    `pg_proc WHERE oid >= ${firstUserOid} OR proacl IS NOT NULL`,
+    `pg_proc WHERE (oid >= ${firstUserOid} OR proacl IS NOT NULL)
+      AND NOT (prorettype = 'trigger'::regtype AND starts_with(proname, '${objects.functionPrefix}'))`,
     `pg_type WHERE oid >= ${firstUserOid} AND typrelid = 0 AND typelem = 0`,
     "pg_namespace WHERE nspname !~ '^pg_(toast_)?temp_'",
     "pg_database WHERE datname = current_database()",
   ];
-  return digest(`concat(${rows.map((from) => `ARRAY(SELECT xmin::text::bigint FROM ${from} ORDER BY 1)`).join(", ")},
-    ${rolesSql}, ARRAY(SELECT (relnamespace, relname) FROM ${namesakes(objects)} ORDER BY relnamespace, relname))`);
+  const versions = rows.map((from) => `ARRAY(SELECT xmin::text::bigint FROM ${from} ORDER BY 1)`);
+  const names = (condition: string): string =>
+    `ARRAY(SELECT (relnamespace, relname) FROM names WHERE ${condition} ORDER BY relnamespace, relname)`;
+  return `(WITH names AS (SELECT relnamespace, relname, count(*) OVER (PARTITION BY relname) FROM ${namesakes(objects)})
+    SELECT ${digest(`concat(${versions.join(", ")}, ${rolesSql}, ${names("count > 1")})`)} || ' ' || ${digest(`concat(${names("count = 1")})`)})`;
 }
 
 /** Each function's effect by its declaration. A user-defined function is never pure, because PostgreSQL doesn't verify its volatility. */

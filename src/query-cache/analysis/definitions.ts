@@ -1,5 +1,6 @@
 /** Assesses a statement by the names that it uses. A name has the highest effect of any object so named, in any schema. */
 import { notWatched } from "../coverage.ts";
+import { resultsVersionOf } from "../cursor.ts";
 import type { DefinitionsReply } from "./definitions-sql.ts";
 import { type Assessment, atLeast, Effect } from "./effect.ts";
 import type { Syntax } from "./syntax.ts";
@@ -8,6 +9,9 @@ import type { Syntax } from "./syntax.ts";
 const newerFunctions = { extract: Effect.pure, system_user: Effect.readOnly };
 
 export class Definitions {
+  /** The value of `versionSql`. */
+  readonly id: string;
+  /** Changes only if any result may have changed. */
   readonly version: string;
   readonly roles: string;
   /** See {@link DefinitionsReply.libraries}. */
@@ -17,7 +21,8 @@ export class Definitions {
   readonly #assessments = new WeakMap<Syntax, Assessment>();
 
   constructor(reply: DefinitionsReply) {
-    this.version = reply.version;
+    this.id = reply.version;
+    this.version = resultsVersionOf(reply.version);
     this.roles = reply.roles;
     this.libraries = reply.libraries;
     this.setReturningNames = new Set(reply.set_returning);

@@ -48,9 +48,9 @@ export class AttachedFollower extends Follower {
 
   /** Undefined if they have changed since the reading. */
   async #addDefinitions(state: CatchUpState): Promise<AttachedState | undefined> {
-    if (state.reading.definitions !== this.definitions?.version) this.definitions = await this.#load();
+    if (state.reading.definitions !== this.definitions?.id) this.definitions = await this.#load();
     const { definitions } = this;
-    if (state.reading.definitions !== definitions.version) return undefined;
+    if (state.reading.definitions !== definitions.id) return undefined;
     if (this.#extensionSettings?.version !== definitions.version) {
       const names = await Promise.all(definitions.libraries.map((oid) => this.#settingsOfLibrary(oid)));
       this.#extensionSettings = { version: definitions.version, names: [...new Set(names.flat())] };
@@ -63,7 +63,7 @@ export class AttachedFollower extends Follower {
     const { database, installer, objects } = this.#parts;
     if (installer === undefined) return;
     const { version } = (await database.query(`SELECT ${versionSql(objects)} AS version`))!;
-    if (version !== this.definitions?.version) this.definitions = await this.#load();
+    if (version !== this.definitions?.id) this.definitions = await this.#load();
   }
 
   async #load(): Promise<Definitions> {

@@ -221,8 +221,7 @@ export class Attachment {
   /** Triggers would only cost time until a catch-up has reached the cluster. */
   #onUnwatched({ call, session, statement, parameters }: StatementRead): Promise<void> | undefined {
     if (this.freshness.state === undefined || !session.isPending(call)) return undefined;
-    const { version } = this.follower.definitions ?? { version: "" };
-    return this.#repeats?.observe(session, statement, parameters, version);
+    return this.#repeats?.observe(session, statement, parameters, this.follower.definitions?.id ?? "");
   }
 
   #recordInFactories({ loads }: Call, { sources, ctes }: Syntax): void {

@@ -20,7 +20,7 @@ export interface InstallerParts {
   sync(): Promise<void>;
 }
 
-/** Each installation drops the results of `attach`, so this delay collects the tables of a whole web request. */
+/** Each run makes all processes check the catalog, so this delay collects the tables of a whole web request. */
 const delayMs = 200;
 const retryMs = backoff({ firstMs: 500, maxMs: 30_000 });
 /** From this many failed runs, a table gets advice. */

@@ -46,6 +46,22 @@ test("a table is watched once a SELECT of it repeats, and not if it is only writ
   expect([await watched(shop), shop.warnings, app.queries.status().warnings]).toEqual([["products"], [], []]);
 });
 
+test("watching another table keeps the results of the first, but a new table of the same name doesn't", async () => {
+  const shop = await empty();
+  await shop.sql("CREATE SCHEMA early; GRANT ALL ON SCHEMA early TO PUBLIC");
+  const app = await attach(shop, { tables: "auto" });
+  const client = await app.connect({ options: "-c search_path=early,public" });
+  await app.cached(bySeven, client);
+  await app.cached(allCategories, client);
+  await app.queries.sync();
+  expect(await app.isHit(bySeven, client)).toBe(true);
+  await app.rows("CREATE TABLE early.products AS SELECT 7 AS id, 99 AS price");
+  expect(await app.rows(bySeven, client)).toEqual([{ price: 99 }]);
+  expect(await app.cached(bySeven, client)).toEqual([{ price: 99 }]);
+  await app.rows("DROP TABLE early.products");
+  expect(await app.rows(bySeven, client)).toEqual([{ price: 10 }]);
+});
+
 test("tables that are created later are watched, as the session's search path resolves their names", async () => {
   const shop = await empty();
   const app = await attach(shop, { tables: "auto" });
