@@ -25,7 +25,7 @@ const benches = {
   libraries: "socket.io and a rate limiter on redisUrl() in 8 application processes, against Redis",
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   "query-cache": "queryCache's hits, hit rate, sync() and triggers, against invalidating by hand",
-  applications: "Vendure and Payload with queries.attach(pg), against the same without ringcache",
+  applications: "Vendure and Payload with ringcache/postgres/register, against the same without ringcache",
   start: "startup time, idle cost and package size",
   application: "library calls, against cache-manager, bentocache and lru-cache",
   near: "near-cache reads against those libraries, and the cost to writes and failover",

@@ -8,6 +8,13 @@ export async function countHits(workers) {
   return { hits: total("hits"), calls: total("calls") };
 }
 
+/** @type {(workers: import("./deployment.mjs").Worker[]) => Promise<number>} The workers' own estimate. */
+export async function netSavedMs(workers) {
+  return sum(
+    await Promise.all(workers.map(async (worker) => (await worker.call("queryStatus")).net_saved_ms)),
+  );
+}
+
 /**
  * Prints the attached workers' hits during `work` to stderr. `--statements` adds each worker's busiest statements
  * since it started, as lines of JSON.

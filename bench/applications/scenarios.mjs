@@ -1,15 +1,16 @@
 /** The scenarios that each application runs with and without `attach`. */
 import { compare, measure, sum } from "../support/compare.mjs";
 import { zipfKeys } from "../support/eviction-workloads.mjs";
+import { say } from "../support/progress.mjs";
 import { deploy, withCleanup } from "./deployment.mjs";
-import { reportingHits } from "./hits.mjs";
+import { netSavedMs, reportingHits } from "./hits.mjs";
 import { install, itemCount, restore } from "./install.mjs";
 import { sendAll } from "./load.mjs";
 
 /**
  * @typedef {import("./load.mjs").Request} Request
  * @typedef {import("../applications.mjs").Plan} Plan
- * @typedef {import("./deployment.mjs").Deployment & { authorization?: string }} Side
+ * @typedef {import("./deployment.mjs").Deployment & { authorization?: string, isAttached?: boolean }} Side
  *
  * @typedef {object} Turn A write's place in a rotation. Edits are undone, so that each changes data and none accumulate.
  * @property {number} id The seeded product or post to edit.
@@ -80,7 +81,7 @@ function scenariosOf({ reads, lookUp, recentlyUpdated, mixedWrites, latencyTarge
 
 /** @type {(application: Application, scenario: Scenario, side: Side) => object} A subject for {@link measure}. */
 function subjectOf(application, { read, writeEvery, rotation, inFlight }, side) {
-  const { workers, database, authorization } = side;
+  const { workers, database, authorization, isAttached } = side;
   const nextRead = zipfKeys(1, itemCount, 1);
   const nextWritten = zipfKeys(0, itemCount, 12_345);
   const editedIds = [];
@@ -103,13 +104,15 @@ function subjectOf(application, { read, writeEvery, rotation, inFlight }, side) 
     const unit = rotation === undefined ? 100 : writeEvery * rotation.length;
     const length = unit * Math.ceil((seconds * application.perSecond) / unit);
     const requests = Array.from({ length }, () => requestAt(sent++));
+    const savedBeforeMs = isAttached ? await netSavedMs(workers) : 0;
     const startMs = performance.now();
     const result = await sendAll(workers, requests, inFlight, sent);
     if (writeEvery !== undefined)
       for (const { port } of workers) await application.finishJobs?.(port, authorization);
     const perSecond = (length * 1000) / (performance.now() - startMs);
     const rssBytes = sum(await Promise.all(workers.map((worker) => worker.rssBytes())));
-    return { ...result, requests, perSecond, rssMegabytes: rssBytes / workers.length / 1e6 };
+    const savedMs = isAttached ? ((await netSavedMs(workers)) - savedBeforeMs) / length : 0;
+    return { ...result, requests, perSecond, savedMs, rssMegabytes: rssBytes / workers.length / 1e6 };
   };
   return { run, servers: [database], processes: [database], countMessages: side.countStatements };
 }
@@ -135,6 +138,16 @@ export async function measureScenario(application, scenario, sides, plan) {
   const warmed = { ...plan, warmUpSeconds: 5 * plan.warmUpSeconds };
   const results = await reportingHits(name, sides.attached.workers, plan, () => measure(subjects, warmed));
   if (scenario.writeEvery === undefined) assertSameResponses(results);
+  if (scenario.inFlight === 1) {
+    const meanOf = (side, field) => sum(results[side].map((round) => round[field])) / plan.rounds;
+    const [estimatedMs, measuredMs] = [
+      meanOf("attached", "savedMs"),
+      meanOf("plain", "mean") - meanOf("attached", "mean"),
+    ];
+    say(
+      `${name}: a request saves ${measuredMs.toFixed(2)} ms, and the status estimates ${estimatedMs.toFixed(2)} ms`,
+    );
+  }
   const common = { subject: results.attached, baseline: results.plain };
   return Object.entries(scenario.targets).map(([field, target]) =>
     compare({ ...common, ...figures[field], name: `${name}: ${figures[field].label}`, field, target }),
@@ -155,7 +168,11 @@ export async function measureApplication(application, plan) {
     await withCleanup(async (defer) => {
       const start = async (isAttached) => {
         const deployment = await deploy({ program, count: 2, seed, isAttached, isDelayed }, defer);
-        return { ...deployment, authorization: await application.logIn(deployment.workers[0].port) };
+        return {
+          ...deployment,
+          isAttached,
+          authorization: await application.logIn(deployment.workers[0].port),
+        };
       };
       const sides = { attached: await start(true), plain: await start(false) };
       for (const scenario of scenarios)
