@@ -1,4 +1,5 @@
 /** Reports a query cache's problems, each at most once a minute. Without a logger, each becomes one process warning. */
+import { stillJoining } from "../library/node/joining.ts";
 import type { Host } from "../library/requests/host.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
 import { lacksTriggers } from "./coverage.ts";
@@ -21,9 +22,10 @@ export class QueryWarnings {
     this.#isAuto = isAuto;
   }
 
-  /** Whether a problem is normal while triggers are installed automatically. The installer reports its own. */
+  /** Whether a problem is normal while triggers are installed automatically. The installer and a failed join report their own. */
   isExpected(problem: string): boolean {
-    return this.#isAuto && (lacksTriggers(problem) || problem.endsWith(changingDefinitions));
+    if (!this.#isAuto) return false;
+    return lacksTriggers(problem) || problem.endsWith(changingDefinitions) || problem.endsWith(stillJoining);
   }
 
   /** Counts a read that doesn't use the cache. */

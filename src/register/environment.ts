@@ -83,6 +83,8 @@ export function settingsOf(given: Environment): Settings {
       }),
     log: logOf(read("log-level")),
   });
+  // A job may inherit these from a running server.
+  if (read("role") === "client") for (const name of ["node", "data"]) Reflect.deleteProperty(options, name);
   const except = (env.RINGCACHE_EXCEPT?.match(/(?:"[^"]*"|[^,])+/g) ?? []).map((name) => name.trim());
   return { url, except: except.filter((name) => name !== ""), options: options as NodeOptions };
 }

@@ -29,7 +29,7 @@ function register(): Registration {
     if (isServer) setup.serve();
     return setup;
   };
-  const copies = new PgCopies((client, pg, timeoutMs) => load().holds(client, pg, timeoutMs));
+  const copies = new PgCopies(load);
   const serve = (): void => {
     unsubscribe(requestChannel, serve);
     isServer = true;

@@ -2,17 +2,21 @@
 import { createRequire, Module } from "node:module";
 import type { PgClient } from "../query-cache/attach/driver.ts";
 
-/** Whether a connected client must keep its queries for now. `timeoutMs` is the last `query_timeout` that one of them had. */
-type Holds = (client: PgClient, pg: unknown, timeoutMs: unknown) => boolean;
+export interface Gate {
+  /** Called before `pg` starts the timer of a query. `timeoutMs` is the query's own `query_timeout`. */
+  announce(client: PgClient, pg: unknown, timeoutMs: unknown): void;
+  /** Whether a connected client must keep its queries for now. */
+  holds(client: PgClient, pg: unknown): boolean;
+}
 
 export class PgCopies {
-  readonly #holds: Holds;
+  readonly #gate: () => Gate;
   readonly #prototypes = new WeakSet<PgClient>();
   readonly #modules = createRequire(process.execPath).cache;
 
   /** `pg` is CommonJS, so it calls `module.require` also if it is imported. Loader hooks would need a thread on Node 20. */
-  constructor(holds: Holds) {
-    this.#holds = holds;
+  constructor(gate: () => Gate) {
+    this.#gate = gate;
     const inspect = (module: NodeJS.Module | undefined): void => this.#inspect(module);
     const { require } = Module.prototype;
     Module.prototype.require = function (this: NodeJS.Module, ...args: [id: string]) {
@@ -39,27 +43,25 @@ export class PgCopies {
     if (typeof prototype?._pulseQueryQueue !== "function" || this.#prototypes.has(prototype)) return;
     this.#prototypes.add(prototype);
     const pulse = prototype._pulseQueryQueue;
-    const holds = this.#holds;
-    const timeouts = new WeakMap<PgClient, unknown>();
+    const gate = this.#gate;
     // OpenTelemetry wraps `query` twice while `pg` loads, and would duplicate its spans if this wrapper were in between.
     void Promise.resolve().then(() => {
       const { query } = prototype;
-      let isFirst = true;
       prototype.query = function (...args) {
-        const timeoutMs = (args[0] as { query_timeout?: unknown } | undefined)?.query_timeout;
-        if (timeoutMs) timeouts.set(this, timeoutMs);
         // Loading the rest of the package blocks the event loop, which must not use up the query's timeout.
-        if (isFirst && this.connection.stream.writable) {
-          isFirst = false;
-          holds(this, pg(), timeoutMs);
-        }
+        if (hasSocket(this)) gate().announce(this, pg(), Object(args[0]).query_timeout);
         return query.apply(this, args);
       };
     });
     prototype._pulseQueryQueue = function () {
-      // `attach` tries out `pg` on a client that has no socket.
-      const isConnected = this.readyForQuery && this.connection.stream.writable;
-      if (!isConnected || !holds(this, pg(), timeouts.get(this))) pulse.call(this);
+      // A pool sends its first query before `readyForQuery` is set, which only a pipeline doesn't wait for.
+      const isIdle = this._connected && this.readyForQuery !== false && !this._sentQueryQueue?.length;
+      if (!isIdle || !hasSocket(this) || !gate().holds(this, pg())) pulse.call(this);
     };
   }
+}
+
+/** False for `pg-native`, and for the client on which `attach` tries out `pg`. */
+function hasSocket(client: Partial<PgClient>): boolean {
+  return client.connection?.stream.writable === true;
 }

@@ -6,12 +6,13 @@ import { notJoinedError } from "../library/node/joining.ts";
 import { openProvisional } from "../library/node-registry.ts";
 import type { SharedCache } from "../library/shared-cache.ts";
 import type { SharedNode } from "../library/shared-node.ts";
-import type { PgClient } from "../query-cache/attach/driver.ts";
+import { earlyDeadlines, type PgClient } from "../query-cache/attach/driver.ts";
 import { hookMethod } from "../query-cache/engine/query-engine.ts";
 import { Embedded, memberOptionsOf } from "../ring/member-options.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { settingsOf } from "./environment.ts";
 import { memberLookupOf } from "./member-lookup.ts";
+import type { Gate } from "./pg-copies.ts";
 
 /** A process that still sends statements after this long joins as a client, if there is a member, to cache its reads. */
 const clientAfterMs = 1_000;
@@ -25,7 +26,7 @@ interface Parts {
   readonly node?: SharedNode;
 }
 
-export class Setup {
+export class Setup implements Gate {
   readonly cache: SharedCache;
   readonly queries: QueryCache;
   readonly #node: SharedNode | undefined;
@@ -52,20 +53,39 @@ export class Setup {
     this.#node?.start();
   }
 
-  /** Whether the client must keep its queries, because the hooks of its `pg` are being installed. That needs no network. */
-  holds(client: PgClient, pg: unknown, timeoutMs: unknown): boolean {
-    if (this.#node === undefined || this.#node.isClosing) return false;
-    const copy = this.#copies.get(pg) ?? this.#hook(pg);
-    if (copy === true) this.#recordUse(this.#node);
+  announce(client: PgClient, pg: unknown, ownTimeoutMs: unknown): void {
+    const copy = this.#copyOf(pg);
+    if (copy === true) this.#recordUse();
+    if (typeof copy === "boolean") return;
+    const timeoutMs = this.#limitHold(client, copy, ownTimeoutMs);
+    const deadlineMs = systemRuntime.monotonicMs() + timeoutMs;
+    earlyDeadlines.set(client, Math.min(deadlineMs, earlyDeadlines.get(client) ?? Infinity));
+  }
+
+  /** Clients wait while the hooks of their `pg` are being installed. That needs no network. */
+  holds(client: PgClient, pg: unknown): boolean {
+    const copy = this.#copyOf(pg);
+    if (copy === true && this.#firstUseAtMs === undefined) this.#recordUse();
     if (typeof copy === "boolean" || this.#overdue.has(client)) return false;
+    // A query is not announced if it is made synchronously after `pg` has loaded.
+    if (!earlyDeadlines.has(client)) this.#limitHold(client, copy, undefined);
     copy.add(client);
-    const limitMs = Number(timeoutMs || client.connectionParameters.query_timeout) / 2;
-    if (limitMs > 0)
-      systemRuntime.after(limitMs, () => {
-        this.#overdue.add(client);
-        if (copy.delete(client)) client._pulseQueryQueue();
-      });
     return true;
+  }
+
+  #copyOf(pg: unknown): Set<PgClient> | boolean {
+    return this.#node?.isClosing === false && (this.#copies.get(pg) ?? this.#hook(pg));
+  }
+
+  /** Releases the client after half of a query's timeout, and returns that timeout. */
+  #limitHold(client: PgClient, held: Set<PgClient>, ownTimeoutMs: unknown): number {
+    const timeoutMs = Number(ownTimeoutMs || client.connectionParameters.query_timeout) || Infinity;
+    if (timeoutMs < Infinity)
+      systemRuntime.after(timeoutMs / 2, () => {
+        this.#overdue.add(client);
+        if (held.delete(client)) client._pulseQueryQueue();
+      });
+    return timeoutMs;
   }
 
   #hook(pg: unknown): Set<PgClient> {
@@ -86,8 +106,8 @@ export class Setup {
     return held;
   }
 
-  #recordUse(node: SharedNode): void {
-    const nowMs = systemRuntime.monotonicMs();
+  #recordUse(): void {
+    const [node, nowMs] = [this.#node!, systemRuntime.monotonicMs()];
     this.#firstUseAtMs ??= nowMs;
     const ageMs = nowMs - this.#firstUseAtMs;
     if (!node.isProvisional || ageMs >= memberAfterMs) node.start();

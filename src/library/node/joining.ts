@@ -22,10 +22,12 @@ export interface JoinStatus {
 /** Called once, without an error if the node has joined. */
 type Waiter = (error?: RingcacheError) => void;
 
+export const stillJoining = "the cache has not joined its cluster";
+
 export function notJoinedError(cause?: unknown): RingcacheError {
   const denial = denialOf(cause);
   const why = cause === undefined ? "" : `: ${messageOf(cause)}${denial === undefined ? "" : ` (${denial})`}`;
-  return new RingcacheError("NOT_READY", `the cache has not joined its cluster${why}`, { cause });
+  return new RingcacheError("NOT_READY", stillJoining + why, { cause });
 }
 
 export class Joining {

@@ -47,6 +47,7 @@ export interface PgClient {
   readonly connectionParameters: { readonly query_timeout?: unknown };
   readonly database: string | undefined;
   readonly processID: number | null;
+  readonly _connected?: boolean;
   readonly hasExecuted?: boolean;
   /** While this is false, the client submits no query. */
   readyForQuery?: boolean;
@@ -82,6 +83,9 @@ export function queueOf(client: PgClient): readonly PgQuery[] {
 export function hasPipelinedQueries(client: PgClient): boolean {
   return client.pipeline === true && client._sentQueryQueue?.length !== 0;
 }
+
+/** The monotonic time of the earliest `query_timeout` among the queries that a client has queued before it had hooks. */
+export const earlyDeadlines: WeakMap<PgClient, number> = new WeakMap();
 
 /** The clients in {@link whileHeld}. */
 export const heldClients: WeakSet<PgClient> = new WeakSet();

@@ -2,7 +2,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { ownClients } from "../../coordination/postgres/client.ts";
 import type { QueryResults } from "../../library/query-backend.ts";
-import { type Driver, heldClients, type PgClient, type PgQuery, queueOf } from "./driver.ts";
+import { type Driver, earlyDeadlines, heldClients, type PgClient, type PgQuery, queueOf } from "./driver.ts";
 
 /** One query of the application, with the circumstances in which it was queued. */
 export interface Call {
@@ -36,8 +36,16 @@ export function installHooks(
   const marksOf = (query: PgQuery) => query as unknown as Record<symbol, boolean>;
   /** The `query_timeout` option of the `query` call in progress, which `pg` doesn't store on the query. */
   let callTimeout: unknown;
-  /** False for a query that was queued before the hooks were installed. It may have waited for half of its timeout. */
+  /** False for a query that was queued before the hooks were installed. */
   let isInCall = false;
+
+  function timeoutMsOf(client: PgClient): number {
+    const timeoutMs = Number(callTimeout || client.connectionParameters.query_timeout) || Infinity;
+    if (isInCall) return timeoutMs;
+    // Without a known deadline, the query may have waited for more than half of its timeout.
+    const deadlineMs = earlyDeadlines.get(client);
+    return deadlineMs === undefined ? timeoutMs / 4 : deadlineMs - runtime.monotonicMs();
+  }
 
   function intercept(client: PgClient, query: PgQuery): void {
     const { submit } = query;
@@ -49,8 +57,7 @@ export function installHooks(
       isFirst: !client.hasExecuted,
       loads: loads.enclosingLoads?.() ?? [],
       queuedAtMs: runtime.monotonicMs(),
-      timeoutMs:
-        Number(callTimeout || client.connectionParameters.query_timeout) / (isInCall ? 1 : 4) || Infinity,
+      timeoutMs: timeoutMsOf(client),
       send: () => submit.call(query, client.connection),
     };
     marksOf(query)[intercepted] = true;

@@ -103,6 +103,30 @@ test.for(["inlined", "external"])("a minified esbuild bundle with pg %s caches i
   expect(program.stderr).toBe("");
 });
 
+test("under Jest, the file for bundles attaches the test's copy of pg", async () => {
+  const files = {
+    "cache.js": filesOf(block("Bundles"))["cache.js"]!.replace(
+      /import (.*) from (".*")/g,
+      "const $1 = require($2)",
+    ),
+    "price.test.js": `require("./cache.js");
+      const { cache, queries } = require("ringcache/postgres/register");
+      test("hits", async () => {
+        const pool = new (require("pg").Pool)({ connectionString: process.env.DATABASE_URL });
+        await cache.whenJoined();
+        while (!queries.status().attached?.hits) await pool.query("${bySeven}");
+        await pool.query("UPDATE products SET price = 1");
+        expect((await pool.query("${bySeven}")).rows).toEqual([{ price: 1 }]);
+        await pool.end();
+      }, 60_000);`,
+  };
+  const tools = installProject("tests/support/projects/test-runners", "jest-register");
+  const { run } = projectOf(await empty(), files, join(tools, "node_modules"));
+  const { code, stderr } = await run("node_modules/jest/bin/jest.js", { NODE_OPTIONS: "" });
+  expect(code, stderr).toBe(0);
+  expect(stderr).not.toMatch(/warning|did not exit/i);
+});
+
 const next = "node_modules/next/dist/bin/next";
 
 test.for([

@@ -1,6 +1,7 @@
 /** What `ringcache/postgres/register` does in each kind of process. */
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { freePort } from "../../support/free-port.ts";
+import { startNatsServer } from "../../support/servers/nats.ts";
 import { password, urlOf } from "../../support/servers/postgres.ts";
 import { useServer } from "../shop.ts";
 import {
@@ -10,18 +11,14 @@ import {
   printed,
   projectOf,
   rolesOf,
+  silently,
   threadCount,
   withObjects,
   withPool,
+  writeAndFetch,
 } from "./project.ts";
 
 const { empty } = useServer();
-
-const silently = (stdout: unknown) => ({ code: 0, stdout, stderr: "" });
-/** Its first statement is the write. It prints the price that the server then shows. */
-const writeAndFetch = (url: string, price = 0) => `
-  await pool.query("UPDATE products SET price = ${price}");
-  console.log(await (await fetch("${url}")).text());`;
 
 async function open() {
   const shop = await empty();
@@ -65,12 +62,14 @@ test("a lone command starts no node, creates nothing, says nothing, and keeps it
   expect(await hasSchema(shop)).toBe(false);
 });
 
-test.for(["the database", "a folder"])(
+test.for(["the database", "a folder", "NATS"])(
   "a command joins through %s as a client, and its first write shows at once",
   async (store) => {
     const { serve, run } = await open();
+    const nats = store === "NATS" ? await startNatsServer() : undefined;
+    onTestFinished(() => nats?.stop());
     const variables: Record<string, string> =
-      store === "a folder" ? { RINGCACHE_COORDINATION: "./store" } : {};
+      store === "the database" ? {} : { RINGCACHE_COORDINATION: nats?.url ?? "./store" };
     const lone = `${withPool} await pool.query("UPDATE products SET price = 1"); console.log(${threadCount});`;
     expect(await run(lone, variables)).toEqual(silently("0"));
     const { url } = await serve(undefined, variables);
@@ -127,6 +126,56 @@ test("bindToProcess makes a client a member, and resolves although the member ca
   expect(await run(code)).toEqual(silently("2"));
   const portInUse = { RINGCACHE_PEER_PORT: new URL(url).host, RINGCACHE_REQUEST_DEADLINE: "1s" };
   expect(await run(code, portInUse)).toMatchObject({ code: 0, stdout: "NOT_READY" });
+});
+
+test("whenJoined resolves although the store was down during the lookup, and the cluster has no member", async () => {
+  const { start } = await open();
+  const port = await freePort();
+  const code = `${withObjects} process.once("worker", () => console.log("node started"));
+    await cache.whenJoined();
+    console.log("members", (await cache.status()).members.length);`;
+  const program = start(code, { RINGCACHE_COORDINATION: `nats://127.0.0.1:${port}` });
+  await printed(program, /node (started)/);
+  const nats = await startNatsServer({ port });
+  onTestFinished(() => nats.stop());
+  expect(await printed(program, /members (\d+)/)).toBe("1");
+});
+
+test("a server says nothing while it waits for the lease of its predecessor", async () => {
+  const { serve, start } = await open();
+  const variables = { RINGCACHE_LEASE: "20s" };
+  (await serve(undefined, variables)).program.signal("SIGSTOP");
+  const code = `${withPool} ${withObjects} ${listen}
+    while (!JSON.stringify(queries.status()).includes("has not joined")) await price();
+    await price();
+    console.log("still waiting");`;
+  const program = start(code, variables);
+  await printed(program, /still (waiting)/);
+  expect(program.stderr).toBe("");
+});
+
+test("close() delivers a write that was the cache's first use", async () => {
+  const { serve, run } = await open();
+  await serve();
+  expect(await run(`${withObjects} cache.set("key", 1); await cache.close();`)).toEqual(silently(""));
+  expect(await run(`${withObjects} console.log(await cache.get("key"));`)).toEqual(silently("1"));
+});
+
+test("a job with RINGCACHE_ROLE=client ignores the ID and the data folder of the server", async () => {
+  const { serve, run } = await open();
+  const variables = { RINGCACHE_NODE: "web-1", RINGCACHE_DATA: "./data" };
+  const { url } = await serve(undefined, variables);
+  const code = `${withPool} ${withObjects} await cache.bindToProcess(); ${writeAndFetch(url)}`;
+  expect(await run(code, { ...variables, RINGCACHE_ROLE: "client" })).toEqual(silently("0"));
+});
+
+test("one long statement doesn't make a command a member", async () => {
+  const { shop, run } = await open();
+  const code = `${withPool} process.on("worker", () => console.log("node started"));
+    await price();
+    await pool.query("SELECT pg_sleep(10.1)");`;
+  expect(await run(code)).toEqual(silently(""));
+  expect(await hasSchema(shop)).toBe(false);
 });
 
 test("a process without a server becomes a member if it keeps querying, unless RINGCACHE_ROLE is client", async () => {
@@ -294,15 +343,4 @@ test("an unreachable database or store fails no statement, and delays no connect
   for (const name of ["RINGCACHE_DATABASE_URL", "RINGCACHE_COORDINATION"])
     expect(await run(code, { [name]: closed })).toMatchObject({ code: 0, stdout: "1" });
   expect(await run(code, { DATABASE_URL: closed })).toEqual(silently("ECONNREFUSED"));
-});
-
-test.for([
-  ["client", "query_timeout: 5000, $&", '"SELECT 1"'],
-  ["query", "$&", '{ text: "SELECT 1", query_timeout: 5000 }'],
-])("a statement doesn't wait for the hooks beyond the query_timeout of its %s", async ([, option, query]) => {
-  const { run } = await open();
-  const code = `${withPool.replace("allowExitOnIdle", option!)}
-    WebAssembly.compile = () => new Promise(() => {});
-    console.log((await pool.query(${query})).rowCount);`;
-  expect(await run(code)).toEqual(silently("1"));
 });

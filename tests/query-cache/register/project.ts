@@ -23,6 +23,13 @@ export const listen = `const server = process.getBuiltinModule("node:http").crea
 
 export const threadCount = "process.report.getReport().workers.length";
 
+export const silently = (stdout: unknown) => ({ code: 0, stdout, stderr: "" });
+
+/** Its first statement is the write. It prints the price that the server then shows. */
+export const writeAndFetch = (url: string, price = 0) => `
+  await pool.query("UPDATE products SET price = ${price}");
+  console.log(await (await fetch("${url}")).text());`;
+
 export type Project = ReturnType<typeof projectOf>;
 
 export function projectOf(

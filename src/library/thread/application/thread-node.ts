@@ -98,6 +98,8 @@ export class ThreadNode implements NodeHandle {
   #onStarted: (() => void) | undefined;
   #isStopping = false;
   #replaced: Promise<void> | undefined;
+  /** Set while the first thread waits for its role. It must start even during a shutdown, to deliver the queued writes. */
+  #lookup: Promise<void> | undefined;
 
   constructor(options: ThreadNodeOptions) {
     const { runtime: given, log, config, near, redis, startThread, starting, provisional } = options;
@@ -141,6 +143,10 @@ export class ThreadNode implements NodeHandle {
         provisional.settle();
         await this.#replaced;
       },
+      settleIfStuck: async () => {
+        await this.joining?.joinedOrStuck();
+        if (this.joining !== undefined) await this.provisional!.settle();
+      },
     };
     this.joining = new Joining(runtime, () => {
       starting?.();
@@ -148,7 +154,8 @@ export class ThreadNode implements NodeHandle {
         this.#onStarted?.();
         this.#link.start();
       } else
-        void provisional.hasMembers().then((hasMembers) => {
+        this.#lookup = provisional.hasMembers().then((hasMembers) => {
+          this.#lookup = undefined;
           if (!hasMembers) provisional.settle();
           if (!this.#link.isClosed) this.#link.start();
         });
@@ -214,6 +221,7 @@ export class ThreadNode implements NodeHandle {
   }
 
   async drain(): Promise<void> {
+    if (this.#lookup !== undefined) await this.#lookup;
     const hasJoined = this.joining === undefined;
     this.#isStopping = true;
     // A cache that has joined must work during the application's shutdown, so a dead thread is still replaced.
@@ -226,6 +234,7 @@ export class ThreadNode implements NodeHandle {
   }
 
   async leave(): Promise<void> {
+    if (this.#lookup !== undefined) await this.#lookup;
     this.#isStopping = true;
     this.#stopRestarting();
     try {
