@@ -33,6 +33,7 @@ function register(): Registration {
   const serve = (): void => {
     unsubscribe(requestChannel, serve);
     isServer = true;
+    copies.addLoaded();
     setup?.serve();
   };
   onFirstServer(serve);

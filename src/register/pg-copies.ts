@@ -23,7 +23,12 @@ export class PgCopies {
       if (args[0] === "pg-pool") inspect(this);
       return require.apply(this, args);
     };
-    for (const module of Object.values(this.#modules)) inspect(module);
+    this.addLoaded();
+  }
+
+  /** Also finds a copy that a loader hook has provided as source text, which bypasses `module.require`. */
+  addLoaded(): void {
+    for (const module of Object.values(this.#modules)) this.#inspect(module);
   }
 
   /** Adds a copy that Node.js hasn't loaded, such as one in a bundle. */

@@ -60,6 +60,22 @@ test("an import finds a pg that is already loaded, and pg 7 runs uncached after 
   expect(stderr.match(/RingcacheWarning: .*/g)).toEqual([expect.stringContaining("7.18.2")]);
 });
 
+test("a server caches its queries although a loader hook provides its CommonJS source, as tsx does", async () => {
+  const { serve } = projectOf(await empty(), {
+    "hooks.mjs": `import { readFileSync } from "node:fs";
+      export const load = async (url, context, next) =>
+        url.endsWith("app.cjs") ? { ...(await next(url)), source: readFileSync(new URL(url)) } : next(url);`,
+    "loader.mjs": 'process.getBuiltinModule("node:module").register("./hooks.mjs", import.meta.url);',
+    "app.cjs": withPool.replace('import pg from "pg"', 'const pg = require("pg")') + listen,
+  });
+  const { program } = await serve(
+    "app.cjs",
+    { NODE_OPTIONS: `${flag} --import ./loader.mjs` },
+    await nodeBinary(20),
+  );
+  expect(program.stderr).toBe("");
+});
+
 test.for([`--import ./instrument.mjs ${flag}`, `${flag} --import ./instrument.mjs`])(
   "the flag works beside OpenTelemetry: %s",
   async (NODE_OPTIONS) => {
