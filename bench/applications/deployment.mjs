@@ -55,7 +55,9 @@ export async function startWorkers(
       return Object.assign(worker, { port });
     }),
   );
-  if (isAttached) for (const worker of workers) await statusSettled(() => worker.call("status"), count);
+  // All at once, because a worker that hasn't used `pg` yet starts its node only for this call.
+  if (isAttached)
+    await Promise.all(workers.map((worker) => statusSettled(() => worker.call("status"), count)));
   return workers;
 }
 

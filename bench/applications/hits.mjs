@@ -4,14 +4,14 @@ import { say } from "../support/progress.mjs";
 /** @type {(workers: import("./deployment.mjs").Worker[]) => Promise<{ hits: number, calls: number }>} Totals since `attach`. */
 export async function countHits(workers) {
   const statuses = await Promise.all(workers.map((worker) => worker.call("queryStatus")));
-  const total = (field) => sum(statuses.map(({ attached }) => attached[field]));
+  const total = (field) => sum(statuses.map(({ attached }) => attached?.[field] ?? 0));
   return { hits: total("hits"), calls: total("calls") };
 }
 
 /** @type {(workers: import("./deployment.mjs").Worker[]) => Promise<number>} The workers' own estimate. */
 export async function netSavedMs(workers) {
   return sum(
-    await Promise.all(workers.map(async (worker) => (await worker.call("queryStatus")).net_saved_ms)),
+    await Promise.all(workers.map(async (worker) => (await worker.call("queryStatus")).net_saved_ms ?? 0)),
   );
 }
 
