@@ -23,6 +23,7 @@ export class AttachedFollower extends Follower {
   /** The latest definitions, kept to tell reads from writes even while the cache is unavailable. */
   definitions: Definitions | undefined;
   readonly #parts: CatalogParts;
+  #firstLoad: Promise<Definitions | undefined> | undefined;
   #extensionSettings: { readonly version: string; readonly names: readonly string[] } | undefined;
 
   constructor(parts: CatalogParts, position: Position) {
@@ -30,9 +31,13 @@ export class AttachedFollower extends Follower {
     this.#parts = parts;
   }
 
-  /** Needs only the database. Never rejects. */
+  /** Needs only the database. Every statement calls this until the first catch-up, so calls share a query. Never rejects. */
   async loadFirstDefinitions(): Promise<void> {
-    this.definitions ??= await this.#load().catch(() => undefined);
+    if (this.definitions !== undefined) return;
+    this.#firstLoad ??= this.#load().catch(() => undefined);
+    const loaded = await this.#firstLoad;
+    this.#firstLoad = undefined;
+    this.definitions ??= loaded;
   }
 
   override async catchUp(isSync: boolean, mayRepeat = true): Promise<AttachedState | RingcacheError> {

@@ -71,3 +71,22 @@ test("runs on a client that has no connection object, like that of pg-native", a
     new Client().query("SELECT 1");`;
   expect(await run(code)).toEqual(silently("sent"));
 });
+
+test("shares one reading of the definitions with the statements that follow it", async () => {
+  const { run } = await open();
+  const code = `${withPool} ${withObjects}
+    import { Socket } from "node:net";
+    const { write } = Socket.prototype;
+    let readings = 0;
+    Socket.prototype.write = function (...args) {
+      if (String(args[0]).includes("AS set_returning")) readings++;
+      return write.apply(this, args);
+    };
+    await Promise.all(Array.from({ length: 100 }, price));
+    // This waits for the earlier statements on ringcache's connection.
+    await queries.install(["products"]);
+    await queries.sync();
+    console.log(readings);`;
+  const { stdout, stderr } = await run(code);
+  expect(stdout, stderr).toMatch(/^[1-4]$/);
+});
