@@ -21,7 +21,7 @@ export interface Cursor {
   readonly lost: readonly string[];
   /** The writers that were open when a gap ended. The log may lack their changes, so their end invalidates the table. */
   readonly writers: readonly Writer[];
-  /** See {@link resultsVersionOf}. Processes without an attached driver copy it from the previous cursor. */
+  /** See {@link LogReading.definitions}. Processes without an attached driver copy it from the previous cursor. */
   readonly definitions?: string | undefined;
 }
 
@@ -67,8 +67,7 @@ export function advance(
   // Most readings only add rows to the catalog from which the cursor was made.
   const isSameCatalog = cursor?.fingerprints === fingerprints;
   const lost = isSameCatalog ? cursor.lost : lostTables(cursor, tables);
-  const definitions =
-    reading.definitions === null ? cursor?.definitions : resultsVersionOf(reading.definitions);
+  const definitions = reading.definitions ?? cursor?.definitions;
   const next = {
     snapshot,
     fingerprints,
@@ -90,8 +89,12 @@ export function advance(
   const mustStore = changes.size + reading.changes.length > 0 || !seesAllOf(cursor.snapshot, head.pending);
   if (isSync) for (const name of lost) changes.set(name, undefined);
   const { invalidated, columns } = tagsOf(changes, tags);
-  if (definitions !== cursor.definitions)
-    return { invalidated: [...invalidated, tags.statements], isCatalogChanged: true, next };
+  if (definitions !== cursor.definitions) {
+    invalidated.push(tags.statements);
+    if (resultsVersionOf(definitions!) !== resultsVersionOf(cursor.definitions ?? ""))
+      invalidated.push(tags.definitions);
+    return { invalidated, isCatalogChanged: true, next };
+  }
   return { invalidated, columns, isCatalogChanged: altered.length > 0, next: mustStore ? next : undefined };
 }
 

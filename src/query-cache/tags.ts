@@ -7,14 +7,17 @@ import { shortHash } from "./column-values.ts";
 export class Tags {
   /** Every result has this tag. */
   readonly everything: string;
-  /** Every result of an attached driver has this tag. */
+  /** Invalidated by any change of the definitions, including a table's first triggers. */
   readonly statements: string;
+  /** Every result of an attached driver has this tag. It stays valid when a table gets its triggers. */
+  readonly definitions: string;
   readonly #prefixes = new Map<string, string>();
 
   /** `schema` is the schema of the change log. */
   constructor(database: string, schema: string) {
     this.everything = `pg:${shortHash(`${schema}.${database}`)}`;
     this.statements = `${this.everything}:statements`;
+    this.definitions = `${this.everything}:definitions`;
   }
 
   /** The tags of a result that reads the rows with these value hashes, or without them, the whole table. */

@@ -94,7 +94,7 @@ export class LocalResults {
     if (analysis === undefined) return false;
     const isCurrent =
       analysis.checkedAt === clock.now ||
-      (clock.isUnchanged([tags.everything, tags.statements], analysis.checkedAt) &&
+      (clock.isUnchanged([tags.everything, tags.definitions], analysis.checkedAt) &&
         analysis.mentions.every((mention, i) => this.#isUnaffected(result, i, mention, tags)));
     if (isCurrent) analysis.checkedAt = clock.now;
     return isCurrent;
@@ -104,7 +104,7 @@ export class LocalResults {
   causeOf(result: Result, tags: Tags): { reason: string; mention?: Mention } {
     const { mentions, checkedAt } = result.analysis!;
     const i = mentions.findIndex((mention, i) => !this.#isUnaffected(result, i, mention, tags));
-    if (i === -1 || !this.clock.isUnchanged([tags.everything, tags.statements], checkedAt))
+    if (i === -1 || !this.clock.isUnchanged([tags.everything, tags.definitions], checkedAt))
       return { reason: "invalidated with all results" };
     const mention = mentions[i]!;
     const affects = (control: readonly string[], output: readonly string[]): boolean =>
