@@ -5,7 +5,7 @@ import type { PgClient } from "../query-cache/attach/driver.ts";
 export interface Gate {
   /** Called before `pg` starts the timer of a query. `timeoutMs` is the query's own `query_timeout`. */
   announce(client: PgClient, pg: unknown, timeoutMs: unknown): void;
-  /** Whether a connected client must keep its queries for now. */
+  /** Whether an idle client must keep its queries for now. */
   holds(client: PgClient, pg: unknown): boolean;
 }
 
@@ -60,8 +60,8 @@ export class PgCopies {
     });
     prototype._pulseQueryQueue = function () {
       // A pool sends its first query before `readyForQuery` is set, which only a pipeline doesn't wait for.
-      const isIdle = this._connected && this.readyForQuery !== false && !this._sentQueryQueue?.length;
-      if (!isIdle || !hasSocket(this) || !gate().holds(this, pg())) pulse.call(this);
+      const mayHold = this.readyForQuery !== false && hasSocket(this);
+      if (!mayHold || !gate().holds(this, pg())) pulse.call(this);
     };
   }
 }

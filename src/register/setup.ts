@@ -6,7 +6,7 @@ import { notJoinedError } from "../library/node/joining.ts";
 import { openProvisional } from "../library/node-registry.ts";
 import type { SharedCache } from "../library/shared-cache.ts";
 import type { SharedNode } from "../library/shared-node.ts";
-import { earlyDeadlines, type PgClient } from "../query-cache/attach/driver.ts";
+import { earlyDeadlines, hasPipelinedQueries, type PgClient } from "../query-cache/attach/driver.ts";
 import { hookMethod } from "../query-cache/engine/query-engine.ts";
 import { Embedded, memberOptionsOf } from "../ring/member-options.ts";
 import { silentLog } from "../telemetry/log.ts";
@@ -66,7 +66,7 @@ export class Setup implements Gate {
   holds(client: PgClient, pg: unknown): boolean {
     const copy = this.#copyOf(pg);
     if (copy === true && this.#firstUseAtMs === undefined) this.#recordUse();
-    if (typeof copy === "boolean" || this.#overdue.has(client)) return false;
+    if (typeof copy === "boolean" || this.#overdue.has(client) || hasPipelinedQueries(client)) return false;
     // A query is not announced if it is made synchronously after `pg` has loaded.
     if (!earlyDeadlines.has(client)) this.#limitHold(client, copy, undefined);
     copy.add(client);

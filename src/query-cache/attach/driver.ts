@@ -47,7 +47,6 @@ export interface PgClient {
   readonly connectionParameters: { readonly query_timeout?: unknown };
   readonly database: string | undefined;
   readonly processID: number | null;
-  readonly _connected?: boolean;
   readonly hasExecuted?: boolean;
   /** While this is false, the client submits no query. */
   readyForQuery?: boolean;

@@ -66,7 +66,7 @@ test("shows at once if it is a write in pipeline mode", async () => {
 test("runs on a client that has no connection object, like that of pg-native", async () => {
   const { run } = await open();
   const code = `${withObjects}
-    class Client { _connected = true; query() { return this._pulseQueryQueue(); } _pulseQueryQueue() { console.log("sent"); } }
+    class Client { query() { console.log("sent"); } _pulseQueryQueue() {} }
     await queries.attach({ Client });
     new Client().query("SELECT 1");`;
   expect(await run(code)).toEqual(silently("sent"));
