@@ -129,9 +129,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * data folder that is in use counts after `startTimeoutMs`. The node keeps trying, so a later call may resolve.
    */
   async whenJoined(): Promise<void> {
-    const { handle } = this.#scope.host;
-    if (handle.provisional?.isSettled() === false) await this.#keptAlive(handle.provisional.settleIfStuck());
-    await handle.joining?.joinedUnlessBlocked();
+    await this.#scope.host.handle.joining?.joinedUnlessBlocked();
   }
 
   /**

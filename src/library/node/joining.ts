@@ -40,11 +40,13 @@ export class Joining {
   /** For each waiter, whether an obstacle ends its wait. */
   readonly #waiters = new Map<Waiter, boolean>();
   readonly #joinedOrStuck: Promise<void>;
+  readonly #onStuckWait: (() => void) | undefined;
   #resolveJoinedOrStuck!: () => void;
   #begin: (() => void) | undefined;
 
-  /** `begin` starts the node. */
-  constructor(runtime: Runtime, begin: () => void) {
+  /** `begin` starts the node. `onStuckWait` is called if the join is stuck while a call waits without a deadline. */
+  constructor(runtime: Runtime, begin: () => void, onStuckWait?: () => void) {
+    this.#onStuckWait = onStuckWait;
     this.#runtime = runtime;
     this.#begin = begin;
     this.#joinedOrStuck = new Promise((resolve) => {
@@ -75,6 +77,8 @@ export class Joining {
     const timer =
       deadlineMs === undefined ? undefined : this.#runtime.after(deadlineMs, () => end(this.status.error));
     this.#waiters.set(end, endsAtObstacle);
+    if (deadlineMs === undefined && this.#onStuckWait !== undefined)
+      void this.#joinedOrStuck.then(() => this.#waiters.has(end) && this.#onStuckWait!());
   }
 
   /** Resolves when the node has joined. Rejects after `deadlineMs`, or when the join is refused or stopped. */

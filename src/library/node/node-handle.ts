@@ -42,8 +42,6 @@ export interface ProvisionalRole {
   isAlone(): Promise<boolean>;
   /** Gives the node its lasting role. Once this resolves, `joining` refers to that. */
   settle(): Promise<void>;
-  /** Settles if the node can't join as a client, because the members that it has found may never return. */
-  settleIfStuck(): Promise<void>;
   isSettled(): boolean;
 }
 

@@ -128,18 +128,26 @@ test("bindToProcess makes a client a member, and resolves although the member ca
   expect(await run(code, portInUse)).toMatchObject({ code: 0, stdout: "NOT_READY" });
 });
 
-test("whenJoined resolves although the store was down during the lookup, and the cluster has no member", async () => {
-  const { start } = await open();
-  const port = await freePort();
-  const code = `${withObjects} process.once("worker", () => console.log("node started"));
-    await cache.whenJoined();
-    console.log("members", (await cache.status()).members.length);`;
-  const program = start(code, { RINGCACHE_COORDINATION: `nats://127.0.0.1:${port}` });
-  await printed(program, /node (started)/);
-  const nats = await startNatsServer({ port });
-  onTestFinished(() => nats.stop());
-  expect(await printed(program, /members (\d+)/)).toBe("1");
-});
+test.for([
+  ["whenJoined", "await cache.whenJoined();"],
+  ["a watch", "cache.watch()[Symbol.asyncIterator]().next();"],
+])(
+  "%s starts a member if the store was down during the lookup, and the cluster has none",
+  async ([, wait]) => {
+    const { start } = await open();
+    const port = await freePort();
+    const code = `${withObjects} process.once("worker", () => console.log("node started"));
+    ${wait}
+    let status;
+    while (!status) status = await cache.status().catch(() => process.getBuiltinModule("node:timers/promises").setTimeout(50));
+    console.log("members", status.members.length);`;
+    const program = start(code, { RINGCACHE_COORDINATION: `nats://127.0.0.1:${port}` });
+    await printed(program, /node (started)/);
+    const nats = await startNatsServer({ port });
+    onTestFinished(() => nats.stop());
+    expect(await printed(program, /members (\d+)/)).toBe("1");
+  },
+);
 
 test("a server says nothing while it waits for the lease of its predecessor", async () => {
   const { serve, start } = await open();

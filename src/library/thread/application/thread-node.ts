@@ -143,12 +143,8 @@ export class ThreadNode implements NodeHandle {
         provisional.settle();
         await this.#replaced;
       },
-      settleIfStuck: async () => {
-        await this.joining?.joinedOrStuck();
-        if (this.joining !== undefined) await this.provisional!.settle();
-      },
     };
-    this.joining = new Joining(runtime, () => {
+    const begin = (): void => {
       starting?.();
       if (provisional?.isSettled() !== false) {
         this.#onStarted?.();
@@ -159,7 +155,9 @@ export class ThreadNode implements NodeHandle {
           if (!hasMembers) provisional.settle();
           if (!this.#link.isClosed) this.#link.start();
         });
-    });
+    };
+    // The members that a provisional client has found may never return.
+    this.joining = new Joining(runtime, begin, provisional?.settle);
   }
 
   /** Replaces a client's thread, if one is running. The next one's join counts as a first join. */
