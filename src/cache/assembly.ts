@@ -169,6 +169,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           isThrifty: isThread,
         });
         router.replicas = replicas;
+        router.windows = host.windows;
         // Entries on another thread are tracked by their owners alone, so they need no second lease.
         if (near !== undefined && !isThread) {
           near.neighbours = {

@@ -34,6 +34,8 @@ export interface CacheService {
   readonly partitionCount: number;
   /** The default deadline of {@link execute}. */
   readonly requestDeadlineMs: number;
+  /** For `Removal`. */
+  readonly sharesWindow: boolean;
   /** Undefined until the node has joined. */
   readonly transactions?: Transactions | undefined;
   /** Undefined until the node has joined. */

@@ -13,6 +13,7 @@ import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
 import { Exports } from "./exports/exports.ts";
 import type { ReplicaState } from "./host/cache-host.ts";
 import type { AtomicBatch, Request } from "./keyspace/operation.ts";
+import { sharesWindow } from "./keyspace/removal-windows.ts";
 import { lookUp } from "./look-up.ts";
 import type { NearReader } from "./near/near-reader.ts";
 import { kindOf } from "./operations/execute.ts";
@@ -138,6 +139,10 @@ export class CacheNode implements CacheService {
     return this.#config.requestDeadlineMs;
   }
 
+  get sharesWindow(): boolean {
+    return sharesWindow(this.ring);
+  }
+
   /** Whether `GET /ready` would succeed for this node. */
   get ready(): boolean {
     return this.#notReady() === undefined;
@@ -164,8 +169,7 @@ export class CacheNode implements CacheService {
     via: Via = Via.library,
   ): void {
     if (isWindowUpdate(request)) {
-      const { host, router } = this.#parts;
-      if (!this.#closed) sendWindowUpdate(router, request as AtomicBatch, host.hasNestedLoads);
+      if (!this.#closed) sendWindowUpdate(this.#parts.router, request as AtomicBatch);
       done(undefined, null, this.nodeId);
     } else this.#execute(request, done, deadlineMs, via, false);
   }

@@ -134,7 +134,9 @@ export class RuntimeConfig {
 
   #apply(): void {
     const { ring, log, logControl, slowLog } = this.#options;
-    const overrides: ClusterSettings = ring.map.overrides ?? {};
+    // `nestedLoads` is no setting: see `sharesWindow`.
+    const { nestedLoads: _, ...settings } = ring.map.overrides ?? {};
+    const overrides: ClusterSettings = settings;
     if (isDeepStrictEqual(overrides, this.#overrides)) return;
     this.#overrides = overrides;
     log.info(

@@ -70,6 +70,10 @@ export class ServiceSlot implements CacheService {
     this.#attached().requireReady();
   }
 
+  get sharesWindow(): boolean {
+    return this.#service?.sharesWindow ?? false;
+  }
+
   /** Until the node has joined, requests fail at once. */
   get requestDeadlineMs(): number {
     return this.#service?.requestDeadlineMs ?? 0;

@@ -83,8 +83,10 @@ const levels = {
   // Release 0.8.0
   leaveNotices: 8, // Without the store, a leaving member tells the others directly, and learns who stays.
   localResults: 8, // An attached driver keeps its results, and learns of commits through signals.
+  ownerInvalidations: 8, // One operation invalidates several partitions of an owner.
   processDomains: 8, // A partition keeps a copy outside its owner's process, which `About.process` identifies.
   queryReports: 8, // `cache.sample` can ask for the warnings, times, tables and miss reasons of query caches.
+  sharedWindows: 8, // Until the cluster has run a nested load, removals share a window that nobody closes.
 };
 
 /** A feature's value is its level. The brand exists only in the type, so that no other number passes for a feature. */

@@ -1,9 +1,8 @@
 /** `invalidateTag` and `clear`. Both reach every partition: see `cache/operations/invalidate.ts`. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { Code, type Operation, operation } from "../cache/keyspace/operation.ts";
+import { Code, everyPartition, type Operation, operation } from "../cache/keyspace/operation.ts";
 import { selectorOf } from "../cache/keyspace/selectors.ts";
-import { everyPartition } from "../cache/routing/all-partitions.ts";
 import type { Removal } from "../cache/routing/removal.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { Feature, supports } from "../config/features.ts";

@@ -10,6 +10,7 @@ import { type HashSeed, hashOf } from "./hash.ts";
 import { Invalidations } from "./invalidations.ts";
 import { KeyIndex } from "./key-index.ts";
 import type { StoreMemory } from "./memory.ts";
+import { NamespaceFilter } from "./namespace-filter.ts";
 import { flagsAt, headerBytesOf, keyLengthAt, Mark } from "./record.ts";
 import { type LogQueue, type Segment, Segments } from "./segments.ts";
 import { Span } from "./span.ts";
@@ -24,6 +25,7 @@ export class Entries {
   readonly segments: Segments;
   readonly exemptions: Exemptions;
   readonly tags: TagIndex;
+  readonly namespaces = new NamespaceFilter();
   readonly seed: HashSeed;
   readonly invalidations = new Invalidations();
   /** The numbers of entries with an expiry and with flags. */
@@ -60,12 +62,8 @@ export class Entries {
 
   /** The database of the record's key. */
   databaseAt(ref: number): number {
-    const bytes = this.segments.bytesOf(ref);
-    const at = this.segments.placeOf(ref);
-    const marks = bytes[at]!;
-    if ((marks & Mark.own) !== 0) return databaseOf(this.segments.keyOf(ref));
-    const from = at + headerBytesOf(marks);
-    return databaseOf(bytes, from, from + keyLengthAt(bytes, at));
+    const { bytes, from, to } = this.#keyAt(ref);
+    return databaseOf(bytes, from, to);
   }
 
   /** Adjusts the numbers of keys, and of keys with an expiry. */
@@ -121,6 +119,7 @@ export class Entries {
     this.segments.clear();
     this.exemptions.clear();
     this.tags.clear();
+    this.namespaces.clear();
     this.invalidations.clear();
     this.withTtl = 0;
     this.withFlags = 0;
@@ -134,11 +133,24 @@ export class Entries {
     const marks = bytes[at]!;
     const hasFlags = (marks & Mark.flags) !== 0;
     const isFragment = hasFlags && (flagsAt(bytes, at) & Flag.fragment) !== 0;
-    this.countIn(this.databaseAt(ref), change, (marks & Mark.expires) === 0 || isFragment ? 0 : change);
+    const key = this.#keyAt(ref);
+    const withTtl = (marks & Mark.expires) === 0 || isFragment ? 0 : change;
+    this.countIn(databaseOf(key.bytes, key.from, key.to), change, withTtl);
+    this.namespaces.count(key, change);
     if (!hasFlags) return;
     this.withFlags += change;
     this.tags.count(ref, hash, change);
     if (isFragment) this.fragments += change;
+  }
+
+  /** Valid until the next call. */
+  #keyAt(ref: number): Span {
+    const bytes = this.segments.bytesOf(ref);
+    const at = this.segments.placeOf(ref);
+    const marks = bytes[at]!;
+    if ((marks & Mark.own) !== 0) return keySpan.of(this.segments.keyOf(ref));
+    const from = at + headerBytesOf(marks);
+    return keySpan.of(bytes, from, from + keyLengthAt(bytes, at));
   }
 
   #seek(ref: number, hash: number): void {

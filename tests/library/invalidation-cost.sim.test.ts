@@ -2,6 +2,8 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { atomicBatchOf, setOf } from "../../src/cache/keyspace/operation.ts";
 import { clearOf } from "../../src/cache/operations/databases.ts";
+import { OwnedPartition } from "../../src/cache/partition/owned-partition.ts";
+import { Lane } from "../../src/cache/routing/lane.ts";
 import { thisRelease } from "../../src/config/release.ts";
 import { send } from "../../src/library/requests/send.ts";
 import { PeerKind } from "../../src/ring/rpc/calls.ts";
@@ -71,6 +73,36 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     const owners = calls.mock.calls.filter(([, kind]) => kind === PeerKind.operations).map(([{ id }]) => id);
     expect(owners.sort()).toEqual(["n2", "n3", "n4"]);
   });
+
+  test.each([64, 1_024])(
+    "with %i partitions, an invalidation is one operation per owner, and is submitted only where it matches",
+    async (partitions) => {
+      const { caches, nodes, settle, wait } = await quietCluster(4, { threads, partitions });
+      const [cache] = caches;
+      await settle(
+        cache.setMany(
+          range(2_000).map((i) => [`rows:${i}`, ""]),
+          { tags: ["other"] },
+        ),
+      );
+      const sent = vi.spyOn(Lane.prototype, "add");
+      const submitted = vi.spyOn(OwnedPartition.prototype, "submit");
+      for (const invalidate of [() => cache.invalidateTag("tag"), () => cache.namespace("pages").clear()]) {
+        await settle(cache.set("pages:1", "", { tags: ["tag"] }));
+        await wait(100);
+        sent.mockClear();
+        submitted.mockClear();
+        await settle(invalidate());
+        await wait(100);
+        expect(sent).toHaveBeenCalledTimes(3);
+        const partition = nodes[0]!.cache!.ring.partitionFor(Buffer.from("pages:1"));
+        expect(submitted.mock.contexts.map((owned) => (owned as OwnedPartition).partition)).toEqual([
+          partition,
+        ]);
+        expect(await settle(cache.has("pages:1"))).toBe(false);
+      }
+    },
+  );
 
   test.each(["delete", "expire"] as const)("a tag on one entry costs one write in mode %s", async (mode) => {
     const { caches, dropped, found, keepReading, scans, settle, writes } = await warm({ threads });
@@ -158,7 +190,7 @@ describe.each(placements)("with the node $name", ({ threads }) => {
 
 test("a stream of cleared namespaces doesn't keep a partition scanning", async () => {
   const { caches, settle, wait } = await quietCluster(1, { partitions: 1, backups: 0 });
-  await settle(caches[0].setMany(range(5_000).map((i) => [`${i}`, ""])));
+  await settle(caches[0].setMany(range(5_000).map((i) => [`${i}:key`, ""])));
   const scans = vi.spyOn(PartitionStore.prototype, "invalidated");
   for (const i of range(150)) await settle(caches[0].namespace(`${i}`).clear()).then(() => wait(100));
   expect(scans.mock.calls.filter(([cursor]) => cursor === 0)).toHaveLength(2);
@@ -184,8 +216,9 @@ test.each([
     await settle(
       Promise.all(keys.map((key) => cache.set(key, "", { tags: range(tags).map((i) => key + i) }))),
     );
+    await settle(cache.setMany(range(5).map((i) => [`unread${i}:key`, ""])));
     await settle(cache.getMany(keys));
-    for (const i of range(5)) await settle(cache.namespace(`empty${i}`).clear());
+    for (const i of range(5)) await settle(cache.namespace(`unread${i}`).clear());
     expect(keys.filter((key) => cache.peek(key) === undefined)).toEqual([]);
     await settle(cache.namespace("user:7").clear());
     expect(cache.peek(keys[7]!)).toBeUndefined();

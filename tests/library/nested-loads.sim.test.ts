@@ -1,5 +1,8 @@
 /** What is stored of a load whose factory reads the cache. `tests/simulation/worlds/nested-world.ts` adds changes of ownership. */
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { Code } from "../../src/cache/keyspace/operation.ts";
+import { partsOf } from "../../src/cache/operations/execute.ts";
+import { Lane } from "../../src/cache/routing/lane.ts";
 import { requestDeadlineMs } from "../simulation/cluster.ts";
 import { placements, quietCluster } from "../simulation/quiet-cluster.ts";
 
@@ -13,7 +16,7 @@ function gate() {
 
 describe.each(placements)("with the node $name", ({ threads }) => {
   /** `n1` invalidates, `n2` owns and loads the pages, and `n3` owns the row. */
-  async function start() {
+  async function start(hasNestedLoads = true) {
     const quiet = await quietCluster(3, { threads, backups: 0 });
     const { cluster, nodes, caches, settle, wait } = quiet;
     const keysOf = (id: string) =>
@@ -24,6 +27,7 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     const row = keysOf("n3")[0]!;
     const pages = keysOf("n2") as [string, string, string];
     await settle(cache.set(row, "old", tagged));
+    if (hasNestedLoads) await settle(cache.getOrSet("first", () => cache.get(row))).then(() => wait(100));
     /** Starts an invalidation that reaches the row only when the returned function is called. */
     const invalidateSlowly = async () => {
       cluster.network.cutOneWay("n1", "n3");
@@ -45,6 +49,57 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     await settle(cache.getOrSet(pages[2], () => cache.get(row), { tags: ["other"] }));
     await finish();
     expect([...(await settle(cache.getMany(pages))).keys()]).toEqual([pages[1], pages[2]]);
+  });
+
+  test("before the first nested load, a removal sends nothing besides its operations", async () => {
+    const { caller, row, pages, settle, wait } = await start(false);
+    const sent = vi.spyOn(Lane.prototype, "add");
+    onTestFinished(() => sent.mockRestore());
+    await settle(caller.deleteMany([pages[0], row]));
+    await settle(caller.invalidateTag("product"));
+    await wait(2_000);
+    const codes = sent.mock.calls.map(([{ request }]) => partsOf(request).at(-1)!.code);
+    expect(codes).toEqual([Code.delete, Code.delete, Code.invalidateTags, Code.invalidateTags]);
+    expect(sent.mock.calls[0]![0].request.code).toBe(Code.delete);
+  });
+
+  test.each(["invalidateTag", "clear", "deleteMany"] as const)(
+    "the first nested load isn't stored during %s, and later ones are stored despite further removals",
+    async (method) => {
+      const { caller, cache, cluster, row, pages, settle, wait } = await start(false);
+      const remove = (): Promise<unknown> =>
+        ({
+          invalidateTag: () => caller.invalidateTag("product"),
+          clear: () => caller.clear(),
+          deleteMany: () => caller.deleteMany([pages[0], row]),
+        })[method]();
+      const load = () => cache.getOrSet(pages[0], () => cache.getOrSet(row, () => "new", tagged), tagged);
+      cluster.network.cutOneWay("n1", "n3");
+      const removed = remove();
+      await wait(50);
+      expect(await settle(load())).toBe("old");
+      cluster.network.heal();
+      await settle(removed);
+      expect(await settle(cache.has(pages[0]))).toBe(false);
+      for (let ms = 0; ms < requestDeadlineMs + 1_500; ms += 500)
+        await settle(remove()).then(() => wait(500));
+      await settle(load());
+      expect(await settle(cache.get(pages[0]))).toBe("new");
+    },
+  );
+
+  test("the first nested load is stored if no removal has preceded it", async () => {
+    const { cache, row, pages, settle } = await start(false);
+    await settle(cache.getOrSet(pages[0], () => cache.get(row), tagged));
+    expect(await settle(cache.has(pages[0]))).toBe(true);
+  });
+
+  test("on a single node, the first nested load is stored directly after a removal", async () => {
+    const { caches, settle } = await quietCluster(1, { threads, backups: 0 });
+    const [cache] = caches;
+    await settle(cache.clear());
+    await settle(cache.getOrSet("page", () => cache.getOrSet("row", () => "new")));
+    expect(await settle(cache.get("page"))).toBe("new");
   });
 
   test("every method that reads the cache makes a load nested", async () => {

@@ -6,8 +6,8 @@
  * - `--schedule FILE` uses the faults in that file instead of the seed's.
  * - `--profile NAME` selects a fault profile and `--plant BUG` enables a mutant, for work on the simulator
  *   itself.
- * - `--applications`, `--nested`, `--watchers`, `--operator` and `--transactions` simulate library applications,
- *   nested loads, watchers, operator mistakes or cross-slot Redis commands instead.
+ * - `--applications`, `--nested`, `--order`, `--watchers`, `--operator` and `--transactions` simulate library applications,
+ *   nested loads, the order of invalidations, watchers, operator mistakes or cross-slot Redis commands instead.
  * - `--deployments` enumerates the ways of replacing an application's instances; seeds 1 to 4,608 cover them all.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -24,6 +24,7 @@ import { AppWorld } from "./worlds/app-world.ts";
 import { DeploymentWorld } from "./worlds/deployment-world.ts";
 import { NestedWorld } from "./worlds/nested-world.ts";
 import { OperatorWorld } from "./worlds/operator-world.ts";
+import { OrderWorld } from "./worlds/order-world.ts";
 import { type Report, runScenario, type ScenarioOptions } from "./worlds/scenario.ts";
 import { TransactionWorld } from "./worlds/transaction-world.ts";
 import { WatchWorld } from "./worlds/watch-world.ts";
@@ -47,6 +48,7 @@ const { values } = parseArgs({
     plant: { type: "string" },
     applications: { type: "boolean", default: false },
     nested: { type: "boolean", default: false },
+    order: { type: "boolean", default: false },
     watchers: { type: "boolean", default: false },
     operator: { type: "boolean", default: false },
     transactions: { type: "boolean", default: false },
@@ -173,6 +175,7 @@ if (values.worker) {
     (values.applications && AppWorld) ||
     (values.deployments && DeploymentWorld) ||
     (values.nested && NestedWorld) ||
+    (values.order && OrderWorld) ||
     (values.watchers && WatchWorld) ||
     (values.transactions && TransactionWorld) ||
     (values.operator && OperatorWorld);

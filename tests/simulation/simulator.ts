@@ -13,6 +13,7 @@ export { DeploymentWorld } from "./worlds/deployment-world.ts";
 export { DiskWorld } from "./worlds/disk-world.ts";
 export { NestedWorld } from "./worlds/nested-world.ts";
 export { OperatorWorld } from "./worlds/operator-world.ts";
+export { OrderWorld } from "./worlds/order-world.ts";
 export { slowJournalCleanup, unreportedDiskFailure } from "./worlds/races.ts";
 export { runScenario } from "./worlds/scenario.ts";
 export { tagRaces } from "./worlds/tag-races.ts";

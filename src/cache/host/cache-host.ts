@@ -15,6 +15,7 @@ import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { ScriptRunner } from "../keyspace/keyspace.ts";
+import type { RemovalWindows } from "../keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../keyspace/unrestorable-tag.ts";
 import type { Readers } from "../near/readers.ts";
 import { OwnedPartition, type OwnerHost } from "../partition/owned-partition.ts";
@@ -189,8 +190,8 @@ export class CacheHost implements PartitionHost {
     return this.#replicas;
   }
 
-  get hasNestedLoads(): boolean {
-    return this.#windowHandover.windows.hasNestedLoads;
+  get windows(): RemovalWindows {
+    return this.#windowHandover.windows;
   }
 
   get warnings(): string[] {

@@ -1,12 +1,14 @@
-/** Keeps removal windows open when a partition changes its owner: see `cache/keyspace/removal-windows.ts`. */
+/**
+ * Keeps removal windows open when a partition changes its owner, and tells the cluster of its first nested load. See
+ * `cache/keyspace/removal-windows.ts`.
+ */
 import type { Runtime } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { noBytes } from "../keyspace/limits.ts";
-import { RemovalWindows } from "../keyspace/removal-windows.ts";
-import { windowGraceMs } from "../operations/windows.ts";
+import { RemovalWindows, sharesWindow, windowGraceMs } from "../keyspace/removal-windows.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 
 /** As long as a partition may stay sealed. */
@@ -18,9 +20,10 @@ export class WindowHandover {
   readonly windows: RemovalWindows;
   readonly #ring: Ring;
   readonly #runtime: Runtime;
+  #isAnnouncing = false;
 
   constructor(ring: Ring, runtime: Runtime) {
-    this.windows = new RemovalWindows(runtime);
+    this.windows = new RemovalWindows(runtime, () => this.#announceNestedLoads());
     this.#ring = ring;
     this.#runtime = runtime;
     ring.relay.handle(PeerKind.removalWindows, (request) => {
@@ -57,6 +60,18 @@ export class WindowHandover {
     const isStart = came === "empty" || (data.isRetained === true && this.#ring.clients.length === 0);
     if (isStart && map.assignments.every((other) => other.since >= since)) return;
     this.windows.open(takeoverIdOf(partition), config.requestDeadlineMs + windowGraceMs, [partition]);
+  }
+
+  /** Makes removals use windows of their own, so that the shared one can expire. Until then, nested loads merely aren't stored. */
+  #announceNestedLoads(): void {
+    if (this.#isAnnouncing || !sharesWindow(this.#ring)) return;
+    this.#isAnnouncing = true;
+    const ended = (): void => {
+      this.#isAnnouncing = false;
+    };
+    this.#ring
+      .publishOverrides((current) => (current.nestedLoads === 1 ? undefined : { ...current, nestedLoads: 1 }))
+      .then(ended, ended);
   }
 }
 

@@ -10,7 +10,7 @@
  * add a fragment, the next one in round-robin order is split in two.
  */
 
-import { putUint32, putUint48, uint32At, uint48At } from "../../storage/big-endian.ts";
+import { putUint32, putUint48, uint32At, uint48At } from "../../base/big-endian.ts";
 import { isLarge } from "../../storage/extension.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { allocate, copyBytes, equalBytes, Key, Span } from "../../storage/span.ts";

@@ -45,6 +45,7 @@ export const Code = {
   /** See `cache/operations/invalidate.ts`. */
   invalidate: 33,
   invalidateTags: 130,
+  inPartitions: 133,
   /** See `cache/operations/types/loads.ts`. */
   load: 34,
   abandon: 35,
@@ -148,6 +149,9 @@ export type Code = (typeof Code)[keyof typeof Code];
 
 /** The `code` of an {@link AtomicBatch}. */
 export const atomicBatchCode = 0;
+
+/** The `partition` of a request for all partitions. No cluster has one with this number. */
+export const everyPartition = 0xffff;
 
 export interface Operation {
   readonly code: Code;

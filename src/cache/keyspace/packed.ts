@@ -7,7 +7,7 @@
  * Scores are encoded so that byte order matches numeric order.
  */
 
-import { int32At, putUint32, uint32At } from "../../storage/big-endian.ts";
+import { int32At, putUint32, uint32At } from "../../base/big-endian.ts";
 import { Flag, Type, timeBytes } from "../../storage/extension.ts";
 import { copyBytes, Span, spanEquals } from "../../storage/span.ts";
 import { flagsBytes } from "./entry.ts";

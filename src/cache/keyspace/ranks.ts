@@ -9,7 +9,7 @@
  * in a list.
  */
 
-import { putUint32, uint32At } from "../../storage/big-endian.ts";
+import { putUint32, uint32At } from "../../base/big-endian.ts";
 import { Type } from "../../storage/extension.ts";
 import { copyBytes, Span, spanOf } from "../../storage/span.ts";
 import { type Boundary, boundaryAt } from "./boundaries.ts";

@@ -3,12 +3,17 @@
  * an entry that the removal is about to delete. See "Nested loads" in `docs/contributing/internals/requests.md`.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
+import type { Ring } from "../../ring/ring.ts";
 
 /** A window with more selectors covers all entries. */
 const selectorsMax = 256;
-/** Further windows are merged into one, which ends only by its timeout. */
+/** Further removals use the shared window. */
 const windowsMax = 1_024;
-const mergedId = 0;
+/** The window that any number of removals can share, because it ends only by its timeout. */
+export const sharedWindowId = 0;
+/** A window outlasts the deadline of its removal by this much, which allows for late replies and clock drift. */
+export const windowGraceMs = 1_000;
 
 export interface RemovalWindow {
   readonly id: number;
@@ -19,16 +24,25 @@ export interface RemovalWindow {
   timer: Timer;
 }
 
+/**
+ * Whether removals only extend the shared window, which needs no message to close it. They do until the partition map records
+ * a nested load. Either kind of window protects nested loads, so an outdated answer is safe.
+ */
+export function sharesWindow({ featureLevel, map }: Pick<Ring, "featureLevel" | "map">): boolean {
+  return supports(featureLevel, Feature.sharedWindows) && map.overrides?.nestedLoads === undefined;
+}
+
 export class RemovalWindows {
-  /** Whether a nested load has ever ended on this node. */
-  hasNestedLoads = false;
+  /** Called when a nested load ends on this node. */
+  readonly nestedLoadEnded: (() => void) | undefined;
   readonly #runtime: Runtime;
   readonly #open = new Map<number, RemovalWindow>();
   /** The IDs of the latest closed windows, which a delayed message must not reopen. */
   readonly #closed = new Set<number>();
   #current: readonly RemovalWindow[] | undefined;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, nestedLoadEnded?: () => void) {
+    this.nestedLoadEnded = nestedLoadEnded;
     this.#runtime = runtime;
   }
 
@@ -41,7 +55,7 @@ export class RemovalWindows {
   /** Opens a window for `lifeMs`, or extends it. Without selectors, it covers all entries. */
   open(givenId: number, lifeMs: number, selectors: readonly number[]): void {
     if (this.#closed.has(givenId)) return;
-    const id = this.#open.size < windowsMax || this.#open.has(givenId) ? givenId : mergedId;
+    const id = this.#open.size < windowsMax || this.#open.has(givenId) ? givenId : sharedWindowId;
     const known = this.#open.get(id);
     const window = known ?? this.#add(id, lifeMs);
     window.untilMs = Math.max(window.untilMs, this.#runtime.monotonicMs() + lifeMs);

@@ -1,6 +1,7 @@
 /** The results of operations, and their wire encoding between nodes. All integers are big-endian. */
+
+import { int32At, putUint32, uint32At } from "../../base/big-endian.ts";
 import { RingcacheError } from "../../base/errors.ts";
-import { int32At, putUint32, uint32At } from "../../storage/big-endian.ts";
 import { allocate, copyBytes, equalBytes, Span, spanOf } from "../../storage/span.ts";
 
 /** A status reply such as `OK`. */

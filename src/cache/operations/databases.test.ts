@@ -107,7 +107,10 @@ test("too many cleared namespaces empty only database 0", () => {
   const clear = (name: string): Result =>
     run(operation(Code.invalidate, [], { flags: Invalidation.clear, values: [Buffer.from(name)] }));
   for (const database of [0, 1]) run(setOf(key(database), Buffer.from("v")));
-  for (let i = 0; i <= invalidationsMax; i++) clear(`${i}:`);
+  for (let i = 0; i <= invalidationsMax; i++) {
+    run(setOf(Buffer.from(`${i}:key`), Buffer.from("v")));
+    clear(`${i}:`);
+  }
   expect([run(sizeOf(0)), run(sizeOf(1))]).toEqual([0, 1]);
   run(setOf(key(0), Buffer.from("v")));
   clear("another:");

@@ -10,7 +10,7 @@ import { tagBytesMax } from "../../storage/extension.ts";
 import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
 import type { Key, Span } from "../../storage/span.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
-import { atomicBatchCode, Code, type Operation, type Request } from "../keyspace/operation.ts";
+import { atomicBatchCode, Code, type Operation, operation, type Request } from "../keyspace/operation.ts";
 import type { Failure } from "../keyspace/result.ts";
 import type { Execute } from "./types/strings.ts";
 import { withoutWindow } from "./windows.ts";
@@ -32,19 +32,47 @@ export function invalidationIn(given: Request): Operation | undefined {
   return request.code === Code.invalidate || request.code === Code.invalidateTags ? request : undefined;
 }
 
+/** Comes first in an atomic batch, and names the partitions that each execute the rest. `partitions` must be ascending. */
+export function inPartitionsOf(partitions: readonly number[]): Operation {
+  const bitmap = Buffer.alloc((partitions.at(-1)! >> 3) + 1);
+  for (const partition of partitions) bitmap[partition >> 3]! |= 1 << (partition & 7);
+  return operation(Code.inPartitions, [], { values: [bitmap] });
+}
+
+/** Decodes {@link inPartitionsOf}. */
+export function partitionsIn({ values }: Operation): number[] {
+  const { bytes, from, length } = values[0]!;
+  const partitions: number[] = [];
+  for (let i = 0; i < length; i++) {
+    for (let bits = bytes[from + i]!; bits !== 0; bits &= bits - 1)
+      partitions.push(8 * i + 31 - Math.clz32(bits & -bits));
+  }
+  return partitions;
+}
+
+/** False if the invalidation would change no entry, void no load and tell no watcher. */
+export function mayAffect({ isWatched, loads, store }: Keyspace, { values, flags }: Operation): boolean {
+  if (!loads.isEmpty) return true;
+  if (!clearKinds.includes(flags)) {
+    if (store.sizeWithFlags === 0) return false;
+    return isWatched || values.some(({ buffer }) => store.keysWithTag(buffer)?.length !== 0);
+  }
+  if (isWatched) return store.size > 0 || values.length > 1;
+  return flags === Invalidation.clearDatabase ? store.size > 0 : store.mayHavePrefix(values[0]!);
+}
+
 /**
  * Value: a tag, a database, or a key prefix (empty for all keys). Flags: an {@link Invalidation}. With a second value, which
  * needs `Feature.losslessWatches`, watchers are told of a clear even if the partition is empty.
  */
-export const invalidate: Execute = (space, operation) => {
-  const { values, flags } = operation;
-  if (!clearKinds.includes(flags)) return invalidateTags(space, operation);
+export const invalidate: Execute = (space, request) => {
+  const { values, flags } = request;
+  if (!clearKinds.includes(flags)) return invalidateTags(space, request);
   const name = values[0]!.buffer;
   if (name.length > tagBytesMax) return invalidName;
   if (space.changes > 0) return followsWrite;
-  const { isWatched, loads, store } = space;
-  const isReported = values.length > 1 && isWatched;
-  if (store.size === 0 && loads.isEmpty && !isReported) return 0;
+  if (!mayAffect(space, request)) return 0;
+  const { store } = space;
   if (flags === Invalidation.clearCached) return clearCached(space, name);
   const isNamespace = flags === Invalidation.clear && name.length > 0;
   // An overflow would clear every database.

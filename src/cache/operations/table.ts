@@ -103,7 +103,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   add: row("add", "i", strings.add, cost.ofKeys),
   countCalls: { ...row("add", "n", countCalls, cost.ofCount), feature: Feature.countCalls },
   addFloat: row("add", "v", strings.addFloat, cost.ofAddFloat),
-  delete: row("free", "", keys.remove, cost.ofKeys, Kind.delete),
+  delete: row("free", "n", keys.remove, cost.ofKeys, Kind.delete),
   exists: row("read", "", keys.exists, cost.small, Kind.has),
   expire: row("free", "nf", keys.expire, cost.ofExpire),
   expiry: row("read", "f", keys.expiry),
@@ -132,6 +132,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   find: { ...row("read", "o", entries.find, cost.ofFind, Kind.get), feature: Feature.entryMetadata },
   invalidate: { ...row("free", "fv", invalidate), feature: Feature.invalidation },
   invalidateTags: { ...row("free", "fv", invalidateTags), feature: Feature.invalidateTags },
+  inPartitions: { ...row("read", "v", () => 1), feature: Feature.ownerInvalidations },
   openWindow: { ...row("read", "n", openWindow), feature: Feature.removalWindows },
   closeWindow: { ...row("read", "n", closeWindow), feature: Feature.removalWindows },
   load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), feature: Feature.singleFlightLoads },
@@ -218,6 +219,7 @@ export const operationTable: readonly (Row | undefined)[] = Object.entries(Code)
 const libraryCodes: readonly number[] = [
   Code.countCalls,
   Code.invalidateTags,
+  Code.inPartitions,
   Code.openWindow,
   Code.closeWindow,
 ];

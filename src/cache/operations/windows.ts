@@ -1,15 +1,19 @@
 /** The operations that open and close a node's removal windows: see `cache/keyspace/removal-windows.ts`. */
 import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
+import { type RemovalWindows, windowGraceMs } from "../keyspace/removal-windows.ts";
 import type { Execute } from "./types/strings.ts";
 
-/** A window outlasts the deadline of its removal by this much, which allows for late replies and clock drift. */
-export const windowGraceMs = 1_000;
-
 /** Numbers: the window's ID, the removal's deadline in milliseconds, and its selectors. */
-export const openWindow: Execute = ({ host }, { numbers }) => {
-  host?.windows?.open(numbers[0]!, numbers[1]! + windowGraceMs, numbers.slice(2));
+export const openWindow: Execute = ({ host }, request) => {
+  openWindowOf(request, host?.windows);
   return 1;
 };
+
+/** Opens the window with which the request begins, if any. */
+export function openWindowOf(request: Request, windows: RemovalWindows | undefined): void {
+  const { code, numbers } = request.code === atomicBatchCode ? request.parts[0]! : request;
+  if (code === Code.openWindow) windows?.open(numbers[0]!, numbers[1]! + windowGraceMs, numbers.slice(2));
+}
 
 /** Numbers: the window's ID, and for routing the slots that the removal has reached, unless it has reached all. */
 export const closeWindow: Execute = ({ host }, { numbers }) => {
@@ -21,14 +25,6 @@ export const closeWindow: Execute = ({ host }, { numbers }) => {
 export function isWindowUpdate(request: Request): boolean {
   const code = request.code === atomicBatchCode ? request.parts.at(-1)?.code : undefined;
   return code === Code.openWindow || code === Code.closeWindow;
-}
-
-/** A flag of `closeWindow`: it may wait briefly for another request to its owner, which saves a message. */
-export const deferrableFlag = 1;
-
-export function isDeferrable(request: Request): boolean {
-  const part = request.code === atomicBatchCode ? request.parts[0] : undefined;
-  return part?.code === Code.closeWindow && part.flags === deferrableFlag;
 }
 
 /** The removal's own part of a request that also opens its window. Any other request is returned as it is. */

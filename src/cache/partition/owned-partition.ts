@@ -20,6 +20,7 @@ import { Savepoint } from "../keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
 import { execute, fits, mayAdd, mayChange, partsOf } from "../operations/execute.ts";
+import { mayAffect } from "../operations/invalidate.ts";
 import { beginWait, type Listener } from "../protocol/answers.ts";
 import { lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
@@ -235,6 +236,11 @@ export class OwnedPartition implements StreamOwner {
 
   #isKeyCommitted(key: Key): boolean {
     return this.#uncommitted.isEmpty || !this.#uncommitted.has(this.#space.hash(key));
+  }
+
+  /** Whether {@link submit} would answer the invalidation at once, and change nothing. */
+  isUnaffectedBy(invalidation: Operation): boolean {
+    return this.visible === this.data.lsn && !mayAffect(this.#space, invalidation);
   }
 
   /** Whether all writes are committed and acknowledged by every required follower. */

@@ -12,9 +12,9 @@
  * Keys, values, trace contexts and origins are prefixed with a u16 length.
  */
 
+import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../base/big-endian.ts";
 import { ownsItsMemory } from "../../base/free-buffer.ts";
 import { unknownRequest } from "../../peers/framing/frames.ts";
-import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
 import { atomicBatchCode, atomicBatchOf, Code, type Operation, type Request } from "../keyspace/operation.ts";

@@ -2,7 +2,7 @@
  * A *hint* tells an owner that one of its entries was read elsewhere: u16 partition, and i32 hash of the key in that
  * partition's store.
  */
-import { int32At, putUint16, putUint32, uint16At } from "../../storage/big-endian.ts";
+import { int32At, putUint16, putUint32, uint16At } from "../../base/big-endian.ts";
 
 export interface Hint {
   readonly partition: number;

@@ -246,7 +246,7 @@ function requestOf(
     case Form.set:
       return withKey(Code.set, key, [value], [expiry]);
     case Form.delete:
-      return withKey(Code.delete, key);
+      return withKey(Code.delete, key, [], expiry === 0 ? [] : [expiry]);
     case Form.exists:
       return withKey(Code.exists, key);
     case Form.compareAndSet: {

@@ -14,7 +14,7 @@
  * same few routers.
  */
 
-import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
+import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../base/big-endian.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import type { Effect } from "../keyspace/effects.ts";
 

@@ -6,7 +6,7 @@
  *     watermarks     per partition: u16 partition, u32 session, u48 visible LSN
  *     hints          see `cache/protocol/hint-wire.ts`
  */
-import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
+import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../base/big-endian.ts";
 
 /** A replica, named by the session of its sync. */
 export interface ReplicaRef {

@@ -24,6 +24,14 @@ export interface AnswerContext {
   save(): boolean;
 }
 
+/** What the router needs of a {@link ClientAnswer}. */
+export type Answer = Readonly<
+  Pick<
+    ClientAnswer,
+    "deadlineMs" | "deadlineAtMs" | "isOptional" | "span" | "defer" | "extendDeadline" | keyof Listener
+  >
+>;
+
 export class ClientAnswer implements Listener {
   /** How long the operation may take. */
   readonly deadlineMs: number;

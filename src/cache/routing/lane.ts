@@ -6,17 +6,13 @@
  * to be relayed.
  */
 
-import type { Timer } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import { aboutOf, type Member } from "../../ring/partition-map/partition-map.ts";
-import { isDeferrable } from "../operations/windows.ts";
 import { frameProtocol, recordBytesMax } from "../protocol/frame-wire.ts";
 import { Frame, type FrameContext, type Sendable } from "./frame.ts";
 
 /** While a frame is unanswered the next one grows, for at most this long. An idle link adds no delay. */
 const heldMsMax = 2;
-/** How long a request for which `isDeferrable` holds waits for company. */
-const deferredMsMax = 50;
 
 export class Lane {
   readonly #owner: Member;
@@ -26,7 +22,6 @@ export class Lane {
   #isScheduled = false;
   #isBusy = false;
   #hasTimer = false;
-  #deferral: Timer | undefined;
 
   constructor(context: FrameContext, owner: Member) {
     this.#context = context;
@@ -42,9 +37,7 @@ export class Lane {
   /** For the arguments, see {@link Frame.add}. */
   add(operation: Sendable, recordBytes: number, isChained: boolean): void {
     (this.frameFor(recordBytes) ?? this.#newFrame(recordBytes)).add(operation, recordBytes, isChained);
-    if (isDeferrable(operation.request))
-      this.#deferral ??= this.#context.runtime.after(deferredMsMax, () => this.#flushSoon());
-    else if (!this.#isBusy || this.#frames.length > 1) this.#flushSoon();
+    if (!this.#isBusy || this.#frames.length > 1) this.#flushSoon();
     else if (!this.#hasTimer) {
       this.#hasTimer = true;
       this.#context.runtime.after(heldMsMax, this.#held);
@@ -82,8 +75,6 @@ export class Lane {
   readonly #flush = (): void => {
     const frames = this.#frames;
     this.#frames = [];
-    this.#deferral?.cancel();
-    this.#deferral = undefined;
     this.#isScheduled = false;
     for (const frame of frames) {
       // Don't hold the next frame behind a lone write: it is a sign of light load, and its answer takes two

@@ -8,9 +8,10 @@
  *             u8 code, u8 flags, u8 counts of numbers and of values, f64 numbers, key, values
  *     reply   for each write an i32: -3 before a result or -4 before a refusal, each with a u32 length in front
  */
+
+import { uint32At, uint48At } from "../../base/big-endian.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
-import { uint32At, uint48At } from "../../storage/big-endian.ts";
 import { Span } from "../../storage/span.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";

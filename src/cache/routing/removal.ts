@@ -9,15 +9,15 @@ import {
   type AtomicBatch,
   atomicBatchOf,
   Code,
+  everyPartition,
   type Operation,
   operation,
   type Request,
 } from "../keyspace/operation.ts";
+import { sharedWindowId } from "../keyspace/removal-windows.ts";
 import type { Result } from "../keyspace/result.ts";
 import { keySelectorOf, selectorOf } from "../keyspace/selectors.ts";
-import { deferrableFlag } from "../operations/windows.ts";
 import type { Done } from "../protocol/answers.ts";
-import { everyPartition } from "./all-partitions.ts";
 import type { Router } from "./router.ts";
 
 const renewEveryMs = 1_000;
@@ -40,24 +40,30 @@ export class Removal {
   /** Renewals stop one deadline after the last request, even if the removal is never ended. */
   #renewForMs = 0;
 
-  /** `deadlineMs` is that of each of the call's requests. */
-  constructor(node: Executor, runtime: Runtime, deadlineMs: number = node.requestDeadlineMs) {
+  /** For `isShared`, see `sharesWindow`. `deadlineMs` is that of each of the call's requests. */
+  constructor(
+    node: Executor,
+    runtime: Runtime,
+    isShared: boolean,
+    deadlineMs: number = node.requestDeadlineMs,
+  ) {
     this.#node = node;
     this.#runtime = runtime;
     this.#deadlineMs = deadlineMs;
-    this.#id = 1 + runtime.randomBytes(6).readUIntBE(0, 6);
+    this.#id = isShared ? sharedWindowId : 1 + runtime.randomBytes(6).readUIntBE(0, 6);
   }
 
   /**
    * The request that opens the window and executes `part`: a delete in one partition, or an invalidation, which is for
    * {@link everyPartition}.
    */
-  requestOf(part: Operation): AtomicBatch {
+  requestOf(part: Operation): Request {
     const [key] = part.keys;
-    if (key === undefined || this.#slots?.size === slotsMax) this.#slots = undefined;
-    else this.#slots?.add(slotOf(key.buffer));
     this.#renewForMs = this.#deadlineMs;
     this.#renewal ??= this.#scheduleRenewal();
+    if (this.#id === sharedWindowId && key !== undefined) return { ...part, numbers: [this.#deadlineMs] };
+    if (key === undefined || this.#slots?.size === slotsMax) this.#slots = undefined;
+    else this.#slots?.add(slotOf(key.buffer));
     const parts = [this.#opening(selectorsIn(part)), part];
     return atomicBatchOf(parts, key === undefined ? everyPartition : undefined);
   }
@@ -65,7 +71,7 @@ export class Removal {
   /** Closes the window, without waiting. Call it when all requests have been answered, or the call has failed. */
   end(): void {
     this.#renewal?.cancel();
-    if (this.#slots?.size !== 0)
+    if (this.#id !== sharedWindowId && this.#slots?.size !== 0)
       this.#update(operation(Code.closeWindow, [], { numbers: [this.#id, ...(this.#slots ?? [])] }));
   }
 
@@ -89,17 +95,14 @@ export class Removal {
 }
 
 /** The number of keys that a delete from {@link Removal.requestOf} has removed, or its failure. */
-export function removedIn(results: Result): Result {
-  return (results as readonly Result[]).at(-1)!;
+export function removedIn(result: Result): Result {
+  return Array.isArray(result) ? result.at(-1) : result;
 }
 
 /** Sends a request for which `isWindowUpdate` holds to one partition of each owner that it concerns. */
-export function sendWindowUpdate(router: Router, request: AtomicBatch, hasNestedLoads: boolean): void {
-  const { config, featureLevel, isClient, map } = router.ring;
+export function sendWindowUpdate(router: Router, { parts }: AtomicBatch): void {
+  const { config, featureLevel, map } = router.ring;
   if (!supports(featureLevel, Feature.removalWindows)) return;
-  // An open window costs nothing without nested loads. A client owns no keys, so it can't tell whether there are any.
-  const parts =
-    hasNestedLoads || isClient ? request.parts : [{ ...request.parts[0]!, flags: deferrableFlag }];
   const slots = parts[0]!.code === Code.closeWindow ? parts[0]!.numbers.slice(1) : [];
   const partitions =
     slots.length === 0 ? map.assignments.keys() : slots.map((slot) => partitionOf(slot, config.partitions));

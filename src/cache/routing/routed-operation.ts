@@ -14,7 +14,7 @@ import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
 import { fromAbsoluteExpiry, toAbsoluteExpiry } from "../protocol/legacy-expiry.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { AnswerCode, requestSizeBytes, resultOf, type WriteAnswer } from "../protocol/wire.ts";
-import type { ClientAnswer } from "./client-answer.ts";
+import type { Answer } from "./client-answer.ts";
 import { callGraceMs, type Frame, type Sendable } from "./frame.ts";
 import { type Ordered, type PartitionOrder, wake } from "./key-order.ts";
 import type { RoutingContext } from "./routing-context.ts";
@@ -51,7 +51,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   next: this | undefined;
   place = 0;
   readonly #router: RoutingContext;
-  readonly #client: ClientAnswer;
+  readonly #client: Answer;
   readonly #number: number;
   /** Undefined if the operation is unordered. */
   readonly #order: PartitionOrder | undefined;
@@ -68,13 +68,16 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
   #unansweredAs = "";
   /** The next attempt waits for a map of at least this epoch. */
   #epoch = 0;
+  /** See {@link inherit} and {@link hold}. */
+  #hasInherited = false;
+  #isHeld = false;
 
   /** {@link retry} starts it. `hash`: see {@link Ordered}. */
   constructor(
     router: RoutingContext,
     request: Request,
     partition: number,
-    client: ClientAnswer,
+    client: Answer,
     number: number,
     order: PartitionOrder | undefined,
     hash: number | undefined,
@@ -121,8 +124,27 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
     return origin === "" || origin === this.#router.ring.incarnation ? undefined : origin;
   }
 
+  /** Continues the attempt of an `OwnerInvalidation`, whose caller releases the number. See {@link #unansweredAs}. */
+  inherit(sequence: number, unansweredAs: string): void {
+    this.sequence = sequence;
+    this.#unansweredAs = unansweredAs;
+    this.#hasInherited = true;
+  }
+
+  /** Starts it after a delay, in which the inherited attempt may succeed. */
+  hold(): void {
+    this.#isHeld = true;
+    this.#wait(retryMs);
+  }
+
+  /** The inherited attempt has succeeded. An attempt of its own must still be answered, or it could follow a later write. */
+  endIfHeld(): void {
+    if (this.#isHeld && this.#state !== "over") this.done(0, null);
+  }
+
   retry(): void {
     if (this.#state === "over") return;
+    this.#isHeld = false;
     const isFirst = this.#order?.isFirst(this) !== false;
     if (this.#mayReadReplica && this.#triesReplica(isFirst)) return;
     const { ring, unanswered } = this.#router;
@@ -353,7 +375,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Listener {
 
   #end(): void {
     this.#leave();
-    if (this.sequence > 0) this.#router.unanswered.answered(this.sequence);
+    if (this.sequence > 0 && !this.#hasInherited) this.#router.unanswered.answered(this.sequence);
   }
 
   #leave(): void {

@@ -15,7 +15,8 @@ import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Key } from "../../storage/span.ts";
 import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
-import { atomicBatchCode, type Request } from "../keyspace/operation.ts";
+import { atomicBatchCode, everyPartition, type Request } from "../keyspace/operation.ts";
+import type { RemovalWindows } from "../keyspace/removal-windows.ts";
 import { mayChange } from "../operations/execute.ts";
 import { mayBlock } from "../operations/types/loads.ts";
 import { withoutWindow } from "../operations/windows.ts";
@@ -24,13 +25,14 @@ import type { Listener } from "../protocol/answers.ts";
 import { withPutsOfLevel } from "../protocol/legacy-puts.ts";
 import { levelOf } from "../protocol/wire.ts";
 import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
-import { ClientAnswer } from "./client-answer.ts";
+import { AllPartitions } from "./all-partitions.ts";
+import { type Answer, ClientAnswer } from "./client-answer.ts";
 import { DeadlineExtension } from "./deadline-extension.ts";
 import { Deadlines } from "./deadlines.ts";
 import { type Caller, hashOf, libraryCaller, PartitionOrder, unordered } from "./key-order.ts";
 import { Lane } from "./lane.ts";
+import { type InvalidationContext, OwnerInvalidations } from "./owner-invalidation.ts";
 import { RoutedOperation } from "./routed-operation.ts";
-import type { RoutingContext } from "./routing-context.ts";
 import type { OperationTraces } from "./traces.ts";
 import { UnansweredWrites } from "./unanswered-writes.ts";
 import { WaitingRoom } from "./waiting-room.ts";
@@ -38,7 +40,7 @@ import { WaitingRoom } from "./waiting-room.ts";
 const notYet =
   "the cluster may have nodes of an older release that doesn't support this operation: see `ringcache upgrade`";
 
-export class Router implements RoutingContext {
+export class Router implements InvalidationContext {
   readonly ring: Ring;
   readonly runtime: Runtime;
   readonly partitions: Partitions;
@@ -46,6 +48,7 @@ export class Router implements RoutingContext {
   readonly deadlines: Deadlines;
   readonly extension: DeadlineExtension;
   readonly unanswered = new UnansweredWrites();
+  readonly invalidations: OwnerInvalidations = new OwnerInvalidations();
   readonly counters: OperationCounters | undefined;
   readonly traces: OperationTraces | undefined;
   /** Must be called before replies are sent: see `Saver.flush`. */
@@ -53,6 +56,7 @@ export class Router implements RoutingContext {
   /** Reports a violated invariant. */
   internalError: (thrown: unknown) => void = () => {};
   replicas: ReplicaReader | undefined;
+  windows: RemovalWindows | undefined;
   /** By partition, once it has had an ordered operation routed. */
   readonly #orders: (PartitionOrder | undefined)[] = [];
   /** By the owner's incarnation, and by partition as of {@link #map}. */
@@ -104,13 +108,23 @@ export class Router implements RoutingContext {
    * Answers in this tick if this node serves the partition and no replica has to confirm anything. The request's bytes
    * must not change until it is answered. Requests of one `caller` take effect in their order on each key.
    */
-  execute(given: Request, partition: number, client: ClientAnswer, number: number, caller: Caller): void {
+  execute(
+    given: Request,
+    partition: number,
+    client: Answer,
+    number: number,
+    caller: Caller = libraryCaller,
+  ): void {
     const { featureLevel } = this.ring;
     let request = supports(featureLevel, Feature.removalWindows) ? given : withoutWindow(given);
     if (!supports(featureLevel, Feature.counterEntries)) request = withPutsOfLevel(request, featureLevel);
     // Refuse regardless of the current owner, because the key may move to an older node.
     if (this.#mayHaveOlderMembers && levelOf(request) > featureLevel) {
       client.failed(number, new RingcacheError("UPGRADE_INCOMPLETE", notYet));
+      return;
+    }
+    if (partition === everyPartition && request.code === atomicBatchCode) {
+      new AllPartitions(this, request, client, number).start();
       return;
     }
     const key = request.keys[0];
@@ -129,7 +143,8 @@ export class Router implements RoutingContext {
       lease.submit(request, client, number);
       return;
     }
-    const order = isOrdered ? this.#orderOf(partition) : undefined;
+    if (isOrdered) this.invalidations.splitOff(partition);
+    const order = isOrdered ? this.orderOf(partition) : undefined;
     const hash = order && key && hashOf(key, caller);
     new RoutedOperation(this, request, partition, client, number, order, hash, mayReadReplica).retry();
   }
@@ -143,6 +158,7 @@ export class Router implements RoutingContext {
 
   /** Whether a new operation could overtake an earlier one. `key`: the key, or its `hashOf`; undefined: any of the partition. */
   hasEarlier(partition: number, key?: Key | number, caller: Caller = libraryCaller): boolean {
+    if (this.invalidations.covers(partition)) return true;
     const order = this.#orders[partition];
     if (order === undefined || order.size === 0) return false;
     return order.hasEarlier(typeof key === "object" ? hashOf(key, caller) : key);
@@ -152,6 +168,15 @@ export class Router implements RoutingContext {
   hasEarlierOnKey(partition: number, hash: number): boolean {
     const order = this.#orders[partition];
     return order !== undefined && order.size > 0 && order.hasEarlierOnKey(hash);
+  }
+
+  hasQueued(partition: number): boolean {
+    return (this.#orders[partition]?.size ?? 0) > 0;
+  }
+
+  orderOf(partition: number): PartitionOrder {
+    this.#orders[partition] ??= new PartitionOrder(this.ring.config.partitions);
+    return this.#orders[partition];
   }
 
   laneFor(partition: number): Lane | undefined {
@@ -164,11 +189,6 @@ export class Router implements RoutingContext {
     this.replicas?.close();
     this.room.close();
     this.deadlines.close();
-  }
-
-  #orderOf(partition: number): PartitionOrder {
-    this.#orders[partition] ??= new PartitionOrder(this.ring.config.partitions);
-    return this.#orders[partition];
   }
 
   #findLanes(map: PartitionMap): void {

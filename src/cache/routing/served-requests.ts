@@ -9,7 +9,13 @@ import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
 import { WarmUp } from "../../storage/warm-up.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
-import { atomicBatchCode, Code, type Request } from "../keyspace/operation.ts";
+import {
+  type AtomicBatch,
+  atomicBatchCode,
+  Code,
+  everyPartition,
+  type Request,
+} from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { atomicBatchSizeBytesMax, costOf, kindOf, partsOf } from "../operations/execute.ts";
 import { readCodeOf } from "../operations/types/loads.ts";
@@ -18,6 +24,7 @@ import type { AwaitedReplica, Listener } from "../protocol/answers.ts";
 import { isExemptFull } from "../protocol/refusals.ts";
 import { AnswerCode, requestSizeBytes, type SentRequest } from "../protocol/wire.ts";
 import type { RoutingContext } from "./routing-context.ts";
+import { serveInvalidation } from "./served-invalidation.ts";
 import type { ServerSpan } from "./traces.ts";
 import type { Waiter } from "./waiting-room.ts";
 
@@ -102,6 +109,10 @@ class ServedRequests implements Listener {
     const { partitions, ring } = this.#router;
     const { partition, epoch, request } = this.#sent[i]!;
     const { message } = this.#responder;
+    if (partition === everyPartition) {
+      this.#submit(i, wallMs);
+      return;
+    }
     const owned = ring.serves(partition, isLeased) ? partitions.get(partition) : undefined;
     if (owned === undefined || owned.locks.blocks(request)) {
       const isElsewhere = !ring.holds(partition) && ring.nodeForPartition(partition) !== ring.nodeId;
@@ -135,7 +146,9 @@ class ServedRequests implements Listener {
     const dedupRecord = sequence === 0 ? undefined : { origin, sequence, oldest, keepsResult };
     if (!isWindowUpdate(request)) this.#router.counters?.executedForPeer(kindOf(request));
     this.#isExecuted[i] = true;
-    this.#router.partitions.get(partition).submit(request, this, i, wallMs, dedupRecord);
+    if (partition === everyPartition)
+      serveInvalidation(this.#router, request as AtomicBatch, this, i, dedupRecord);
+    else this.#router.partitions.get(partition).submit(request, this, i, wallMs, dedupRecord);
   }
 
   waits(i: number, streams: readonly AwaitedReplica[]): number {

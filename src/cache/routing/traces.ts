@@ -6,7 +6,7 @@
 import type { RingcacheError } from "../../base/errors.ts";
 import { apis, Kind, type Via } from "../../telemetry/metrics/operations.ts";
 import type { Attributes, OpenSpan, OperationSpans } from "../../telemetry/tracing.ts";
-import { Code, type Request } from "../keyspace/operation.ts";
+import { Code, everyPartition, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, partsOf } from "../operations/execute.ts";
 import { operationTable } from "../operations/table.ts";
@@ -14,7 +14,6 @@ import { isLoaded, loadedOf } from "../operations/types/loads.ts";
 import { withoutWindow } from "../operations/windows.ts";
 import type { AwaitedReplica } from "../protocol/answers.ts";
 import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
-import { everyPartition } from "./all-partitions.ts";
 
 /** By {@link Kind}. */
 const names = ["", "GET", "SET", "DELETE", "EXISTS", "COMPARE_AND_SET", "RUN"] as const;

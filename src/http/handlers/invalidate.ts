@@ -2,7 +2,6 @@
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { Code, operation } from "../../cache/keyspace/operation.ts";
-import { executeOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import { Removal } from "../../cache/routing/removal.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
@@ -36,7 +35,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
   });
 }
 
-/** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link executeOnAllPartitions}. */
+/** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of `CacheService.execute`. */
 async function invalidateBy({ service, runtime }: EntryContext, body: JsonFields): Promise<void> {
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
@@ -47,14 +46,9 @@ async function invalidateBy({ service, runtime }: EntryContext, body: JsonFields
   const flags = modes.get(parseChoice(modeOf(body), [...modes.keys()]) ?? "");
   if (flags === undefined) throw new RingcacheError("FIELD_INVALID", '"mode" must be "delete" or "expire".');
   const part = operation(Code.invalidate, [], { flags, values: [tag.bytes.bytes()] });
-  const removal = new Removal(service, runtime);
+  const removal = new Removal(service, runtime, service.sharesWindow);
   await new Promise<void>((resolve, reject) => {
-    executeOnAllPartitions(
-      service.partitionCount,
-      removal.requestOf(part).parts,
-      (request, done) => service.execute(request, done),
-      (error) => (error === undefined ? resolve() : reject(error)),
-    );
+    service.execute(removal.requestOf(part), (error) => (error === undefined ? resolve() : reject(error)));
   }).finally(() => removal.end());
 }
 

@@ -3,14 +3,13 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { type Reword, rewordFor } from "../../base/option-names.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import type { Operation, Request } from "../../cache/keyspace/operation.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
 import type { NearReader } from "../../cache/near/near-reader.ts";
 import type { CacheNode } from "../../cache/node.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import { withHolder } from "../../cache/operations/types/loads.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
-import { executeOnAllPartitions } from "../../cache/routing/all-partitions.ts";
 import type { LocalReads } from "../../cache/routing/local-reads.ts";
 import type { Filter } from "../../cache/watches/change.ts";
 import type { Watcher } from "../../cache/watches/watcher.ts";
@@ -25,7 +24,7 @@ import { PendingInvalidations } from "../near/pending-invalidations.ts";
 import { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import { BackgroundJoin, type JoinAttempt } from "./background-join.ts";
 import { fitsInOneMember } from "./cache-size.ts";
-import { invalidationForLevel, isInEveryPartition } from "./invalidation.ts";
+import { invalidationForLevel } from "./invalidation.ts";
 import { Joining } from "./joining.ts";
 import type { NodeFacts, NodeHandle } from "./node-handle.ts";
 
@@ -97,13 +96,14 @@ export class DirectNode implements NodeHandle {
   }
 
   get facts(): NodeFacts {
-    const { ring, nodeId, slowLog } = this.node;
+    const { ring, nodeId, sharesWindow, slowLog } = this.node;
     return {
       nodeId,
       clusterName: ring.config.platform,
       clusterId: ring.map.history?.id ?? ring.incarnation,
       partitionCount: ring.config.partitions,
       featureLevel: ring.featureLevel,
+      sharesWindow,
       slowLogThresholdMs: slowLog.thresholdMs,
     };
   }
@@ -212,18 +212,7 @@ export class DirectNode implements NodeHandle {
       this.#invalidations.count(request, -1);
       done(error, result, node);
     };
-    if (isInEveryPartition(request)) this.#executeEverywhere(request.parts, ended, deadlineMs);
-    else this.node.execute(request, ended, deadlineMs);
-  }
-
-  #executeEverywhere(parts: readonly Operation[], done: Done, deadlineMs: number | undefined): void {
-    const { partitionCount, featureLevel } = this.facts;
-    executeOnAllPartitions(
-      partitionCount,
-      parts.map((part) => invalidationForLevel(part, featureLevel)),
-      (request, ended) => this.node.execute(request, ended, deadlineMs),
-      (error) => done(error, null, ""),
-    );
+    this.node.execute(invalidationForLevel(request, this.node.ring.featureLevel), ended, deadlineMs);
   }
 
   #start({ runtime, log, startTimeoutMs, start, starting }: UnstartedNode): void {

@@ -25,6 +25,8 @@ export interface NodeFacts {
   readonly clusterId: string;
   readonly partitionCount: number;
   readonly featureLevel: number;
+  /** See `sharesWindow` in `cache/keyspace/removal-windows.ts`. */
+  readonly sharesWindow: boolean;
   /** Infinity if the slow log is disabled. */
   readonly slowLogThresholdMs: number;
 }

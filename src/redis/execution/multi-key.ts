@@ -431,7 +431,7 @@ class KeysByPartition {
   #sendFirst(): void {
     const { attempt, context } = this.#call;
     if (this.#code === Code.delete && attempt === undefined && this.#keysByPartition.size > 1)
-      this.#removal = new Removal(context.service, context.runtime);
+      this.#removal = new Removal(context.service, context.runtime, context.service.sharesWindow);
     this.#sendMore();
   }
 

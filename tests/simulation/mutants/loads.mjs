@@ -23,6 +23,33 @@ export const loads = {
       becomes: "false",
     },
   ],
+  /** An invalidation skips a partition in which the write that removed its entry isn't visible yet. */
+  skipUncommitted: [
+    { file: "cache/partition/owned-partition.ts", code: "this.visible === this.data.lsn", becomes: "true" },
+  ],
+  /** An operation doesn't wait for an earlier invalidation of its owner's partitions. */
+  overtakeInvalidation: [
+    { file: "cache/routing/owner-invalidation.ts", within: "covers", becomes: "return false;" },
+  ],
+  /** An invalidation doesn't wait for the earlier operations of a partition. */
+  invalidationOvertakes: [{ file: "cache/routing/router.ts", within: "hasQueued", becomes: "return false;" }],
+  /** An invalidation omits the partitions that their owner couldn't serve. */
+  forgetUnserved: [
+    { file: "cache/routing/served-invalidation.ts", code: "unserved.push(partition)", becomes: "undefined" },
+  ],
+  /** The deletes of a removal don't extend the shared window. */
+  deleteWithoutWindow: [
+    {
+      file: "cache/operations/types/keys.ts",
+      within: "remove",
+      code: "numbers.length > 0",
+      becomes: "false",
+    },
+  ],
+  /** An invalidation opens no window on a node whose partitions it all skips. */
+  skipWithoutWindow: [
+    { file: "cache/routing/served-invalidation.ts", code: "!hasSkipped", becomes: "false" },
+  ],
   /** A load whose token was issued by an earlier owner stores its value. */
   acceptOldToken: [
     {

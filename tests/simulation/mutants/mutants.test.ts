@@ -17,6 +17,7 @@ import {
   disableDiagnostics,
   NestedWorld,
   OperatorWorld,
+  OrderWorld,
   Owner,
   PeerHeartbeats,
   type ProfileName,
@@ -36,6 +37,7 @@ type World =
   | ProfileName
   | "applications"
   | "nested"
+  | "order"
   | "watchers"
   | "deployments"
   | "operator"
@@ -108,6 +110,12 @@ const bugs: Record<Bug, Found> = {
   ignoreInvalidated: { profile: "applications", seeds: 5 },
   ignoreFloor: { profile: "applications", seeds: 40, first: 4 },
   shareOutdated: { profile: "applications", seeds: 5 },
+  skipUncommitted: { profile: "tag races", seeds: 20 },
+  overtakeInvalidation: { profile: "order", seeds: 40 },
+  invalidationOvertakes: { profile: "order", seeds: 40 },
+  forgetUnserved: { profile: "order", seeds: 40 },
+  deleteWithoutWindow: { profile: "nested", seeds: 60 },
+  skipWithoutWindow: { profile: "nested", seeds: 60 },
   ignoreWindows: { profile: "nested", seeds: 40 },
   shareFromWindow: { profile: "nested", seeds: 40 },
   handWithoutWindows: { profile: "nested", seeds: 40, first: 4 },
@@ -162,6 +170,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
   }
   if (profile === "applications") return (await new AppWorld(seed).run()).length > 0;
   if (profile === "nested") return (await new NestedWorld(seed).run()).length > 0;
+  if (profile === "order") return (await new OrderWorld(seed).run()).length > 0;
   if (profile === "deployments") return (await new DeploymentWorld(seed).run()).length > 0;
   if (profile === "operator") return (await new OperatorWorld(seed).run()).length > 0;
   if (profile === "transactions") return (await new TransactionWorld(seed).run()).length > 0;

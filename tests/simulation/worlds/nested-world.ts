@@ -1,6 +1,7 @@
 /**
  * Simulates nested loads: sites are built from pages, and pages from one row. Each round changes the row and removes all of
  * them with one call, which reaches the row's owner late, while other owners may leave, crash or hand partitions over.
+ * In every third seed, the cluster's first nested loads happen during the first removal.
  */
 import { RingcacheError } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/runtime.ts";
@@ -42,6 +43,7 @@ export class NestedWorld {
   readonly #random: Random;
   readonly #cluster: Cluster;
   readonly #violations: string[] = [];
+  readonly #beginsWithoutLoads: boolean;
   #started = 0;
   /** The row's version in the database, and the latest one whose removal has succeeded. */
   #version = 0;
@@ -50,6 +52,7 @@ export class NestedWorld {
 
   constructor(seed: number) {
     this.sim = new Simulation(seed);
+    this.#beginsWithoutLoads = seed % 3 === 0;
     this.#random = this.sim.random.fork();
     this.#cluster = new Cluster(this.sim, {
       partitions: 8,
@@ -71,7 +74,8 @@ export class NestedWorld {
     for (let i = 0; i < rounds && this.#violations.length === 0; i++) {
       await this.#replenish();
       await sim.run(sim.nowMs + calmMs);
-      await sim.settle(this.#fill(this.#random.pick(this.#cluster.up)), timeoutMs);
+      const node = this.#random.pick(this.#cluster.up);
+      await sim.settle(i === 0 && this.#beginsWithoutLoads ? this.#store(node) : this.#fill(node), timeoutMs);
       await this.#round();
     }
     return this.#violations;
@@ -86,6 +90,12 @@ export class NestedWorld {
       livingMembers(cache!.ring.map).length === cluster.nodes.length;
     if (!(await this.sim.runUntil(() => cluster.nodes.every(isSettled), timeoutMs)))
       this.#violations.push("not settled");
+  }
+
+  /** Stores the row and some of the other entries, so that their owners may or may not have something to remove. */
+  async #store(node: ClusterNode): Promise<void> {
+    for (const key of ["row", ...outer.filter(() => this.#random.chance(0.5))])
+      await cacheOf(node).set(key, "0", { ttl: "1h", stale: "1h", tags: ["all", key] });
   }
 
   /** Once the windows have closed, nested loads must be stored again. */
@@ -103,7 +113,11 @@ export class NestedWorld {
     const caller = random.pick([random.pick(others), ...cluster.clientNodes]);
     const victim = random.pick(others.filter((node) => node !== caller));
     this.#isReading = true;
-    for (const node of [...cluster.up, ...cluster.up]) void this.#keepReading(node);
+    const startReading = (): void => {
+      for (const node of [...cluster.up, ...cluster.up]) void this.#keepReading(node);
+    };
+    if (this.#version === 0 && this.#beginsWithoutLoads) sim.schedule(3, startReading);
+    else startReading();
     cluster.network.cutOneWay(caller.id, ownerId);
     sim.schedule(random.pick([5, 50, 800, 2_000]), () => cluster.network.heal());
     const faults = [

@@ -24,6 +24,7 @@ import { testStores } from "./stores.ts";
 
 export class StoreService implements CacheService {
   readonly requestDeadlineMs = 5_000;
+  readonly sharesWindow = false;
   readonly nodeId: string;
   /** The HTTP address that it reports. */
   http = "";

@@ -10,6 +10,7 @@ import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import { fragmentsOf, headUnder } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { sharedWindowId, windowGraceMs } from "../../keyspace/removal-windows.ts";
 import { ok, type Result } from "../../keyspace/result.ts";
 import { Compensated, compensate } from "../../keyspace/rollback.ts";
 import { isUnrestorable, unrestorableTagBytes } from "../../keyspace/unrestorable-tag.ts";
@@ -43,8 +44,12 @@ const workMax = 1_000_000;
 
 const noSuchKey: Result = { failure: "ERR no such key" };
 
-/** Returns the number of keys that existed. */
-export const remove: Execute = (space, { keys }) => {
+/**
+ * Returns the number of keys that existed. With `Feature.sharedWindows`, a number is the deadline of a removal, in
+ * milliseconds, which extends the shared window.
+ */
+export const remove: Execute = (space, { keys, numbers }) => {
+  if (numbers.length > 0) space.host?.windows?.open(sharedWindowId, numbers[0]! + windowGraceMs, []);
   let count = 0;
   for (const key of keys) if (space.delete(key)) count++;
   return count;

@@ -81,7 +81,7 @@ export function completeLoad(
   const { loads } = space;
   const load = loads.end(token.id);
   if (load === undefined || load.name !== nameOf(key)) return notStored;
-  if (basis !== Basis.source && space.host?.windows !== undefined) space.host.windows.hasNestedLoads = true;
+  if (basis !== Basis.source) space.host?.windows?.nestedLoadEnded?.();
   const names = tags.map(({ buffer }) => buffer);
   // A factory that finds nothing may not know the tags of what it was looking for.
   const isOutdated = (isNothing && load.isLate) || loads.isOutdated(load, names);

@@ -279,6 +279,7 @@ export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   const reason = values.map(({ buffer }) => new Span().of(buffer));
   // A load without a value reports no tags, so any invalidation may have affected it.
   const isOutdated = outcome === Outcome.nothing && running.isLate;
+  if (outcome !== flags) space.host?.windows?.nestedLoadEnded?.();
   const isExposed = outcome !== flags && overlapsRemoval(space, keys[0]!, running, Basis.cache);
   const limit = limitOf({ ownershipEpoch, id }, isExposed);
   notifyWaiters(

@@ -114,6 +114,7 @@ export class ThreadNode implements NodeHandle {
       clusterId: "",
       partitionCount: config.partitions,
       featureLevel: 0,
+      sharesWindow: false,
       slowLogThresholdMs: Number.POSITIVE_INFINITY,
     };
     const tracker = new ThreadTracker(runtime, () => this.#recordUsage());

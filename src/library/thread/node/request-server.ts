@@ -10,7 +10,6 @@ import { hasReader, withFound, withReader } from "../../../cache/operations/type
 import type { Done } from "../../../cache/protocol/answers.ts";
 import { InFlight } from "../../../cache/routing/in-flight.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
-import { isInEveryPartition } from "../../node/invalidation.ts";
 import type { FromNode, Usage } from "../shared/messages.ts";
 import { RequestReader, type SentRequest, writeResult } from "../shared/operations-wire.ts";
 import { ThreadOutbox } from "../shared/outbox.ts";
@@ -123,9 +122,7 @@ export class RequestServer {
   }
 
   #execute(sent: SentRequest, done: Done, deadlineMs: number | undefined): void {
-    const { id, request, isOptional } = sent;
-    // The first partition would end the span of an invalidation, so the application ends it.
-    const trace = isInEveryPartition(request) ? undefined : sent.trace;
+    const { id, request, isOptional, trace } = sent;
     if (this.#spans !== undefined)
       this.#spans.current = trace && {
         context: trace,

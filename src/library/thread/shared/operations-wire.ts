@@ -8,6 +8,8 @@
  *     batch      u8 0, u32 kind, u32 partition + 1, u32 count, operations
  *     results    per result: u32 ID, u8 isError, and a result as between peers; an error is JSON in a `Failure`
  */
+
+import { putUint32, uint32At } from "../../../base/big-endian.ts";
 import type { RingcacheError } from "../../../base/errors.ts";
 import {
   atomicBatchCode,
@@ -23,7 +25,6 @@ import {
   ResultReader,
   resultSizeBytes,
 } from "../../../cache/keyspace/result.ts";
-import { putUint32, uint32At } from "../../../storage/big-endian.ts";
 import { copyBytes, Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Kind } from "../../../telemetry/metrics/operations.ts";
 import type { ThreadOutbox } from "./outbox.ts";
