@@ -65,7 +65,7 @@ function usage() {
     "  --rounds N   number of interleaved rounds, 1 to 100 (default 5; web: 3)",
     "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache: 1; applications: 4)",
     "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
-    "               web: 'near hits' and 'tags' run only if selected",
+    "               web: 'near hits', 'tags' and 'invalidateTag' run only if selected",
     "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
     "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",
     "  --release F  web: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",

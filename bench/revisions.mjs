@@ -8,9 +8,12 @@
  * `failover` report times instead, so there a ratio above 1 is. `start` needs a base of 0.4.0 or later.
  */
 import { join } from "node:path";
+import { Redis } from "ioredis";
 import { buildRevision } from "../scripts/revision.mjs";
 import { root } from "../scripts/setup.mjs";
+import { startFleet } from "./fleet/deployment.mjs";
 import { benchmark } from "./redis.mjs";
+import { inBatches } from "./support/batches.mjs";
 import { compare, measure } from "./support/compare.mjs";
 import { measureBusyFailover, startCluster } from "./support/failover.mjs";
 import { startNats, startServer, startWorker } from "./support/processes.mjs";
@@ -23,8 +26,8 @@ export async function run(plan) {
   const nats = await startNats();
   const folders = { subject: root, baseline: buildRevision(plan.base) };
   const results = [];
-  for (const part of [start, local, replicated, forwarded, http, routed, failover].filter(({ name }) =>
-    plan.only.test(name),
+  for (const part of [start, local, replicated, forwarded, deletes, http, routed, failover].filter(
+    ({ name }) => plan.only.test(name),
   ))
     results.push(...(await part(plan, nats.url, folders)));
   return results;
@@ -145,6 +148,45 @@ async function forwarded(plan, nats, folders) {
     nodes,
     cases.map((one) => ({ ...one, command: commands[one.test], keys })),
   );
+}
+
+/**
+ * Deletes ten stored keys per call, on three nodes with default settings: with `deleteMany` of `sharedCache`, and with DEL.
+ *
+ * @type {typeof replicated}
+ */
+async function deletes(plan, nats, folders) {
+  const countOf = (seconds) => Math.ceil(2_500 * seconds);
+  const subjectOf = (processes, setBatches, deleteBatches) => ({
+    ...{ processes, servers: processes },
+    before: (seconds) => setBatches(countOf(seconds)),
+    async run(seconds) {
+      const [operations, fromMs] = [countOf(seconds), performance.now()];
+      if ((await deleteBatches(operations)) !== 10 * operations)
+        throw new Error("some keys were not deleted");
+      return { operations, perSecond: (1_000 * operations) / (performance.now() - fromMs) };
+    },
+  });
+  const fleets = await both(folders, (release) => startFleet("sharedCache", 3, "web-calls.mjs", { release }));
+  const libraries = await both(fleets, ({ applications }) =>
+    subjectOf(
+      applications,
+      (count) => applications[0].call("setBatches", count),
+      (count) => applications[0].call("deleteBatches", count),
+    ),
+  );
+  const results = await ratios("deleteMany of 10, three processes", libraries, plan);
+  await both(fleets, (fleet) => fleet.stop());
+  const servers = await both(folders, async (folder, name) => {
+    const { port, processes } = await cluster(nats, folder, `deletes-${name}`, 3, []);
+    const redis = new Redis(port, "127.0.0.1", { retryStrategy: null });
+    return subjectOf(
+      processes,
+      (count) => inBatches(count, (keys) => redis.mset(keys.flatMap((key) => [key, "value"]))),
+      (count) => inBatches(count, (keys) => redis.del(keys)),
+    );
+  });
+  return [...results, ...(await ratios("DEL of 10, three nodes", servers, plan))];
 }
 
 async function http(plan, nats, folders) {

@@ -1,6 +1,6 @@
 /**
  * Whole requests to an application built from the recipes, on `sharedCache` with default settings and on a Redis with
- * one replica. Above 1, a ratio favours ringcache; only the `near hits` and `tags` cases compare it with itself.
+ * one replica. Above 1, a ratio favours ringcache; only the small cases at the end compare it with itself.
  *
  * Load. Logged-in users send 100 requests a second in total over HTTP, at exponentially distributed intervals, each to a
  * random worker. A request has a session, a rate limit of 1,000 a minute and five cached queries: two in sequence, then
@@ -22,12 +22,13 @@
  * every worker, and `--warm-up` requests per worker. Throughput is then measured over 600 requests for each of
  * `--seconds`. Another 2,000 requests and 30 s of the paced load precede the measurement of CPU time and latency.
  *
- * The `near hits` and `tags` cases run only if `--only` selects them.
+ * The `near hits`, `tags` and `invalidateTag` cases run only if `--only` selects them.
  *
  * stderr shows each store's own figures, also if `--stores` leaves nothing to compare. With `BENCH_PROFILE=FOLDER`, one
  * worker writes a profile of each of its threads during the paced load.
  */
 import { measureNearHits } from "./web/near-hits.mjs";
+import { measureRemovals } from "./web/removals.mjs";
 import { measureRequests } from "./web/requests.mjs";
 import { measureTags } from "./web/tags.mjs";
 
@@ -45,5 +46,10 @@ import { measureTags } from "./web/tags.mjs";
 export async function run(plan) {
   const requests = await measureRequests(plan);
   if (plan.only.test("")) return requests;
-  return [...requests, ...(await measureNearHits(plan)), ...(await measureTags(plan))];
+  return [
+    ...requests,
+    ...(await measureNearHits(plan)),
+    ...(await measureTags(plan)),
+    ...(await measureRemovals(plan)),
+  ];
 }

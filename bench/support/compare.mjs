@@ -9,7 +9,7 @@ import { step } from "./progress.mjs";
  * `servers` are the processes whose CPU time counts as the server's, `processes` all that take part. Resolves with
  * one list per subject, one measurement a round: `{ perSecond, serverCpuMicros, cpuMicros }`, CPU time per operation.
  * If a subject has `countMessages()`, its measurements also have `messages` per operation. Other fields of
- * the result of `run` are copied to the measurement.
+ * the result of `run` are copied to the measurement. A subject's `before(seconds)` precedes each run, and is not measured.
  */
 export async function measure(subjects, { rounds, seconds, warmUpSeconds, countsAllocations = false }) {
   const names = Object.keys(subjects);
@@ -18,12 +18,14 @@ export async function measure(subjects, { rounds, seconds, warmUpSeconds, counts
   const next = (what) => step(done++, names.length * (rounds + 1), `measurements, now ${what}`);
   for (const name of names) {
     next(`${name}, warming up`);
+    await subjects[name].before?.(warmUpSeconds);
     await subjects[name].run(warmUpSeconds);
   }
   for (let round = 0; round < rounds; round++) {
     // Reverse the order every other round, so that no subject always runs first.
     for (const name of round % 2 === 0 ? names : names.toReversed()) {
       next(name);
+      await subjects[name].before?.(seconds);
       results[name].push(await measureOnce(subjects[name], seconds, countsAllocations));
     }
   }

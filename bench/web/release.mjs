@@ -7,10 +7,10 @@ export function importFrom(release, file) {
   return import(pathToFileURL(join(release, "dist", file)).href);
 }
 
-/** @type {(release: string, coordination: string) => Promise<import("../../dist/index.js").Cache>} */
-export async function openCache(release, coordination) {
+/** @type {(release: string, coordination: string, options?: object) => Promise<import("../../dist/index.js").Cache>} */
+export async function openCache(release, coordination, options = {}) {
   const { sharedCache } = await importFrom(release, "index.js");
-  const cache = sharedCache({ coordination });
+  const cache = sharedCache({ coordination, ...options });
   await cache.bindToProcess();
   return cache;
 }

@@ -1,4 +1,6 @@
-/** A process that makes one kind of call, for `../web/near-hits.mjs` and `../web/tags.mjs`. */
+/** A process that makes one kind of call, for the small cases in `../web` and for `../revisions.mjs`. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { inBatches } from "../support/batches.mjs";
 import { repeat } from "../support/closed-loop.mjs";
 import { threadMicrosOf } from "../support/cpu.mjs";
 import { timedOpenLoop } from "../support/open-loop.mjs";
@@ -43,10 +45,18 @@ function invalidateNext() {
   return cache.invalidateTag(calls++ % 2 === 0 ? tagOf(nextId++) : `unused:${nextId}`);
 }
 
+/** @type {(call: () => Promise<unknown>, pauseMs: number) => Promise<number>} */
+async function latencyMsOf(call, pauseMs) {
+  if (pauseMs > 0) await sleep(pauseMs);
+  const fromMs = performance.now();
+  await call();
+  return performance.now() - fromMs;
+}
+
 serve({
-  /** @type {(subject: string, settings: { release: string, coordination: string }) => Promise<void>} */
-  async open(_subject, { release, coordination }) {
-    cache = await openCache(release, coordination);
+  /** @type {(subject: string, settings: { release: string, coordination: string, partitions?: number }) => Promise<void>} */
+  async open(_subject, { release, coordination, ...options }) {
+    cache = await openCache(release, coordination, options);
   },
   status: () => cache.status(),
   /** @param {number} count */
@@ -67,6 +77,23 @@ serve({
   },
   /** @type {(perSecond: number, seconds: number) => Promise<number[]>} */
   invalidate: (perSecond, seconds) => timedOpenLoop(invalidateNext, perSecond, seconds, invalidationsMax),
+  /** @type {(count: number, pauseMs: number) => Promise<{ tagMs: number, deleteMs: number }[]>} */
+  async removePairs(count, pauseMs) {
+    const pairs = [];
+    while (pairs.length < count) {
+      const tagMs = await latencyMsOf(() => cache.invalidateTag(tagOf(nextId++)), pauseMs);
+      pairs.push({ tagMs, deleteMs: await latencyMsOf(() => cache.delete(keyOf(nextId++)), pauseMs) });
+    }
+    return pairs;
+  },
+  /** @param {number} count */
+  setBatches: (count) => inBatches(count, (keys) => cache.setMany(keys.map((key) => [key, "value"]))),
+  /** @param {number} count */
+  deleteBatches: (count) =>
+    inBatches(
+      count,
+      async (keys) => [...(await cache.deleteMany(keys)).values()].filter((was) => was === true).length,
+    ),
   async verifyInvalidations() {
     await repeat(nextId - firstId, 32, async (i) => {
       if (await cache.has(keyOf(firstId + i))) throw new Error(`${keyOf(firstId + i)} outlived its tag`);
