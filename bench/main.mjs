@@ -1,6 +1,6 @@
 /**
  *     npm run bench -- NAME [--json] [--rounds N] [--seconds S]
- *     npm run bench -- web [--json] [--rounds N] [--seconds S] [--stores RE] [--warm-up N] [--release FOLDER]
+ *     npm run bench -- web [--json] [--rounds N] [--seconds S] [--delay] [--brief RE] [--stores RE] [--warm-up N] [--release FOLDER]
  *     npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]
  *     npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]
  *     npm run bench -- eviction [--json] [FILE...]
@@ -53,7 +53,7 @@ function usage() {
   const lines = Object.entries(benches).map(([name, what]) => `  ${name.padEnd(14)}${what}`);
   return [
     "npm run bench -- NAME [--json] [--rounds N] [--seconds S]",
-    "npm run bench -- web [--json] [--rounds N] [--seconds S] [--stores RE] [--warm-up N] [--release FOLDER]",
+    "npm run bench -- web [--json] [--rounds N] [--seconds S] [--delay] [--brief RE] [--stores RE] [--warm-up N] [--release FOLDER]",
     "npm run bench -- applications [--json] [--rounds N] [--seconds S] [--statements]",
     "npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]",
     "npm run bench -- eviction [--json] [FILE...]",
@@ -66,6 +66,8 @@ function usage() {
     "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache: 1; applications: 4)",
     "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
     "               web: 'near hits', 'tags' and 'invalidateTag' run only if selected",
+    "  --delay      web: also measure latency with about 0.5 ms per round trip on every link (Linux only)",
+    "  --brief RE   web: give the rows that match one round and no delay",
     "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
     "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",
     "  --release F  web: the built checkout to measure, as printed by `node scripts/revision.mjs REVISION`",
@@ -108,6 +110,8 @@ function commandLine() {
     entries: { type: "string", multiple: true, default: ["1000000", "10000000"] },
     minutes: { type: "string", default: "3" },
     only: { type: "string", default: "" },
+    delay: { type: "boolean", default: false },
+    brief: { type: "string", default: "^$" },
     stores: { type: "string", default: "" },
     "warm-up": { type: "string", default: "2500" },
     release: { type: "string" },
@@ -117,10 +121,12 @@ function commandLine() {
   };
   let parsed;
   let only;
+  let brief;
   let stores;
   try {
     parsed = parseArgs({ options, allowPositionals: true });
     only = new RegExp(parsed.values.only);
+    brief = new RegExp(parsed.values.brief);
     stores = new RegExp(parsed.values.stores);
   } catch (error) {
     refuse(error.message);
@@ -160,7 +166,9 @@ function commandLine() {
       entries,
       minutes,
       only,
+      brief,
       stores,
+      delay: values.delay,
       printsStatements: values.statements,
       base: values.base,
       ...webPlanOf(name, values),

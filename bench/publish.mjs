@@ -15,7 +15,7 @@ import { fail, root } from "../scripts/setup.mjs";
 
 /** @type {Record<string, string[]>} The arguments of each benchmark. */
 const published = {
-  web: ["--rounds", "1", "--only", "visits|workers|exact|tuned|users"],
+  web: ["--rounds", "3", "--delay", "--only", "4 workers|visits|exact|users", "--brief", "exact|users"],
   fleet: ["--rounds", "3", "--seconds", "3", "--only", "^sharedCache, (3|8) .*(writes|flight)|kill"],
   applications: ["--rounds", "5", "--seconds", "4"],
   "query-cache": ["--rounds", "3"],

@@ -16,17 +16,26 @@
  * so none is denied. These rules apply to all stores. Redis's limit is exact.
  *
  * CPU time is that of all threads of all workers and servers (NATS, or Redis and its replica), without the load
- * generator. "Net CPU" and "RSS added" subtract the same application without a cache, which keeps its session library.
+ * generator. "Net CPU" and "RSS added" subtract the same application without a cache, which keeps its session library
+ * and is measured once, with 100 users.
  *
- * Each store runs alone, in new processes for each round, and gets the same requests: the logins and any pause, every row twice at
- * every worker, and `--warm-up` requests per worker. Throughput is then measured over 600 requests for each of
- * `--seconds`. Another 2,000 requests and 30 s of the paced load precede the measurement of CPU time and latency.
+ * One store is under load at a time, in new processes for each round. Each gets the same requests: the logins and any pause, every
+ * row twice at every worker, and `--warm-up` requests per worker. Throughput is then measured over 600 requests for each of
+ * `--seconds`. Another 2,000 requests and 30 s of the paced load precede the measurement of CPU time and latency, over at
+ * least 100 requests for each of `--seconds`. Redis spends its pause idle while earlier runs are measured.
+ *
+ * Delay. With `--delay`, the benchmark runs in a network namespace of its own. After the measurement on loopback, the same
+ * processes get the paced load again, while routing rules send their packets through a relay that adds about 0.5 ms per round
+ * trip. That covers every link except the load generator's: to Redis and its replica, between workers, and to NATS. The run
+ * fails if a connection bypasses the relay. "Delayed echo" is the round trip of one byte meanwhile, under each store's
+ * load, and "loopback echo" is that during the paced warm-up. The relay shares the cores, but no CPU time includes it.
  *
  * The `near hits`, `tags` and `invalidateTag` cases run only if `--only` selects them.
  *
  * stderr shows each store's own figures, also if `--stores` leaves nothing to compare. With `BENCH_PROFILE=FOLDER`, one
  * worker writes a profile of each of its threads during the paced load.
  */
+import { enterNamespace } from "./web/delay.mjs";
 import { measureNearHits } from "./web/near-hits.mjs";
 import { measureRemovals } from "./web/removals.mjs";
 import { measureRequests } from "./web/requests.mjs";
@@ -37,13 +46,16 @@ import { measureTags } from "./web/tags.mjs";
  * @property {number} rounds
  * @property {number} seconds
  * @property {RegExp} only Selects rows.
+ * @property {RegExp} brief Selects the rows that get one round and no delay.
  * @property {RegExp} stores
+ * @property {boolean} delay
  * @property {number} warmUpRequests Per worker.
  * @property {string} release The folder of the build to measure.
  */
 
 /** @param {Plan} plan */
 export async function run(plan) {
+  if (plan.delay) enterNamespace();
   const requests = await measureRequests(plan);
   if (plan.only.test("")) return requests;
   return [

@@ -23,12 +23,14 @@ async function cpuMicrosOf({ callAll, servers }) {
  * @param {Fleet} fleet
  * @param {number} seconds
  * @param {(seconds: number) => Promise<number[]>} load Resolves with the latency of each operation, in milliseconds.
+ * @param {number} samplesMin Periods are added until there are this many latencies.
  */
-export function measurePaced(title, fleet, seconds, load) {
+export function measurePaced(title, fleet, seconds, load, samplesMin = 0) {
   return profiled(title, fleet, async () => {
     const count = Math.ceil(seconds / periodSecondsMax);
     const periods = [];
-    while (periods.length < count) periods.push(await measurePeriod(fleet, () => load(seconds / count)));
+    while (periods.length < count || sum(periods.map(({ latenciesMs }) => latenciesMs.length)) < samplesMin)
+      periods.push(await measurePeriod(fleet, () => load(seconds / count)));
     const latenciesMs = periods.flatMap((period) => period.latenciesMs);
     const medians = Object.keys(periods[0].figures).map((name) => [
       name,

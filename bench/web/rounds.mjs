@@ -16,10 +16,15 @@ export async function inRounds(runs, rounds) {
   for (let round = 0; round < rounds; round++) {
     for (const title of round % 2 === 0 ? titles : titles.toReversed()) {
       const figures = await runs[title](title);
-      const texts = Object.entries(figures).map(([name, value]) => `${name} ${Number(value.toPrecision(3))}`);
-      say(`${title}: ${texts.join(", ")}`);
+      sayFigures(title, figures);
       measured[title].push(figures);
     }
   }
   return measured;
+}
+
+/** @type {(title: string, figures: Figures) => void} */
+export function sayFigures(title, figures) {
+  const texts = Object.entries(figures).map(([name, value]) => `${name} ${Number(value.toPrecision(3))}`);
+  say(`${title}: ${texts.join(", ")}`);
 }
