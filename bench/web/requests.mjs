@@ -166,12 +166,15 @@ async function deploy({ framework, workers, audience, store }, { release }) {
   if (await fleet.applications[0].call("lacksTolerance"))
     say("This release has no tolerance, so its limit is exact.");
   const ports = await fleet.callAll("listen", framework);
+  const firstLoginMs = performance.now();
   await load.call("logIn", ports, audience);
+  // Visitors arrive in the order of their logins, and more slowly, so each has paused as long as the first.
+  const pausedAtMs = audience === "visits" ? firstLoginMs : performance.now();
   return {
     load,
     fleet,
     ports,
-    readyAtMs: performance.now() + (audience === standard.audience ? 0 : sessionSlackMs),
+    readyAtMs: pausedAtMs + (audience === standard.audience ? 0 : sessionSlackMs),
   };
 }
 
