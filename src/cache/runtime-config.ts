@@ -134,7 +134,7 @@ export class RuntimeConfig {
 
   #apply(): void {
     const { ring, log, logControl, slowLog } = this.#options;
-    // `nestedLoads` is no setting: see `sharesWindow`.
+    // `nestedLoads` is no setting: see `awaitsNestedLoad`.
     const { nestedLoads: _, ...settings } = ring.map.overrides ?? {};
     const overrides: ClusterSettings = settings;
     if (isDeepStrictEqual(overrides, this.#overrides)) return;

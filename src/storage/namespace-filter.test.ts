@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { testStores } from "../../tests/support/cache/stores.ts";
+import { cursorEnd } from "./key-index.ts";
 import { spanOf } from "./span.ts";
 
 const has = (store: { mayHavePrefix(prefix: ReturnType<typeof spanOf>): boolean }, prefix: string) =>
@@ -11,12 +12,11 @@ test.each([1, 100_000, 3_000_000])(
     const [store, replica] = [testStores().create(), testStores().create()];
     const [key, other] = [Buffer.from("shop:rows:1"), Buffer.from("plain")];
     for (const one of [key, key, other]) store.set(one, Buffer.alloc(size), 0, 1);
-    let cursor = 0;
-    do {
+    for (let cursor = 0; cursor < cursorEnd; ) {
       const { image, next } = store.image(cursor, 1_000);
       replica.apply(image);
       cursor = next;
-    } while (cursor > 0);
+    }
     for (const one of [store, replica]) {
       const prefixes = ["shop:", "shop:rows:", "rows:", "", "sh"];
       expect(prefixes.map((prefix) => has(one, prefix))).toEqual([true, true, false, true, true]);

@@ -216,9 +216,10 @@ test.each([
     await settle(
       Promise.all(keys.map((key) => cache.set(key, "", { tags: range(tags).map((i) => key + i) }))),
     );
-    await settle(cache.setMany(range(5).map((i) => [`unread${i}:key`, ""])));
+    // Otherwise, the partition would skip the clear of an empty namespace.
+    vi.spyOn(PartitionStore.prototype, "mayHavePrefix").mockReturnValue(true);
     await settle(cache.getMany(keys));
-    for (const i of range(5)) await settle(cache.namespace(`unread${i}`).clear());
+    for (const i of range(5)) await settle(cache.namespace(`empty${i}`).clear());
     expect(keys.filter((key) => cache.peek(key) === undefined)).toEqual([]);
     await settle(cache.namespace("user:7").clear());
     expect(cache.peek(keys[7]!)).toBeUndefined();

@@ -94,6 +94,14 @@ describe.each(placements)("with the node $name", ({ threads }) => {
     expect(await settle(cache.has(pages[0]))).toBe(true);
   });
 
+  test("a removal with a long timeout doesn't delay the first nested load", async () => {
+    const { caller, cache, row, pages, settle, wait } = await start(false);
+    await settle(caller.clear({ timeout: "10m" }));
+    await wait(100);
+    await settle(cache.getOrSet(pages[0], () => cache.getOrSet(row, () => "new")));
+    expect(await settle(cache.get(pages[0]))).toBe("new");
+  });
+
   test("on a single node, the first nested load is stored directly after a removal", async () => {
     const { caches, settle } = await quietCluster(1, { threads, backups: 0 });
     const [cache] = caches;

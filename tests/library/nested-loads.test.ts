@@ -88,3 +88,18 @@ test.each([false, true])(
     }
   },
 );
+
+test("a DEL of one key doesn't keep nested loads from being stored", async () => {
+  const options = { coordination: `${temporaryFolder()}/store`, redis: true };
+  const apps = [new SharedProcess(options), new SharedProcess(options)];
+  onTestFinished(async () => void (await Promise.all(apps.map((app) => app.kill()))));
+  await Promise.all(apps.map((app) => app.ready()));
+  const stored = await apps[0]!.run(`
+    const { Redis } = process.getBuiltinModule("node:module").createRequire(process.argv[1])("ioredis");
+    const redis = new Redis(await cache.redisUrl());
+    const pages = Array.from({ length: 20 }, (_, i) => "page:" + i);
+    for (const page of pages) await redis.del(page);
+    for (const page of pages) await cache.getOrSet(page, () => cache.getOrSet("row", () => 1));
+    return (await cache.getMany(pages)).size;`);
+  expect(stored).toBe(20);
+});

@@ -28,3 +28,26 @@ test.each([
   await settle(invalidated);
   expect(await settle(caches[2]!.get(key))).toBe("new");
 });
+
+test.each([
+  { partitions: 64, calls: 1_500 },
+  { partitions: 1_024, calls: 100 },
+])(
+  "$calls unanswered invalidations of $partitions partitions leave room for later operations",
+  async ({ partitions, calls }) => {
+    const {
+      caches: [cache],
+      settle,
+    } = await quietCluster(4, { partitions, near: undefined });
+    const keys = Array.from({ length: 5 * partitions }, (_, i) => `key-${i}`);
+    await settle(
+      cache.setMany(
+        keys.map((key) => [key, "old"]),
+        { tags: [`tag-${calls - 1}`] },
+      ),
+    );
+    const invalidated = Array.from({ length: calls }, (_, i) => cache.invalidateTag(`tag-${i}`));
+    const [found] = await settle(Promise.all([cache.getMany(keys), ...invalidated]));
+    expect(found.size).toBe(0);
+  },
+);

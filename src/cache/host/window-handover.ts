@@ -8,7 +8,7 @@ import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { noBytes } from "../keyspace/limits.ts";
-import { RemovalWindows, sharesWindow, windowGraceMs } from "../keyspace/removal-windows.ts";
+import { awaitsNestedLoad, RemovalWindows, windowGraceMs } from "../keyspace/removal-windows.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 
 /** As long as a partition may stay sealed. */
@@ -64,7 +64,7 @@ export class WindowHandover {
 
   /** Makes removals use windows of their own, so that the shared one can expire. Until then, nested loads merely aren't stored. */
   #announceNestedLoads(): void {
-    if (this.#isAnnouncing || !sharesWindow(this.#ring)) return;
+    if (this.#isAnnouncing || !awaitsNestedLoad(this.#ring)) return;
     this.#isAnnouncing = true;
     const ended = (): void => {
       this.#isAnnouncing = false;

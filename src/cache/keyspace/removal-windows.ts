@@ -24,12 +24,17 @@ export interface RemovalWindow {
   timer: Timer;
 }
 
-/**
- * Whether removals only extend the shared window, which needs no message to close it. They do until the partition map records
- * a nested load. Either kind of window protects nested loads, so an outdated answer is safe.
- */
-export function sharesWindow({ featureLevel, map }: Pick<Ring, "featureLevel" | "map">): boolean {
+/** Whether the cluster can record its first nested load in the partition map, and hasn't. */
+export function awaitsNestedLoad({ featureLevel, map }: Ring): boolean {
   return supports(featureLevel, Feature.sharedWindows) && map.overrides?.nestedLoads === undefined;
+}
+
+/**
+ * Whether this node's removals only extend the shared window, which saves the messages that close a window. Either kind of
+ * window protects nested loads, so an outdated answer is safe.
+ */
+export function sharesWindow(ring: Ring): boolean {
+  return awaitsNestedLoad(ring) && ring.map.members.some(({ id }) => id !== ring.nodeId);
 }
 
 export class RemovalWindows {

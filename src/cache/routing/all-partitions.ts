@@ -38,9 +38,9 @@ export class AllPartitions implements InvalidationCall {
 
   start(): void {
     const router = this.#router;
-    const { ring, unanswered } = router;
-    const isPerOwner =
-      supports(ring.featureLevel, Feature.ownerInvalidations) && !unanswered.isFull && this.deadlineMs > 0;
+    const { invalidations, ring, unanswered } = router;
+    const maySend = !unanswered.isFull && !invalidations.isFull && this.deadlineMs > 0;
+    const isPerOwner = maySend && supports(ring.featureLevel, Feature.ownerInvalidations);
     const byOwner = new Map<Lane, number[]>();
     const others: number[] = [];
     for (let partition = 0; partition < ring.config.partitions; partition++) {

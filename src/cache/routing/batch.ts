@@ -55,7 +55,8 @@ class Current implements Operation {
 
 const noValues: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
-const takesNumber = operationTable.map((definition) => /[ni]/.test(definition?.form ?? ""));
+/** Only the delete of a `Removal` has a number, which older releases don't accept. */
+const takesNumber = operationTable.map((row, code) => code !== Code.delete && /[ni]/.test(row?.form ?? ""));
 
 export class Batch {
   /** The number of operations added. */

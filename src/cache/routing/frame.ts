@@ -7,7 +7,7 @@ import type { Member } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
-import { atomicBatchOf, Code } from "../keyspace/operation.ts";
+import { atomicBatchOf, Code, everyPartition } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { sizeOf } from "../operations/databases.ts";
 import { invalidationIn } from "../operations/invalidate.ts";
@@ -167,10 +167,13 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
       this.#watchDeadlines();
     };
     // A write that timed out before it was sent must not overwrite a later one. A read takes its place and ends the call.
+    const readAt = partition === everyPartition ? 0 : partition;
     const replacement = (): Buffer | undefined =>
       operation.frame === this
         ? undefined
-        : Buffer.from(encodeRequest(atomicBatchOf([sizeOf(0)], partition), { ...header, sequence: 0 }));
+        : Buffer.from(
+            encodeRequest(atomicBatchOf([sizeOf(0)], readAt), { ...header, partition: readAt, sequence: 0 }),
+          );
     const handler: CallHandler = { reply, replacement, failed: (error) => this.failed(error) };
     const isOwn = !isInScratchBuffer(message);
     ring.relay.call(this.owner, PeerKind.command, message, leftMs + callGraceMs, handler, isOwn);

@@ -18,6 +18,7 @@ import type { PartitionOrder } from "./key-order.ts";
 import type { Lane } from "./lane.ts";
 import { RoutedOperation } from "./routed-operation.ts";
 import type { RoutingContext } from "./routing-context.ts";
+import { waitersMax } from "./waiting-room.ts";
 
 /** The invalidation of all partitions. Its operations are numbered by their partitions. */
 export interface InvalidationCall extends Answer {
@@ -43,6 +44,13 @@ export class OwnerInvalidations {
   readonly all: Set<OwnerInvalidation> = new Set();
   /** By partition: how many of them haven't split it off. */
   readonly counts: number[] = [];
+  /** The number of partitions in all of them. */
+  size = 0;
+
+  /** Every partition that is split off takes a place in the waiting room. */
+  get isFull(): boolean {
+    return this.size >= waitersMax / 4;
+  }
 
   covers(partition: number): boolean {
     return this.all.size > 0 && (this.counts[partition] ?? 0) > 0;
@@ -107,6 +115,7 @@ export class OwnerInvalidation implements Sendable {
   send(): void {
     const { all, counts } = this.#router.invalidations;
     all.add(this);
+    this.#router.invalidations.size += this.#partitions.length;
     for (const partition of this.#partitions) counts[partition] = (counts[partition] ?? 0) + 1;
     this.#call.began();
     this.#call.defer(Path.routed);
@@ -152,7 +161,7 @@ export class OwnerInvalidation implements Sendable {
 
   failed(_number: number, error: RingcacheError): void {
     this.#end();
-    for (const partition of this.#partitions) {
+    for (const partition of this.#partitions.filter((one) => !this.#split.has(one))) {
       this.#call.began();
       this.#call.failed(partition, error);
     }
@@ -195,6 +204,7 @@ export class OwnerInvalidation implements Sendable {
     const { all, counts } = this.#router.invalidations;
     this.frame = undefined;
     all.delete(this);
+    this.#router.invalidations.size -= this.#partitions.length;
     for (const partition of this.#partitions) if (!this.#split.has(partition)) counts[partition]!--;
   }
 }

@@ -50,7 +50,9 @@ export class Removal {
     this.#node = node;
     this.#runtime = runtime;
     this.#deadlineMs = deadlineMs;
-    this.#id = isShared ? sharedWindowId : 1 + runtime.randomBytes(6).readUIntBE(0, 6);
+    // The shared window would stay open for the whole of a long deadline.
+    const shares = isShared && deadlineMs <= node.requestDeadlineMs;
+    this.#id = shares ? sharedWindowId : 1 + runtime.randomBytes(6).readUIntBE(0, 6);
   }
 
   /**

@@ -102,8 +102,7 @@ export class Host {
   async removing<T>(call: CallOptions | undefined, work: (removal: Removal) => Promise<T>): Promise<T> {
     const deadlineMs = call?.timeout === undefined ? undefined : timeoutMsOf(call.timeout);
     const { handle } = this;
-    // A single node closes its windows without messages. Tests with one node rely on the first nested load being stored.
-    const sharesWindow = handle.joining === undefined && handle.facts.sharesWindow && handle.nodeCount > 1;
+    const sharesWindow = handle.joining === undefined && handle.facts.sharesWindow;
     const removal = new Removal(handle, this.runtime, sharesWindow, deadlineMs);
     try {
       return await work(removal);

@@ -45,11 +45,11 @@ const workMax = 1_000_000;
 const noSuchKey: Result = { failure: "ERR no such key" };
 
 /**
- * Returns the number of keys that existed. With `Feature.sharedWindows`, a number is the deadline of a removal, in
+ * Returns the number of keys that existed. With `Feature.sharedWindows`, a number above 0 is the deadline of a removal, in
  * milliseconds, which extends the shared window.
  */
 export const remove: Execute = (space, { keys, numbers }) => {
-  if (numbers.length > 0) space.host?.windows?.open(sharedWindowId, numbers[0]! + windowGraceMs, []);
+  if ((numbers[0] ?? 0) > 0) space.host?.windows?.open(sharedWindowId, numbers[0]! + windowGraceMs, []);
   let count = 0;
   for (const key of keys) if (space.delete(key)) count++;
   return count;
