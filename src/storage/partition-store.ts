@@ -488,6 +488,11 @@ export class PartitionStore {
     return tags.find(tag)?.map((ref) => keyOf(Buffer.from(segments.keyOf(ref))));
   }
 
+  /** False only if {@link keysWithTag} would find no key. */
+  mayHaveTag(tag: Span): boolean {
+    return this.#entries.tags.mayHave(tag);
+  }
+
   /** False only if no key has the prefix, not even that of an expired or invalidated entry. */
   mayHavePrefix(prefix: Span): boolean {
     return this.size > 0 && this.#entries.namespaces.mayHave(prefix);

@@ -11,6 +11,7 @@ import { KeyIndex } from "./key-index.ts";
 import type { StoreMemory } from "./memory.ts";
 import { flagsAt } from "./record.ts";
 import type { Segments } from "./segments.ts";
+import type { Span } from "./span.ts";
 
 /** The slots of one tag are adjacent, so this also bounds the probe length. */
 export const listedMax = 32;
@@ -18,6 +19,7 @@ export const listedMax = 32;
 const countBytes = 48;
 
 const isEqual = { holds: (listed: number, wanted: number): boolean => listed === wanted };
+const isAny = { holds: (): boolean => true };
 
 export class TagIndex {
   readonly #memory: StoreMemory;
@@ -39,6 +41,11 @@ export class TagIndex {
 
   get allocatedBytes(): number {
     return this.#listed.allocatedBytes + this.#unlisted.size * countBytes;
+  }
+
+  mayHave({ bytes, from, to }: Span): boolean {
+    const tagHash = hashOf(bytes, from, to, this.#seed);
+    return this.#listed.find(tagHash, isAny, 0) !== 0 || this.#unlisted.has(tagHash);
   }
 
   /** The records with the tag, including expired and invalidated ones. Undefined if there are too many to list. */

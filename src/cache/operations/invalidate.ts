@@ -8,6 +8,7 @@
 import { cachedClearName } from "../../storage/cached-clear.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { clearKinds, Invalidation } from "../../storage/invalidations.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key, Span } from "../../storage/span.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { atomicBatchCode, Code, type Operation, operation, type Request } from "../keyspace/operation.ts";
@@ -50,12 +51,11 @@ export function partitionsIn({ values }: Operation): number[] {
   return partitions;
 }
 
-/** False if the invalidation would change no entry, void no load and tell no watcher. */
-export function mayAffect({ isWatched, loads, store }: Keyspace, { values, flags }: Operation): boolean {
-  if (!loads.isEmpty) return true;
+/** False if the invalidation would change no entry and tell no watcher. It may still void a load. */
+export function mayMatch(store: PartitionStore, isWatched: boolean, { values, flags }: Operation): boolean {
   if (!clearKinds.includes(flags)) {
     if (store.sizeWithFlags === 0) return false;
-    return isWatched || values.some(({ buffer }) => store.keysWithTag(buffer)?.length !== 0);
+    return isWatched || values.some((tag) => store.mayHaveTag(tag));
   }
   if (isWatched) return store.size > 0 || values.length > 1;
   return flags === Invalidation.clearDatabase ? store.size > 0 : store.mayHavePrefix(values[0]!);
@@ -71,8 +71,8 @@ export const invalidate: Execute = (space, request) => {
   const name = values[0]!.buffer;
   if (name.length > tagBytesMax) return invalidName;
   if (space.changes > 0) return followsWrite;
-  if (!mayAffect(space, request)) return 0;
-  const { store } = space;
+  const { isWatched, loads, store } = space;
+  if (loads.isEmpty && !mayMatch(store, isWatched, request)) return 0;
   if (flags === Invalidation.clearCached) return clearCached(space, name);
   const isNamespace = flags === Invalidation.clear && name.length > 0;
   // An overflow would clear every database.

@@ -20,7 +20,7 @@ import { Savepoint } from "../keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
 import { execute, fits, mayAdd, mayChange, partsOf } from "../operations/execute.ts";
-import { mayAffect } from "../operations/invalidate.ts";
+import { mayMatch } from "../operations/invalidate.ts";
 import { beginWait, type Listener } from "../protocol/answers.ts";
 import { lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
@@ -119,6 +119,11 @@ export class OwnedPartition implements StreamOwner {
   /** The follower that reports to watchers. */
   #watched: Follower | undefined;
   #committedLsn: number;
+  /**
+   * The LSN at which no write, lock or load was pending, unless a request has been executed since. It saves an invalidation
+   * from reading the state of each partition, which is rarely in the CPU's cache.
+   */
+  #idleAtLsn = -1;
   #closed = false;
 
   constructor(
@@ -240,7 +245,12 @@ export class OwnedPartition implements StreamOwner {
 
   /** Whether {@link submit} would answer the invalidation at once, and change nothing. */
   isUnaffectedBy(invalidation: Operation): boolean {
-    return this.visible === this.data.lsn && !mayAffect(this.#space, invalidation);
+    const { lsn, store } = this.data;
+    if (this.#idleAtLsn !== lsn) {
+      if (this.visible !== lsn || !this.locks.isEmpty || !this.#space.loads.isEmpty) return false;
+      this.#idleAtLsn = lsn;
+    }
+    return !mayMatch(store, this.#watched !== undefined, invalidation);
   }
 
   /** Whether all writes are committed and acknowledged by every required follower. */
@@ -330,6 +340,7 @@ export class OwnedPartition implements StreamOwner {
   /** Acquires, renews or releases a slot lock. */
   #changeLock(operation: Operation, request: Request, to: Listener, number: number, wallMs: number): boolean {
     const { locks, data } = this;
+    this.#idleAtLsn = -1;
     if (operation.code === Code.lock)
       return answerNow(to, number, [locks.lock(operation, wallMs + data.clockOffsetMs, data.lsn)]);
     if (operation.code === Code.unlock) {
@@ -362,6 +373,7 @@ export class OwnedPartition implements StreamOwner {
     const space = this.#space;
     space.begin(nowMs, data.lsn + 1, this.#isFollowed(), this.mayPatch);
     space.undo = lock?.undo;
+    this.#idleAtLsn = -1;
     let result: Result | undefined;
     try {
       const isLimited = adds && !isAdmitted && this.mayExceedShare(request);

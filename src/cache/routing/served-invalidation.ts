@@ -20,8 +20,7 @@ export function skipperOf(
   let hasSkipped = false;
   return (partition) => {
     if (invalidation === undefined || !ring.serves(partition, isLeased)) return false;
-    const owned = partitions.get(partition);
-    if (!owned.isUnaffectedBy(invalidation) || owned.locks.blocks(request)) return false;
+    if (!partitions.get(partition).isUnaffectedBy(invalidation)) return false;
     if (!hasSkipped) openWindowOf(request, windows);
     hasSkipped = true;
     return true;

@@ -25,7 +25,7 @@ export const loads = {
   ],
   /** An invalidation skips a partition in which the write that removed its entry isn't visible yet. */
   skipUncommitted: [
-    { file: "cache/partition/owned-partition.ts", code: "this.visible === this.data.lsn", becomes: "true" },
+    { file: "cache/partition/owned-partition.ts", code: "this.visible !== lsn", becomes: "false" },
   ],
   /** An operation doesn't wait for an earlier invalidation of its owner's partitions. */
   overtakeInvalidation: [
