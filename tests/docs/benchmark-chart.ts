@@ -1,5 +1,5 @@
-/** Draws the headline ratios as bars on a logarithmic axis, so that half as good is as long as twice as good. */
-import { headlineRows, ratioOf, ratioText, webColumns } from "./benchmark-tables.ts";
+/** Draws the ratios of web requests as bars on a logarithmic axis, so that half as good is as long as twice as good. */
+import { isMeasured, ratioOf, ratioText, webColumns, webRows } from "./benchmark-tables.ts";
 
 /** Narrow enough to be legible on a phone. */
 const width = 440;
@@ -25,15 +25,17 @@ function bar(y: number, label: string, ratio: number, scale: number): string[] {
 }
 
 export function chart(): string {
-  const labels = Object.keys(webColumns);
-  const groups = Object.entries(headlineRows).map(([title, row]) => ({
+  const groups = Object.entries(webRows).map(([title, row]) => ({
     title,
-    ratios: Object.values(webColumns).map((column) => ratioOf("web", `${row}: ${column}`)),
+    bars: Object.entries(webColumns)
+      .filter(([, column]) => isMeasured(row, column))
+      .map(([label, column]) => ({ label, ratio: ratioOf("web", `${row} ${column}`) })),
   }));
   const scale =
     barLengthMax /
-    Math.max(...groups.flatMap(({ ratios }) => ratios.map((ratio) => Math.abs(Math.log(ratio)))));
-  const topOf = (group: number): number => 56 + group * (labels.length + 1.5) * lineHeight;
+    Math.max(...groups.flatMap(({ bars }) => bars.map(({ ratio }) => Math.abs(Math.log(ratio)))));
+  const topOf = (group: number): number =>
+    groups.slice(0, group).reduce((top, { bars }) => top + (bars.length + 1.5) * lineHeight, 56);
   const height = topOf(groups.length) - 16;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="sans-serif" font-size="14" fill="#1f2328">`,
@@ -41,9 +43,9 @@ export function chart(): string {
     '<rect width="100%" height="100%" rx="8" fill="#f6f8fa"/>',
     text(axisX - 8, 26, "Redis is better", 'text-anchor="end" fill="#bc4c00"'),
     text(axisX + 8, 26, "ringcache is better", 'fill="#0969da"'),
-    ...groups.flatMap(({ title, ratios }, i) => [
+    ...groups.flatMap(({ title, bars }, i) => [
       text(16, topOf(i), title, 'font-weight="bold"'),
-      ...ratios.flatMap((ratio, j) => bar(topOf(i) + (j + 1) * lineHeight, labels[j]!, ratio, scale)),
+      ...bars.flatMap(({ label, ratio }, j) => bar(topOf(i) + (j + 1) * lineHeight, label, ratio, scale)),
     ]),
     "</svg>\n",
   ].join("\n");

@@ -42,11 +42,18 @@ function grid(corner: string, rows: Labels, columns: Labels, cellOf: (name: stri
   );
 }
 
-export const headlineRows: Labels = {
-  "100 active users": "4 workers",
-  "Visits of ten requests": "visits",
-  "A crowd of 10,000 users": "10,000 users",
-  "100 users, exact rate limit": "exact limit",
+/** Each row's value is the start of its cases' names. */
+const headlineRows: Labels = {
+  "100 active users": "4 workers:",
+  "100 active users, 0.5 ms links": "4 workers: delayed",
+  "Visits of ten requests": "visits:",
+  "Visits of ten requests, 0.5 ms links": "visits: delayed",
+};
+
+export const webRows: Labels = {
+  ...headlineRows,
+  "A crowd of 10,000 users": "10,000 users:",
+  "100 users, exact rate limit": "exact limit:",
 };
 
 export const webColumns: Labels = {
@@ -56,11 +63,20 @@ export const webColumns: Labels = {
   Throughput: "32 in flight",
 };
 
-const webRows = {
-  ...headlineRows,
-  "100 users, 8 workers": "8 workers",
-  "100 users, against bentocache": "tuned baseline",
-};
+/** With delayed links, only latency is measured. */
+export const isMeasured = (row: string, column: string): boolean =>
+  !row.endsWith("delayed") || /^p\d/.test(column);
+
+function webGrid(corner: string, rows: Labels, columns: Labels, cellOf: (name: string) => string): string {
+  return table([corner, ...Object.keys(columns)], rows, (row) =>
+    Object.values(columns).map((column) => (isMeasured(row, column) ? cellOf(`${row} ${column}`) : "–")),
+  );
+}
+
+function webPair(name: string): string {
+  const [value, baseline, , unit] = caseOf("web", name);
+  return `${figure(value)} / ${figure(baseline)} ${unit.replace("requests/s", "per s")}`;
+}
 
 const fleetLoads: Labels = {
   "3 processes, 1% writes": "sharedCache, 3 processes, 1% writes: CPU per call",
@@ -110,11 +126,14 @@ export const blocks: Labels = {
     `All figures are from one idle machine with ${machine.cores} cores (${machine.cpu.replaceAll("(R)", "")}), Node.js ${machine.node},`,
     `Redis ${machine.redis}, NATS ${machine.nats} and PostgreSQL ${machine.postgres}.`,
   ].join("\n"),
-  headline: grid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
-  web: grid("ringcache / baseline", webRows, { ...webColumns, Memory: "RSS added" }, (name) => {
-    const [value, baseline, , unit] = caseOf("web", name);
-    return `${figure(value)} / ${figure(baseline)} ${unit.replace("requests/s", "per s")}`;
-  }),
+  headline: webGrid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
+  web: [
+    webGrid("ringcache / Redis", webRows, { ...webColumns, Memory: "RSS added" }, webPair),
+    [
+      `Under the load of 100 users, a one-byte echo takes ${webPair("4 workers: loopback echo p50")} at p50 on loopback.`,
+      `With the delay, it takes ${webPair("4 workers: delayed echo p50")} at p50, and ${webPair("4 workers: delayed echo p99")} at p99.`,
+    ].join("\n"),
+  ].join("\n\n"),
   queries: grid(
     "Requests",
     inBothApplications({
