@@ -60,10 +60,12 @@ export class Removal {
    * {@link everyPartition}.
    */
   requestOf(part: Operation): Request {
-    const [key] = part.keys;
+    const { code, keys, values, flags } = part;
+    const key = keys[0];
     this.#renewForMs = this.#deadlineMs;
     this.#renewal ??= this.#scheduleRenewal();
-    if (this.#id === sharedWindowId && key !== undefined) return { ...part, numbers: [this.#deadlineMs] };
+    if (this.#id === sharedWindowId && key !== undefined)
+      return { code, keys, values, numbers: [this.#deadlineMs], flags };
     if (key === undefined || this.#slots?.size === slotsMax) this.#slots = undefined;
     else this.#slots?.add(slotOf(key.buffer));
     const parts = [this.#opening(selectorsIn(part)), part];
