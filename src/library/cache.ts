@@ -239,8 +239,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Invalidates all entries with any of the tags, in all namespaces. It visits every partition, even if no entry has
-   * a tag, so it costs much more than `delete`. Once it resolves, no read returns those entries again. Rejects if a
+   * Invalidates all entries with any of the tags, in all namespaces. It sends a message to every member, even if no
+   * entry has a tag, so it costs more than `delete`. Once it resolves, no read returns those entries again. Rejects if a
    * partition is unreachable; retrying is safe.
    */
   invalidateTag(tag: string | readonly string[], options?: InvalidateOptions): Promise<void> {
