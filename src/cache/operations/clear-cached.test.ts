@@ -42,10 +42,9 @@ test("a pending clear of cached values hides the same entries in a store with ot
 
 test("too many pending clears of cached values merge into one that still keeps sessions", () => {
   const store = storeOf(["sé:*"]);
-  clear(
-    store,
-    Array.from({ length: invalidationsMax + 1 }, (_, i) => `${i}:`),
-  );
+  const prefixes = Array.from({ length: invalidationsMax + 1 }, (_, i) => `${i}:`);
+  for (const prefix of prefixes) store.set(Buffer.from(`${prefix}key`), Buffer.from("1"), 0, 1);
+  clear(store, prefixes);
   expect(present(store)).toEqual(kept);
   expect(store.invalidations.encode().length).toBeLessThan(100);
 });

@@ -56,7 +56,9 @@ class Current implements Operation {
 const noValues: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
 /** Only the delete of a `Removal` has a number, which older releases don't accept. */
-const takesNumber = operationTable.map((row, code) => code !== Code.delete && /[ni]/.test(row?.form ?? ""));
+const takesNumber = operationTable.map(
+  (definition, code) => code !== Code.delete && /[ni]/.test(definition?.form ?? ""),
+);
 
 export class Batch {
   /** The number of operations added. */

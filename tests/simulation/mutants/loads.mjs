@@ -42,7 +42,7 @@ export const loads = {
     {
       file: "cache/operations/types/keys.ts",
       within: "remove",
-      code: "numbers.length > 0",
+      code: "(numbers[0] ?? 0) > 0",
       becomes: "false",
     },
   ],
