@@ -28,8 +28,8 @@ const slowUnits = [
   "src/adapters/{host-cache,unstorage}.test.ts",
   "src/adapters/rate-limit/{express,fastify}.test.ts",
   "src/adapters/session/{lifetimes,logout,memory,messages}.test.ts",
-  "src/cache/{host/counter-share,partition/exempt-share,persistence/persistence,routing/lane}.test.ts",
-  "src/cache/operations/types/{hashes,large,lists}.test.ts",
+  "src/node/{memory/counter-share,partition/exempt-share,persistence/persistence,routing/lane}.test.ts",
+  "src/engine/operations/types/{hashes,large,lists}.test.ts",
   "src/cli/client/attic-merge.test.ts",
   "src/http/{routes,server}.test.ts",
   "src/library/{requests/circuit-breaker,clear,loads/loading,methods,node-id,shared-cache,values,watching}.test.ts",
@@ -45,7 +45,7 @@ const slowUnits = [
 /** Unit tests that need their own process: an earlier file could use up a once-per-process warning, or emit a late one. */
 const warningObservers = [
   "src/adapters/{keyv-differential,undici,undici-differential}.test.ts",
-  "src/{cache/host/share-warnings,index,telemetry/default-log}.test.ts",
+  "src/{node/memory/share-warnings,index,telemetry/default-log}.test.ts",
 ];
 /** For the extended tier. They run one at a time, because frameworks keep their default timeouts too. */
 const otherEcosystems = [

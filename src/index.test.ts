@@ -3,8 +3,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
 import { machineMemoryBytes } from "./base/machine.ts";
-import type { ClusterReport } from "./cache/reports/report.ts";
 import { type Cache, type CreateCacheOptions, createCache, Embedded } from "./index.ts";
+import type { ClusterReport } from "./reports/report.ts";
 import { joinRing } from "./ring/index.ts";
 import type { Log } from "./telemetry/log.ts";
 

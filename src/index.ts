@@ -9,8 +9,6 @@
  */
 
 export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "./base/errors.ts";
-export { CacheNode } from "./cache/node.ts";
-export type { StatsReport, StatusReport } from "./cache/reports/report.ts";
 export type { EvictionPolicy, MembersLostPolicy } from "./config/config.ts";
 export { Cache, type Inferred } from "./library/cache.ts";
 export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
@@ -51,5 +49,7 @@ export type {
   TagChange,
   WatchOptions,
 } from "./library/watching.ts";
+export { CacheNode } from "./node/node.ts";
+export type { StatsReport, StatusReport } from "./reports/report.ts";
 export { Embedded } from "./ring/member-options.ts";
 export { type NodeSnapshot, type Rates, ratesBetween } from "./telemetry/metrics/snapshot.ts";

@@ -12,7 +12,6 @@
  */
 
 import { keepAlive, type Runtime, systemRuntime } from "./base/runtime.ts";
-import { CacheNode } from "./cache/node.ts";
 import { defaultNodeConfig } from "./config/config.ts";
 import { requireOptions } from "./config/options.ts";
 import { MemoryCoordination, MemoryStore } from "./coordination/memory.ts";
@@ -23,6 +22,7 @@ import { DirectNode } from "./library/node/direct-node.ts";
 import { type Duration, requireDuration } from "./library/options/durations.ts";
 import { checkDefaults } from "./library/options/load-options.ts";
 import { Host } from "./library/requests/host.ts";
+import { CacheNode } from "./node/node.ts";
 import { MemoryTransport } from "./peers/memory-transport.ts";
 import { defaultLog } from "./telemetry/default-log.ts";
 

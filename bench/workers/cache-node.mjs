@@ -1,7 +1,7 @@
 /** A cache node in its own process, called through the same entry points that the client APIs use. */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
-import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
+import { Code, ofKey, setOf } from "../../build/engine/keyspace/operation.js";
 import { bytesSerializer, createCache } from "../../build/index.js";
 import { startRedis } from "../../build/redis/server/server.js";
 import { silentLog as log } from "../../build/telemetry/log.js";

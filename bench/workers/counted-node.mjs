@@ -1,10 +1,10 @@
 /** Two nodes in one process, with and without metrics, called directly as their servers would call them. */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
-import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
-import { CacheNode } from "../../build/cache/node.js";
 import { defaultNodeConfig } from "../../build/config/config.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
+import { Code, ofKey, setOf } from "../../build/engine/keyspace/operation.js";
+import { CacheNode } from "../../build/node/node.js";
 import { tcpTransport as transport } from "../../build/peers/tcp.js";
 import { silentLog as log } from "../../build/telemetry/log.js";
 import { OperationCounters } from "../../build/telemetry/metrics/operations.js";

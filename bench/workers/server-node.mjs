@@ -1,11 +1,11 @@
 /** One node with HTTP and Redis servers in its own process, with or without metrics. */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
-import { CacheNode } from "../../build/cache/node.js";
-import { NodeSlot } from "../../build/cache/node-slot.js";
 import { defaultNodeConfig } from "../../build/config/config.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
 import { startHttp } from "../../build/http/server.js";
+import { CacheNode } from "../../build/node/node.js";
+import { NodeSlot } from "../../build/node/node-slot.js";
 import { tcpTransport } from "../../build/peers/tcp.js";
 import { startRedisEndpoint } from "../../build/redis/server/endpoint.js";
 import { silentLog as log } from "../../build/telemetry/log.js";

@@ -27,7 +27,7 @@ const serializer = (name) => ({ instead: `Use \`serializer: "${name}"\`.` });
  */
 export const rules = {
   "adapters/postgres": { QueryCache: createdBy("queryCache") },
-  "cache/node": {
+  "node/node": {
     CacheNode: {
       public: {
         only: "ring slowLog ready whenReady stats drain evacuate",

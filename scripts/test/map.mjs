@@ -23,15 +23,17 @@ const failover = [
   ...inTests("cluster/membership", "failover", "processes", "handoff"),
 ];
 const persistence = [
-  ...["src/cache/", "tests/persistence/", ...simulation, compatibility],
+  ...["src/node/", "tests/persistence/", ...simulation, compatibility],
   ...inTests("docs", "recipes/file-watchers", "recovery-runbooks"),
   ...inTests("library/lifecycle", "job-process", "worker-pool"),
   ...inTests("releases", "disks", "fixtures", "pool"),
 ];
+const node = ["src/", ...failover, releases, "tests/cluster/membership/soak"];
 const memory = ["tests/releases/memory", ...inTests("cluster/limits", "memory", "no-evict", "overload")];
 const security = "tests/security/";
 const tls = inTests("security", "tls/", "credentials/rotation", "credentials/secrets");
 const monitoring = ["tests/operations/monitoring/", "tests/cli/status"];
+const reports = [...monitoring, ...dashboard, "tests/cluster/membership/rolling"];
 const packaging = ["tests/package/"];
 const houseRules = ["tests/repository/tidy", "tests/docs/reference-pages", "tests/package/public-api"];
 const pages = [...houseRules, ...inTests("docs", "site", "manual", "benchmark-page", "examples")];
@@ -52,22 +54,25 @@ export const suitesByPath = {
   "src/register/": ["tests/query-cache/register/", ...deployedExamples, ...packaging],
   "src/cli/args/": ["tests/query-cache/register/processes"],
   "src/base/": everything,
-  "src/cache/": ["src/", ...failover, releases, "tests/cluster/membership/soak"],
-  "src/cache/exports/": persistence,
-  "src/cache/host/": memory,
-  "src/cache/keyspace/": ["tests/redis/"],
-  "src/cache/near/": inTests("library", "near", "shared-cache"),
-  "src/cache/operations/": ["tests/redis/", ...inTests("library", "loads", "nested-loads")],
-  "src/cache/partition/": memory,
-  "src/cache/persistence/": persistence,
-  "src/cache/reports/": [...monitoring, ...dashboard, "tests/cluster/membership/rolling"],
-  "src/cache/routing/": [
+  "src/engine/": node,
+  "src/node/": node,
+  "src/node/backup/": persistence,
+  "src/node/memory/": memory,
+  "src/engine/keyspace/": ["tests/redis/"],
+  "src/node/near/": inTests("library", "near", "shared-cache"),
+  "src/engine/operations/": ["tests/redis/", ...inTests("library", "loads", "nested-loads")],
+  "src/node/partition/": memory,
+  "src/node/persistence/": persistence,
+  "src/node/measurements/": reports,
+  "src/node/readiness": reports,
+  "src/node/ownership/": memory,
+  "src/node/routing/": [
     ...inTests("cluster", "network/broken-links", "limits/overload"),
     "tests/redis/routed-reads",
   ],
-  "src/cache/sync/": persistence,
-  "src/cache/transactions/": ["tests/redis/"],
-  "src/cache/watches/": inTests("redis/pubsub", "notifications", "pushes", "tracking"),
+  "src/node/replication/": [...persistence, ...memory],
+  "src/node/transactions/": ["tests/redis/"],
+  "src/node/watches/": inTests("redis/pubsub", "notifications", "pushes", "tracking"),
   "src/cli/": [
     ...["src/cli/", "tests/cli/", "tests/cluster/", "tests/coordination/", "tests/operations/"],
     ...["tests/persistence/", security, compatibility, ...pages, ...runbooks, "tests/docs/walkthrough"],
@@ -116,7 +121,7 @@ export const suitesByPath = {
     ...inTests("cluster", "limits/descriptors", "limits/overload", "network/slow-readers"),
   ],
   "src/peers/": [
-    ...["src/peers/", "src/ring/", "src/cache/", ...failover, releases, ...tls],
+    ...["src/peers/", "src/ring/", "src/node/", ...failover, releases, ...tls],
     ...inTests("cluster", "network/", "limits/overload"),
   ],
   "src/redis/": [
@@ -124,6 +129,7 @@ export const suitesByPath = {
     ...["tests/library/redis-url", "tests/docs/recipes/redis-libraries"],
     ...inTests("releases", "operations", "pubsub", "scripts"),
   ],
+  "src/reports/": ["src/", releases, ...reports],
   "src/ring/": [
     ...["src/", "tests/cluster/membership/", ...failover, releases, ".chaos.ts", "tests/support/chaos/"],
     ...["tests/library/shared-cache", "tests/persistence/recovery", "tests/docs/recovery-runbooks"],
@@ -132,7 +138,15 @@ export const suitesByPath = {
     ...inTests("library/lifecycle", "blocked-reload", "job-process", "lifecycle", "stopping", "worker-pool"),
     "tests/library/lifecycle/threads",
   ],
-  "src/storage/": ["src/storage/", "src/cache/", "tests/storage/", ...simulation, ...memory, compatibility],
+  "src/storage/": [
+    "src/storage/",
+    "src/engine/",
+    "src/node/",
+    "tests/storage/",
+    ...simulation,
+    ...memory,
+    compatibility,
+  ],
   "src/telemetry/": [
     ...["src/telemetry/", ...houseRules, ...monitoring],
     ...["tests/operations/deploy/", `${compatibility}surface`],

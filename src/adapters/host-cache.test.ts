@@ -3,7 +3,7 @@ import { createCache as createManager } from "cache-manager";
 import Keyv from "keyv";
 import { createStorage } from "unstorage";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { mayChange } from "../cache/operations/execute.ts";
+import { mayChange } from "../engine/operations/execute.ts";
 import { type Cache, createCache, Embedded, RingcacheError } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 import { KeyvRingcache } from "./keyv.ts";

@@ -8,7 +8,7 @@
  * | `map.state` | The partition map, saved for the next start |
  * | `journal/N.log` | All partitions' writes, in frames (`frames.ts`, `journal.ts`) |
  * | `parts/P.ckpt` | A snapshot of partition P (`checkpoint-file.ts`, `checkpoints.ts`) |
- * | `attic/` | Damaged files, and backups of replicas that can't be served (`cache/persistence/attic.ts`) |
+ * | `attic/` | Damaged files, and backups of replicas that can't be served (`node/persistence/attic.ts`) |
  * | `reserve` | Space to free when the disk is full |
  * | `lock` | The process that uses the folder |
  * | `.gitignore` | Lists all of these (`git-ignore.ts`) |

@@ -4,9 +4,9 @@
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { messageOf, RingcacheError } from "../base/errors.ts";
-import type { CacheService } from "../cache/cache-service.ts";
-import { Code } from "../cache/keyspace/operation.ts";
+import { Code } from "../engine/keyspace/operation.ts";
 import { clientAddress } from "../net/addresses.ts";
+import type { CacheService } from "../node/cache-service.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Role } from "../users/role.ts";
 import { refuseCrossOrigin } from "./auth/browsers.ts";

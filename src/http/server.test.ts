@@ -4,7 +4,7 @@ import { StoreService } from "../../tests/support/cache/store-service.ts";
 import { RawClient, rawRequest } from "../../tests/support/clients/raw-http.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
-import { setOf } from "../cache/keyspace/operation.ts";
+import { setOf } from "../engine/keyspace/operation.ts";
 import { BufferBudget } from "../net/buffer-budget.ts";
 import { silentLog } from "../telemetry/log.ts";
 import type { HttpLimits } from "./connection/limits.ts";

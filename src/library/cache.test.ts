@@ -1,10 +1,10 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ask } from "../../tests/support/cache/ask.ts";
 import { systemRuntime as runtime } from "../base/runtime.ts";
-import { Code, ofKey } from "../cache/keyspace/operation.ts";
-import { CacheNode } from "../cache/node.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
+import { Code, ofKey } from "../engine/keyspace/operation.ts";
+import { CacheNode } from "../node/node.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { Cache } from "./cache.ts";

@@ -3,11 +3,11 @@
 import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
-import type { Result } from "../cache/keyspace/result.ts";
-import type { CacheNode } from "../cache/node.ts";
-import type { StatusReport } from "../cache/reports/report.ts";
 import { requireFunction } from "../config/options.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/keyspace/result.ts";
+import type { CacheNode } from "../node/node.ts";
+import type { StatusReport } from "../reports/report.ts";
 import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import {

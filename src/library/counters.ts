@@ -1,13 +1,13 @@
 /** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
-import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
-import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
-import { hasMetadata, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
-import { ExpireFlag } from "../cache/operations/types/keys.ts";
-import { countOf, windowCountOf } from "../cache/operations/types/rate-limits.ts";
-import { deltaOf } from "../cache/operations/types/strings.ts";
 import { Feature, supports } from "../config/features.ts";
 import { described, requireOptions, withDefaults } from "../config/options.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, operation } from "../engine/keyspace/operation.ts";
+import { isFailure, isWrongType, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
+import { hasMetadata, type Put, putOf, storedOf } from "../engine/operations/types/entries.ts";
+import { ExpireFlag } from "../engine/operations/types/keys.ts";
+import { countOf, windowCountOf } from "../engine/operations/types/rate-limits.ts";
+import { deltaOf } from "../engine/operations/types/strings.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";

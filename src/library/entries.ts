@@ -3,12 +3,12 @@
 import { backoff } from "../base/backoff.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
-import { fromNow } from "../cache/keyspace/expiry.ts";
-import { valueSizeBytesMax } from "../cache/keyspace/limits.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
-import { isFailure, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
-import { copyOfFound, type Found, foundOf, type Put, storedOf } from "../cache/operations/types/entries.ts";
 import { described, requireFunction } from "../config/options.ts";
+import { fromNow } from "../engine/keyspace/expiry.ts";
+import { valueSizeBytesMax } from "../engine/keyspace/limits.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
+import { isFailure, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
+import { copyOfFound, type Found, foundOf, type Put, storedOf } from "../engine/operations/types/entries.ts";
 import { Flag } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";

@@ -1,12 +1,12 @@
-/** `invalidateTag` and `clear`. Both reach every partition: see `cache/operations/invalidate.ts`. */
+/** `invalidateTag` and `clear`. Both reach every partition: see `engine/operations/invalidate.ts`. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { Code, everyPartition, type Operation, operation } from "../cache/keyspace/operation.ts";
-import { selectorOf } from "../cache/keyspace/selectors.ts";
-import type { Removal } from "../cache/routing/removal.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { Feature, supports } from "../config/features.ts";
 import { described, requireOptions } from "../config/options.ts";
+import { Code, everyPartition, type Operation, operation } from "../engine/keyspace/operation.ts";
+import { selectorOf } from "../engine/keyspace/selectors.ts";
+import type { Removal } from "../node/routing/removal.ts";
 import { tagBytesMax } from "../storage/extension.ts";
 import { Invalidation } from "../storage/invalidations.ts";
 import { clearEverything } from "./node/invalidation.ts";

@@ -4,10 +4,10 @@
  */
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
-import type { Result } from "../cache/keyspace/result.ts";
-import { scanOf } from "../cache/operations/databases.ts";
 import { described, requireOptions } from "../config/options.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/keyspace/result.ts";
+import { scanOf } from "../engine/operations/databases.ts";
 import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
 import { withoutLocks } from "./locks.ts";

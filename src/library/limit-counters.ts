@@ -1,8 +1,8 @@
 /** The internal counter operations that a cache provides to `ringcache/rate-limit`. */
-import { fromNow } from "../cache/keyspace/expiry.ts";
-import { atomicBatchOf, Code, ofKey, operation } from "../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../cache/keyspace/result.ts";
-import { ExpireFlag } from "../cache/operations/types/keys.ts";
+import { fromNow } from "../engine/keyspace/expiry.ts";
+import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
+import { isFailure, type Result } from "../engine/keyspace/result.ts";
+import { ExpireFlag } from "../engine/operations/types/keys.ts";
 import type { Span } from "../storage/span.ts";
 import { countCall, counterNamespaceOf, sumOf } from "./counters.ts";
 import type { Rule } from "./rate-limits/local-window.ts";

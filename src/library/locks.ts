@@ -1,7 +1,9 @@
 /** Distributed locks with a TTL and a fencing token, by which the protected resource can reject a former holder. */
 
 import { sleep } from "../base/runtime.ts";
-import { fromNow } from "../cache/keyspace/expiry.ts";
+import { Feature, supports } from "../config/features.ts";
+import { requireOptions } from "../config/options.ts";
+import { fromNow } from "../engine/keyspace/expiry.ts";
 import {
   type Put,
   putOf,
@@ -9,10 +11,8 @@ import {
   storedOf,
   type Version,
   wasRemoved,
-} from "../cache/operations/types/entries.ts";
-import { waitUntilRemoved } from "../cache/operations/types/loads.ts";
-import { Feature, supports } from "../config/features.ts";
-import { requireOptions } from "../config/options.ts";
+} from "../engine/operations/types/entries.ts";
+import { waitUntilRemoved } from "../engine/operations/types/loads.ts";
 import { Flag } from "../storage/extension.ts";
 import { versionText } from "./encoding/versions.ts";
 import { find } from "./entries.ts";

@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, test, vi } from "vitest";
 import { entryPoints } from "../../tests/support/entry-points.ts";
-import { Code, operation } from "../cache/keyspace/operation.ts";
+import { Code, operation } from "../engine/keyspace/operation.ts";
 import { type Cache, createCache, Embedded } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 

@@ -1,8 +1,8 @@
 /** The internal operations that a cache provides to the session store. */
-import { fromNow } from "../cache/keyspace/expiry.ts";
-import { atomicBatchOf, Code, operation } from "../cache/keyspace/operation.ts";
-import type { Result } from "../cache/keyspace/result.ts";
-import { ExpireFlag } from "../cache/operations/types/keys.ts";
+import { fromNow } from "../engine/keyspace/expiry.ts";
+import { atomicBatchOf, Code, operation } from "../engine/keyspace/operation.ts";
+import type { Result } from "../engine/keyspace/result.ts";
+import { ExpireFlag } from "../engine/operations/types/keys.ts";
 import type { EntryRecord } from "./encoding/entry-record.ts";
 import { versionOf } from "./encoding/versions.ts";
 import { type Read, readRecord } from "./requests/reading.ts";

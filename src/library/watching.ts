@@ -2,8 +2,8 @@
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
-import { ChangeKind, type Change as ClusterChange, type Filter } from "../cache/watches/change.ts";
 import { requireOptions } from "../config/options.ts";
+import { ChangeKind, type Change as ClusterChange, type Filter } from "../node/watches/change.ts";
 import { hasPrefix } from "../storage/databases.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
 import type { KeyWatcher } from "./node/node-handle.ts";

@@ -57,7 +57,7 @@ export function serializerOf(flags: number): number {
 
 /**
  * Redis data types. A collection's type is stored in the serializer bits, and its value is encoded as in
- * `cache/keyspace/packed.ts`.
+ * `engine/keyspace/packed.ts`.
  */
 export const Type = { string: 0, hash: 0x81, set: 0x82, sortedSet: 0x83, list: 0x85 } as const;
 export type Type = (typeof Type)[keyof typeof Type];
@@ -65,7 +65,7 @@ export type Type = (typeof Type)[keyof typeof Type];
 /** A hash with field expiry, which has its own encoding. {@link typeOf} reports it as a hash. */
 export const timedHash = 0x84;
 
-/** Added to the type of a collection that is stored in fragments: see `cache/keyspace/fragments.ts`. */
+/** Added to the type of a collection that is stored in fragments: see `engine/keyspace/fragments.ts`. */
 const largeMark = 0x10;
 
 export function isLarge(flags: number): boolean {

@@ -1,7 +1,7 @@
 /** Two nodes as workers of one `node:cluster`, where servers share their ports by default. */
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import type { StatusReport } from "../../src/cache/reports/report.ts";
+import type { StatusReport } from "../../src/reports/report.ts";
 import { HttpClient } from "../support/clients/http-client.ts";
 import { eventually, type LogLine, Program } from "../support/processes/node-process.ts";
 import { shareCluster } from "../support/processes/shared-cluster.ts";

@@ -1,11 +1,11 @@
 /** An invalidation costs what it matches: in writes, messages, scans and near-cache entries. */
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { atomicBatchOf, setOf } from "../../src/cache/keyspace/operation.ts";
-import { clearOf } from "../../src/cache/operations/databases.ts";
-import { OwnedPartition } from "../../src/cache/partition/owned-partition.ts";
-import { Lane } from "../../src/cache/routing/lane.ts";
 import { thisRelease } from "../../src/config/release.ts";
+import { atomicBatchOf, setOf } from "../../src/engine/keyspace/operation.ts";
+import { clearOf } from "../../src/engine/operations/databases.ts";
 import { send } from "../../src/library/requests/send.ts";
+import { OwnedPartition } from "../../src/node/partition/owned-partition.ts";
+import { Lane } from "../../src/node/routing/lane.ts";
 import { PeerKind } from "../../src/ring/rpc/calls.ts";
 import { storedKey } from "../../src/storage/databases.ts";
 import { PartitionStore } from "../../src/storage/partition-store.ts";

@@ -1,8 +1,8 @@
 /** What is stored of a load whose factory reads the cache. `tests/simulation/worlds/nested-world.ts` adds changes of ownership. */
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { Code } from "../../src/cache/keyspace/operation.ts";
-import { partsOf } from "../../src/cache/operations/execute.ts";
-import { Lane } from "../../src/cache/routing/lane.ts";
+import { Code } from "../../src/engine/keyspace/operation.ts";
+import { partsOf } from "../../src/engine/operations/execute.ts";
+import { Lane } from "../../src/node/routing/lane.ts";
 import { requestDeadlineMs } from "../simulation/cluster.ts";
 import { placements, quietCluster } from "../simulation/quiet-cluster.ts";
 

@@ -122,8 +122,8 @@ test.each(["discouraged.mts", "discouraged.cts"])(
 );
 
 test("the build fails if a rule names a declaration or member that no longer exists", () => {
-  expect(() => withDeprecations("cache/node", "export {};")).toThrow("names CacheNode");
-  expect(() => withDeprecations("cache/node", "declare class CacheNode {}")).toThrow("which CacheNode lacks");
+  expect(() => withDeprecations("node/node", "export {};")).toThrow("names CacheNode");
+  expect(() => withDeprecations("node/node", "declare class CacheNode {}")).toThrow("which CacheNode lacks");
 });
 
 test("no code in the manual or the examples is struck through", () => {

@@ -1,7 +1,7 @@
 /** Workers with disks stop first, and a job without one stops last. */
 import { expect, test } from "vitest";
-import { Code, operation } from "../../src/cache/keyspace/operation.ts";
 import { thisRelease } from "../../src/config/release.ts";
+import { Code, operation } from "../../src/engine/keyspace/operation.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import { Type } from "../../src/storage/extension.ts";
 import { type App, type AppOptions, Fleet } from "../simulation/fleet.ts";

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { StatusReport } from "../../src/cache/reports/report.ts";
+import type { StatusReport } from "../../src/reports/report.ts";
 import { diskMetrics } from "../../src/telemetry/metrics/disk-metrics.ts";
 import {
   Cluster,

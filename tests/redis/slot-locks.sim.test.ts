@@ -1,6 +1,6 @@
 /** Tests in virtual time which operations wait for slot locks, and for how long. */
 import { beforeEach, expect, test } from "vitest";
-import { Code, ofKey, operation } from "../../src/cache/keyspace/operation.ts";
+import { Code, ofKey, operation } from "../../src/engine/keyspace/operation.ts";
 import { RedisClient } from "../simulation/clients/redis-client.ts";
 import { Cluster, type ClusterNode, leaseMs, redisPort } from "../simulation/cluster.ts";
 import { Simulation } from "../simulation/fakes/sim-runtime.ts";

@@ -54,12 +54,14 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
  * `.` stands for the folder's own files.
  */
 const layers: Readonly<Record<string, string>> = {
-  src: "register .|cli|adapters query-cache http|dashboard|library redis users cache ring peers|coordination|disk|storage net config input telemetry base",
+  src: "register .|cli|adapters query-cache http|dashboard|library redis users node reports engine ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next|rate-limit|session shared",
   "src/query-cache": "engine attach statistics install analysis .",
-  "src/cache":
-    ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
-  "src/cache/operations": ". scripts|bitmaps|hyperloglog types",
+  "src/node":
+    ". measurements persistence backup transactions routing replica-reads ownership memory watches replication partition near protocol",
+  "src/node/partition": ". followers",
+  "src/engine": "operations keyspace",
+  "src/engine/operations": ". scripts|bitmaps|hyperloglog types",
   "src/cli": ". commands store node|migration client terminal args",
   "src/coordination": "folder|nats|postgres .",
   "src/dashboard": ".|page",
@@ -68,7 +70,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/library": ". loads requests|thread lifecycle|pool|rate-limits node near options|encoding",
   "src/library/thread": ". application|node shared",
   "src/net": "tls .",
-  "src/redis": "server commands scripting lua|execution cluster registry resp",
+  "src/redis": "server commands pubsub scripting lua|execution cluster registry resp",
   "src/redis/commands": ". connection admin transactions data pubsub",
   "src/redis/commands/data": ". chunked",
   "src/redis/scripting": ". runners",
@@ -387,7 +389,7 @@ const retiredWords =
   /\b(door|(door)?keeper|lineage|receipt|reign|office|standing|sighting|contacts|burial|bur(y|ied|ies)|onlooker|absences|landing|piece|tidier|outlet|patience|defect|planted|near cop(y|ie))s?\b/i;
 /** These have ordinary meanings elsewhere, so they are refused only in the identifiers of the core. */
 const retiredInCore = /\b(table|row|backup(?!s)|fill(?!\()|settled|turn|evidence)s?\b/i;
-const core = /^src\/(ring|cache\/(host|partition|replica-reads|replication|routing|sync))\//;
+const core = /^src\/(ring|node\/(memory|ownership|partition|replica-reads|replication|routing))\//;
 
 /** Released names that contain a retired word, and the files that may use them. */
 const releasedNames: readonly [name: RegExp, files: RegExp][] = [
@@ -403,7 +405,7 @@ const releasedNames: readonly [name: RegExp, files: RegExp][] = [
   [/\brows\b/g, /map-wire/],
   // Exports and their members.
   [/\b(Table|Row|table|rows|errorTable)\b/g, /^src\/ring\/(index|ring|ring-options|.*released-map)\.ts/],
-  [/\bfill:/g, /sync\/transfer|cache-host/],
+  [/\bfill:/g, /replication\/transfer|cache-host/],
 ];
 
 function retiredWordsIn(sources: readonly Source[], retired: RegExp): string[] {

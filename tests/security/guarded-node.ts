@@ -3,14 +3,14 @@
  */
 
 import { systemRuntime as runtime } from "../../src/base/runtime.ts";
-import type { Operation, Request } from "../../src/cache/keyspace/operation.ts";
-import { CacheNode } from "../../src/cache/node.ts";
-import type { Done } from "../../src/cache/protocol/answers.ts";
-import type { Batch } from "../../src/cache/routing/batch.ts";
-import { ServiceSlot } from "../../src/cache/service-slot.ts";
 import { defaultNodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
+import type { Operation, Request } from "../../src/engine/keyspace/operation.ts";
 import { type HttpApi, startHttp } from "../../src/http/server.ts";
+import { CacheNode } from "../../src/node/node.ts";
+import type { Done } from "../../src/node/protocol/answers.ts";
+import type { Batch } from "../../src/node/routing/batch.ts";
+import { ServiceSlot } from "../../src/node/service-slot.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { type Log, silentLog } from "../../src/telemetry/log.ts";

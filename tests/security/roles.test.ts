@@ -1,8 +1,8 @@
 /** Tries every Redis command and HTTP route with each role, and checks that nothing forbidden is executed. */
 import fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
-import { Code } from "../../src/cache/keyspace/operation.ts";
-import { operationTable } from "../../src/cache/operations/table.ts";
+import { Code } from "../../src/engine/keyspace/operation.ts";
+import { operationTable } from "../../src/engine/operations/table.ts";
 import { commandDefinitions } from "../../src/redis/commands/index.ts";
 import { CommandTable } from "../../src/redis/registry/command-table.ts";
 import { includes, type Role, roles } from "../../src/users/role.ts";

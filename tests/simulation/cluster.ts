@@ -5,9 +5,6 @@
 
 import { RingcacheError } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/runtime.ts";
-import { fragmentation } from "../../src/cache/keyspace/fragments.ts";
-import { CacheNode } from "../../src/cache/node.ts";
-import { ServiceSlot } from "../../src/cache/service-slot.ts";
 import {
   defaultNodeConfig,
   type EvictionPolicy,
@@ -16,11 +13,14 @@ import {
 } from "../../src/config/config.ts";
 import type { About, NearConsistency } from "../../src/config/release.ts";
 import type { Fsync } from "../../src/disk/journal-sync.ts";
+import { fragmentation } from "../../src/engine/keyspace/fragments.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
 import { DirectNode } from "../../src/library/node/direct-node.ts";
 import type { NodeHandle } from "../../src/library/node/node-handle.ts";
 import { Host } from "../../src/library/requests/host.ts";
+import { CacheNode } from "../../src/node/node.ts";
+import { ServiceSlot } from "../../src/node/service-slot.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { StoreMemory } from "../../src/storage/memory.ts";
 import type { Log } from "../../src/telemetry/log.ts";

@@ -1,6 +1,7 @@
 /** The disks of a cluster's hosts: each outlives the processes that use it. */
-import type { DataOptions } from "../../src/cache/persistence/persistence.ts";
+
 import type { Fsync } from "../../src/disk/journal-sync.ts";
+import type { DataOptions } from "../../src/node/persistence/persistence.ts";
 import { calmDisk, SimDisk } from "./fakes/sim-disk.ts";
 import type { SimNode, Simulation } from "./fakes/sim-runtime.ts";
 import type { Random } from "./random.ts";

@@ -1,13 +1,13 @@
 /** Simulated applications with default settings, which keep retrying to join as those of `sharedCache` do. */
 import { fail } from "node:assert";
 import { sleep } from "../../src/base/runtime.ts";
-import { CacheNode } from "../../src/cache/node.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../src/config/config.ts";
 import type { About } from "../../src/config/release.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
 import { DirectNode } from "../../src/library/node/direct-node.ts";
 import { Host } from "../../src/library/requests/host.ts";
+import { CacheNode } from "../../src/node/node.ts";
 import { isAtRest, livingMembers } from "../../src/ring/partition-map/partition-map.ts";
 import { latin1 } from "./clients/library.ts";
 import { Disks } from "./disks.ts";

@@ -1,9 +1,9 @@
 /** Counts the requests that the library passes to its nodes. A call without one sends no message, not even to a thread. */
 import { vi } from "vitest";
-import { mayChange } from "../../src/cache/operations/execute.ts";
-import { LocalReads } from "../../src/cache/routing/local-reads.ts";
+import { mayChange } from "../../src/engine/operations/execute.ts";
 import { DirectNode } from "../../src/library/node/direct-node.ts";
 import { ThreadNode } from "../../src/library/thread/application/thread-node.ts";
+import { LocalReads } from "../../src/node/routing/local-reads.ts";
 import { until } from "./recorder.ts";
 
 /** Counts for all caches of this process. `sent` omits the attempts to read synchronously. */

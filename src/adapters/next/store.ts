@@ -6,7 +6,7 @@ import cluster from "node:cluster";
 import { createHash } from "node:crypto";
 import { isListening } from "../../base/machine.ts";
 import { keptAlive, microtask, sleep, systemRuntime } from "../../base/runtime.ts";
-import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { Entry } from "../../library/entries.ts";
 import { exactly } from "../../library/options/entry-options.ts";

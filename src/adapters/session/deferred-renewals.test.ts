@@ -13,13 +13,13 @@ import {
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
+import { mayChange } from "../../engine/operations/execute.ts";
 import { Cache } from "../../library/cache.ts";
 import { Codec } from "../../library/encoding/codec.ts";
 import { DirectNode } from "../../library/node/direct-node.ts";
 import { Host } from "../../library/requests/host.ts";
+import type { Done } from "../../node/protocol/answers.ts";
 import { RingcacheSessionStore, type SessionStoreOptions } from "../session.ts";
 
 const minute = 60_000;

@@ -10,8 +10,8 @@ import {
   startSite,
   userOf,
 } from "../../../tests/adapters/session-site.ts";
-import { MemoryPressure } from "../../cache/host/pressure.ts";
 import { createCache, Embedded } from "../../index.ts";
+import { MemoryPressure } from "../../node/memory/pressure.ts";
 import { RingcacheSessionStore } from "../session.ts";
 
 async function smallSite(library: Library, options: SiteOptions = {}) {

@@ -3,18 +3,18 @@
  * batches.
  */
 import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
+import { noBytes } from "../../engine/keyspace/limits.ts";
 import {
   type AtticEntry,
   type ConflictPolicy,
   type PlannedWrite,
   planMerge,
-} from "../../cache/exports/merge-plan.ts";
-import type { MergeRequest } from "../../cache/exports/merge-wire.ts";
-import { Precedence } from "../../cache/exports/precedence.ts";
-import { Progress, RestoreLog } from "../../cache/exports/restore-log.ts";
-import { isExpired, SplitCollection } from "../../cache/exports/split-collection.ts";
-import { noBytes } from "../../cache/keyspace/limits.ts";
-import { Feature, supports } from "../../config/features.ts";
+} from "../../node/backup/merge-plan.ts";
+import type { MergeRequest } from "../../node/backup/merge-wire.ts";
+import { Precedence } from "../../node/backup/precedence.ts";
+import { Progress, RestoreLog } from "../../node/backup/restore-log.ts";
+import { isExpired, SplitCollection } from "../../node/backup/split-collection.ts";
 import { partitionOf, slotOf, slotRange } from "../../ring/partition-map/slots.ts";
 import { imageWith } from "../../storage/image.ts";
 import { StoreMemory } from "../../storage/memory.ts";

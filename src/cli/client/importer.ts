@@ -1,8 +1,8 @@
 /** The requests of a restore, with retries. */
 import type { Runtime } from "../../base/runtime.ts";
-import { encodeMerge, type MergeReply, type MergeRequest } from "../../cache/exports/merge-wire.ts";
-import { SplitCollection } from "../../cache/exports/split-collection.ts";
-import type { Imported } from "../../cache/import.ts";
+import type { Imported } from "../../node/backup/import.ts";
+import { encodeMerge, type MergeReply, type MergeRequest } from "../../node/backup/merge-wire.ts";
+import { SplitCollection } from "../../node/backup/split-collection.ts";
 import { imageWith } from "../../storage/image.ts";
 import { CommandError } from "../args/command-error.ts";
 import { printable } from "../terminal/printable.ts";

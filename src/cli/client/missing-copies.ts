@@ -1,5 +1,5 @@
 /** Replicas that `under_replicated_partitions` doesn't count, because the cluster has no place for them. */
-import type { StatusReport } from "../../cache/reports/report.ts";
+import type { StatusReport } from "../../reports/report.ts";
 
 /** A clause about the partitions that have fewer copies than --backups asks for. Empty if there are none. */
 export function missingCopies({ copies, backups }: StatusReport): string {

@@ -1,7 +1,7 @@
 /** Reads a whole partition from the cluster into memory. */
 import type { Runtime } from "../../base/runtime.ts";
-import { decodeChunk, type ExportBegin, type ExportEnd } from "../../cache/exports/chunk.ts";
-import { ExportedPartition } from "../../cache/exports/exported-partition.ts";
+import { decodeChunk, type ExportBegin, type ExportEnd } from "../../node/backup/chunk.ts";
+import { ExportedPartition } from "../../node/backup/exported-partition.ts";
 import type { StoreMemory } from "../../storage/memory.ts";
 import { type RetryPolicy, TransientError } from "./retry-policy.ts";
 

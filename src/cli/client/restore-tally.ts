@@ -1,5 +1,5 @@
 /** Counts the outcomes of a restore and formats its summary. */
-import type { Imported } from "../../cache/import.ts";
+import type { Imported } from "../../node/backup/import.ts";
 import { clientKey } from "../../storage/databases.ts";
 import { printable } from "../terminal/printable.ts";
 

@@ -1,10 +1,10 @@
 /** Turns the images of backup files into units that contain only whole keys, each key once. */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { ExportMetadata } from "../../cache/exports/exported-partition.ts";
-import { type BackupEntry, SplitCollection } from "../../cache/exports/split-collection.ts";
-import { noBytes } from "../../cache/keyspace/limits.ts";
 import type { BackupVisitor } from "../../disk/backup-file.ts";
+import { noBytes } from "../../engine/keyspace/limits.ts";
+import type { ExportMetadata } from "../../node/backup/exported-partition.ts";
+import { type BackupEntry, SplitCollection } from "../../node/backup/split-collection.ts";
 import { Flag } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { readImage } from "../../storage/image.ts";

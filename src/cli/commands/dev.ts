@@ -1,10 +1,10 @@
 import type { Runtime } from "../../base/runtime.ts";
-import { CacheNode } from "../../cache/node.ts";
-import { NodeSlot } from "../../cache/node-slot.ts";
 import { defaultNodeConfig, maxMemoryBytesMin } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import { type Address, formatAddress } from "../../net/addresses.ts";
+import { CacheNode } from "../../node/node.ts";
+import { NodeSlot } from "../../node/node-slot.ts";
 import { TlsTransport } from "../../peers/tls.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";

@@ -1,5 +1,5 @@
 import { keepAlive, sleep } from "../../base/runtime.ts";
-import type { StatusReport } from "../../cache/reports/report.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import { canHoldReplicas } from "../../ring/membership/replica-capacity.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, printResult, requestJson, UnreachableError } from "../client/client.ts";

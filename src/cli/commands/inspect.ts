@@ -1,7 +1,7 @@
 import { messageOf } from "../../base/errors.ts";
 import { keepAlive } from "../../base/runtime.ts";
-import type { ExportMetadata } from "../../cache/exports/exported-partition.ts";
 import { type BackupAbout, BackupReader } from "../../disk/backup-file.ts";
+import type { ExportMetadata } from "../../node/backup/exported-partition.ts";
 import { type Attic, type AtticFile, listAttic } from "../client/attic.ts";
 import { type Source, withSource } from "../client/backup-files.ts";
 import { type ClientContext, printResult } from "../client/client.ts";

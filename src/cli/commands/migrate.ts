@@ -1,7 +1,7 @@
 /** `ringcache import URL` and `ringcache export URL`: the same copy in opposite directions, through a node's Redis port. */
 import { messageOf } from "../../base/errors.ts";
-import type { StatusReport } from "../../cache/reports/report.ts";
 import { globOf } from "../../input/glob.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import { clientKey, databaseOf } from "../../storage/databases.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, printResult, requestJson } from "../client/client.ts";

@@ -1,5 +1,5 @@
 import { keepAlive, sleep } from "../../base/runtime.ts";
-import type { StatusReport } from "../../cache/reports/report.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 import { Members } from "../client/members.ts";

@@ -1,5 +1,5 @@
 import { createInterface } from "node:readline/promises";
-import type { StatusReport } from "../../cache/reports/report.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 
 /**

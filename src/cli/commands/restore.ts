@@ -1,8 +1,8 @@
 import { messageOf } from "../../base/errors.ts";
 import { keepAlive } from "../../base/runtime.ts";
-import type { AtticEntry } from "../../cache/exports/merge-plan.ts";
-import { SplitCollection } from "../../cache/exports/split-collection.ts";
 import { BackupReader } from "../../disk/backup-file.ts";
+import type { AtticEntry } from "../../node/backup/merge-plan.ts";
+import { SplitCollection } from "../../node/backup/split-collection.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type Attic, isAtticFile, listAttic } from "../client/attic.ts";
 import { AtticMerge } from "../client/attic-merge.ts";

@@ -1,4 +1,4 @@
-import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, exchange, parseJsonResponse, printResult } from "../client/client.ts";
 

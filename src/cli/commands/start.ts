@@ -1,11 +1,11 @@
 import type { Runtime } from "../../base/runtime.ts";
-import { CacheNode } from "../../cache/node.ts";
-import { NodeSlot } from "../../cache/node-slot.ts";
-import type { DataOptions } from "../../cache/persistence/persistence.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
+import { CacheNode } from "../../node/node.ts";
+import { NodeSlot } from "../../node/node-slot.ts";
+import type { DataOptions } from "../../node/persistence/persistence.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import { openHosts, partitionsOf, ringBucketOf } from "../../ring/join.ts";
 import { defaultPeerTls, openCoordination } from "../../ring/open-coordination.ts";

@@ -1,6 +1,6 @@
 import { stripVTControlCharacters } from "node:util";
 import { expect, test } from "vitest";
-import type { NodeSample, StatusReport } from "../../cache/reports/report.ts";
+import type { NodeSample, StatusReport } from "../../reports/report.ts";
 import { viewOfNode } from "../terminal/node-view.ts";
 import type { Choice } from "../terminal/screen.ts";
 import { keysIn } from "../terminal/screen.ts";

@@ -1,5 +1,5 @@
-import type { StatusReport } from "../../cache/reports/report.ts";
 import { firstReleases } from "../../config/release.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 

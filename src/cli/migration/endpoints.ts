@@ -1,5 +1,5 @@
 /** Turns the command line into the addresses and credentials of both sides. */
-import type { StatusReport } from "../../cache/reports/report.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { redactedUrl } from "../args/values.ts";
 import type { ClientContext } from "../client/client.ts";

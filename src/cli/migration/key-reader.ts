@@ -1,6 +1,6 @@
 /** Reads keys in chunks of bounded size, with read-only commands. */
 import type { Runtime } from "../../base/runtime.ts";
-import { expiresAtMsMax } from "../../cache/keyspace/limits.ts";
+import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
 import { ignoreRefusal, isRefusal } from "./connection.ts";
 import type { Deployment } from "./deployment.ts";
 

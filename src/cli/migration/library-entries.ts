@@ -2,9 +2,10 @@
  * Finds entries that lose metadata when exported to Redis. The Redis port shows them as plain strings, so
  * this reads their flags from the stream that backups use, one chunk at a time.
  */
-import { decodeChunk } from "../../cache/exports/chunk.ts";
-import { Entry } from "../../cache/keyspace/entry.ts";
-import { isUnrestorable } from "../../cache/keyspace/unrestorable-tag.ts";
+
+import { Entry } from "../../engine/keyspace/entry.ts";
+import { isUnrestorable } from "../../engine/keyspace/unrestorable-tag.ts";
+import { decodeChunk } from "../../node/backup/chunk.ts";
 import { Flag, isCounter, serializerOf } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { cursorEnd } from "../../storage/key-index.ts";

@@ -1,9 +1,9 @@
 /** Builds a node's persistence settings from the command line options. */
 import { join, resolve } from "node:path";
 import { messageOf } from "../../base/errors.ts";
-import type { DataOptions } from "../../cache/persistence/persistence.ts";
-import { readSavedState } from "../../cache/persistence/saved-state.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
+import type { DataOptions } from "../../node/persistence/persistence.ts";
+import { readSavedState } from "../../node/persistence/saved-state.ts";
 import { isHeldBy, livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";

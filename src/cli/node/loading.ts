@@ -3,8 +3,8 @@
  */
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
-import type { NodeSlot } from "../../cache/node-slot.ts";
-import { describeLoading, type LoadProgress } from "../../cache/persistence/disk-load-tracker.ts";
+import type { NodeSlot } from "../../node/node-slot.ts";
+import { describeLoading, type LoadProgress } from "../../node/persistence/disk-load-tracker.ts";
 import type { LogSink } from "../terminal/log-sink.ts";
 import { isTerminal, Progress } from "../terminal/progress.ts";
 

@@ -1,9 +1,9 @@
 /** Starts the Redis server of a node that runs from the command line. */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { NodeSlot } from "../../cache/node-slot.ts";
 import type { Address } from "../../net/addresses.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
+import type { NodeSlot } from "../../node/node-slot.ts";
 import { defaultRedisLimits } from "../../redis/resp/limits.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";

@@ -3,12 +3,12 @@
  * Their ports are on loopback and need a random password, which never leaves this process.
  */
 import { settledWithin } from "../../base/runtime.ts";
-import { CacheNode } from "../../cache/node.ts";
-import { NodeSlot } from "../../cache/node-slot.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../config/config.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import { startHttp } from "../../http/server.ts";
 import { formatAddress } from "../../net/addresses.ts";
+import { CacheNode } from "../../node/node.ts";
+import { NodeSlot } from "../../node/node-slot.ts";
 import { generateNodeId } from "../../ring/node-id.ts";
 import { defaultPeerTls } from "../../ring/open-coordination.ts";
 import { livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";

@@ -1,6 +1,6 @@
-import type { OwnerReport, StatusReport } from "../../cache/reports/report.ts";
-import { statusReport } from "../../cache/reports/status-report.ts";
-import { ServiceSlot } from "../../cache/service-slot.ts";
+import { ServiceSlot } from "../../node/service-slot.ts";
+import type { OwnerReport, StatusReport } from "../../reports/report.ts";
+import { statusReport } from "../../reports/status-report.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 

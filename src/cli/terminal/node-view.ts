@@ -1,5 +1,5 @@
 /** The detail view of one node in `ringcache top`. */
-import type { NodeSample } from "../../cache/reports/report.ts";
+import type { NodeSample } from "../../reports/report.ts";
 import { formatDuration } from "./progress.ts";
 import {
   type Fact,

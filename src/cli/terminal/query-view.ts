@@ -1,5 +1,5 @@
 /** The query caches' part of `ringcache status`. Their warnings are listed with the cluster's. */
-import { missesOf, type QueryReport, type TableReport } from "../../cache/reports/query-report.ts";
+import { missesOf, type QueryReport, type TableReport } from "../../reports/query-report.ts";
 import { printable } from "./printable.ts";
 import {
   type Fact,

@@ -1,9 +1,9 @@
 /** Renders `ringcache status` as lines of text, with pure functions of the nodes' reports. */
 
-import type { NamespaceReport } from "../../cache/reports/namespace-report.ts";
-import type { QueryReport } from "../../cache/reports/query-report.ts";
-import type { NodeSample, Samples, StatusReport } from "../../cache/reports/report.ts";
 import { firstReleases } from "../../config/release.ts";
+import type { NamespaceReport } from "../../reports/namespace-report.ts";
+import type { QueryReport } from "../../reports/query-report.ts";
+import type { NodeSample, Samples, StatusReport } from "../../reports/report.ts";
 import { printable } from "./printable.ts";
 import type { Choice } from "./screen.ts";
 

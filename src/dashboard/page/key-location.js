@@ -4,7 +4,7 @@ import * as format from "./format.js";
 import { html } from "./html.js";
 import { Swatch } from "./panels.js";
 
-/** @typedef {import("../../cache/reports/report.ts").LookUpReport} KeyLocation */
+/** @typedef {import("../../reports/report.ts").LookUpReport} KeyLocation */
 /** @typedef {[name: string, value: unknown]} Fact */
 
 /** @param {KeyLocation} location @returns {Fact[]} */

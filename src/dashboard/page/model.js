@@ -4,12 +4,12 @@
 import { assignIdentities } from "./identity.js";
 
 /**
- * @typedef {import("../../cache/reports/report.ts").ClusterState} ClusterState
- * @typedef {import("../../cache/reports/report.ts").MapChange} MapChange
- * @typedef {import("../../cache/reports/report.ts").Samples} Samples
- * @typedef {import("../../cache/reports/report.ts").NodeSample} NodeSample
- * @typedef {import("../../cache/reports/report.ts").ClusterEvent} ClusterEvent
- * @typedef {import("../../cache/reports/report.ts").MemberReport} Member
+ * @typedef {import("../../reports/report.ts").ClusterState} ClusterState
+ * @typedef {import("../../reports/report.ts").MapChange} MapChange
+ * @typedef {import("../../reports/report.ts").Samples} Samples
+ * @typedef {import("../../reports/report.ts").NodeSample} NodeSample
+ * @typedef {import("../../reports/report.ts").ClusterEvent} ClusterEvent
+ * @typedef {import("../../reports/report.ts").MemberReport} Member
  */
 
 /**
@@ -51,7 +51,7 @@ export class Model {
   members = [];
   /**
    * Client nodes, which hold no partitions.
-   * @type {readonly import("../../cache/reports/report.ts").ClientReport[]}
+   * @type {readonly import("../../reports/report.ts").ClientReport[]}
    */
   clients = [];
   /** @type {Assignment[]} */

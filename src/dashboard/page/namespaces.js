@@ -6,7 +6,7 @@ import * as format from "./format.js";
 import { html } from "./html.js";
 import { visible } from "./value-text.js";
 
-/** @typedef {import("../../cache/reports/namespace-report.ts").NamespaceReport} Report */
+/** @typedef {import("../../reports/namespace-report.ts").NamespaceReport} Report */
 /** @typedef {{ report?: Report, error?: string }} Usage */
 /** @typedef {[name: string, text: (usage: Report["namespaces"][number]) => string]} Column */
 

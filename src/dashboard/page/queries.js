@@ -4,7 +4,7 @@ import * as format from "./format.js";
 import { html } from "./html.js";
 import { visible } from "./value-text.js";
 
-/** @typedef {import("../../cache/reports/query-report.ts").QueryReport} Queries */
+/** @typedef {import("../../reports/query-report.ts").QueryReport} Queries */
 /** @typedef {import("../../telemetry/metrics/query-metrics.ts").StatementStatus} Statement */
 /** @template T @typedef {[name: string, kind: "figure" | "text", cell: (row: T) => unknown]} Column */
 

@@ -6,7 +6,7 @@ import * as format from "./format.js";
 import { html } from "./html.js";
 import { visible } from "./value-text.js";
 
-/** @typedef {import("../../cache/reports/slow-log-report.ts").SlowLogReport} Report */
+/** @typedef {import("../../reports/slow-log-report.ts").SlowLogReport} Report */
 
 const refreshMs = 5_000;
 

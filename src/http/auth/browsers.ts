@@ -7,7 +7,7 @@ import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
 import { RingcacheError } from "../../base/errors.ts";
 import { machineName } from "../../base/machine.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 import { isMemberOrigin } from "./origins.ts";
 
 const samePage = new Set(["same-origin", "none"]);

@@ -3,7 +3,7 @@
  * lets a dashboard fail over to another node when its own node dies.
  */
 import type { IncomingMessage } from "node:http";
-import type { CacheService } from "../../cache/cache-service.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 
 export type OriginHeaders = Readonly<Record<string, string>>;
 

@@ -6,7 +6,7 @@
 import { timingSafeEqual } from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
 import type { Runtime } from "../../base/runtime.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 import { type SignIn, signInIdBytes } from "../../users/sign-outs.ts";
 import type { User } from "../../users/user.ts";
 import type { Users } from "../../users/users.ts";

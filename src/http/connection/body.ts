@@ -6,7 +6,7 @@ import type { Readable } from "node:stream";
 import { createUnzip, type Unzip } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { keySizeBytesMax, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { mediumBytesMax, unclaimedBytesMax } from "../../net/admission.ts";
 import { type BufferBudget, unreportedBytesMax } from "../../net/buffer-budget.ts";
 import { codingOf, hasTransferCoding } from "./content-coding.ts";

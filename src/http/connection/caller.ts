@@ -1,8 +1,8 @@
 /** The identity and permissions of a request's sender. */
 
 import { RingcacheError } from "../../base/errors.ts";
-import type { Code } from "../../cache/keyspace/operation.ts";
-import { operationTable } from "../../cache/operations/table.ts";
+import type { Code } from "../../engine/keyspace/operation.ts";
+import { operationTable } from "../../engine/operations/table.ts";
 import type { Role } from "../../users/role.ts";
 import type { SignIn } from "../../users/sign-outs.ts";
 import type { User } from "../../users/user.ts";

@@ -3,7 +3,7 @@ import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { RawClient } from "../../../tests/support/clients/raw-http.ts";
 import { until } from "../../../tests/support/recorder.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { setOf } from "../../cache/keyspace/operation.ts";
+import { setOf } from "../../engine/keyspace/operation.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 

@@ -1,5 +1,5 @@
 /** The limits of the HTTP server, and their defaults. */
-import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { keySizeBytesMax, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
 
 export interface HttpLimits {
   /** At this limit, a new connection replaces an idle one, or is refused with OVERLOADED. */

@@ -1,8 +1,8 @@
 /** Entity tags, `If-Match` and `If-None-Match` (RFC 9110, sections 8.8.3 and 13). */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 
 type Tags = "*" | readonly string[];
 

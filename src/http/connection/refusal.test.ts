@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { RawClient, rawRequest } from "../../../tests/support/clients/raw-http.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { setOf } from "../../cache/keyspace/operation.ts";
+import { setOf } from "../../engine/keyspace/operation.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, it } from "vitest";
 import { RingcacheError } from "../../base/errors.ts";
-import { expiresAtMsMax } from "../../cache/keyspace/limits.ts";
+import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
 import { entryOptionsOf, keyOfPath, keyOfPlainTail, keyOfQuery, newSetBody, setOfBody } from "./request.ts";
 
 function codeOf(run: () => unknown): string {

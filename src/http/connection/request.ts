@@ -1,9 +1,9 @@
 /** Parses keys, options and values from a request's URL and body. Invalid input throws a `RingcacheError`. */
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../../base/errors.ts";
-import { fromNow } from "../../cache/keyspace/expiry.ts";
-import { expiresAtMsMax, keySizeBytesMax, noBytes, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
-import type { Put } from "../../cache/operations/types/entries.ts";
+import { fromNow } from "../../engine/keyspace/expiry.ts";
+import { expiresAtMsMax, keySizeBytesMax, noBytes, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import type { Put } from "../../engine/operations/types/entries.ts";
 import { parseBoolean } from "../../input/choice.ts";
 import { parseSeconds } from "../../input/duration.ts";
 import { hasPrefix } from "../../storage/databases.ts";

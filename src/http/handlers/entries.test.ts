@@ -9,8 +9,8 @@ import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { RawClient, rawRequest } from "../../../tests/support/clients/raw-http.ts";
 import { beforeAllWith } from "../../../tests/support/requirements.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { Code, ofKey } from "../../cache/keyspace/operation.ts";
-import { foundOf } from "../../cache/operations/types/entries.ts";
+import { Code, ofKey } from "../../engine/keyspace/operation.ts";
+import { foundOf } from "../../engine/operations/types/entries.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 

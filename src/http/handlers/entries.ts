@@ -6,11 +6,11 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
-import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
-import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../../cache/keyspace/operation.ts";
-import { isFailure, type Result, wrongTypeError } from "../../cache/keyspace/result.ts";
-import { hasMetadata, type Put, putOf } from "../../cache/operations/types/entries.ts";
+import { valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import { atomicBatchOf, Code, type Operation, ofKey, setOf } from "../../engine/keyspace/operation.ts";
+import { isFailure, type Result, wrongTypeError } from "../../engine/keyspace/result.ts";
+import { hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 import type { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import type { Role } from "../../users/role.ts";

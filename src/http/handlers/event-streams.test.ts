@@ -4,8 +4,8 @@ import { RawClient, rawRequest } from "../../../tests/support/clients/raw-http.t
 import { until } from "../../../tests/support/recorder.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { watchersMax } from "../../cache/reports/cluster-view.ts";
-import type { ClusterEvent } from "../../cache/reports/report.ts";
+import { watchersMax } from "../../reports/cluster-view.ts";
+import type { ClusterEvent } from "../../reports/report.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 

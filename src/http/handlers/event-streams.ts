@@ -5,8 +5,8 @@
  */
 import type { IncomingMessage } from "node:http";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
-import { watchersMax } from "../../cache/reports/cluster-view.ts";
+import type { CacheService } from "../../node/cache-service.ts";
+import { watchersMax } from "../../reports/cluster-view.ts";
 import type {
   ClientReport,
   ClusterEvent,
@@ -14,7 +14,7 @@ import type {
   ClusterWatcher,
   MapChange,
   Samples,
-} from "../../cache/reports/report.ts";
+} from "../../reports/report.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Caller } from "../connection/caller.ts";
 import type { HttpResponse } from "../connection/http-connection.ts";

@@ -1,11 +1,11 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
 import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { decodeChunk } from "../../cache/exports/chunk.ts";
-import { imagesOf } from "../../cache/exports/exported-partition.ts";
-import { Keyspace } from "../../cache/keyspace/keyspace.ts";
-import { atomicBatchOf, Code, operation } from "../../cache/keyspace/operation.ts";
-import { execute } from "../../cache/operations/execute.ts";
+import { Keyspace } from "../../engine/keyspace/keyspace.ts";
+import { atomicBatchOf, Code, operation } from "../../engine/keyspace/operation.ts";
+import { execute } from "../../engine/operations/execute.ts";
+import { decodeChunk } from "../../node/backup/chunk.ts";
+import { imagesOf } from "../../node/backup/exported-partition.ts";
 import { Type } from "../../storage/extension.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { silentLog } from "../../telemetry/log.ts";

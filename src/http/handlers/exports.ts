@@ -4,10 +4,10 @@
  */
 import type { IncomingMessage } from "node:http";
 import { isRangeError, RingcacheError } from "../../base/errors.ts";
-import { decodeMerge, type MergeReply } from "../../cache/exports/merge-wire.ts";
-import { type Imported, importBatch, importImage } from "../../cache/import.ts";
-import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
-import { mergeImage } from "../../cache/merge.ts";
+import { keySizeBytesMax, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import { type Imported, importBatch, importImage } from "../../node/backup/import.ts";
+import { mergeImage } from "../../node/backup/merge.ts";
+import { decodeMerge, type MergeReply } from "../../node/backup/merge-wire.ts";
 import { Flag } from "../../storage/extension.ts";
 import type { HttpResponse } from "../connection/http-connection.ts";
 import { sendError, sendJson } from "../connection/reply.ts";

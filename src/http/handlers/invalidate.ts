@@ -1,9 +1,9 @@
 /** `POST /invalidate`: deletes or expires all entries with a tag, in every partition. */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
-import { Code, operation } from "../../cache/keyspace/operation.ts";
-import { Removal } from "../../cache/routing/removal.ts";
+import { Code, operation } from "../../engine/keyspace/operation.ts";
 import { parseChoice } from "../../input/choice.ts";
+import { Removal } from "../../node/routing/removal.ts";
 import { tagBytesMax } from "../../storage/extension.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import type { HttpResponse } from "../connection/http-connection.ts";

@@ -1,12 +1,12 @@
 /** The routes under `/keys`, for the key browser and `ringcache keys`. Each resolves with its response body. */
 import { RingcacheError } from "../../base/errors.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
-import { keySizeBytesMax, noBytes } from "../../cache/keyspace/limits.ts";
-import { Code, ofKey, operation } from "../../cache/keyspace/operation.ts";
-import { State } from "../../cache/operations/types/describe.ts";
 import { Feature, supports } from "../../config/features.ts";
+import { keySizeBytesMax, noBytes } from "../../engine/keyspace/limits.ts";
+import { Code, ofKey, operation } from "../../engine/keyspace/operation.ts";
+import { State } from "../../engine/operations/types/describe.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { patternSizeBytesMax } from "../../input/glob.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 import { clientKey, databaseCount, hasPrefix, storedKey } from "../../storage/databases.ts";
 import type { Caller } from "../connection/caller.ts";
 import { entryOptionsOf, integerOfQuery, parametersOf } from "../connection/request.ts";

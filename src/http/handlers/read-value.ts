@@ -4,11 +4,11 @@
  */
 
 import { freeBuffer } from "../../base/free-buffer.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
 import { unclaimedBytesMax } from "../../net/admission.ts";
+import type { CacheService } from "../../node/cache-service.ts";
+import type { Done } from "../../node/protocol/answers.ts";
 import { Span } from "../../storage/span.ts";
 import { connectionOf, type HttpResponse } from "../connection/http-connection.ts";
 

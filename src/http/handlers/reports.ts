@@ -4,7 +4,7 @@
  */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 
 type Report = () => Promise<string>;
 

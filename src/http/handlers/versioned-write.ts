@@ -1,7 +1,6 @@
 /** Writes that are atomic with their preconditions and report the new ETag. */
 
 import { RingcacheError } from "../../base/errors.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
 import {
   type AtomicBatch,
   atomicBatchOf,
@@ -9,10 +8,11 @@ import {
   type Operation,
   ofKey,
   operation,
-} from "../../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../cache/keyspace/result.ts";
-import { kindOf } from "../../cache/operations/execute.ts";
-import { storedOf } from "../../cache/operations/types/entries.ts";
+} from "../../engine/keyspace/operation.ts";
+import { isFailure, type Result } from "../../engine/keyspace/result.ts";
+import { kindOf } from "../../engine/operations/execute.ts";
+import { storedOf } from "../../engine/operations/types/entries.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 import { etagOf, failedHeader, type Preconditions, preconditionFailed } from "../connection/preconditions.ts";
 
 /** A retry happens only after a concurrent write that leaves the preconditions true. */

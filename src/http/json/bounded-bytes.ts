@@ -2,7 +2,7 @@
 
 import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
-import { noBytes } from "../../cache/keyspace/limits.ts";
+import { noBytes } from "../../engine/keyspace/limits.ts";
 
 export class BoundedBytes {
   /** The total bytes received, including those beyond the limit. */

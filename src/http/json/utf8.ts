@@ -1,6 +1,6 @@
 /** Validates UTF-8 that arrives in chunks, which may end in the middle of a character. */
 import { isUtf8 } from "node:buffer";
-import { noBytes } from "../../cache/keyspace/limits.ts";
+import { noBytes } from "../../engine/keyspace/limits.ts";
 
 export class Utf8Check {
   /** The incomplete character at the end of the previous chunk. */

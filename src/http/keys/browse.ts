@@ -1,13 +1,13 @@
 /** Reads pages of keys and values from their owners. Keys are stored keys, which include their database. */
 import { RingcacheError } from "../../base/errors.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
-import { keyText } from "../../cache/keyspace/key-name.ts";
-import { noBytes } from "../../cache/keyspace/limits.ts";
-import { atomicBatchOf, Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
-import { PackedCursor, scoreAt } from "../../cache/keyspace/packed.ts";
-import { detached, isFailure, isOverLimit, isWrongType, type Result } from "../../cache/keyspace/result.ts";
-import { scanOf, scanOfStates } from "../../cache/operations/databases.ts";
-import { type Description, State } from "../../cache/operations/types/describe.ts";
+import { keyText } from "../../engine/keyspace/key-name.ts";
+import { noBytes } from "../../engine/keyspace/limits.ts";
+import { atomicBatchOf, Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
+import { PackedCursor, scoreAt } from "../../engine/keyspace/packed.ts";
+import { detached, isFailure, isOverLimit, isWrongType, type Result } from "../../engine/keyspace/result.ts";
+import { scanOf, scanOfStates } from "../../engine/operations/databases.ts";
+import { type Description, State } from "../../engine/operations/types/describe.ts";
+import type { CacheService } from "../../node/cache-service.ts";
 import { clientKey, storedKey } from "../../storage/databases.ts";
 import { Type, typeNameOf } from "../../storage/extension.ts";
 import { cursorEnd } from "../../storage/key-index.ts";

@@ -2,7 +2,7 @@
  * The parameters and responses of each route. Methods and roles come from `routes.ts`, which accepts only
  * paths described here.
  */
-import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { patternSizeBytesMax } from "../../input/glob.ts";
 import { databaseCount } from "../../storage/databases.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";

@@ -1,7 +1,7 @@
 /** JSON Schemas of the HTTP API's bodies. Objects stay open, because later releases may add fields. */
-import { figureNames } from "../../cache/reports/namespace-rates.ts";
-import { eventKinds, type LookUpReport, type StatsReport } from "../../cache/reports/report.ts";
-import type { SlowOperationReport } from "../../cache/reports/slow-log-report.ts";
+import { figureNames } from "../../reports/namespace-rates.ts";
+import { eventKinds, type LookUpReport, type StatsReport } from "../../reports/report.ts";
+import type { SlowOperationReport } from "../../reports/slow-log-report.ts";
 import { type KeySummary, stateNames } from "../keys/browse.ts";
 
 export type Schema = Readonly<Record<string, unknown>>;

@@ -3,11 +3,11 @@ import { isAscii } from "node:buffer";
 import { promisify } from "node:util";
 import { deflateRaw, inflateRaw } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
-import { Compression } from "../../cache/keyspace/entry.ts";
-import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
-import { wrongTypeError } from "../../cache/keyspace/result.ts";
-import { copyOfFound, type Found } from "../../cache/operations/types/entries.ts";
 import { described, requireOptions } from "../../config/options.ts";
+import { Compression } from "../../engine/keyspace/entry.ts";
+import { valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import { wrongTypeError } from "../../engine/keyspace/result.ts";
+import { copyOfFound, type Found } from "../../engine/operations/types/entries.ts";
 import { compressionOf, Type, typeOf } from "../../storage/extension.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
 import {

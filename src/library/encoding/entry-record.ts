@@ -1,6 +1,6 @@
 /** An entry with its metadata, in a form that outlives the reply and that callers can share. */
 import type { Runtime } from "../../base/runtime.ts";
-import type { Found } from "../../cache/operations/types/entries.ts";
+import type { Found } from "../../engine/operations/types/entries.ts";
 import type { Retained } from "./codec.ts";
 import { versionText } from "./versions.ts";
 

@@ -1,7 +1,7 @@
 /** Validates string keys and encodes them as UTF-8. */
 
 import { RingcacheError } from "../../base/errors.ts";
-import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { allocate, Key, keyOf, writeText } from "../../storage/span.ts";
 
 const shortKeyMax = 64;

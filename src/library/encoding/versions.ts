@@ -1,8 +1,8 @@
 /** The string form of entry versions and fencing tokens. */
 
 import { RingcacheError } from "../../base/errors.ts";
-import type { Version } from "../../cache/operations/types/entries.ts";
 import { described } from "../../config/options.ts";
+import type { Version } from "../../engine/operations/types/entries.ts";
 
 const sinceDigits = 10;
 /** The second part of a version is twice the LSN, plus one if the entry is stale. */

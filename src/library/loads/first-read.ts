@@ -1,8 +1,9 @@
 /** The read with which `getOrSet` begins. If it misses at the owner, it also serves as the first load request. */
-import type { Operation } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
-import { isLoaded, type Loaded, type LoadTerms, readOrLoadOf } from "../../cache/operations/types/loads.ts";
+
 import { Feature, supports } from "../../config/features.ts";
+import type { Operation } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import { isLoaded, type Loaded, type LoadTerms, readOrLoadOf } from "../../engine/operations/types/loads.ts";
 import { timeoutMsOf } from "../options/calls.ts";
 import { eagerOf, hardTimeoutMsOf, type LoadOptions } from "../options/load-options.ts";
 import { type Negative, negative, type ReadRules } from "../requests/reading.ts";

@@ -1,8 +1,8 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { RingcacheError } from "../../base/errors.ts";
-import { Code } from "../../cache/keyspace/operation.ts";
-import { readCodeOf } from "../../cache/operations/types/loads.ts";
+import { Code } from "../../engine/keyspace/operation.ts";
+import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import { type Cache, createCache, Embedded } from "../../index.ts";
 
 let member: Cache;

@@ -5,9 +5,9 @@
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, raceTimeout, sleep } from "../../base/runtime.ts";
-import { type Found, putOf } from "../../cache/operations/types/entries.ts";
-import { Basis, Status, type Token } from "../../cache/operations/types/load-completion.ts";
-import type { Loaded } from "../../cache/operations/types/loads.ts";
+import { type Found, putOf } from "../../engine/operations/types/entries.ts";
+import { Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
+import type { Loaded } from "../../engine/operations/types/loads.ts";
 import { Flag } from "../../storage/extension.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import type { PendingRead } from "../near/near-tracker.ts";

@@ -1,6 +1,6 @@
 /** Refreshes, forced refreshes and failures of `getOrSet`, across nodes. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { mayBlock } from "../../cache/operations/types/loads.ts";
+import { mayBlock } from "../../engine/operations/types/loads.ts";
 import { type Cache, createCache, Embedded, type LoadOptions } from "../../index.ts";
 
 let nats: Embedded;

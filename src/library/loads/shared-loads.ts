@@ -5,17 +5,18 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import { microtask } from "../../base/runtime.ts";
-import { nameOf } from "../../cache/keyspace/key-name.ts";
-import { Code, type Operation, ofKey, type Request } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
+import { Feature, supports } from "../../config/features.ts";
+import { nameOf } from "../../engine/keyspace/key-name.ts";
+import { Code, type Operation, ofKey, type Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
 import {
   copyOfFound,
   type Found,
   removalOf,
   storedOf,
   wasRemoved,
-} from "../../cache/operations/types/entries.ts";
-import { Basis, Status, type Token } from "../../cache/operations/types/load-completion.ts";
+} from "../../engine/operations/types/entries.ts";
+import { Basis, Status, type Token } from "../../engine/operations/types/load-completion.ts";
 import {
   type Abandonment,
   abandonOf,
@@ -24,8 +25,7 @@ import {
   type LoadTerms,
   loadedOf,
   loadOf,
-} from "../../cache/operations/types/loads.ts";
-import { Feature, supports } from "../../config/features.ts";
+} from "../../engine/operations/types/loads.ts";
 import { decodeThrown, encodeThrown } from "../encoding/thrown.ts";
 import { type CallOptions, isOne } from "../options/calls.ts";
 import type { Host } from "../requests/host.ts";

@@ -1,9 +1,9 @@
 /** Tracks near-cache entries for a node on the application's thread, by asking its `NearReader`. */
 import type { Runtime } from "../../base/runtime.ts";
-import { selectorsOf } from "../../cache/keyspace/selectors.ts";
-import type { EntryValidity, NearReader, Source } from "../../cache/near/near-reader.ts";
-import { hashInPlace, trackedBucketsMax } from "../../cache/near/near-wire.ts";
-import { hitReportEveryMs } from "../../cache/protocol/leases.ts";
+import { selectorsOf } from "../../engine/keyspace/selectors.ts";
+import type { EntryValidity, NearReader, Source } from "../../node/near/near-reader.ts";
+import { hashInPlace, trackedBucketsMax } from "../../node/near/near-wire.ts";
+import { hitReportEveryMs } from "../../node/protocol/leases.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
 import type { PendingInvalidations } from "./pending-invalidations.ts";
 

@@ -8,7 +8,7 @@
 
 import { ownString } from "../../base/own-string.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { copyOfFound, type Found, isNegative } from "../../cache/operations/types/entries.ts";
+import { copyOfFound, type Found, isNegative } from "../../engine/operations/types/entries.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked, type Retained } from "../encoding/codec.ts";

@@ -1,5 +1,5 @@
 /** A near-cache entry: its content, size and lifetime. */
-import { type Found, isNegative } from "../../cache/operations/types/entries.ts";
+import { type Found, isNegative } from "../../engine/operations/types/entries.ts";
 import type { Retained } from "../encoding/codec.ts";
 import type { EntryRecord } from "../encoding/entry-record.ts";
 import type { Validity } from "./near-tracker.ts";

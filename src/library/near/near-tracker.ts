@@ -1,5 +1,5 @@
 /** How the near cache learns which of its entries are valid. The node may be on this thread or on its own. */
-import type { Found } from "../../cache/operations/types/entries.ts";
+import type { Found } from "../../engine/operations/types/entries.ts";
 
 export const EntryState = {
   /** The entry equals the owner's value. */
@@ -15,7 +15,7 @@ export type EntryState = (typeof EntryState)[keyof typeof EntryState];
 
 /** Tracks whether one near-cache entry is still valid. Times are on the monotonic clock. */
 export interface Validity {
-  /** See `cache/keyspace/selectors.ts`. */
+  /** See `engine/keyspace/selectors.ts`. */
   readonly selectors: readonly number[];
   stateAt(nowMs: number): EntryState;
   /** Counts a hit and reports it to the owner, which would otherwise evict the most popular keys. */

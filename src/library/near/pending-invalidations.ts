@@ -1,7 +1,7 @@
 /** This process's unanswered invalidations. A near-cache hit must not overtake one that may affect its entry. */
-import type { Request } from "../../cache/keyspace/operation.ts";
-import { selectorOf } from "../../cache/keyspace/selectors.ts";
-import { invalidationIn } from "../../cache/operations/invalidate.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
+import { selectorOf } from "../../engine/keyspace/selectors.ts";
+import { invalidationIn } from "../../engine/operations/invalidate.ts";
 
 export class PendingInvalidations {
   /** The number of pending invalidations by selector. The key undefined stands for all entries. */

@@ -1,4 +1,4 @@
-import type { CacheNode } from "../../cache/node.ts";
+import type { CacheNode } from "../../node/node.ts";
 import { aboutOf, holds, livingMembers } from "../../ring/partition-map/partition-map.ts";
 
 /** Leaves room for overhead, and for partitions that are larger than those of this node. */

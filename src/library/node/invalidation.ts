@@ -6,8 +6,8 @@ import {
   type Operation,
   operation,
   type Request,
-} from "../../cache/keyspace/operation.ts";
-import { clearOf } from "../../cache/operations/databases.ts";
+} from "../../engine/keyspace/operation.ts";
+import { clearOf } from "../../engine/operations/databases.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 
 /** Removes all of the library's entries. Pass it through {@link invalidationForLevel}. */

@@ -3,13 +3,13 @@
  * `ThreadNode` exchanges messages with one on its own thread.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import type { CacheNode } from "../../cache/node.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
-import type { StatusReport } from "../../cache/reports/report.ts";
-import type { LocalReads } from "../../cache/routing/local-reads.ts";
-import type { Filter } from "../../cache/watches/change.ts";
-import type { Watcher } from "../../cache/watches/watcher.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
+import type { CacheNode } from "../../node/node.ts";
+import type { Done } from "../../node/protocol/answers.ts";
+import type { LocalReads } from "../../node/routing/local-reads.ts";
+import type { Filter } from "../../node/watches/change.ts";
+import type { Watcher } from "../../node/watches/watcher.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import type { Spans } from "../../telemetry/tracing.ts";
@@ -25,7 +25,7 @@ export interface NodeFacts {
   readonly clusterId: string;
   readonly partitionCount: number;
   readonly featureLevel: number;
-  /** See `sharesWindow` in `cache/keyspace/removal-windows.ts`. */
+  /** See `sharesWindow` in `node/ownership/window-handover.ts`. */
   readonly sharesWindow: boolean;
   /** Infinity if the slow log is disabled. */
   readonly slowLogThresholdMs: number;

@@ -2,7 +2,6 @@
 import { resolve } from "node:path";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { machineMemoryBytes } from "../../base/machine.ts";
-import type { DataOptions } from "../../cache/persistence/persistence.ts";
 import { bounds } from "../../config/bounds.ts";
 import {
   type AtticPolicy,
@@ -25,6 +24,7 @@ import { type Fsync, fsyncPolicies } from "../../disk/journal-sync.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import { parseChoice } from "../../input/choice.ts";
 import { parseSizeBytes } from "../../input/size.ts";
+import type { DataOptions } from "../../node/persistence/persistence.ts";
 import {
   configOf,
   Embedded,

@@ -2,11 +2,11 @@
 
 import { resolve } from "node:path";
 import { systemRuntime } from "../../base/runtime.ts";
-import type { CacheNodeOptions } from "../../cache/assembly.ts";
-import { CacheNode } from "../../cache/node.ts";
 import { storedNodeOf } from "../../disk/identity.ts";
 import type { Lock } from "../../disk/lock.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
+import type { CacheNodeOptions } from "../../node/assembly.ts";
+import { CacheNode } from "../../node/node.ts";
 import type { Transport } from "../../peers/transport.ts";
 import { type OpenMembership, startMembership } from "../../ring/join.ts";
 import { loggerOf } from "../../ring/member-options.ts";

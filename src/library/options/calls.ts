@@ -1,8 +1,8 @@
 /** The per-call `signal` and `timeout` options. */
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
 import { described, requireOptions } from "../../config/options.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
 import { onAbort } from "./abort-listeners.ts";
 import { type Duration, requireDuration } from "./durations.ts";
 

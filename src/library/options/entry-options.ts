@@ -2,10 +2,10 @@
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { fromNow } from "../../cache/keyspace/expiry.ts";
-import { expiresAtMsMax } from "../../cache/keyspace/limits.ts";
-import type { Put } from "../../cache/operations/types/entries.ts";
 import { described, requireOptions, withDefaults } from "../../config/options.ts";
+import { fromNow } from "../../engine/keyspace/expiry.ts";
+import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
+import type { Put } from "../../engine/operations/types/entries.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
 import { type Duration, durationMs, requireDuration } from "./durations.ts";

@@ -3,7 +3,7 @@
  * stop too, and evacuating would then push all entries into the last one, which would evict them.
  */
 import type { Runtime } from "../../base/runtime.ts";
-import type { CacheNode } from "../../cache/node.ts";
+import type { CacheNode } from "../../node/node.ts";
 import { hasDisk, isStopping } from "../../ring/partition-map/disks.ts";
 import { livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { isOnStandby } from "../../ring/partition-map/standby.ts";

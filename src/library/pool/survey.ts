@@ -1,9 +1,9 @@
 /** Reads the node IDs and partition maps saved in a pool's data folders, and finds the folders that a map needs. */
 
 import type { Runtime } from "../../base/runtime.ts";
-import { readSavedState } from "../../cache/persistence/saved-state.ts";
 import { type DiskOwner, storedNodeOf } from "../../disk/identity.ts";
 import { PoolFolder } from "../../disk/pool-folder.ts";
+import { readSavedState } from "../../node/persistence/saved-state.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
 import type { Member, PartitionMap } from "../../ring/partition-map/partition-map.ts";
 

@@ -3,7 +3,7 @@
  * therefore uses up allowance for a whole window length, unless the owner counts it first.
  * Times are on the wall clock, which expiry follows too.
  */
-import type { EarlyReport } from "../../cache/operations/types/rate-limits.ts";
+import type { EarlyReport } from "../../engine/operations/types/rate-limits.ts";
 import { drift } from "./local-window.ts";
 
 /** Bounds the size of a report, which has a number for each call. */

@@ -1,9 +1,9 @@
 /** One process's exchanges with the owner of a rate-limit counter. Each request reports the calls answered locally. */
 import { RingcacheError } from "../../base/errors.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
-import { countOf, type WindowCount, windowCountOf } from "../../cache/operations/types/rate-limits.ts";
 import { Feature, supports } from "../../config/features.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import { countOf, type WindowCount, windowCountOf } from "../../engine/operations/types/rate-limits.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { EarlyCalls } from "./early-calls.ts";
 import { type Instant, instantOf, LocalWindow, type Reading, type Rule } from "./local-window.ts";

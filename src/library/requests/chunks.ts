@@ -1,5 +1,5 @@
 /** Splits a call with many keys or tags, which limits the requests that it has in flight. */
-import { batchOperationsMax } from "../../cache/keyspace/limits.ts";
+import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import type { UnsentRequests } from "../lifecycle/unsent-requests.ts";
 import { throwIfAborted, unlessAborted } from "../options/calls.ts";
 

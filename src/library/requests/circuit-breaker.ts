@@ -8,7 +8,7 @@
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { atomicBatchOf, Code, everyPartition, operation } from "../../cache/keyspace/operation.ts";
+import { atomicBatchOf, Code, everyPartition, operation } from "../../engine/keyspace/operation.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 

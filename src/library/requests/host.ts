@@ -1,8 +1,8 @@
 /** The state shared by a cache and all its namespaces: the node, the circuit breaker and the unsent requests. */
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
-import type { StatusReport } from "../../cache/reports/report.ts";
-import { Removal } from "../../cache/routing/removal.ts";
+import { Removal } from "../../node/routing/removal.ts";
+import type { StatusReport } from "../../reports/report.ts";
 import type { Span } from "../../storage/span.ts";
 import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";

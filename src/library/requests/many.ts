@@ -1,8 +1,8 @@
 /** `getMany`, `setMany` and `deleteMany`. Each key succeeds or fails independently. */
 
-import type { Result } from "../../cache/keyspace/result.ts";
-import { removedIn } from "../../cache/routing/removal.ts";
 import { requireIterable } from "../../config/options.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import { removedIn } from "../../node/routing/removal.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
 import { inChunks } from "./chunks.ts";

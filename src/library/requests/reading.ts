@@ -3,17 +3,17 @@
  * locally return without a promise.
  */
 
-import { Code, getOf, type Operation, ofKey, operation } from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
+import { Feature, supports } from "../../config/features.ts";
+import { Code, getOf, type Operation, ofKey, operation } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
 import {
   copyOfFound,
   FindFlag,
   type Found,
   foundOf,
   isNegative,
-} from "../../cache/operations/types/entries.ts";
-import { notLocal } from "../../cache/routing/local-reads.ts";
-import { Feature, supports } from "../../config/features.ts";
+} from "../../engine/operations/types/entries.ts";
+import { notLocal } from "../../node/routing/local-reads.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
 import type { Span } from "../../storage/span.ts";
 import { isPacked } from "../encoding/codec.ts";

@@ -1,6 +1,6 @@
 /** Tracks, in the async context, the `getOrSet` factories that enclose a call and whether they read the cache. */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { Basis } from "../../cache/operations/types/load-completion.ts";
+import { Basis } from "../../engine/operations/types/load-completion.ts";
 
 export interface RunningFactory {
   readonly clusterId: string | object;

@@ -7,11 +7,11 @@ import {
   operation,
   type Request,
   setOf,
-} from "../../cache/keyspace/operation.ts";
-import type { Result } from "../../cache/keyspace/result.ts";
-import { selectorsOf } from "../../cache/keyspace/selectors.ts";
-import { hasMetadata, type Put, putOf } from "../../cache/operations/types/entries.ts";
-import { notLocal } from "../../cache/routing/local-reads.ts";
+} from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import { selectorsOf } from "../../engine/keyspace/selectors.ts";
+import { hasMetadata, type Put, putOf } from "../../engine/operations/types/entries.ts";
+import { notLocal } from "../../node/routing/local-reads.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { NamespaceCounts } from "../../telemetry/metrics/namespaces.ts";
 import type { Codec, Encoded } from "../encoding/codec.ts";

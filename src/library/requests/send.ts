@@ -1,18 +1,18 @@
 /** Turns a request to the node into a promise that honours the call's `signal` and `timeout`. */
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { raceTimeout } from "../../base/runtime.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
+import { described } from "../../config/options.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
 import {
   type Failure,
   isFailure,
   isWrongType,
   type Result,
   wrongTypeError,
-} from "../../cache/keyspace/result.ts";
-import { changesValue, mayChange } from "../../cache/operations/execute.ts";
-import { blockingMsOf } from "../../cache/operations/types/loads.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
-import { described } from "../../config/options.ts";
+} from "../../engine/keyspace/result.ts";
+import { changesValue, mayChange } from "../../engine/operations/execute.ts";
+import { blockingMsOf } from "../../engine/operations/types/loads.ts";
+import type { Done } from "../../node/protocol/answers.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import type { UnconfirmedWrites } from "../options/unconfirmed-writes.ts";
 import type { Host } from "./host.ts";

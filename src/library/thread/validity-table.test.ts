@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { type NearReader, Source } from "../../cache/near/near-reader.ts";
+import { type NearReader, Source } from "../../node/near/near-reader.ts";
 import { EntryState } from "../near/near-tracker.ts";
 import { ValidityTable } from "./application/validity-table.ts";
 import { ApplicationClock, ValidityPublisher } from "./node/validity-publisher.ts";

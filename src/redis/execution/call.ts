@@ -5,10 +5,10 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
-import type { Request } from "../../cache/keyspace/operation.ts";
-import type { Done } from "../../cache/protocol/answers.ts";
-import type { Transaction } from "../../cache/transactions/transaction.ts";
+import type { Request } from "../../engine/keyspace/operation.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
+import type { Done } from "../../node/protocol/answers.ts";
+import type { Transaction } from "../../node/transactions/transaction.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { keyPositions } from "../registry/key-positions.ts";

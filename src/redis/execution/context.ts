@@ -3,9 +3,9 @@
 import type { Reword } from "../../base/option-names.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Scheduler } from "../../base/scheduler.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
-import type { Batch } from "../../cache/routing/batch.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
+import type { CacheService } from "../../node/cache-service.ts";
+import type { Batch } from "../../node/routing/batch.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Users } from "../../users/users.ts";
 import type { Mastership } from "../cluster/mastership.ts";
@@ -40,7 +40,7 @@ export interface ServerContext {
   readonly users: Users | undefined;
   /**
    * The enabled keyspace notifications, as `notify-keyspace-events` letters; see
-   * `redis/commands/pubsub/notifications.ts`.
+   * `redis/pubsub/notifications.ts`.
    */
   readonly notify: string;
   /** The host and port on which this server listens, as a client sees them. */

@@ -11,7 +11,7 @@ import { ask } from "../../../tests/support/command.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { askRedis } from "../../../tests/support/redis/node.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
-import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { startHttp } from "../../http/server.ts";
 import { type CreateCacheOptions, createCache, Embedded } from "../../index.ts";
 import { storedKey } from "../../storage/databases.ts";

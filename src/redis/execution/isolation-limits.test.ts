@@ -8,13 +8,13 @@ import { holdLocks } from "../../../tests/support/redis/held-locks.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { encode } from "../../../tests/support/redis/resp.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
-import { Code, ofKey, setOf } from "../../cache/keyspace/operation.ts";
-import type { CacheNode } from "../../cache/node.ts";
-import { levelOf } from "../../cache/protocol/wire.ts";
-import { WaitingRoom } from "../../cache/routing/waiting-room.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { thisRelease } from "../../config/release.ts";
+import { Code, ofKey, setOf } from "../../engine/keyspace/operation.ts";
 import { startHttp } from "../../http/server.ts";
+import type { CacheNode } from "../../node/node.ts";
+import { levelOf } from "../../node/protocol/wire.ts";
+import { WaitingRoom } from "../../node/routing/waiting-room.ts";
 import { silentLog as log } from "../../telemetry/log.ts";
 
 const mib = 1024 ** 2;

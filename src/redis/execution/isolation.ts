@@ -3,11 +3,11 @@
  * buffered, and its writes are rolled back before a restart or if it replies with a limit error.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import { limitPrefix } from "../../cache/keyspace/result.ts";
-import { LockScope } from "../../cache/transactions/lock-scope.ts";
-import type { Transaction } from "../../cache/transactions/transaction.ts";
-import type { Transactions } from "../../cache/transactions/transactions.ts";
 import { Feature, supports } from "../../config/features.ts";
+import { limitPrefix } from "../../engine/keyspace/result.ts";
+import { LockScope } from "../../node/transactions/lock-scope.ts";
+import type { Transaction } from "../../node/transactions/transaction.ts";
+import type { Transactions } from "../../node/transactions/transactions.ts";
 import { keyPositions } from "../registry/key-positions.ts";
 import { ReplyWriter } from "../resp/writer.ts";
 import type { Attempt, Call, Handler } from "./call.ts";

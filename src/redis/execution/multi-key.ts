@@ -11,10 +11,10 @@
  * partitions is the caller's job: see `isolation.ts`.
  */
 import type { RingcacheError } from "../../base/errors.ts";
-import { atomicBatchOf, Code, type Operation, operation } from "../../cache/keyspace/operation.ts";
-import { detached, type Result } from "../../cache/keyspace/result.ts";
-import { atomicBatchOperationsMax } from "../../cache/operations/execute.ts";
-import { Removal, removedIn } from "../../cache/routing/removal.ts";
+import { atomicBatchOf, Code, type Operation, operation } from "../../engine/keyspace/operation.ts";
+import { detached, type Result } from "../../engine/keyspace/result.ts";
+import { atomicBatchOperationsMax } from "../../engine/operations/execute.ts";
+import { Removal, removedIn } from "../../node/routing/removal.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { type Key, Span } from "../../storage/span.ts";
 import { keyBytesMax } from "../resp/limits.ts";

@@ -1,5 +1,5 @@
 /** The operations of a request, created lazily because a request may name a hundred thousand keys. */
-import type { Operation } from "../../cache/keyspace/operation.ts";
+import type { Operation } from "../../engine/keyspace/operation.ts";
 
 /** An array satisfies this interface. */
 export interface OperationList {

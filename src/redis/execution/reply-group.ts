@@ -4,10 +4,10 @@
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
-import { noBytes } from "../../cache/keyspace/limits.ts";
-import { detached, type Result } from "../../cache/keyspace/result.ts";
-import type { Listener } from "../../cache/protocol/answers.ts";
+import { noBytes } from "../../engine/keyspace/limits.ts";
+import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
+import type { Listener } from "../../node/protocol/answers.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { copyBytes, Span } from "../../storage/span.ts";
 import type { ReplyWriter } from "../resp/writer.ts";

@@ -5,9 +5,9 @@
  */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { Operation } from "../../cache/keyspace/operation.ts";
-import { isFailure, isOverLimit, type Result } from "../../cache/keyspace/result.ts";
 import { thisRelease } from "../../config/release.ts";
+import type { Operation } from "../../engine/keyspace/operation.ts";
+import { isFailure, isOverLimit, type Result } from "../../engine/keyspace/result.ts";
 import type { RingView } from "../cluster/ring-view.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import type { Call, Handler } from "./call.ts";

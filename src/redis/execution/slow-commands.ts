@@ -1,6 +1,7 @@
 /** Records Redis commands in the node's slow log. */
-import { slowKeyOf } from "../../cache/reports/slow-operations.ts";
+
 import { formatEnd } from "../../net/addresses.ts";
+import { slowKeyOf } from "../../reports/slow-operations.ts";
 import type { Span } from "../../storage/span.ts";
 import type { Session } from "./session.ts";
 

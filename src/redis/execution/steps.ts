@@ -1,7 +1,7 @@
 /** Long commands as generators. The scheduler resumes them, so other clients are served between any two steps. */
-import { atomicBatchOf, type Operation, type Request } from "../../cache/keyspace/operation.ts";
-import { detached, type Failure, isFailure, type Result } from "../../cache/keyspace/result.ts";
-import { type Events, labelOf } from "../../cache/operations/types/label.ts";
+import { atomicBatchOf, type Operation, type Request } from "../../engine/keyspace/operation.ts";
+import { detached, type Failure, isFailure, type Result } from "../../engine/keyspace/result.ts";
+import { type Events, labelOf } from "../../engine/operations/types/label.ts";
 import type { Call, Handler } from "./call.ts";
 
 /**

@@ -1,5 +1,5 @@
 /** Maps the keys of a request to the stored keys of its database. Planners and handlers see only stored keys. */
-import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { keySizeBytesMax } from "../../engine/keyspace/limits.ts";
 import { databaseCount, hasPrefix, storedKey } from "../../storage/databases.ts";
 import { integerOf } from "../../storage/integer.ts";
 import { notAnInteger, wordOf } from "../resp/numbers.ts";

@@ -1,6 +1,6 @@
 /** Translates the cache layer's errors into Redis errors, whose prefix tells a client how it may react. */
 import type { RingcacheError } from "../../base/errors.ts";
-import { isExemptFull } from "../../cache/protocol/refusals.ts";
+import { isExemptFull } from "../../node/protocol/refusals.ts";
 
 /** `inCluster`: the client understands Redis Cluster's errors and retries after them. */
 export function errorText(error: RingcacheError, inCluster: boolean): string {

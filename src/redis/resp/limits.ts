@@ -1,5 +1,5 @@
 /** The limits of the Redis server. */
-import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
 
 export interface RedisLimits {
   /**

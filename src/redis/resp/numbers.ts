@@ -1,6 +1,6 @@
 /** Parses numeric arguments by Redis's rules. */
 
-import { fromNow } from "../../cache/keyspace/expiry.ts";
+import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { patternSizeBytesMax } from "../../input/glob.ts";
 import {
   digitsMax,
@@ -75,7 +75,7 @@ export function wordOf(bytes: Buffer | undefined): string {
 }
 
 /**
- * Returns an expiry encoded as in `cache/keyspace/expiry.ts`, never 0, or undefined if it is outside the
+ * Returns an expiry encoded as in `engine/keyspace/expiry.ts`, never 0, or undefined if it is outside the
  * range that Redis accepts. `isFromNow`: `amount` is a TTL rather than a timestamp. An amount of zero or less
  * becomes the first millisecond of 1970.
  */

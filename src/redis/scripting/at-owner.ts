@@ -3,8 +3,10 @@
  * keys: slot locks, replication waits and the user's permissions were checked for exactly those. Otherwise it
  * is rolled back and escalates, which means that it runs again under slot locks (see `under-locks.ts`).
  */
-import type { Keyspace, ScriptRunner } from "../../cache/keyspace/keyspace.ts";
-import { Code, type Operation } from "../../cache/keyspace/operation.ts";
+
+import { Feature, supports } from "../../config/features.ts";
+import type { Keyspace, ScriptRunner } from "../../engine/keyspace/keyspace.ts";
+import { Code, type Operation } from "../../engine/keyspace/operation.ts";
 import {
   detached,
   type Failure,
@@ -14,11 +16,10 @@ import {
   isOverScriptLimit,
   limitPrefix,
   type Result,
-} from "../../cache/keyspace/result.ts";
-import { mayOverflow, Savepoint } from "../../cache/keyspace/rollback.ts";
-import { headerBytes } from "../../cache/operations/cost.ts";
-import { execute, fits, mayChange } from "../../cache/operations/execute.ts";
-import { Feature, supports } from "../../config/features.ts";
+} from "../../engine/keyspace/result.ts";
+import { mayOverflow, Savepoint } from "../../engine/keyspace/rollback.ts";
+import { headerBytes } from "../../engine/operations/cost.ts";
+import { execute, fits, mayChange } from "../../engine/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";

@@ -2,7 +2,7 @@
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
-import { Transaction } from "../../cache/transactions/transaction.ts";
+import { Transaction } from "../../node/transactions/transaction.ts";
 
 const keys = Array.from({ length: 500 }, (_, i) => `k${i}`);
 const value = Buffer.alloc(110_000, "v");

@@ -3,10 +3,10 @@ import { once } from "node:events";
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
-import { lockOperationOf, optionsIn, TokenFlag } from "../../cache/protocol/lock-wire.ts";
-import { Transaction } from "../../cache/transactions/transaction.ts";
 import { thisRelease } from "../../config/release.ts";
+import { mayChange } from "../../engine/operations/execute.ts";
+import { lockOperationOf, optionsIn, TokenFlag } from "../../node/protocol/lock-wire.ts";
+import { Transaction } from "../../node/transactions/transaction.ts";
 import { CoroutineRunner } from "./runners/coroutine-runner.ts";
 import { ThreadRunner } from "./runners/thread-runner.ts";
 

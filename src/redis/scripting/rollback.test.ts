@@ -2,9 +2,9 @@
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
-import { Code } from "../../cache/keyspace/operation.ts";
-import { Compensated } from "../../cache/keyspace/rollback.ts";
 import { thisRelease } from "../../config/release.ts";
+import { Code } from "../../engine/keyspace/operation.ts";
+import { Compensated } from "../../engine/keyspace/rollback.ts";
 
 const fields = Object.fromEntries(Array.from({ length: 2_000 }, (_, i) => [`field${i}`, `${i}`]));
 const keys = Array.from({ length: 1_500 }, (_, i) => `{a}old${i}`);

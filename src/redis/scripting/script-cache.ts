@@ -1,6 +1,6 @@
 /** The scripts that a node's clients can run by SHA-1. */
 import { createHash } from "node:crypto";
-import { isKnownScript } from "../../cache/operations/scripts/scripts.ts";
+import { isKnownScript } from "../../engine/operations/scripts/scripts.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import { type Engine, limitError } from "../lua/engine.ts";

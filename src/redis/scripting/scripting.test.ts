@@ -4,7 +4,7 @@ import { Redis } from "ioredis";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
-import { CacheNode } from "../../cache/node.ts";
+import { CacheNode } from "../../node/node.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { User } from "../../users/user.ts";
 import { Users } from "../../users/users.ts";

@@ -13,7 +13,7 @@ import {
 } from "vitest";
 import { Simulation } from "../../../tests/simulation/fakes/sim-runtime.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
-import { Transaction } from "../../cache/transactions/transaction.ts";
+import { Transaction } from "../../node/transactions/transaction.ts";
 import { ThreadRunner } from "./runners/thread-runner.ts";
 import { ScriptTimeout } from "./timeout.ts";
 

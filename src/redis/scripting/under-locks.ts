@@ -3,7 +3,7 @@
  * was forwarded. It normally starts as a coroutine. If it needs a worker thread, its transaction is rolled
  * back and rerun there.
  */
-import type { Attempts, Transaction } from "../../cache/transactions/transaction.ts";
+import type { Attempts, Transaction } from "../../node/transactions/transaction.ts";
 import { clientKey } from "../../storage/databases.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { Call } from "../execution/call.ts";

@@ -2,8 +2,8 @@
  * Finds the slow requests of a batch. Reading the clock would cost a GET a few percent, so it is read only after requests
  * whose time depends on the data. The batch's remaining time, such as a disk sync, counts for its last request.
  */
-import { noBytes } from "../../cache/keyspace/limits.ts";
-import type { Batch } from "../../cache/routing/batch.ts";
+import { noBytes } from "../../engine/keyspace/limits.ts";
+import type { Batch } from "../../node/routing/batch.ts";
 import { Span } from "../../storage/span.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
 import type { Session } from "../execution/session.ts";

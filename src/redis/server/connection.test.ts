@@ -4,7 +4,7 @@ import { afterEach, describe, expect, test } from "vitest";
 import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { startHoldableNode } from "../../../tests/support/redis/holdable-node.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";
-import { batchOperationsMax } from "../../cache/keyspace/limits.ts";
+import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import { BufferBudget } from "../../net/buffer-budget.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { defaultUser } from "../../users/user.ts";

@@ -1,5 +1,5 @@
 /** Assembles a node's Redis server, for the command line and the library alike. */
-import type { NodeSlot } from "../../cache/node-slot.ts";
+import type { NodeSlot } from "../../node/node-slot.ts";
 import { defaultRedisLimits, defaultScriptTimeoutMs, type RedisLimits } from "../resp/limits.ts";
 import { type RedisOptions, type RedisServer, startRedis } from "./server.ts";
 

@@ -1,11 +1,11 @@
 /** The commands that have a decoder, found by the bytes of their names. */
 
 import { invariant } from "../../base/invariant.ts";
-import { fromNow } from "../../cache/keyspace/expiry.ts";
-import { Code } from "../../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../cache/keyspace/result.ts";
-import { operationTable } from "../../cache/operations/table.ts";
 import type { Feature } from "../../config/features.ts";
+import { fromNow } from "../../engine/keyspace/expiry.ts";
+import { Code } from "../../engine/keyspace/operation.ts";
+import { isFailure, type Result } from "../../engine/keyspace/result.ts";
+import { operationTable } from "../../engine/operations/table.ts";
 import { smallIntegerAt } from "../../storage/integer.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import type { FastDecoder, OperationDecoder } from "../execution/command-definition.ts";

@@ -7,14 +7,14 @@
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
-import { batchOperationsMax, keySizeBytesMax, noBytes } from "../../cache/keyspace/limits.ts";
-import { Code } from "../../cache/keyspace/operation.ts";
-import { ok, type Result } from "../../cache/keyspace/result.ts";
-import { mayChange } from "../../cache/operations/execute.ts";
-import { newestRedisFeature } from "../../cache/operations/table.ts";
-import type { Listener } from "../../cache/protocol/answers.ts";
-import type { Batch } from "../../cache/routing/batch.ts";
 import { supports } from "../../config/features.ts";
+import { batchOperationsMax, keySizeBytesMax, noBytes } from "../../engine/keyspace/limits.ts";
+import { Code } from "../../engine/keyspace/operation.ts";
+import { ok, type Result } from "../../engine/keyspace/result.ts";
+import { mayChange } from "../../engine/operations/execute.ts";
+import { newestRedisFeature } from "../../engine/operations/table.ts";
+import type { Listener } from "../../node/protocol/answers.ts";
+import type { Batch } from "../../node/routing/batch.ts";
 import { partitionOf } from "../../ring/partition-map/slots.ts";
 import { hasPrefix, storedKey } from "../../storage/databases.ts";
 import { Key } from "../../storage/span.ts";

@@ -6,8 +6,8 @@
  * own values are looked up too.
  */
 
-import { batchOperationsMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
-import { Code } from "../../cache/keyspace/operation.ts";
+import { batchOperationsMax, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import { Code } from "../../engine/keyspace/operation.ts";
 import {
   Claim,
   type Claimant,

@@ -72,7 +72,7 @@ export interface PartitionMap {
   readonly history?: History;
   /** Limits the features that members may use; see {@link featureLevelOf}. Only the coordinator raises the level. */
   readonly featureLevel?: number;
-  /** Settings that override each node's own options: see `cache/runtime-config.ts`. Needs `Feature.configOverrides`. */
+  /** Settings that override each node's own options: see `node/runtime-config.ts`. Needs `Feature.configOverrides`. */
   readonly overrides?: Overrides;
   /** Fields added by a later release, if any, which are preserved unchanged. */
   readonly later?: Readonly<Record<string, unknown>>;

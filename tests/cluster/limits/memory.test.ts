@@ -7,7 +7,7 @@ import { readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { Redis } from "ioredis";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { StatsReport } from "../../../src/cache/reports/report.ts";
+import type { StatsReport } from "../../../src/reports/report.ts";
 import { Cluster as SimulatedCluster } from "../../simulation/cluster.ts";
 import { Simulation } from "../../simulation/fakes/sim-runtime.ts";
 import { CacheLoad, rssOf } from "../../support/clients/cache-load.ts";

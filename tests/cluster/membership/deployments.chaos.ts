@@ -1,8 +1,8 @@
 /** A hosting platform replaces the instances of an application, and no operator helps. */
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../../src/base/runtime.ts";
-import type { StatusReport } from "../../../src/cache/reports/report.ts";
 import { parseStoreAddress } from "../../../src/coordination/address.ts";
+import type { StatusReport } from "../../../src/reports/report.ts";
 import { connectStore } from "../../../src/ring/open-coordination.ts";
 import { MapStore } from "../../../src/ring/partition-map/map-store.ts";
 import { holds } from "../../../src/ring/partition-map/partition-map.ts";

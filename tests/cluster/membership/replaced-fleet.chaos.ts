@@ -1,6 +1,6 @@
 /** All members lose power, and new ones start on other machines. The cases wait two minutes, so they run side by side. */
 import { expect, type TestContext, test } from "vitest";
-import type { StatusReport } from "../../../src/cache/reports/report.ts";
+import type { StatusReport } from "../../../src/reports/report.ts";
 import { followAdvice } from "../../support/chaos/advice.ts";
 import { ask } from "../../support/command.ts";
 import type { SharedProcess } from "../../support/shared-process.ts";

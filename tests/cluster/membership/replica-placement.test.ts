@@ -1,6 +1,6 @@
 /** Tests replica placement across zones on real nodes, and how `/stats` and `ringcache status` report it. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { StatusReport } from "../../../src/cache/reports/report.ts";
+import type { StatusReport } from "../../../src/reports/report.ts";
 import {
   Cluster,
   eventually,

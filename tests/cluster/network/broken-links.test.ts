@@ -4,10 +4,10 @@
  */
 import { expect, test } from "vitest";
 import { systemRuntime as runtime, sleep } from "../../../src/base/runtime.ts";
-import { Code, type Operation, ofKey, setOf } from "../../../src/cache/keyspace/operation.ts";
-import { CacheNode } from "../../../src/cache/node.ts";
 import { defaultNodeConfig } from "../../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
+import { Code, type Operation, ofKey, setOf } from "../../../src/engine/keyspace/operation.ts";
+import { CacheNode } from "../../../src/node/node.ts";
 import { tcpTransport } from "../../../src/peers/tcp.ts";
 import type { ByteStream, StreamHandlers, Transport } from "../../../src/peers/transport.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";

@@ -3,7 +3,7 @@
  * namespaces.
  */
 import { expect, type TestContext, test } from "vitest";
-import type { StatusReport } from "../../../src/cache/reports/report.ts";
+import type { StatusReport } from "../../../src/reports/report.ts";
 import type { Endpoint } from "../../support/chaos/load.ts";
 import { Network, whyNoNetwork } from "../../support/chaos/network.ts";
 import { lightLoad, onStage, pause, type Stage } from "../../support/chaos/stage.ts";

@@ -10,8 +10,8 @@ import { fileURLToPath } from "node:url";
 import { DiscardPolicy, jetstreamManager, StorageType, type StreamConfig } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import type { StatusReport } from "../../../src/cache/reports/report.ts";
 import { createCache } from "../../../src/index.ts";
+import type { StatusReport } from "../../../src/reports/report.ts";
 import { freePort } from "../../support/free-port.ts";
 import {
   Cluster,

@@ -2,14 +2,14 @@
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { systemRuntime as runtime } from "../../../src/base/runtime.ts";
-import { Code, ofKey } from "../../../src/cache/keyspace/operation.ts";
-import { CacheNode } from "../../../src/cache/node.ts";
-import type { ClusterReport } from "../../../src/cache/reports/report.ts";
 import { defaultNodeConfig } from "../../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
 import { dashboardPages } from "../../../src/dashboard/pages.ts";
+import { Code, ofKey } from "../../../src/engine/keyspace/operation.ts";
 import { type HttpApi, startHttp } from "../../../src/http/server.ts";
+import { CacheNode } from "../../../src/node/node.ts";
 import { MemoryTransport } from "../../../src/peers/memory-transport.ts";
+import type { ClusterReport } from "../../../src/reports/report.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";
 import { launchBrowser, type ObservedPage, openPage, whenHolds } from "../../support/clients/browser.ts";
 import { eventually } from "../../support/processes/node-process.ts";

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import type { Samples } from "../../../src/cache/reports/report.ts";
+import type { Samples } from "../../../src/reports/report.ts";
 import { ask } from "../../support/command.ts";
 import { Cluster, eventually, type NodeProcess } from "../../support/processes/node-process.ts";
 import { commandsOf } from "../../support/runbook.ts";

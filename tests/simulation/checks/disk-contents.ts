@@ -1,7 +1,8 @@
 /** Reads a simulated data folder as a later start or `ringcache restore` would. */
-import { SavedPartitions } from "../../../src/cache/persistence/saved-partitions.ts";
+
 import { BackupReader } from "../../../src/disk/backup-file.ts";
 import { Recovery } from "../../../src/disk/recovery.ts";
+import { SavedPartitions } from "../../../src/node/persistence/saved-partitions.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";
 import { contentsOf, testStores } from "../../support/cache/stores.ts";
 import type { SimDisk } from "../fakes/sim-disk.ts";

@@ -5,7 +5,7 @@
 
 import { RingcacheError } from "../../../src/base/errors.ts";
 import { sleep } from "../../../src/base/runtime.ts";
-import { invalidatedMax } from "../../../src/cache/keyspace/single-flight.ts";
+import { invalidatedMax } from "../../../src/engine/keyspace/single-flight.ts";
 import type { Cache } from "../../../src/library/cache.ts";
 import type { LoadOptions } from "../../../src/library/options/load-options.ts";
 import { listedMax } from "../../../src/storage/tag-index.ts";

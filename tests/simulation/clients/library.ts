@@ -1,8 +1,8 @@
 /** Calls of the library, as an application in the node's process makes them. */
-import { fromNow } from "../../../src/cache/keyspace/expiry.ts";
-import { noBytes } from "../../../src/cache/keyspace/limits.ts";
-import { atomicBatchOf, Code, operation, type Request } from "../../../src/cache/keyspace/operation.ts";
-import { putOf } from "../../../src/cache/operations/types/entries.ts";
+import { fromNow } from "../../../src/engine/keyspace/expiry.ts";
+import { noBytes } from "../../../src/engine/keyspace/limits.ts";
+import { atomicBatchOf, Code, operation, type Request } from "../../../src/engine/keyspace/operation.ts";
+import { putOf } from "../../../src/engine/operations/types/entries.ts";
 import type { Cache } from "../../../src/library/cache.ts";
 import type { Serializer } from "../../../src/library/encoding/serializers.ts";
 import type { NodeHandle } from "../../../src/library/node/node-handle.ts";

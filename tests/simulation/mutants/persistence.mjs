@@ -23,7 +23,11 @@ export const persistence = {
   ],
   /** A resynced replica keeps its previous replication ID, whose history includes writes that the owner never saw. */
   keepReplicationId: [
-    { file: "cache/sync/replicas.ts", code: "new History(ancestry, removals)", becomes: "replica.history" },
+    {
+      file: "node/replication/replicas.ts",
+      code: "new History(ancestry, removals)",
+      becomes: "replica.history",
+    },
   ],
   /** Journal files are deleted before the directory entry of the checkpoint that replaces them is durable. */
   removeBeforeFolderSync: [
@@ -46,7 +50,7 @@ export const persistence = {
   /** A replica acknowledges a write to a client before the owner's disk has accepted it. */
   answerUnsaved: [
     {
-      file: "cache/persistence/persistence.ts",
+      file: "node/persistence/persistence.ts",
       code: "this.flush() && this.#unsafe === undefined",
       becomes: "$& || true",
     },
@@ -68,7 +72,9 @@ export const persistence = {
     },
   ],
   /** Data on disk is deleted although the partition's history doesn't descend from it. */
-  deleteUnsuperseded: [{ file: "cache/sync/replicas.ts", within: "preserve", becomes: "return undefined;" }],
+  deleteUnsuperseded: [
+    { file: "node/replication/replicas.ts", within: "preserve", becomes: "return undefined;" },
+  ],
   /** A node joins although its data folder contradicts the partition map in the coordination store. */
   joinDespiteConflict: [
     { file: "ring/start-gate.ts", code: 'if (!("reason" in decision)) return;', becomes: "return;" },
@@ -76,7 +82,7 @@ export const persistence = {
   /** A node without a disk drops its data when it is fenced. */
   forgetWhenFenced: [
     {
-      file: "cache/host/replica-retention.ts",
+      file: "node/replication/replica-retention.ts",
       within: "fenced",
       code: "replica.isComplete",
       becomes: "false",
@@ -84,6 +90,10 @@ export const persistence = {
   ],
   /** A partition that was handed back to a disk resumes with the entries that were deleted meanwhile. */
   resumeUnreconciled: [
-    { file: "cache/host/summaries.ts", code: "await saver?.archiving(partition);", becomes: "return true;" },
+    {
+      file: "node/replication/summaries.ts",
+      code: "await saver?.archiving(partition);",
+      becomes: "return true;",
+    },
   ],
 };

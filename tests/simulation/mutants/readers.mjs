@@ -8,23 +8,23 @@ export const readers = {
   /** An invalidation that matches nothing is answered before the near caches have dropped its removed entry. */
   noMatchBeforeReaders: [
     {
-      file: "cache/partition/owned-partition.ts",
+      file: "node/partition/owned-partition.ts",
       code: "this.readers?.gated(to, request)",
       becomes: "request?.keys.length === 0 && this.#space.changes === 0 ? to : $&",
     },
   ],
   /** Near caches keep the entries that a marker hides. */
   markerSparesReaders: [
-    { file: "cache/near/cached-buckets.ts", code: "kind === Invalidation.forget", becomes: "true" },
+    { file: "node/near/cached-buckets.ts", code: "kind === Invalidation.forget", becomes: "true" },
   ],
   /** A write is acknowledged before the key's readers have dropped their near-cache entries. */
   ackBeforeReaders: [
-    { file: "cache/near/partition-readers.ts", within: "gated", becomes: "return listener;" },
+    { file: "node/near/partition-readers.ts", within: "gated", becomes: "return listener;" },
   ],
   /** A new owner doesn't check which nodes have near-cache entries of the partition. */
-  ignoreReaders: [{ file: "cache/near/readers.ts", within: "begin", becomes: "return Promise.resolve();" }],
+  ignoreReaders: [{ file: "node/near/readers.ts", within: "begin", becomes: "return Promise.resolve();" }],
   /** A new owner checks only members for near-cache entries, not the clients that the previous owner reported. */
-  ignoreClients: [{ file: "cache/near/introductions.ts", within: "known", becomes: "return [];" }],
+  ignoreClients: [{ file: "node/near/introductions.ts", within: "known", becomes: "return [];" }],
   /** A near-cache entry is stored although its invalidation arrived first. */
   keepOvertakenEntry: [
     {
@@ -41,20 +41,20 @@ export const readers = {
   /** A near-cache invalidation that was lost counts as acknowledged. */
   lostIsDropped: [
     {
-      file: "cache/near/reader-session.ts",
+      file: "node/near/reader-session.ts",
       code: "this.#hasFailed = true;",
       becomes: "this.#confirmed(notice);",
     },
   ],
   /** Near-cache entries stay valid beyond the owner's lease. */
   nearWithoutLease: [
-    { file: "cache/near/near-reader.ts", code: "nowMs < entry.source.leaseEndsAtMs", becomes: "true" },
+    { file: "node/near/near-reader.ts", code: "nowMs < entry.source.leaseEndsAtMs", becomes: "true" },
     { file: "library/thread/application/validity-table.ts", code: "leftMs > 0", becomes: "true" },
   ],
   /** An owner hands a partition over while other nodes have near-cache entries of it. */
   handBeforeReaders: [
-    { file: "cache/host/cache-host.ts", code: "await owned.readers?.dropped();", becomes: "" },
-    { file: "cache/partition/owned-partition.ts", code: "this.readers?.dropAll();", becomes: "" },
+    { file: "node/ownership/cache-host.ts", code: "await owned.readers?.dropped();", becomes: "" },
+    { file: "node/partition/owned-partition.ts", code: "this.readers?.dropAll();", becomes: "" },
   ],
   /** A node's thread acknowledges an invalidation, and tells its application's thread only afterwards. */
   ackBeforeInvalidating: [
@@ -83,7 +83,7 @@ export const readers = {
   /** A new owner doesn't notify watchers that they may have missed changes. */
   takeOverSilently: [
     {
-      file: "cache/watches/feeds.ts",
+      file: "node/watches/feeds.ts",
       code: "this.#publish([gapOf(owned)], ({ filter }) => filter.isLossless !== true);",
       becomes: "return;",
     },
@@ -91,11 +91,11 @@ export const readers = {
   /** Changes count as received by a watcher as soon as they are sent. */
   sentIsHeard: [
     {
-      file: "cache/watches/feed.ts",
+      file: "node/watches/feed.ts",
       code: "asked?.({ state, from: this.#from, changes: this.#page() });",
       becomes: "$& if (asked !== undefined) this.#take(this.#changes.length);",
     },
   ],
   /** Changes that overflow the owner's buffer are dropped without reporting a gap to the watcher. */
-  dropWithoutGap: [{ file: "cache/watches/feed.ts", code: "this.overflow(shared.change);", becomes: "" }],
+  dropWithoutGap: [{ file: "node/watches/feed.ts", code: "this.overflow(shared.change);", becomes: "" }],
 };

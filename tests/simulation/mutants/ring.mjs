@@ -90,15 +90,15 @@ export const ring = {
   resumeWithoutLease: [{ file: "ring/health/fencing.ts", within: "mayServe", becomes: "return true;" }],
   /** A node that was declared dead serves its old data after it rejoins. */
   serveStaleReplica: [
-    { file: "cache/host/cache-host.ts", code: 'how !== "handed"', becomes: "false" },
-    { file: "cache/host/cache-host.ts", code: "discard(owned?.data);", becomes: "" },
+    { file: "node/ownership/cache-host.ts", code: 'how !== "handed"', becomes: "false" },
+    { file: "node/ownership/cache-host.ts", code: "discard(owned?.data);", becomes: "" },
     {
-      file: "cache/partition/partitions.ts",
+      file: "node/partition/partitions.ts",
       code: "removed.close(error);",
       becomes: "Reflect.set(this, partition, removed); $&",
     },
     {
-      file: "cache/routing/router.ts",
+      file: "node/routing/router.ts",
       code: "this.ring.serves(partition) ? this.partitions.get(partition) : undefined",
       becomes:
         "this.ring.serves(partition) ? this.partitions.get(partition) : Reflect.get(this.partitions, partition)",
@@ -106,10 +106,10 @@ export const ring = {
   ],
   /** A batch is executed although the node has lost its lease. */
   batchWithoutLease: [
-    { file: "cache/routing/batch.ts", code: "ring.leaseLeftMs > 0", becomes: "true" },
-    { file: "cache/routing/batch.ts", code: "this.#router.ring.leaseLeftMs > 0", becomes: "true" },
+    { file: "node/routing/batch.ts", code: "ring.leaseLeftMs > 0", becomes: "true" },
+    { file: "node/routing/batch.ts", code: "this.#router.ring.leaseLeftMs > 0", becomes: "true" },
     {
-      file: "cache/routing/served-requests.ts",
+      file: "node/routing/served-requests.ts",
       code: "this.#attempt(i, nowMs < leaseEndsAtMs, wallMs, 0)",
       becomes: "this.#attempt(i, true, wallMs, 0)",
     },

@@ -8,12 +8,12 @@ export const transactions = {
   /** An owner declares writes visible that a slot lock still covers. */
   visibleUnderLock: [
     {
-      file: "cache/partition/owned-partition.ts",
+      file: "node/partition/owned-partition.ts",
       code: "this.locks.unlockedLsn",
       becomes: "this.#committedLsn",
     },
     {
-      file: "cache/partition/owned-partition.ts",
+      file: "node/partition/owned-partition.ts",
       code: "this.locks.isEmpty ? only : undefined",
       becomes: "only",
     },
@@ -21,7 +21,7 @@ export const transactions = {
   /** An operation without a token ignores slot locks. */
   bypassSlotLock: [
     {
-      file: "cache/partition/slot-locks.ts",
+      file: "node/partition/slot-locks.ts",
       code: "slots.some((slot) => this.isLocked(slot)) && this.#want(slots)",
       becomes: "false",
     },
@@ -36,20 +36,20 @@ export const transactions = {
   ],
   /** A transaction whose writes depend on its reads continues after losing a lock. */
   ignoreLostLock: [
-    { file: "cache/transactions/transaction.ts", code: "this.#isResumable && hasWritten", becomes: "true" },
+    { file: "node/transactions/transaction.ts", code: "this.#isResumable && hasWritten", becomes: "true" },
   ],
   /** A transaction restarts without undoing its writes. */
   restartWithoutRollback: [
-    { file: "cache/transactions/transaction.ts", within: "#rollBack", becomes: "return true;" },
+    { file: "node/transactions/transaction.ts", within: "#rollBack", becomes: "return true;" },
   ],
   /** A long script replies before its writes have been replicated. */
   commitWithoutWaiting: [
     {
-      file: "cache/partition/owned-partition.ts",
+      file: "node/partition/owned-partition.ts",
       code: "(options.flags & TokenFlag.commit) !== 0",
       becomes: "false",
     },
   ],
   /** A partition is handed over while slots are locked. */
-  sealWhileLocked: [{ file: "cache/host/cache-host.ts", within: "drain", becomes: "return undefined;" }],
+  sealWhileLocked: [{ file: "node/ownership/cache-host.ts", within: "drain", becomes: "return undefined;" }],
 };

@@ -1,7 +1,8 @@
 /** Executes one request on a node and returns the result as plain values. */
-import type { CacheService } from "../../../src/cache/cache-service.ts";
-import type { Request } from "../../../src/cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../../src/cache/keyspace/result.ts";
+
+import type { Request } from "../../../src/engine/keyspace/operation.ts";
+import { isFailure, type Result } from "../../../src/engine/keyspace/result.ts";
+import type { CacheService } from "../../../src/node/cache-service.ts";
 import { Span } from "../../../src/storage/span.ts";
 import type { Via } from "../../../src/telemetry/metrics/operations.ts";
 

@@ -1,5 +1,5 @@
 /** Finds leaked fragments. They belong to no collection, so they would never be read or removed. */
-import { dropFragments } from "../../../src/cache/keyspace/fragments.ts";
+import { dropFragments } from "../../../src/engine/keyspace/fragments.ts";
 import { isLarge } from "../../../src/storage/extension.ts";
 import { PartitionStore } from "../../../src/storage/partition-store.ts";
 import { keyOf } from "../../../src/storage/span.ts";

@@ -3,20 +3,29 @@
  * identical.
  */
 import { expect } from "vitest";
-import { decodeEffects, encodeEffects } from "../../../src/cache/keyspace/effects.ts";
-import { Keyspace } from "../../../src/cache/keyspace/keyspace.ts";
+import { decodeEffects, encodeEffects } from "../../../src/engine/keyspace/effects.ts";
+import { Keyspace } from "../../../src/engine/keyspace/keyspace.ts";
 import {
   atomicBatchOf,
   Code,
   type Operation,
   type OperationArguments,
   operation,
-} from "../../../src/cache/keyspace/operation.ts";
-import { decodeResult, putResult, type Result, resultSizeBytes } from "../../../src/cache/keyspace/result.ts";
-import { decodeOperations, operationsSizeBytes, putOperations } from "../../../src/cache/operations/codec.ts";
-import { execute } from "../../../src/cache/operations/execute.ts";
-import type { Partition } from "../../../src/cache/partition/partition.ts";
-import { applyEffects, isApplicable } from "../../../src/cache/sync/apply.ts";
+} from "../../../src/engine/keyspace/operation.ts";
+import {
+  decodeResult,
+  putResult,
+  type Result,
+  resultSizeBytes,
+} from "../../../src/engine/keyspace/result.ts";
+import {
+  decodeOperations,
+  operationsSizeBytes,
+  putOperations,
+} from "../../../src/engine/operations/codec.ts";
+import { execute } from "../../../src/engine/operations/execute.ts";
+import type { Partition } from "../../../src/node/partition/partition.ts";
+import { applyEffects, isApplicable } from "../../../src/node/replication/apply.ts";
 import { Span } from "../../../src/storage/span.ts";
 import { type Plain, plain } from "./ask.ts";
 import { testStores } from "./stores.ts";

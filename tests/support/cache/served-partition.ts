@@ -1,11 +1,11 @@
 /** One partition that node `a` owns, behind its router. */
 
-import { DedupRecords } from "../../../src/cache/partition/deduplication.ts";
-import { OwnedPartition } from "../../../src/cache/partition/owned-partition.ts";
-import { Partitions } from "../../../src/cache/partition/partitions.ts";
-import type { ReplicaLink } from "../../../src/cache/replication/replica-link.ts";
-import { ReplicaStream } from "../../../src/cache/replication/replica-stream.ts";
-import { Router } from "../../../src/cache/routing/router.ts";
+import { DedupRecords } from "../../../src/node/partition/deduplication.ts";
+import { ReplicaStream } from "../../../src/node/partition/followers/replica-stream.ts";
+import { OwnedPartition } from "../../../src/node/partition/owned-partition.ts";
+import { Partitions } from "../../../src/node/partition/partitions.ts";
+import type { ReplicaLink } from "../../../src/node/replication/replica-link.ts";
+import { Router } from "../../../src/node/routing/router.ts";
 import type { Ring } from "../../../src/ring/ring.ts";
 import { ManualRuntime } from "../manual-runtime.ts";
 import { a, b } from "../ring/owner.ts";

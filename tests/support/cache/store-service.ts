@@ -3,14 +3,14 @@
 import { createHash } from "node:crypto";
 import { RingcacheError } from "../../../src/base/errors.ts";
 import type { Runtime } from "../../../src/base/runtime.ts";
-import type { CacheService, LookedUp } from "../../../src/cache/cache-service.ts";
-import { encodeChunk } from "../../../src/cache/exports/chunk.ts";
-import { Keyspace } from "../../../src/cache/keyspace/keyspace.ts";
-import type { Request } from "../../../src/cache/keyspace/operation.ts";
-import { execute } from "../../../src/cache/operations/execute.ts";
-import type { WireAncestor } from "../../../src/cache/partition/ancestry-wire.ts";
-import type { Done } from "../../../src/cache/protocol/answers.ts";
-import type { NamespaceReport } from "../../../src/cache/reports/namespace-report.ts";
+import { Keyspace } from "../../../src/engine/keyspace/keyspace.ts";
+import type { Request } from "../../../src/engine/keyspace/operation.ts";
+import { execute } from "../../../src/engine/operations/execute.ts";
+import { encodeChunk } from "../../../src/node/backup/chunk.ts";
+import type { CacheService, LookedUp } from "../../../src/node/cache-service.ts";
+import type { WireAncestor } from "../../../src/node/partition/ancestry-wire.ts";
+import type { Done } from "../../../src/node/protocol/answers.ts";
+import type { NamespaceReport } from "../../../src/reports/namespace-report.ts";
 import type {
   ClusterReport,
   ClusterState,
@@ -18,8 +18,8 @@ import type {
   OwnerReport,
   StatsReport,
   StatusReport,
-} from "../../../src/cache/reports/report.ts";
-import type { SlowLogReport } from "../../../src/cache/reports/slow-log-report.ts";
+} from "../../../src/reports/report.ts";
+import type { SlowLogReport } from "../../../src/reports/slow-log-report.ts";
 import { testStores } from "./stores.ts";
 
 export class StoreService implements CacheService {

@@ -1,7 +1,7 @@
 /** Stores without a limit, for tests that are about something else. */
 
 import { systemRuntime } from "../../../src/base/runtime.ts";
-import { Stores } from "../../../src/cache/partition/stores.ts";
+import { Stores } from "../../../src/node/partition/stores.ts";
 import type { PartitionStore } from "../../../src/storage/partition-store.ts";
 
 export function testStores(): Stores {

@@ -6,8 +6,8 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect } from "vitest";
-import type { StatusReport } from "../../../src/cache/reports/report.ts";
 import { defaultNodeConfig } from "../../../src/config/config.ts";
+import type { StatusReport } from "../../../src/reports/report.ts";
 import {
   checkLinearizability,
   describeOperation,

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import type { StatsReport, StatusReport } from "../../../src/cache/reports/report.ts";
+import type { StatsReport, StatusReport } from "../../../src/reports/report.ts";
 import { HttpClient } from "../clients/http-client.ts";
 
 const program = fileURLToPath(new URL("../../../dist/cli/main.js", import.meta.url));

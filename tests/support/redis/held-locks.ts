@@ -1,6 +1,6 @@
-import type { Request } from "../../../src/cache/keyspace/operation.ts";
-import type { CacheNode } from "../../../src/cache/node.ts";
-import { LockScope } from "../../../src/cache/transactions/lock-scope.ts";
+import type { Request } from "../../../src/engine/keyspace/operation.ts";
+import type { CacheNode } from "../../../src/node/node.ts";
+import { LockScope } from "../../../src/node/transactions/lock-scope.ts";
 import { type Plain, plain } from "../cache/ask.ts";
 
 export interface HeldLocks {

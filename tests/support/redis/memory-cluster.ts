@@ -2,8 +2,6 @@
 
 import { Redis } from "ioredis";
 import { systemRuntime as runtime } from "../../../src/base/runtime.ts";
-import { CacheNode } from "../../../src/cache/node.ts";
-import { ServiceSlot } from "../../../src/cache/service-slot.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../../src/config/config.ts";
 import { type About, thisRelease } from "../../../src/config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
@@ -11,6 +9,8 @@ import { Cache } from "../../../src/library/cache.ts";
 import { Codec } from "../../../src/library/encoding/codec.ts";
 import { DirectNode } from "../../../src/library/node/direct-node.ts";
 import { Host } from "../../../src/library/requests/host.ts";
+import { CacheNode } from "../../../src/node/node.ts";
+import { ServiceSlot } from "../../../src/node/service-slot.ts";
 import { MemoryTransport } from "../../../src/peers/memory-transport.ts";
 import { type RedisServer, startRedis } from "../../../src/redis/server/server.ts";
 import { silentLog as log } from "../../../src/telemetry/log.ts";

@@ -2,9 +2,9 @@
 import { connect, type Socket } from "node:net";
 import { afterEach } from "vitest";
 import { systemRuntime as runtime } from "../../../src/base/runtime.ts";
-import { CacheNode } from "../../../src/cache/node.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
+import { CacheNode } from "../../../src/node/node.ts";
 import { MemoryTransport } from "../../../src/peers/memory-transport.ts";
 import { type RedisServer, startRedis } from "../../../src/redis/server/server.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";

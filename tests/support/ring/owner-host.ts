@@ -1,5 +1,5 @@
-import { UndoMemory } from "../../../src/cache/keyspace/undo-log.ts";
-import type { OwnerHost } from "../../../src/cache/partition/owned-partition.ts";
+import { UndoMemory } from "../../../src/engine/keyspace/undo-log.ts";
+import type { OwnerHost } from "../../../src/node/partition/owned-partition.ts";
 
 /** A node without limits. */
 export function testHost(nodeId: string, overrides: Partial<OwnerHost> = {}): OwnerHost {

@@ -1,10 +1,10 @@
 /** The application's operations that its node's thread has not answered yet. */
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
-import type { Request } from "../../../cache/keyspace/operation.ts";
-import type { Result } from "../../../cache/keyspace/result.ts";
-import { mayChange } from "../../../cache/operations/execute.ts";
-import type { Done } from "../../../cache/protocol/answers.ts";
+import type { Request } from "../../../engine/keyspace/operation.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
+import { mayChange } from "../../../engine/operations/execute.ts";
+import type { Done } from "../../../node/protocol/answers.ts";
 import type { OpenSpan } from "../../../telemetry/tracing.ts";
 import type { SpanRecord } from "../shared/messages.ts";
 import {

@@ -2,14 +2,14 @@
 
 import type { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, type Timer, untilNext } from "../../../base/runtime.ts";
-import { atomicBatchCode, type Request } from "../../../cache/keyspace/operation.ts";
-import { isWindowUpdate } from "../../../cache/operations/windows.ts";
-import type { Done } from "../../../cache/protocol/answers.ts";
-import type { StatusReport } from "../../../cache/reports/report.ts";
-import { OperationTraces } from "../../../cache/routing/traces.ts";
-import type { Filter } from "../../../cache/watches/change.ts";
 import type { NodeConfig } from "../../../config/config.ts";
 import { Feature, supports } from "../../../config/features.ts";
+import { atomicBatchCode, type Request } from "../../../engine/keyspace/operation.ts";
+import { isWindowUpdate } from "../../../engine/operations/windows.ts";
+import type { Done } from "../../../node/protocol/answers.ts";
+import { OperationTraces } from "../../../node/routing/traces.ts";
+import type { Filter } from "../../../node/watches/change.ts";
+import type { StatusReport } from "../../../reports/report.ts";
 import { partitionOf, slotOf } from "../../../ring/partition-map/slots.ts";
 import type { Log } from "../../../telemetry/log.ts";
 import { Namespaces } from "../../../telemetry/metrics/namespaces.ts";

@@ -1,11 +1,11 @@
 /** Tracks near-cache entries for a node on its own thread, through the `ValidityTable`. */
 import type { Runtime } from "../../../base/runtime.ts";
-import type { Request } from "../../../cache/keyspace/operation.ts";
-import { selectorsOf } from "../../../cache/keyspace/selectors.ts";
-import { hashInPlace } from "../../../cache/near/near-wire.ts";
-import { changesValue } from "../../../cache/operations/execute.ts";
-import { hitReportEveryMs } from "../../../cache/protocol/leases.ts";
-import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";
+import type { Request } from "../../../engine/keyspace/operation.ts";
+import { selectorsOf } from "../../../engine/keyspace/selectors.ts";
+import { changesValue } from "../../../engine/operations/execute.ts";
+import { hashInPlace } from "../../../node/near/near-wire.ts";
+import { hitReportEveryMs } from "../../../node/protocol/leases.ts";
+import { hashOf, libraryCaller } from "../../../node/routing/key-order.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import type { ReuseCounts } from "../../near/near-admission.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "../../near/near-tracker.ts";

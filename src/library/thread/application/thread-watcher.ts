@@ -1,5 +1,5 @@
 /** A watch whose `Watcher` is on the node's thread. If that thread is replaced, the new watcher begins with a gap. */
-import type { Change, Filter } from "../../../cache/watches/change.ts";
+import type { Change, Filter } from "../../../node/watches/change.ts";
 import type { KeyWatcher } from "../../node/node-handle.ts";
 import { ignoreClosedError, type ThreadLink } from "./thread-link.ts";
 

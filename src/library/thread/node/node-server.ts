@@ -2,8 +2,8 @@
 
 import { RingcacheError } from "../../../base/errors.ts";
 import { type Runtime, settledWithin } from "../../../base/runtime.ts";
-import type { Change, Filter } from "../../../cache/watches/change.ts";
-import type { Watcher } from "../../../cache/watches/watcher.ts";
+import type { Change, Filter } from "../../../node/watches/change.ts";
+import type { Watcher } from "../../../node/watches/watcher.ts";
 import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { DirectNode } from "../../node/direct-node.ts";

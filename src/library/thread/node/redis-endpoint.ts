@@ -1,7 +1,7 @@
 /** The Redis server of `sharedCache({ redis: true })`, on the node's thread. Answers LOADING until the join. */
 import { rewordFor } from "../../../base/option-names.ts";
 import { systemRuntime } from "../../../base/runtime.ts";
-import { NodeSlot } from "../../../cache/node-slot.ts";
+import { NodeSlot } from "../../../node/node-slot.ts";
 import { startRedisEndpoint } from "../../../redis/server/endpoint.ts";
 import type { RedisServer } from "../../../redis/server/server.ts";
 import { loggerOf } from "../../../ring/member-options.ts";

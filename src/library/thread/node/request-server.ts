@@ -1,14 +1,14 @@
 /** Executes the application's operations on the node's thread, and stamps the values that it may cache. */
 import { RingcacheError } from "../../../base/errors.ts";
 import type { Runtime } from "../../../base/runtime.ts";
-import { Code, type Operation, type Request } from "../../../cache/keyspace/operation.ts";
-import type { Result } from "../../../cache/keyspace/result.ts";
-import type { NearReader, Source } from "../../../cache/near/near-reader.ts";
-import { changesValue } from "../../../cache/operations/execute.ts";
-import { withStamp } from "../../../cache/operations/types/entries.ts";
-import { hasReader, withFound, withReader } from "../../../cache/operations/types/loads.ts";
-import type { Done } from "../../../cache/protocol/answers.ts";
-import { InFlight } from "../../../cache/routing/in-flight.ts";
+import { Code, type Operation, type Request } from "../../../engine/keyspace/operation.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
+import { changesValue } from "../../../engine/operations/execute.ts";
+import { withStamp } from "../../../engine/operations/types/entries.ts";
+import { hasReader, withFound, withReader } from "../../../engine/operations/types/loads.ts";
+import type { NearReader, Source } from "../../../node/near/near-reader.ts";
+import type { Done } from "../../../node/protocol/answers.ts";
+import { InFlight } from "../../../node/routing/in-flight.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
 import type { FromNode, Usage } from "../shared/messages.ts";
 import { RequestReader, type SentRequest, writeResult } from "../shared/operations-wire.ts";

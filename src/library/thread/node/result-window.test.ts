@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../../base/runtime.ts";
-import { atomicBatchOf, Code, ofKey, type Request } from "../../../cache/keyspace/operation.ts";
-import { mayChange } from "../../../cache/operations/execute.ts";
+import { atomicBatchOf, Code, ofKey, type Request } from "../../../engine/keyspace/operation.ts";
+import { mayChange } from "../../../engine/operations/execute.ts";
 import { spanOf } from "../../../storage/span.ts";
 import { type Attempt, ResultWindow, unreadBytesMax } from "./result-window.ts";
 

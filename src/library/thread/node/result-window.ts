@@ -5,12 +5,12 @@
  */
 import { Queue } from "../../../base/queue.ts";
 import type { Runtime } from "../../../base/runtime.ts";
-import { atomicBatchCode, Code, type Request } from "../../../cache/keyspace/operation.ts";
-import { type Result, resultSizeBytes } from "../../../cache/keyspace/result.ts";
-import { changesValue } from "../../../cache/operations/execute.ts";
-import { Status } from "../../../cache/operations/types/load-completion.ts";
-import { isLoaded } from "../../../cache/operations/types/loads.ts";
-import { hashOf, libraryCaller } from "../../../cache/routing/key-order.ts";
+import { atomicBatchCode, Code, type Request } from "../../../engine/keyspace/operation.ts";
+import { type Result, resultSizeBytes } from "../../../engine/keyspace/result.ts";
+import { changesValue } from "../../../engine/operations/execute.ts";
+import { Status } from "../../../engine/operations/types/load-completion.ts";
+import { isLoaded } from "../../../engine/operations/types/loads.ts";
+import { hashOf, libraryCaller } from "../../../node/routing/key-order.ts";
 import type { SentRequest } from "../shared/operations-wire.ts";
 
 export const unreadBytesMax: number = 16 * 1024 * 1024;

@@ -1,7 +1,7 @@
 /** Writes the node's invalidations and leases to the shared memory. See `validity-layout.ts`. */
 import type { Runtime } from "../../../base/runtime.ts";
-import type { EntryValidity, NearReader, Source, ValidityObserver } from "../../../cache/near/near-reader.ts";
-import { trackedBucketsMax } from "../../../cache/near/near-wire.ts";
+import type { EntryValidity, NearReader, Source, ValidityObserver } from "../../../node/near/near-reader.ts";
+import { trackedBucketsMax } from "../../../node/near/near-wire.ts";
 import {
   bucketsAt,
   generationAt,

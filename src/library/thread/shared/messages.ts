@@ -3,8 +3,8 @@
  * everything else as objects, all through one port and therefore in one order.
  */
 
-import type { StatusReport } from "../../../cache/reports/report.ts";
-import type { Change, Filter } from "../../../cache/watches/change.ts";
+import type { Change, Filter } from "../../../node/watches/change.ts";
+import type { StatusReport } from "../../../reports/report.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { NamespaceReading } from "../../../telemetry/metrics/snapshot.ts";

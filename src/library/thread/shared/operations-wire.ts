@@ -17,14 +17,14 @@ import {
   type Code,
   type Operation,
   type Request,
-} from "../../../cache/keyspace/operation.ts";
+} from "../../../engine/keyspace/operation.ts";
 import {
   type Failure,
   putResult,
   type Result,
   ResultReader,
   resultSizeBytes,
-} from "../../../cache/keyspace/result.ts";
+} from "../../../engine/keyspace/result.ts";
 import { copyBytes, Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Kind } from "../../../telemetry/metrics/operations.ts";
 import type { ThreadOutbox } from "./outbox.ts";

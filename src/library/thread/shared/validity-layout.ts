@@ -6,7 +6,7 @@
  * Each bucket and each partition has a generation, which every invalidation advances. A value arrives with a stamp of
  * both generations, and is valid while they are unchanged and its partition's lease lasts.
  */
-import { trackedBucketsMax } from "../../../cache/near/near-wire.ts";
+import { trackedBucketsMax } from "../../../node/near/near-wire.ts";
 
 export type Stamp = readonly [
   bucket: number,

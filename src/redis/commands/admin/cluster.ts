@@ -1,6 +1,6 @@
 /** The CLUSTER commands, which cluster-aware clients use to find the owners of keys. */
 
-import { keySizeBytesMax } from "../../../cache/keyspace/limits.ts";
+import { keySizeBytesMax } from "../../../engine/keyspace/limits.ts";
 import { livingMembers } from "../../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotCount, slotOf, slotRange } from "../../../ring/partition-map/slots.ts";
 import {

@@ -1,11 +1,11 @@
 /** Parses the arguments of CONFIG SET, with Redis's names, units and errors. */
 import type { Reword } from "../../../base/option-names.ts";
-import { redisLogLevels, type Settings } from "../../../cache/runtime-config.ts";
 import { maxMemoryBytesMin } from "../../../config/config.ts";
+import { redisLogLevels, type Settings } from "../../../node/runtime-config.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { textOf } from "../../execution/arguments.ts";
+import { normalized } from "../../pubsub/notifications.ts";
 import { syntaxError } from "../../resp/numbers.ts";
-import { normalized } from "../pubsub/notifications.ts";
 
 /** Bounded because SLOWLOG GET writes all entries in one tick. */
 const slowLogEntriesMax = 10_000;

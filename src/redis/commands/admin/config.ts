@@ -9,8 +9,8 @@ import { portOf } from "../../execution/context.ts";
 import { hasDatabases } from "../../execution/database.ts";
 import { onceJoined } from "../../execution/once-joined.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
+import { normalized } from "../../pubsub/notifications.ts";
 import { longPattern } from "../../resp/numbers.ts";
-import { normalized } from "../pubsub/notifications.ts";
 import { settingsOf } from "./config-settings.ts";
 import { policyNames, resetStatistics } from "./info.ts";
 

@@ -5,9 +5,9 @@ import type { EvictionPolicy } from "../../../config/config.ts";
 import { nodeIdOf } from "../../cluster/cluster-map.ts";
 import { portOf } from "../../execution/context.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
+import { hubOf } from "../../pubsub/hub.ts";
 import { redisVersion } from "../../registry/version.ts";
 import { scriptingOf } from "../../scripting/scripting.ts";
-import { hubOf } from "../pubsub/hub.ts";
 
 /** Redis's closest equivalents. Like LFU, S3-FIFO keeps what is used most often. */
 export const policyNames: Readonly<Record<EvictionPolicy, string>> = {

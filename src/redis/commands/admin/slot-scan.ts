@@ -4,8 +4,8 @@
  */
 
 import { RingcacheError } from "../../../base/errors.ts";
-import { atomicBatchOf } from "../../../cache/keyspace/operation.ts";
-import { scanOf } from "../../../cache/operations/databases.ts";
+import { atomicBatchOf } from "../../../engine/keyspace/operation.ts";
+import { scanOf } from "../../../engine/operations/databases.ts";
 import { partitionOf, slotOf } from "../../../ring/partition-map/slots.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import type { Span } from "../../../storage/span.ts";

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts";
 import { systemRuntime } from "../../../base/runtime.ts";
-import { setOf } from "../../../cache/keyspace/operation.ts";
+import { setOf } from "../../../engine/keyspace/operation.ts";
 import { createCache, Embedded } from "../../../index.ts";
 import { PeerKind } from "../../../ring/rpc/calls.ts";
 import { Via } from "../../../telemetry/metrics/operations.ts";

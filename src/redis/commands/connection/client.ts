@@ -5,7 +5,7 @@ import { switchOf, textOf } from "../../execution/arguments.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import type { Session } from "../../execution/session.ts";
-import { hubOf } from "../pubsub/hub.ts";
+import { hubOf } from "../../pubsub/hub.ts";
 import { watchedBy } from "../transactions/transactions.ts";
 
 const nameLengthMax = 1_024;

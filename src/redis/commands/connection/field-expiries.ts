@@ -1,8 +1,8 @@
 /** Finds out when a tracked hash loses a field. That is not a write, so no owner reports it. */
 import type { Timer } from "../../../base/runtime.ts";
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { nearest } from "../../../cache/operations/types/field-expiry.ts";
 import { Feature, supports } from "../../../config/features.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
+import { nearest } from "../../../engine/operations/types/field-expiry.ts";
 import type { RedisContext } from "../../execution/session.ts";
 
 /** Timers can't be much longer. A hash whose fields expire later is invalidated early. */

@@ -8,8 +8,8 @@
 import { messageOf } from "../../../base/errors.ts";
 import { Queue } from "../../../base/queue.ts";
 import type { Timer } from "../../../base/runtime.ts";
-import { ChangeKind } from "../../../cache/watches/change.ts";
-import type { Watcher } from "../../../cache/watches/watcher.ts";
+import { ChangeKind } from "../../../node/watches/change.ts";
+import type { Watcher } from "../../../node/watches/watcher.ts";
 import { clientKey, databaseOf } from "../../../storage/databases.ts";
 import type {
   KeyTracking,

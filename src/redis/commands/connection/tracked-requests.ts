@@ -1,5 +1,5 @@
 /** Decides what a tracking client's request means for the keys that it names. */
-import { isKnownScript } from "../../../cache/operations/scripts/scripts.ts";
+import { isKnownScript } from "../../../engine/operations/scripts/scripts.ts";
 import type { Queued, TrackedCall, Tracking } from "../../execution/session.ts";
 import { wordOf } from "../../resp/numbers.ts";
 import { shaOf } from "../../scripting/script-cache.ts";

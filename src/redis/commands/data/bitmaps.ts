@@ -1,14 +1,15 @@
 /** Commands on the bits of strings. */
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
+
+import { Feature } from "../../../config/features.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
 import {
   Action,
   encodeAccess,
   type FieldAccess,
   Overflow,
-} from "../../../cache/operations/bitmaps/bit-fields.ts";
-import { Logic } from "../../../cache/operations/bitmaps/bit-logic.ts";
-import { BitFlag } from "../../../cache/operations/bitmaps/bit-ranges.ts";
-import { Feature } from "../../../config/features.ts";
+} from "../../../engine/operations/bitmaps/bit-fields.ts";
+import { Logic } from "../../../engine/operations/bitmaps/bit-logic.ts";
+import { BitFlag } from "../../../engine/operations/bitmaps/bit-ranges.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { requiring } from "../../execution/feature-level.ts";

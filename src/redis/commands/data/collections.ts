@@ -1,9 +1,9 @@
 /** Argument parsing and reply writing shared by the hash, set, sorted set and list commands. */
-import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
-import { noBytes } from "../../../cache/keyspace/limits.ts";
-import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { countOf, offsetsOf, PackedCursor } from "../../../cache/keyspace/packed.ts";
-import type { Result } from "../../../cache/keyspace/result.ts";
+import { inRedisOrder } from "../../../engine/keyspace/integer-sets.ts";
+import { noBytes } from "../../../engine/keyspace/limits.ts";
+import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { countOf, offsetsOf, PackedCursor } from "../../../engine/keyspace/packed.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";

@@ -1,10 +1,10 @@
 /** Commands that combine sets or sorted sets: as one operation if they are small and in one partition, otherwise in chunks. */
 
-import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { countOf, PackedCursor } from "../../../cache/keyspace/packed.ts";
-import type { Result } from "../../../cache/keyspace/result.ts";
-import { aggregateFlag, storeEventOf } from "../../../cache/operations/types/combining.ts";
+import { inRedisOrder } from "../../../engine/keyspace/integer-sets.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
+import { countOf, PackedCursor } from "../../../engine/keyspace/packed.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
+import { aggregateFlag, storeEventOf } from "../../../engine/operations/types/combining.ts";
 import { Type } from "../../../storage/extension.ts";
 import type { Span } from "../../../storage/span.ts";
 import type { Call, Handler } from "../../execution/call.ts";

@@ -1,7 +1,7 @@
 /** DUMP and RESTORE. The payload is in ringcache's own format, which Redis can't read. */
 
-import { Code, ofKey, operation } from "../../../cache/keyspace/operation.ts";
-import { replaces } from "../../../cache/operations/types/keys.ts";
+import { Code, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import { replaces } from "../../../engine/operations/types/keys.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { type Planner, planOfOne } from "../../execution/reply-plan.ts";

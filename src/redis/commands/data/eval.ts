@@ -1,8 +1,8 @@
 /** Decides how EVAL and its variants run a script: as native code, as one operation at the owner, or under slot locks. */
 
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { isOverLimit, isOverScriptLimit, type Result } from "../../../cache/keyspace/result.ts";
-import { isKnownScript, publishing, selecting } from "../../../cache/operations/scripts/scripts.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
+import { isOverLimit, isOverScriptLimit, type Result } from "../../../engine/keyspace/result.ts";
+import { isKnownScript, publishing, selecting } from "../../../engine/operations/scripts/scripts.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Span } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
@@ -14,6 +14,8 @@ import { executePlan, planOfOne } from "../../execution/reply-plan.ts";
 import type { RedisContext, Session } from "../../execution/session.ts";
 import { writeResult } from "../../execution/write-result.ts";
 import { hasWebAssembly } from "../../lua/module.ts";
+import { hubOf } from "../../pubsub/hub.ts";
+import { publishOnCommit } from "../../pubsub/transaction-messages.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { notAnInteger, numberOf, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
@@ -21,8 +23,6 @@ import { isLongRunning, scriptOperation } from "../../scripting/at-owner.ts";
 import { type Evaluation, writeScriptReply } from "../../scripting/evaluation.ts";
 import { shaOf } from "../../scripting/script-cache.ts";
 import { type Scripting, scriptingOf } from "../../scripting/scripting.ts";
-import { hubOf } from "../pubsub/hub.ts";
-import { publishOnCommit } from "../pubsub/transaction-messages.ts";
 
 const noScript = "NOSCRIPT No matching script. Please use EVAL.";
 const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot";

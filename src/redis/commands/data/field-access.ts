@@ -1,9 +1,10 @@
 /** HGETDEL, HGETEX and HSETEX, as in Redis 8. */
-import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import type { Result } from "../../../cache/keyspace/result.ts";
-import { FieldFlag, meetsCondition } from "../../../cache/operations/types/field-access.ts";
-import { persists } from "../../../cache/operations/types/field-expiry.ts";
+
 import { Feature } from "../../../config/features.ts";
+import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
+import { FieldFlag, meetsCondition } from "../../../engine/operations/types/field-access.ts";
+import { persists } from "../../../engine/operations/types/field-expiry.ts";
 import { Type } from "../../../storage/extension.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { requiring } from "../../execution/feature-level.ts";
@@ -26,7 +27,7 @@ const fieldsMax = 2 ** 31 - 1;
 /** The options of HGETEX or HSETEX, in any order. */
 class Options {
   fields: readonly Buffer[] | undefined;
-  /** Encoded as in `cache/keyspace/expiry.ts`; 0 for PERSIST or KEEPTTL. */
+  /** Encoded as in `engine/keyspace/expiry.ts`; 0 for PERSIST or KEEPTTL. */
   expiry: number | undefined;
   condition = 0;
   readonly #command: "hgetex" | "hsetex";

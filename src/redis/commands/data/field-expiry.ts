@@ -1,8 +1,8 @@
 /** HEXPIRE and related commands: expiry of hash fields, as in Redis 7.4. */
 
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { persists } from "../../../cache/operations/types/field-expiry.ts";
-import { asTime, ExpireFlag } from "../../../cache/operations/types/keys.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
+import { persists } from "../../../engine/operations/types/field-expiry.ts";
+import { asTime, ExpireFlag } from "../../../engine/operations/types/keys.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
@@ -42,7 +42,7 @@ export function fieldsAt(
 
 export type TimeForm = readonly [unitMs: 1 | 1_000, isFromNow: boolean];
 
-/** Returns the expiry, encoded as in `cache/keyspace/expiry.ts`, or an error message. */
+/** Returns the expiry, encoded as in `engine/keyspace/expiry.ts`, or an error message. */
 export function fieldExpiryOf(
   command: string,
   given: Buffer,

@@ -1,7 +1,7 @@
 /** Commands on hashes. */
 
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { onlyIfNewField } from "../../../cache/operations/types/hashes.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
+import { onlyIfNewField } from "../../../engine/operations/types/hashes.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

@@ -1,14 +1,15 @@
 /** Commands on HyperLogLogs. Elements are hashed at the client's node, so only register updates travel to the owner. */
-import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
+
+import { Feature } from "../../../config/features.ts";
+import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
 import {
   applyUpdates,
   estimate,
   registerCount,
   updatesFor,
   updatesOf,
-} from "../../../cache/operations/hyperloglog/registers.ts";
-import { Union } from "../../../cache/operations/hyperloglog/sketches.ts";
-import { Feature } from "../../../config/features.ts";
+} from "../../../engine/operations/hyperloglog/registers.ts";
+import { Union } from "../../../engine/operations/hyperloglog/sketches.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

@@ -1,9 +1,9 @@
 /** Commands on keys of any type. */
 
-import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
-import type { Result, Word } from "../../../cache/keyspace/result.ts";
-import { asTime, ExpireFlag } from "../../../cache/operations/types/keys.ts";
 import { Feature, supports } from "../../../config/features.ts";
+import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import type { Result, Word } from "../../../engine/keyspace/result.ts";
+import { asTime, ExpireFlag } from "../../../engine/operations/types/keys.ts";
 import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Type, typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";

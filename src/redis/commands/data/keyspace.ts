@@ -1,8 +1,9 @@
 /** Commands on the whole keyspace. They visit every partition, local or remote. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
-import type { Operation } from "../../../cache/keyspace/operation.ts";
-import { detached, type Result } from "../../../cache/keyspace/result.ts";
+import { Feature, supports } from "../../../config/features.ts";
+import type { Operation } from "../../../engine/keyspace/operation.ts";
+import { detached, type Result } from "../../../engine/keyspace/result.ts";
 import {
   clearAll,
   clearOf,
@@ -10,8 +11,7 @@ import {
   scanOf,
   sizeOf,
   withoutUnrestorable,
-} from "../../../cache/operations/databases.ts";
-import { Feature, supports } from "../../../config/features.ts";
+} from "../../../engine/operations/databases.ts";
 import { patternSizeBytesMax } from "../../../input/glob.ts";
 import { clientAddress } from "../../../net/addresses.ts";
 import { slotCount } from "../../../ring/partition-map/slots.ts";

@@ -1,9 +1,9 @@
 /** For release 0.1.0, which has only strings and fewer operations: other ways to execute some commands. */
-import { fromNow } from "../../../cache/keyspace/expiry.ts";
-import { Code, type Operation, ofKey, operation, setOf } from "../../../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
-import { encodingOfValue } from "../../../cache/operations/types/scan-members.ts";
-import { SetFlag } from "../../../cache/operations/types/strings.ts";
+import { fromNow } from "../../../engine/keyspace/expiry.ts";
+import { Code, type Operation, ofKey, operation, setOf } from "../../../engine/keyspace/operation.ts";
+import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
+import { encodingOfValue } from "../../../engine/operations/types/scan-members.ts";
+import { SetFlag } from "../../../engine/operations/types/strings.ts";
 import { cursorEnd } from "../../../storage/key-index.ts";
 import { Span } from "../../../storage/span.ts";
 import { forEachKey } from "../../execution/operation-list.ts";

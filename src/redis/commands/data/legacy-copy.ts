@@ -5,12 +5,12 @@
  */
 
 import type { RingcacheError } from "../../../base/errors.ts";
-import { fromNow } from "../../../cache/keyspace/expiry.ts";
-import { noBytes } from "../../../cache/keyspace/limits.ts";
-import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
-import { onlyIfNew } from "../../../cache/operations/types/keys.ts";
-import { additionOf } from "../../../cache/operations/types/staging.ts";
+import { fromNow } from "../../../engine/keyspace/expiry.ts";
+import { noBytes } from "../../../engine/keyspace/limits.ts";
+import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
+import { onlyIfNew } from "../../../engine/operations/types/keys.ts";
+import { additionOf } from "../../../engine/operations/types/staging.ts";
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";

@@ -1,9 +1,9 @@
 /** Commands on lists. Blocking commands are not supported. */
 
-import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { PackedCursor } from "../../../cache/keyspace/packed.ts";
-import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
-import { ListFlag } from "../../../cache/operations/types/lists.ts";
+import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { PackedCursor } from "../../../engine/keyspace/packed.ts";
+import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
+import { ListFlag } from "../../../engine/operations/types/lists.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerMin, integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";

@@ -1,10 +1,10 @@
 /** MGET as separate GETs of a batch, which take one message to each node that owns some of the keys. */
-import { batchOperationsMax } from "../../../cache/keyspace/limits.ts";
-import { Code } from "../../../cache/keyspace/operation.ts";
-import { detached, type Result } from "../../../cache/keyspace/result.ts";
-import type { Listener } from "../../../cache/protocol/answers.ts";
-import type { Batch } from "../../../cache/routing/batch.ts";
-import { unordered } from "../../../cache/routing/key-order.ts";
+import { batchOperationsMax } from "../../../engine/keyspace/limits.ts";
+import { Code } from "../../../engine/keyspace/operation.ts";
+import { detached, type Result } from "../../../engine/keyspace/result.ts";
+import type { Listener } from "../../../node/protocol/answers.ts";
+import type { Batch } from "../../../node/routing/batch.ts";
+import { unordered } from "../../../node/routing/key-order.ts";
 import { Span } from "../../../storage/span.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { fitsOneOperation } from "../../execution/multi-key.ts";

@@ -3,11 +3,11 @@
  * written to the destination, and RENAME then deletes the source if it is unchanged.
  */
 
-import { fromNow } from "../../../cache/keyspace/expiry.ts";
-import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
-import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
-import { foundOf, putOf, storedOf } from "../../../cache/operations/types/entries.ts";
 import { Feature, supports } from "../../../config/features.ts";
+import { fromNow } from "../../../engine/keyspace/expiry.ts";
+import { Code, type Operation, ofKey, operation } from "../../../engine/keyspace/operation.ts";
+import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
+import { foundOf, putOf, storedOf } from "../../../engine/operations/types/entries.ts";
 import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

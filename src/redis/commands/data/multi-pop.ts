@@ -2,9 +2,9 @@
  * LMPOP and ZMPOP: count key [key ...] end [COUNT count]. They pop members from the first of the collections
  * that exists.
  */
-import { type Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { isOverLimit, type Result } from "../../../cache/keyspace/result.ts";
-import { touchedMax } from "../../../cache/operations/types/large.ts";
+import { type Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { isOverLimit, type Result } from "../../../engine/keyspace/result.ts";
+import { touchedMax } from "../../../engine/operations/types/large.ts";
 import { clientKey } from "../../../storage/databases.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import type { Span } from "../../../storage/span.ts";

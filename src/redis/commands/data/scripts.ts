@@ -1,6 +1,6 @@
 /** The EVAL and SCRIPT commands. */
 
-import { isKnownScript } from "../../../cache/operations/scripts/scripts.ts";
+import { isKnownScript } from "../../../engine/operations/scripts/scripts.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { writeEach } from "../../execution/write-each.ts";

@@ -1,6 +1,6 @@
 /** Unions, intersections and differences of sorted sets. */
 
-import { Aggregate, Combination } from "../../../cache/operations/types/combine.ts";
+import { Aggregate, Combination } from "../../../engine/operations/types/combine.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

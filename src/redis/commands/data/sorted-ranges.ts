@@ -1,8 +1,8 @@
 /** Commands on ranges of sorted sets: by rank, by score or by name. */
 
-import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import type { Result } from "../../../cache/keyspace/result.ts";
-import { RangeFlag } from "../../../cache/operations/types/sorted-ranges.ts";
+import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import type { Result } from "../../../engine/keyspace/result.ts";
+import { RangeFlag } from "../../../engine/operations/types/sorted-ranges.ts";
 import { Type } from "../../../storage/extension.ts";
 import { integerOf, smallIntegerAt } from "../../../storage/integer.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";

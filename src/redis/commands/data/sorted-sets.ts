@@ -1,9 +1,9 @@
 /** Commands on sorted sets, except for ranges and combinations. */
 
-import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { scoreAt, scoreBytes, writeScore } from "../../../cache/keyspace/packed.ts";
-import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
-import { AddFlag } from "../../../cache/operations/types/sorted-sets.ts";
+import { Code, operation } from "../../../engine/keyspace/operation.ts";
+import { scoreAt, scoreBytes, writeScore } from "../../../engine/keyspace/packed.ts";
+import { isFailure, type Result } from "../../../engine/keyspace/result.ts";
+import { AddFlag } from "../../../engine/operations/types/sorted-sets.ts";
 import { Type } from "../../../storage/extension.ts";
 import { allocate, keyOf, Span, spanOf } from "../../../storage/span.ts";
 import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";

@@ -1,10 +1,10 @@
 /** Commands on strings. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
-import { fromNow } from "../../../cache/keyspace/expiry.ts";
-import { Code, type Operation, ofKey, operation, setOf } from "../../../cache/keyspace/operation.ts";
-import { boundedNumber, deltaOf, SetFlag } from "../../../cache/operations/types/strings.ts";
 import { Feature, supports } from "../../../config/features.ts";
+import { fromNow } from "../../../engine/keyspace/expiry.ts";
+import { Code, type Operation, ofKey, operation, setOf } from "../../../engine/keyspace/operation.ts";
+import { boundedNumber, deltaOf, SetFlag } from "../../../engine/operations/types/strings.ts";
 import { integerMin, integerOf, smallIntegerAt } from "../../../storage/integer.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";

@@ -8,8 +8,7 @@ import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import type { RedisContext } from "../../execution/session.ts";
 import { writeEach } from "../../execution/write-each.ts";
-import { longPattern } from "../../resp/numbers.ts";
-import { hubOf } from "./hub.ts";
+import { hubOf } from "../../pubsub/hub.ts";
 import {
   answer,
   answerMsMax,
@@ -17,8 +16,9 @@ import {
   type Counts,
   countMethod,
   type Question,
-} from "./subscribers.ts";
-import { channelBytesMax, longChannel } from "./topics.ts";
+} from "../../pubsub/subscribers.ts";
+import { channelBytesMax, longChannel } from "../../pubsub/topics.ts";
+import { longPattern } from "../../resp/numbers.ts";
 
 /** Limits on the channel names in one query to a node. */
 const namesPerQueryMax = 1_024;

@@ -4,13 +4,13 @@ import { patternSizeBytesMax } from "../../../input/glob.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import { onceJoined } from "../../execution/once-joined.ts";
+import { hubOf, type Receivers } from "../../pubsub/hub.ts";
+import { mayCarryEvents } from "../../pubsub/notifications.ts";
+import { writePush } from "../../pubsub/push.ts";
+import { channelBytesMax, type Kind, kinds, longChannel } from "../../pubsub/topics.ts";
+import { publishOnCommit } from "../../pubsub/transaction-messages.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { longPattern } from "../../resp/numbers.ts";
-import { hubOf, type Receivers } from "./hub.ts";
-import { mayCarryEvents } from "./notifications.ts";
-import { writePush } from "./push.ts";
-import { channelBytesMax, type Kind, kinds, longChannel } from "./topics.ts";
-import { publishOnCommit } from "./transaction-messages.ts";
 
 /** A fraction of a millisecond's work. */
 const namesPerChunk = 256;

@@ -4,9 +4,9 @@
  * order its messages.
  */
 import { RingcacheError } from "../../../base/errors.ts";
-import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
-import { detached, isLimitError, isOverLimit, type Result } from "../../../cache/keyspace/result.ts";
-import { refusalOf } from "../../../cache/protocol/refusals.ts";
+import { Code, type Operation, operation } from "../../../engine/keyspace/operation.ts";
+import { detached, isLimitError, isOverLimit, type Result } from "../../../engine/keyspace/result.ts";
+import { refusalOf } from "../../../node/protocol/refusals.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { upgradeIncomplete } from "../../execution/feature-level.ts";
 import { type Isolation, isolate, transactionsOf } from "../../execution/isolation.ts";

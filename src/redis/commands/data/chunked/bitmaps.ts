@@ -2,16 +2,16 @@
  * Chunked forms of the operations that scan bitmaps. Only BITOP writes, and it stores its result in a single
  * operation.
  */
-import { Code, type Operation, ofKey, operation, setOf } from "../../../../cache/keyspace/operation.ts";
-import type { Result } from "../../../../cache/keyspace/result.ts";
-import { BitCombination } from "../../../../cache/operations/bitmaps/bit-logic.ts";
+import { Code, type Operation, ofKey, operation, setOf } from "../../../../engine/keyspace/operation.ts";
+import type { Result } from "../../../../engine/keyspace/result.ts";
+import { BitCombination } from "../../../../engine/operations/bitmaps/bit-logic.ts";
 import {
   BitFlag,
   type BitRange,
   bitRangeOf,
   notFound,
   scannedBytesMax,
-} from "../../../../cache/operations/bitmaps/bit-ranges.ts";
+} from "../../../../engine/operations/bitmaps/bit-ranges.ts";
 import type { Span } from "../../../../storage/span.ts";
 import { ask, type Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";

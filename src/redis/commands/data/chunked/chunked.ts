@@ -1,10 +1,11 @@
 /** Commands whose one operation can be too large. It then runs in chunks under the slot's lock, with the same result. */
-import { Code, type Operation } from "../../../../cache/keyspace/operation.ts";
-import { storedBytesMax } from "../../../../cache/keyspace/packed.ts";
-import { type Result, resultSizeBytes } from "../../../../cache/keyspace/result.ts";
-import { mayChange } from "../../../../cache/operations/execute.ts";
-import { touchedMax } from "../../../../cache/operations/types/large.ts";
+
 import { Feature, supports } from "../../../../config/features.ts";
+import { Code, type Operation } from "../../../../engine/keyspace/operation.ts";
+import { storedBytesMax } from "../../../../engine/keyspace/packed.ts";
+import { type Result, resultSizeBytes } from "../../../../engine/keyspace/result.ts";
+import { mayChange } from "../../../../engine/operations/execute.ts";
+import { touchedMax } from "../../../../engine/operations/types/large.ts";
 import type { Span } from "../../../../storage/span.ts";
 import type { Call, Handler } from "../../../execution/call.ts";
 import type { Isolation } from "../../../execution/isolation.ts";

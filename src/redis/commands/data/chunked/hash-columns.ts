@@ -1,8 +1,8 @@
 /** HKEYS and HVALS of a hash that is too large for one reply, although its names or its values are not. */
-import { type Column, columnOf } from "../../../../cache/keyspace/hash-columns.ts";
-import { noBytes } from "../../../../cache/keyspace/limits.ts";
-import { Code, operation } from "../../../../cache/keyspace/operation.ts";
-import { answerBytesMax, answerMembersMax, tooMany } from "../../../../cache/keyspace/packed.ts";
+import { type Column, columnOf } from "../../../../engine/keyspace/hash-columns.ts";
+import { noBytes } from "../../../../engine/keyspace/limits.ts";
+import { Code, operation } from "../../../../engine/keyspace/operation.ts";
+import { answerBytesMax, answerMembersMax, tooMany } from "../../../../engine/keyspace/packed.ts";
 import { Type } from "../../../../storage/extension.ts";
 import type { Span } from "../../../../storage/span.ts";
 import { ask } from "../../../execution/steps.ts";

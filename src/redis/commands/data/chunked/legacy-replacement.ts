@@ -1,6 +1,6 @@
 /** For releases before 0.4.0, which can't stage a collection: the first page replaces the value, and the others are added. */
-import { Code, ofKey } from "../../../../cache/keyspace/operation.ts";
-import { additionOf } from "../../../../cache/operations/types/staging.ts";
+import { Code, ofKey } from "../../../../engine/keyspace/operation.ts";
+import { additionOf } from "../../../../engine/operations/types/staging.ts";
 import { ask, ChunkWriter, checked } from "../../../execution/steps.ts";
 import { type Destination, putOfPage, type Replacement } from "./pages.ts";
 

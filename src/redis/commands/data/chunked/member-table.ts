@@ -1,7 +1,7 @@
 /** Distinct names with scores. It has no object per member and never rehashes, so a million members cause no long pause. */
 import type { Runtime } from "../../../../base/runtime.ts";
-import { compareNames } from "../../../../cache/keyspace/names.ts";
-import { Edit } from "../../../../cache/keyspace/packed.ts";
+import { compareNames } from "../../../../engine/keyspace/names.ts";
+import { Edit } from "../../../../engine/keyspace/packed.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { type HashSeed, hashOf } from "../../../../storage/hash.ts";
 import { Span, spanEquals, spanOf } from "../../../../storage/span.ts";

@@ -2,11 +2,11 @@
  * Reads whole collections, page by page. A page is a sequence of packed members that one operation can
  * handle.
  */
-import { noBytes } from "../../../../cache/keyspace/limits.ts";
-import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
-import { PackedCursor } from "../../../../cache/keyspace/packed.ts";
-import { isOverLimit, type Result } from "../../../../cache/keyspace/result.ts";
-import { putOf } from "../../../../cache/operations/types/entries.ts";
+import { noBytes } from "../../../../engine/keyspace/limits.ts";
+import { Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
+import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
+import { isOverLimit, type Result } from "../../../../engine/keyspace/result.ts";
+import { putOf } from "../../../../engine/operations/types/entries.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
@@ -104,7 +104,7 @@ export function joinPages(pages: readonly Span[]): Span {
 
 export interface Destination extends Collection {
   readonly notification: string;
-  /** See `cache/keyspace/expiry.ts`. */
+  /** See `engine/keyspace/expiry.ts`. */
   readonly expiry?: number;
 }
 

@@ -2,13 +2,13 @@
 import type { Redis } from "ioredis";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../../../tests/support/redis/memory-cluster.ts";
-import { imagesOf } from "../../../../cache/exports/exported-partition.ts";
-import { Code } from "../../../../cache/keyspace/operation.ts";
-import type { CacheNode } from "../../../../cache/node.ts";
-import { partsOf } from "../../../../cache/operations/execute.ts";
-import { Stores } from "../../../../cache/partition/stores.ts";
 import type { NodeConfig } from "../../../../config/config.ts";
 import { thisRelease } from "../../../../config/release.ts";
+import { Code } from "../../../../engine/keyspace/operation.ts";
+import { partsOf } from "../../../../engine/operations/execute.ts";
+import { imagesOf } from "../../../../node/backup/exported-partition.ts";
+import type { CacheNode } from "../../../../node/node.ts";
+import { Stores } from "../../../../node/partition/stores.ts";
 import { readImage } from "../../../../storage/image.ts";
 
 const pollOptions = { timeout: 20_000 };

@@ -1,8 +1,9 @@
 /** Replaces a key's value with a collection that comes page by page. */
-import { Code, ofKey } from "../../../../cache/keyspace/operation.ts";
-import { countOf } from "../../../../cache/keyspace/packed.ts";
-import { stageOf, swapOf } from "../../../../cache/operations/types/staging.ts";
+
 import { Feature, supports } from "../../../../config/features.ts";
+import { Code, ofKey } from "../../../../engine/keyspace/operation.ts";
+import { countOf } from "../../../../engine/keyspace/packed.ts";
+import { stageOf, swapOf } from "../../../../engine/operations/types/staging.ts";
 import type { Span } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
 import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";

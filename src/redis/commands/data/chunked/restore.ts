@@ -1,13 +1,13 @@
 /** RESTORE of a collection that is too large for one write. */
 import { isRangeError } from "../../../../base/errors.ts";
-import { PackedCursor } from "../../../../cache/keyspace/packed.ts";
-import { isOverLimit, ok } from "../../../../cache/keyspace/result.ts";
+import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
+import { isOverLimit, ok } from "../../../../engine/keyspace/result.ts";
 import {
   contentOf,
   orderCheck,
   restoredMembersMax,
   wrongFormat,
-} from "../../../../cache/operations/types/dumps.ts";
+} from "../../../../engine/operations/types/dumps.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";

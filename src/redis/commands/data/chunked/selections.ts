@@ -1,11 +1,11 @@
 /** Chunked forms of the operations that select members by count or range. */
-import { columnOf } from "../../../../cache/keyspace/hash-columns.ts";
-import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
-import { answerMembersMax, countOf, PackedCursor, tooMany } from "../../../../cache/keyspace/packed.ts";
-import type { Result } from "../../../../cache/keyspace/result.ts";
-import { touchedMax } from "../../../../cache/operations/types/large.ts";
-import { drawnMax } from "../../../../cache/operations/types/random-members.ts";
-import { RangeFlag, ranksIn } from "../../../../cache/operations/types/sorted-ranges.ts";
+import { columnOf } from "../../../../engine/keyspace/hash-columns.ts";
+import { Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
+import { answerMembersMax, countOf, PackedCursor, tooMany } from "../../../../engine/keyspace/packed.ts";
+import type { Result } from "../../../../engine/keyspace/result.ts";
+import { touchedMax } from "../../../../engine/operations/types/large.ts";
+import { drawnMax } from "../../../../engine/operations/types/random-members.ts";
+import { RangeFlag, ranksIn } from "../../../../engine/operations/types/sorted-ranges.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";

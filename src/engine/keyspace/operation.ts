@@ -1,0 +1,222 @@
+/**
+ * An operation is a request on the entries of one partition, independent of the API that received it. The
+ * operation table ({@link file://../operations/table.ts}) defines what each one does.
+ */
+
+import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
+import type { Kind } from "../../telemetry/metrics/operations.ts";
+
+/** Operation codes. They are sent over the wire, so they must never change. */
+export const Code = {
+  get: 1,
+  set: 2,
+  getDelete: 3,
+  getExpire: 4,
+  append: 5,
+  length: 6,
+  getRange: 7,
+  setRange: 8,
+  add: 9,
+  addFloat: 10,
+  delete: 11,
+  exists: 12,
+  expire: 13,
+  expiry: 14,
+  rename: 15,
+  copy: 16,
+  setAll: 17,
+  version: 18,
+  guard: 19,
+  inspect: 20,
+  scan: 21,
+  flush: 22,
+  randomKey: 23,
+  size: 24,
+  script: 25,
+  limit: 26,
+  compareAndSet: 27,
+  /** Reads a value and its remaining TTL. */
+  entry: 28,
+  setEach: 29,
+  /** Operations on entries with full metadata: see `engine/operations/types/entries.ts`. */
+  put: 30,
+  find: 31,
+  outdate: 32,
+  /** See `engine/operations/invalidate.ts`. */
+  invalidate: 33,
+  invalidateTags: 130,
+  inPartitions: 133,
+  /** See `engine/operations/types/loads.ts`. */
+  load: 34,
+  abandon: 35,
+  /** Like `find`, for a reader that keeps the result in its near cache: see `node/near/`. */
+  nearFind: 36,
+  /** See `engine/operations/types/dumps.ts`. */
+  dump: 37,
+  restore: 38,
+  /** See `engine/operations/bitmaps/`. */
+  getBitFields: 39,
+  setBitFields: 47,
+  countBits: 48,
+  findBit: 49,
+  combineBits: 58,
+  /** See `engine/operations/hyperloglog/`. */
+  sketchAdd: 59,
+  sketchCount: 65,
+  sketchUnion: 66,
+  sketchMerge: 67,
+  /** See `engine/operations/types/field-access.ts`. */
+  hashGetDelete: 68,
+  hashGetExpire: 69,
+  hashSetExpire: 77,
+  /** See `engine/operations/types/collections.ts`. */
+  members: 40,
+  countMembers: 41,
+  hasMembers: 42,
+  removeMembers: 43,
+  randomMembers: 44,
+  scanMembers: 45,
+  encoding: 46,
+  /** See `engine/operations/types/hashes.ts`. */
+  hashSet: 50,
+  hashGet: 51,
+  hashGetEach: 52,
+  hashLength: 53,
+  hashAdd: 54,
+  hashAddFloat: 55,
+  /** See `engine/operations/types/field-expiry.ts`. */
+  hashExpire: 56,
+  hashExpiry: 57,
+  /** See `engine/operations/types/sets.ts`. */
+  setAdd: 60,
+  setPop: 61,
+  setMove: 62,
+  /** See `engine/operations/types/combining.ts`. */
+  combineSets: 63,
+  storeCombined: 64,
+  /** See `engine/operations/types/sorted-sets.ts`. */
+  sortedAdd: 70,
+  sortedScores: 71,
+  sortedRank: 72,
+  /** See `engine/operations/types/sorted-ranges.ts`. */
+  sortedRange: 73,
+  sortedTake: 74,
+  storeSortedRange: 75,
+  sortedPop: 76,
+  /** See `engine/operations/types/lists.ts`. */
+  listPush: 80,
+  listRange: 81,
+  listTrim: 82,
+  listTake: 83,
+  listSet: 84,
+  listInsert: 85,
+  listRemove: 86,
+  listFind: 87,
+  listMove: 88,
+  /** See `node/protocol/lock-wire.ts`. */
+  lock: 100,
+  unlock: 101,
+  token: 102,
+  rollback: 103,
+  /**
+   * Comes first in an atomic batch. If an operation exceeds a limit, the batch is rolled back and its results
+   * are 0 and that failure.
+   */
+  atomic: 104,
+  /** As `version`, but a missing key has a version too. */
+  watch: 105,
+  /** A Lua script. Values: its SHA-1, its source, its arguments. */
+  evaluate: 110,
+  evaluateWithoutAdding: 111,
+  /** Moves a key to another database. */
+  move: 115,
+  /** See `engine/operations/types/label.ts`. */
+  label: 120,
+  /** See `engine/operations/types/describe.ts`. */
+  describe: 125,
+  /** See `engine/operations/types/restore-log.ts`. */
+  logRestore: 126,
+  /** Adds to a rate-limit counter, unless its window has ended. */
+  countCalls: 127,
+  /** See `engine/operations/windows.ts`. */
+  openWindow: 131,
+  closeWindow: 132,
+  /** See `engine/operations/types/staging.ts`. */
+  stage: 254,
+  swap: 255,
+} as const;
+export type Code = (typeof Code)[keyof typeof Code];
+
+/** The `code` of an {@link AtomicBatch}. */
+export const atomicBatchCode = 0;
+
+/** The `partition` of a request for all partitions. No cluster has one with this number. */
+export const everyPartition = 0xffff;
+
+export interface Operation {
+  readonly code: Code;
+  /** All keys belong to one partition. Each has 1 to `keySizeBytesMax` bytes, plus its database's prefix. */
+  readonly keys: readonly Key[];
+  /** Byte string arguments. */
+  readonly values: readonly Span[];
+  readonly numbers: readonly number[];
+  /** Bits for conditions and options. Their meaning depends on the code. */
+  readonly flags: number;
+}
+
+/**
+ * Operations that execute in order within one tick, with nothing in between. They form one write and are
+ * applied at most once.
+ */
+export interface AtomicBatch {
+  /** The kind that the receiving node counts it as in metrics, if not as a batch. Not sent to peers. */
+  readonly kind?: Kind;
+  readonly code: typeof atomicBatchCode;
+  readonly parts: readonly Operation[];
+  readonly keys: readonly Key[];
+  /** The target partition of a batch without keys. Defaults to the first key's partition. */
+  readonly partition?: number;
+}
+
+/** The unit of work that a partition executes. */
+export type Request = Operation | AtomicBatch;
+
+export interface OperationArguments {
+  readonly values?: readonly Uint8Array[];
+  readonly numbers?: readonly number[];
+  readonly flags?: number;
+}
+
+const noSpans: readonly Span[] = [];
+const noNumbers: readonly number[] = [];
+
+export function operation(
+  code: Code,
+  keys: readonly Uint8Array[],
+  given: OperationArguments = {},
+): Operation {
+  const { values, numbers = noNumbers, flags = 0 } = given;
+  return { code, keys: keys.map(keyOf), values: values?.map(spanOf) ?? noSpans, numbers, flags };
+}
+
+/** An operation whose only argument is a key. */
+export function ofKey(code: Code, key: Uint8Array): Operation {
+  return { code, keys: [keyOf(key)], values: noSpans, numbers: noNumbers, flags: 0 };
+}
+
+export function getOf(key: Key): Operation {
+  return { code: Code.get, keys: [key], values: noSpans, numbers: noNumbers, flags: 0 };
+}
+
+/** `expiry`: see `expiry.ts`; 0: never. */
+export function setOf(key: Uint8Array, value: Uint8Array, expiry = 0, flags = 0): Operation {
+  return { code: Code.set, keys: [keyOf(key)], values: [spanOf(value)], numbers: [expiry], flags };
+}
+
+/** `partition` is the target if the operations have no keys. */
+export function atomicBatchOf(parts: readonly Operation[], partition?: number): AtomicBatch {
+  const keys = parts.find((part) => part.keys.length > 0)?.keys ?? [];
+  return partition === undefined
+    ? { code: atomicBatchCode, parts, keys }
+    : { code: atomicBatchCode, parts, keys, partition };
+}

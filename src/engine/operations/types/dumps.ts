@@ -1,0 +1,131 @@
+/**
+ * DUMP and RESTORE. The payload format is specific to ringcache. Integers are big-endian:
+ *
+ * - u32 CRC-32 of the rest
+ * - u8 {@link version}
+ * - u8 type, see `Type`
+ * - a string's bytes, or members encoded as in `engine/keyspace/packed.ts` or `engine/keyspace/timed-hash.ts`
+ *
+ * Any client with write access can forge a payload, so it is fully validated.
+ */
+
+import { crc32 } from "node:zlib";
+import { isRangeError } from "../../../base/errors.ts";
+import { Type, timeBytes, timedHash } from "../../../storage/extension.ts";
+import { Span, spanOf } from "../../../storage/span.ts";
+import { expiryAt } from "../../keyspace/expiry.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { compareNames, Names } from "../../keyspace/names.ts";
+import { PackedCursor, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { type Failure, ok } from "../../keyspace/result.ts";
+import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
+import { storeCollection } from "./collections.ts";
+import { replaces } from "./keys.ts";
+import { wholeOf } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+const version = 1;
+const checksumBytes = 4;
+const headerBytes = checksumBytes + 2;
+
+const wrongPayload: Failure = { failure: "ERR DUMP payload version or checksum are wrong" };
+export const wrongFormat: Failure = { failure: "ERR Bad data format" };
+const isBusy: Failure = { failure: "BUSYKEY Target key name already exists." };
+
+/** Validating this many members takes about 30 ms. */
+export const restoredMembersMax = 65_536;
+
+/** Returns the payload, or null if the key is missing. */
+export const dump: Execute = (space, { keys }) => {
+  const found = space.read(keys[0]!);
+  if (found === null) return null;
+  const value = wholeOf(space, keys[0]!, space.type, found);
+  if (!(value instanceof Span)) return value;
+  const bytes = Buffer.allocUnsafe(headerBytes + value.length);
+  bytes[checksumBytes] = version;
+  bytes[checksumBytes + 1] = space.isTimed ? timedHash : space.type;
+  bytes.set(value.buffer, headerBytes);
+  // The expiry of the key isn't part of its value.
+  if (space.isTimed) bytes.fill(0, headerBytes, headerBytes + timeBytes);
+  bytes.writeUInt32BE(crc32(bytes.subarray(checksumBytes)), 0);
+  return spanOf(bytes);
+};
+
+/**
+ * Value: a payload from {@link dump}. Number: an expiry, see `engine/keyspace/expiry.ts`. Flags:
+ * {@link replaces}. Returns OK.
+ */
+export const restore: Execute = (space, { keys, values, numbers, flags }) => {
+  const [key] = keys as readonly [(typeof keys)[0]];
+  if (flags !== replaces && space.peek(key) !== undefined) return isBusy;
+  const bytes = values[0]!.buffer;
+  if (bytes.length < headerBytes || bytes[checksumBytes] !== version) return wrongPayload;
+  if (crc32(bytes.subarray(checksumBytes)) !== bytes.readUInt32BE(0)) return wrongPayload;
+  const { type, body } = contentOf(values[0]!);
+  const expiresAtMs = expiryAt(numbers[0]!, space.nowMs);
+  if (type === Type.string) {
+    space.set(key, body, expiresAtMs);
+    return ok;
+  }
+  if (body.length > storedBytesMax) return tooLarge;
+  const isRight = isWellFormed(space, type, body);
+  if (isRight === "too many") return tooLarge;
+  if (!isRight) return wrongFormat;
+  if (type !== timedHash) {
+    return storeCollection(space, key, type, body, expiresAtMs) ?? ok;
+  }
+  const hash = new TimedHash(expiresAtMs);
+  const fields = fieldsOf(body);
+  while (fields.next()) if (!fields.isExpired(space.nowMs)) hash.keep(fields, fields.expiresAtMs);
+  const { value, endsAtMs } = hash.stored();
+  if (hash.count === 0) space.delete(key);
+  else space.setFlagged(key, value, endsAtMs);
+  return ok;
+};
+
+export function contentOf({ buffer }: Span): { readonly type: number; readonly body: Span } {
+  return { type: buffer[checksumBytes + 1]!, body: spanOf(buffer.subarray(headerBytes)) };
+}
+
+/** Returns a test of whether a member may follow the one tested before it. */
+export function orderCheck(type: number): (member: PackedCursor, name: Span) => boolean {
+  if (type !== Type.sortedSet) return () => true;
+  let before = Number.NEGATIVE_INFINITY;
+  let last: Span | undefined;
+  return ({ score }, name) => {
+    const isAfter =
+      score > before || (score === before && (last === undefined || compareNames(last, name) < 0));
+    [before, last] = [score, name];
+    return isAfter;
+  };
+}
+
+export function isDumpOfString({ buffer }: Span): boolean {
+  return buffer[checksumBytes + 1] === Type.string;
+}
+
+/**
+ * Whether the members are valid for the type: not truncated, unique except in a list, and ordered in a sorted
+ * set.
+ */
+function isWellFormed(space: Keyspace, type: number, body: Span): boolean | "too many" {
+  const isHash = type === Type.hash || type === timedHash;
+  if (!isHash && type !== Type.set && type !== Type.sortedSet && type !== Type.list) return false;
+  if (type === timedHash && body.length < timeBytes) return false;
+  const names: Span[] = [];
+  try {
+    const all = type === timedHash ? fieldsOf(body) : new PackedCursor(type, body);
+    const isInOrder = orderCheck(type);
+    while (all.next()) {
+      const name = new Span().of(all.bytes, all.nameFrom, all.nameTo);
+      names.push(name);
+      if (names.length > restoredMembersMax) return "too many";
+      if (!isInOrder(all, name)) return false;
+    }
+  } catch (error) {
+    if (isRangeError(error)) return false;
+    throw error;
+  }
+  if (names.length === 0 || type === Type.list) return names.length > 0;
+  return new Names(names, space.store.seed).count === names.length;
+}

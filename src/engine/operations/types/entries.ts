@@ -1,0 +1,421 @@
+/** Operations on entries with their full metadata, used by the library and by imports. */
+import {
+  type Extension,
+  Flag,
+  givenFlags,
+  isCounter,
+  isLarge,
+  isTimed,
+  noExtension,
+  tagBytesMax,
+  tagsMax,
+  typeOf,
+} from "../../../storage/extension.ts";
+import { Span, spanOf } from "../../../storage/span.ts";
+import { Entry, flaggedBytes } from "../../keyspace/entry.ts";
+import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
+import { nameOf } from "../../keyspace/key-name.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
+import {
+  type AtomicBatch,
+  atomicBatchOf,
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+} from "../../keyspace/operation.ts";
+import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import type { Result } from "../../keyspace/result.ts";
+import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
+import { storeCollection } from "./collections.ts";
+import { Large } from "./large.ts";
+import { Basis, completeLoad, type Token } from "./load-completion.ts";
+import type { Execute } from "./strings.ts";
+
+/** Increases with every change of a key, even across data loss and failovers. */
+export interface Version {
+  /** The epoch since which no acknowledged write was lost. */
+  readonly since: number;
+  readonly lsn: number;
+  /** Whether the entry is stale. Becoming stale counts as a change of version. */
+  readonly isStale?: boolean;
+}
+
+/** Options for storing an entry. All times are in milliseconds, and 0 means none. */
+export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "plainBytes">> {
+  /** See `engine/keyspace/expiry.ts`. */
+  readonly expiry?: number;
+  /** `serializer`, `compression`, `pinned` and `nothing` of {@link Flag}. */
+  readonly flags?: number;
+  readonly tags?: readonly Uint8Array[];
+  /**
+   * Stores only if the key is absent, is present, has this version or has this value. An undefined `value`
+   * means absent.
+   */
+  readonly if?: "absent" | "present" | Version | { readonly value: Uint8Array | undefined };
+  /**
+   * Completes a single-flight load. The value is passed to the waiters, and stored unless the key was written
+   * or invalidated meanwhile: see `loads.ts`.
+   */
+  readonly token?: Token;
+  /** What the factory of that load has read. Default: nothing from the cache. */
+  readonly basis?: Basis;
+  /** Records when the value was stored, so that readers can tell its age. */
+  readonly isDated?: boolean;
+  /** The entry is never evicted, and counts against the exempt share. Ignored without `Feature.exemptEntries`. */
+  readonly isExempt?: boolean;
+  /** The entry is a rate-limit counter, which overrides `isExempt`. Ignored without `Feature.counterEntries`. */
+  readonly isCounter?: boolean;
+}
+
+/** Whether the options need {@link put} rather than a plain set. */
+export function hasMetadata(put: Put): boolean {
+  const { flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt = false, isCounter = false } = put;
+  return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt || isCounter;
+}
+
+export const PutFlag = {
+  ifAbsent: 1,
+  ifPresent: 2,
+  ifVersion: 4,
+  ofToken: 8,
+  dated: 16,
+  ifStale: 32,
+  /** The expected value precedes the tags. */
+  ifValue: 64,
+  exempt: 128,
+} as const;
+/** The index of the entry's flags among a put's numbers. */
+export const givenAt = 4;
+/** {@link PutFlag} is full, so {@link Put.isCounter} travels in the entry's flags, outside `givenFlags`. */
+export const givenCounter = 1;
+/** {@link Put.basis} takes the next two bits. */
+const basisShift = 1;
+const basisMask = 3;
+const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
+
+export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operation {
+  const { expiry = 0, staleMs = 0, idleMs = 0, plainBytes = 0, flags = 0, tags = [] } = put;
+  const [since, number] =
+    put.token !== undefined
+      ? [put.token.ownershipEpoch, put.token.id]
+      : typeof put.if === "object" && "lsn" in put.if
+        ? [put.if.since, put.if.lsn]
+        : [0, 0];
+  const expected = typeof put.if === "object" && "value" in put.if ? put.if.value : undefined;
+  const given =
+    (put.isCounter === true ? flags | givenCounter : flags) + ((put.basis ?? Basis.source) << basisShift);
+  return operation(Code.put, [key], {
+    values: expected === undefined ? [value, ...tags] : [value, expected, ...tags],
+    numbers: [expiry, staleMs, idleMs, plainBytes, given, since, number],
+    flags: putFlags(put) | (put.isExempt === true ? PutFlag.exempt : 0),
+  });
+}
+
+export function isExemptPut({ code, flags }: Operation): boolean {
+  return code === Code.put && (flags & PutFlag.exempt) !== 0;
+}
+
+/** The options that store an entry with these flags again. */
+export function optionsOfFlags(flags: number): Pick<Found, "flags" | "isExempt" | "isCounter"> {
+  return isCounter(flags)
+    ? { flags: flags & givenFlags & ~Flag.counter, isExempt: false, isCounter: true }
+    : { flags: flags & givenFlags, isExempt: (flags & Flag.exempt) !== 0 };
+}
+
+function putFlags({ if: condition, token, isDated }: Put): number {
+  const dated = isDated === true ? PutFlag.dated : 0;
+  if (token !== undefined) return PutFlag.ofToken | dated;
+  if (condition === undefined) return dated;
+  if (typeof condition === "object") {
+    if ("value" in condition) {
+      return (condition.value === undefined ? PutFlag.ifAbsent : PutFlag.ifValue) | dated;
+    }
+    return PutFlag.ifVersion | (condition.isStale === true ? PutFlag.ifStale : 0) | dated;
+  }
+  return (condition === "absent" ? PutFlag.ifAbsent : PutFlag.ifPresent) | dated;
+}
+
+/**
+ * Decodes the result of {@link put}: whether the value was stored, and the key's version afterwards (zeros if
+ * it is missing).
+ */
+export function storedOf(result: Result): Version & { readonly stored: boolean } {
+  const [stored, since, lsn] = result as readonly [number, number, number];
+  return { stored: stored === 1, since, lsn };
+}
+
+/** Executes an operation built by {@link putOf}. See {@link Put} for the options. */
+export const put: Execute = (space, { keys, values, numbers, flags }) => {
+  const key = keys[0]!;
+  const value = values[0]!;
+  const expected = (flags & PutFlag.ifValue) === 0 ? undefined : values[1]!;
+  const tags = values.slice(expected === undefined ? 1 : 2);
+  const [expiry, staleMs, idleMs, plainBytes, given, since, lsn] = numbers as Seven;
+  if (tags.length > tagsMax || tags.some(({ length }) => length > tagBytesMax)) {
+    return { failure: `ERR an entry can have at most ${tagsMax} tags of ${tagBytesMax} bytes` };
+  }
+  if (plainBytes > valueSizeBytesMax) return { failure: "ERR the value is too large" };
+  if ((flags & PutFlag.ofToken) !== 0) {
+    const basis = ((given >> basisShift) & basisMask) as Basis;
+    const found = foundResult(value, given & givenFlags, plainBytes, basis === Basis.stale);
+    const isNothing = (given & Flag.nothing) !== 0;
+    const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
+    const token = { ownershipEpoch: since, id: lsn };
+    return completeLoad(space, key, {
+      token,
+      basis,
+      tags,
+      found,
+      isNothing,
+      store: () => put(space, unconditional),
+    });
+  }
+  const condition = flags & conditions;
+  if (condition !== 0) {
+    const before = condition === PutFlag.ifVersion ? space.find(key) : space.peek(key);
+    if (!holds(before, flags, expected, since === space.born ? lsn : -1))
+      return [0, before === undefined ? 0 : space.born, before?.writtenAt ?? 0];
+  }
+  const endsAtMs = expiryAt(expiry, space.nowMs);
+  const extension = { ...noExtension, staleMs, idleMs, plainBytes, tags: tags.map(({ buffer }) => buffer) };
+  if (isLarge(given)) return tooLarge;
+  if ((given & Flag.collection) !== 0 && !isTimed(given) && idleMs + staleMs + tags.length === 0) {
+    return storeCollection(space, key, typeOf(given), value, endsAtMs) ?? [1, space.born, space.version];
+  }
+  store(
+    space,
+    key,
+    value.buffer,
+    storedFlags(given, flags),
+    endsAtMs,
+    extension,
+    (flags & PutFlag.dated) !== 0,
+  );
+  return [1, space.born, space.version];
+};
+
+function storedFlags(given: number, putFlags: number): number {
+  if ((given & givenCounter) !== 0) return ((given & givenFlags) | Flag.counter) >>> 0;
+  return ((given & givenFlags) | ((putFlags & PutFlag.exempt) === 0 ? 0 : Flag.exempt)) >>> 0;
+}
+
+/** Whether the existing entry meets the condition in `flags`. `lsn` is that of the expected version. */
+function holds(before: Entry | undefined, flags: number, expected: Span | undefined, lsn: number): boolean {
+  if (expected !== undefined) return before?.holds(expected.buffer) === true;
+  if ((flags & PutFlag.ifVersion) === 0) return (before === undefined) === ((flags & PutFlag.ifAbsent) !== 0);
+  if (before?.writtenAt !== lsn) return false;
+  return before.isStale === ((flags & PutFlag.ifStale) !== 0);
+}
+
+type Seven = readonly [number, number, number, number, number, number, number];
+
+function store(
+  space: Keyspace,
+  key: Operation["keys"][0],
+  value: Buffer,
+  flags: number,
+  lifeEndsAtMs: number,
+  given: Extension,
+  isDated: boolean,
+): void {
+  const { staleMs, idleMs, plainBytes, tags } = given;
+  if (isTimed(flags)) {
+    // A hash with field expiry embeds its key's expiry and has no extension.
+    const timed = withKeyExpiry(spanOf(value), lifeEndsAtMs);
+    space.setFlagged(key, timed.value, timed.endsAtMs);
+    return;
+  }
+  if (!isDated && flags === 0 && staleMs === 0 && idleMs === 0 && plainBytes === 0 && tags.length === 0) {
+    space.set(key, spanOf(value), lifeEndsAtMs);
+    return;
+  }
+  const nowMs = Math.floor(space.nowMs);
+  const extension = {
+    ...given,
+    storedAtMs: nowMs,
+    endsAtMs: idleMs === 0 ? 0 : lifeEndsAtMs,
+    writtenAt: idleMs === 0 ? 0 : space.version,
+  };
+  const idleEndsAtMs = idleMs === 0 ? lifeEndsAtMs : Math.min(nowMs + idleMs, lifeEndsAtMs || Infinity);
+  space.setFlagged(
+    key,
+    flaggedBytes(flags, extension, value),
+    idleEndsAtMs === 0 ? 0 : idleEndsAtMs + staleMs,
+  );
+}
+
+/** Removes the entry if it still has that version. Its result says whether it did: see {@link wasRemoved}. */
+export function removalOf(key: Uint8Array, { since, lsn }: Version): AtomicBatch {
+  return atomicBatchOf([operation(Code.guard, [key], { numbers: [lsn, since] }), ofKey(Code.delete, key)]);
+}
+
+export function wasRemoved(result: Result): boolean {
+  return (result as readonly Result[])[1] === 1;
+}
+
+/** An entry and its metadata, as returned by {@link find}. */
+export interface Found {
+  /** The stored bytes; `flags` says how they are encoded. */
+  readonly value: Buffer;
+  /** `serializer`, `compression`, `pinned` and `nothing` of {@link Flag}. */
+  readonly flags: number;
+  readonly version: Version;
+  readonly isStale: boolean;
+  /** The remaining TTL, or 0 if there is no expiry. For a stale entry, the time until it is removed. */
+  readonly ttlMs: number;
+  /** The time since the value was stored; undefined if the entry has no metadata. */
+  readonly ageMs: number | undefined;
+  readonly plainBytes: number;
+  readonly tags: readonly Buffer[];
+  /** The time until the absolute expiry, which sliding expiry can't extend; 0 if there is none. */
+  readonly lifeMs: number;
+  readonly idleMs: number;
+  readonly staleMs: number;
+  /** Whether the entry was stored with {@link Put.isExempt} and, below, with {@link Put.isCounter}. */
+  readonly isExempt?: boolean;
+  readonly isCounter?: boolean;
+  /**
+   * The number by which invalidations refer to the reader's near-cache entry: see `node/near/`. Undefined if
+   * the reader may not cache it.
+   */
+  readonly place?: number | undefined;
+  /** Follows `place` in a result that a node's thread passes to its application: see `library/thread/application/validity-table.ts`. */
+  readonly stamp?: readonly number[] | undefined;
+}
+
+/** Whether the entry is a cached miss. */
+export function isNegative({ flags }: Pick<Found, "flags">): boolean {
+  return (flags & Flag.nothing) !== 0;
+}
+
+/** Options of {@link find} and {@link nearFind}. They need `Feature.findFlags`. */
+export const FindFlag = { withNegative: 1, withStale: 2, withoutValue: 4 } as const;
+
+/**
+ * Returns the entry with all its metadata, or null. Includes stale and negative entries. {@link foundOf}
+ * decodes the result.
+ */
+export const find: Execute = (space, { keys, flags }) => {
+  const entry = space.find(keys[0]!);
+  if (entry === undefined) return null;
+  if ((flags & FindFlag.withoutValue) !== 0) return resultOf(space, entry, -1, noBytes);
+  return resultOf(space, isLarge(entry.flags) ? asSingleEntry(space, keys[0]!, entry) : entry);
+};
+
+/** Packs a large collection into a single entry. Returns just the head if it is too large. */
+function asSingleEntry(space: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
+  const { type, endsAtMs, version } = head;
+  const large = Large.of(space, key, type, spanOf(head.stored));
+  if (large.head.sizeBytes > storedBytesMax) return head;
+  const value = large.whole().buffer;
+  const first = (length: number): Buffer => value.subarray(0, length);
+  return new Entry({
+    flags: type << 16,
+    expiresAtMs: endsAtMs,
+    version,
+    value,
+    valueBytes: value.length,
+    first,
+  });
+}
+
+/**
+ * Like {@link find}, for a reader that will keep the result in its near cache. Returns null for stale and
+ * negative entries, unless a {@link FindFlag} asks for them. A stale entry may not be cached.
+ */
+export const nearFind: Execute = (space, { keys, numbers, flags }) => {
+  const entry = space.find(keys[0]!);
+  if (entry === undefined || (isNegative(entry) && (flags & FindFlag.withNegative) === 0)) return null;
+  if (entry.isStale) return (flags & FindFlag.withStale) === 0 ? null : resultOf(space, entry);
+  const value = (flags & FindFlag.withoutValue) === 0 ? entry.stored : noBytes;
+  return resultOf(space, entry, space.readers?.register(numbers[0]!, keys[0]!), value);
+};
+
+/** For `place`, see {@link Found}; -1 means that the entry may not be cached. */
+export function resultOf(
+  space: Keyspace,
+  entry: Entry,
+  place = -1,
+  value: Uint8Array = entry.stored,
+): Result {
+  const { extension, endsAtMs, expiresAtMs, writtenAt, isStale } = entry;
+  const { storedAtMs, staleMs, idleMs, plainBytes, tags } = extension;
+  return [
+    spanOf(value),
+    (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
+    space.born,
+    writtenAt,
+    isStale ? 1 : 0,
+    isStale && endsAtMs === 0 ? staleMs : ttlMsAt(isStale ? endsAtMs : expiresAtMs, space.nowMs),
+    storedAtMs === 0 ? -1 : Math.max(Math.floor(space.nowMs) - storedAtMs, 0),
+    plainBytes,
+    tags.map((tag) => new Span().of(tag)),
+    ttlMsAt(idleMs === 0 ? expiresAtMs : extension.endsAtMs, space.nowMs),
+    idleMs,
+    staleMs,
+    ...(place < 0 ? [] : [place]),
+  ];
+}
+
+/** A result in the format of {@link find}, for a value that was just loaded. */
+function foundResult(value: Span, flags: number, plainBytes: number, isStale: boolean): Result {
+  return [value, flags, 0, 0, isStale ? 1 : 0, 0, 0, plainBytes, [], 0, 0, 0];
+}
+
+/** Decodes the result of {@link find}. The bytes are valid only as long as the result's. */
+export function foundOf(result: Result): Found | undefined {
+  if (result === null) return undefined;
+  const fields = result as FoundResult;
+  const [value, flags, since, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs] = fields;
+  const options = optionsOfFlags(flags);
+  return {
+    value: value.buffer,
+    flags: options.flags,
+    isExempt: options.isExempt,
+    isCounter: options.isCounter,
+    version: { since, lsn, isStale: isStale === 1 },
+    isStale: isStale === 1,
+    ttlMs,
+    ageMs: ageMs < 0 ? undefined : ageMs,
+    plainBytes,
+    tags: tags.map(({ buffer }) => buffer),
+    lifeMs,
+    idleMs,
+    staleMs,
+    place: fields[placeIndex],
+    stamp: fields[13],
+  };
+}
+
+const placeIndex = 12;
+type FoundResult = readonly [Span, ...Seven, readonly Span[], number, number, number, number?, number[]?];
+
+/** Adds {@link Found.stamp} to a result of {@link find} that has a `place`, unless `stampOf` returns undefined. */
+export function withStamp(result: Result, stampOf: (place: number) => readonly number[] | undefined): Result {
+  const place = Array.isArray(result) ? (result[placeIndex] as number | undefined) : undefined;
+  const stamp = place === undefined ? undefined : stampOf(place);
+  return stamp === undefined ? result : [...(result as readonly Result[]), stamp];
+}
+
+/** A copy that outlives the result. */
+export function copyOfFound(found: Found): Found {
+  return { ...found, value: Buffer.from(found.value), tags: found.tags.map((tag) => Buffer.from(tag)) };
+}
+
+/**
+ * Expires the entry now. It stays as stale if it has a stale period, and is removed otherwise. Returns 1 if
+ * it existed, else 0.
+ */
+export const outdate: Execute = (space, { keys }) => {
+  const entry = space.peek(keys[0]!);
+  space.loads.removed(nameOf(keys[0]!));
+  if (entry !== undefined) {
+    space.outdate(keys[0]!);
+    return 1;
+  }
+  // A cached miss is invisible to `peek`, but would keep answering loads.
+  if (((space.peekAny(keys[0]!)?.flags ?? 0) & Flag.nothing) !== 0) space.remove(keys[0]!);
+  return 0;
+};

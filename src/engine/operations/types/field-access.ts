@@ -1,0 +1,114 @@
+/** HGETDEL, HGETEX and HSETEX. Each combines other operations on hashes, and sends their keyspace notifications. */
+import { Type } from "../../../storage/extension.ts";
+import { type Key, Span } from "../../../storage/span.ts";
+import { expiryAt } from "../../keyspace/expiry.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { Names } from "../../keyspace/names.ts";
+import { Code, type Operation } from "../../keyspace/operation.ts";
+import { answerBytesMax, tooMany } from "../../keyspace/packed.ts";
+import { detached, isFailure, type Result } from "../../keyspace/result.ts";
+import { Savepoint } from "../../keyspace/rollback.ts";
+import { hasMembers, removeMembers } from "./collections.ts";
+import { hashExpire, persists } from "./field-expiry.ts";
+import { hashGetEach, setFields } from "./hashes.ts";
+import type { Execute } from "./strings.ts";
+
+/** Flags of {@link hashSetExpire}. The conditions apply to all fields together. */
+export const FieldFlag = { ifNone: 1, ifAll: 2, keepExpiry: 4 } as const;
+
+/** Values: fields. Removes them and returns the value of each, or null. */
+export const hashGetDelete: Execute = (space, { keys, values }) =>
+  getThen(space, keys[0]!, values, true, (found) => remove(space, keys[0]!, found));
+
+/**
+ * Values: fields. Number: their expiry, see `engine/keyspace/expiry.ts`. Flags: 0 or {@link persists}. Returns
+ * the value of each, or null.
+ */
+export const hashGetExpire: Execute = (space, { keys, values, numbers, flags }) => {
+  const expiry = numbers[0]!;
+  const isRemoved = flags !== persists && isInPast(space, expiry);
+  return getThen(space, keys[0]!, values, isRemoved, (found) =>
+    isRemoved ? remove(space, keys[0]!, found) : expire(space, keys[0]!, found, expiry, flags),
+  );
+};
+
+/**
+ * Values: field-value pairs. Number: their expiry, 0 for none. Flags: {@link FieldFlag}. Returns 1, or 0 if
+ * the condition isn't met.
+ */
+export const hashSetExpire: Execute = (space, operation) => {
+  const { keys, values, numbers, flags } = operation;
+  const [key, expiry] = [keys[0]!, numbers[0]!];
+  const fields = values.filter((_, i) => i % 2 === 0);
+  if ((flags & (FieldFlag.ifNone | FieldFlag.ifAll)) !== 0) {
+    const found = hasMembers(space, part(Code.hasMembers, key, fields, Type.hash));
+    if (isFailure(found)) return found;
+    if (!meetsCondition(found as number[], flags)) return 0;
+  }
+  // A hash can be too large for field TTLs once the fields are set.
+  const savepoint = new Savepoint(space);
+  try {
+    space.by = part(Code.hashSet, key, values);
+    const keepsExpiry = (flags & FieldFlag.keepExpiry) !== 0;
+    let result: Result = setFields(space, key, values, { onlyIfNew: false, keepsExpiry });
+    if (!isFailure(result) && expiry !== 0)
+      result = isInPast(space, expiry) ? remove(space, key, fields) : expire(space, key, fields, expiry);
+    if (!isFailure(result)) return 1;
+    savepoint.rollBack();
+    return result;
+  } finally {
+    savepoint.release();
+  }
+};
+
+/** `found`: 1 for each field that exists, else 0. */
+export function meetsCondition(found: readonly number[], flags: number): boolean {
+  return !found.includes((flags & FieldFlag.ifNone) === 0 ? 0 : 1);
+}
+
+/** Reads the fields, then changes those that exist. `isRemoved`: a repeated field is gone the second time. */
+function getThen(
+  space: Keyspace,
+  key: Key,
+  fields: readonly Span[],
+  isRemoved: boolean,
+  change: (found: readonly Span[]) => Result,
+): Result {
+  const names = new Names(fields, space.store.seed);
+  const firsts = fields.map((_, i) => i).filter((i) => names.last[i]! >= 0);
+  const read = hashGetEach(
+    space,
+    part(
+      Code.hashGetEach,
+      key,
+      firsts.map((i) => fields[i]!),
+    ),
+  );
+  if (isFailure(read)) return read;
+  const once: (Span | null)[] = fields.map(() => null);
+  for (const [i, value] of (read as (Span | null)[]).entries()) once[firsts[i]!] = value;
+  const each = isRemoved ? once : names.eachOf(once);
+  if (each.reduce((sum, value) => sum + (value?.length ?? 0), 0) > answerBytesMax) return tooMany;
+  const values = detached(each);
+  const found = fields.filter((_, i) => once[i] instanceof Span);
+  const changed = found.length === 0 ? null : change(found);
+  return isFailure(changed) ? changed : values;
+}
+
+function isInPast({ nowMs }: Keyspace, expiry: number): boolean {
+  return expiryAt(expiry, nowMs) <= nowMs;
+}
+
+function remove(space: Keyspace, key: Key, fields: readonly Span[]): Result {
+  space.by = part(Code.removeMembers, key, fields, Type.hash);
+  return removeMembers(space, space.by);
+}
+
+function expire(space: Keyspace, key: Key, fields: readonly Span[], expiry: number, flags = 0): Result {
+  space.by = { ...part(Code.hashExpire, key, fields, flags), numbers: [expiry] };
+  return hashExpire(space, space.by);
+}
+
+function part(code: Code, key: Key, values: readonly Span[], flags = 0): Operation {
+  return { code, keys: [key], values, numbers: [], flags };
+}

@@ -1,0 +1,216 @@
+/** Hash field expiry: setting and reading it, and changing hashes that use it. */
+import { isTimed, Type } from "../../../storage/extension.ts";
+import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { Names } from "../../keyspace/names.ts";
+import { PackedCursor, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { type Failure, wrongType } from "../../keyspace/result.ts";
+import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
+import { asTime, ExpireFlag } from "./keys.ts";
+import { Large, readEach, touchedMax, wholeOf } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+/** Flag of {@link hashExpire} that removes the fields' expiry. */
+export const persists = 16;
+/** Flag of {@link hashExpiry} that selects {@link nearestExpiries}. Needs `Feature.fieldExpiryTracking`. */
+export const nearest = 2;
+
+/** Per-field result codes. */
+const noField = -2;
+const noExpiry = -1;
+const refused = 0;
+const done = 1;
+const removed = 2;
+
+/**
+ * Values: fields. Number: their expiry, see `engine/keyspace/expiry.ts`. Flags: {@link ExpireFlag} or
+ * {@link persists}.
+ *
+ * Returns, per field, -2 if it is missing, 0 if a condition wasn't met, 1 if the expiry was set, or 2 if it
+ * expired immediately. With {@link persists}: -2 if it is missing, -1 if it had no expiry, else 1.
+ */
+export const hashExpire: Execute = (space, operation) => {
+  const { keys, values, numbers, flags } = operation;
+  const value = space.read(keys[0]!);
+  if (value === null) return values.map(() => noField);
+  if (space.type !== Type.hash) return wrongType;
+  // A hash with field expiry is always a single entry, so a large hash has no expiry to remove.
+  if (space.isLarge && flags === persists && values.length <= touchedMax) {
+    return readEach(Large.of(space, keys[0]!, Type.hash, value), hashExpiry, operation);
+  }
+  const found = wholeOf(space, keys[0]!, Type.hash, value, storedBytesMax);
+  if (!(found instanceof Span)) return tooLarge;
+  const fields = new Fields(found, space);
+  const names = new Names(values, space.store.seed);
+  const before = expiriesOf(fields, names);
+  const after = [...before];
+  const expiresAtMs = flags === persists ? 0 : expiryAt(numbers[0]!, space.nowMs);
+  const results = values.map(({ bytes, from, to }) => {
+    const i = names.indexOf(bytes, from, to);
+    const result = resultCodeOf(after[i], expiresAtMs, flags, space.nowMs);
+    if (result === done) after[i] = expiresAtMs;
+    else if (result === removed) after[i] = undefined;
+    return result;
+  });
+  if (after.every((expiry, i) => expiry === before[i])) {
+    if (results.includes(done)) space.signal(keys[0]!);
+    return results;
+  }
+  const hash = new TimedHash(space.peek(keys[0]!)!.expiresAtMs);
+  fields.each((all, current) => {
+    const i = names.indexOf(all.bytes, all.nameFrom, all.nameTo);
+    const expiry = i < 0 ? current : after[i];
+    if (expiry !== undefined) hash.keep(all, expiry);
+  });
+  return store(space, keys[0]!, hash, found.length) ?? results;
+};
+
+/**
+ * The result code for one field. `before` is its current expiry: 0 for none, undefined if the field is
+ * missing.
+ */
+function resultCodeOf(before: number | undefined, expiresAtMs: number, flags: number, nowMs: number): number {
+  if (before === undefined) return noField;
+  if (flags === persists) return before === 0 ? noExpiry : done;
+  if ((flags & ExpireFlag.ifNone) !== 0 && before !== 0) return refused;
+  if ((flags & ExpireFlag.ifAny) !== 0 && before === 0) return refused;
+  if ((flags & ExpireFlag.ifLater) !== 0 && (before === 0 || expiresAtMs <= before)) return refused;
+  if ((flags & ExpireFlag.ifSooner) !== 0 && before !== 0 && expiresAtMs >= before) return refused;
+  return expiresAtMs <= nowMs ? removed : done;
+}
+
+/**
+ * Values: fields. Returns, per field, -2 if it is missing, -1 if it has no expiry, else its TTL in
+ * milliseconds or, with `asTime`, its expiry time.
+ */
+export const hashExpiry: Execute = (space, operation) => {
+  const { keys, values, flags } = operation;
+  if (flags === nearest) return nearestExpiries(space, operation);
+  const found = space.read(keys[0]!);
+  if (found === null) return values.map(() => noField);
+  if (space.type !== Type.hash) return wrongType;
+  if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashExpiry, operation);
+  const names = new Names(values, space.store.seed);
+  const expiries = expiriesOf(new Fields(found, space), names);
+  return values.map(({ bytes, from, to }) => {
+    const expiresAtMs = expiries[names.indexOf(bytes, from, to)];
+    if (expiresAtMs === undefined) return noField;
+    if (expiresAtMs === 0) return noExpiry;
+    return flags === asTime ? expiresAtMs : ttlMsAt(expiresAtMs, space.nowMs);
+  });
+};
+
+/** Returns the milliseconds since a field last expired, and until the next one does; each is -1 if there is none. */
+const nearestExpiries: Execute = (space, { keys }) => {
+  const { access } = space.store;
+  const ref = access.find(space.hash(keys[0]!), keys[0]!, space.nowMs);
+  if (ref === 0 || !isTimed(access.flagsOf(ref))) return [noExpiry, noExpiry];
+  let agoMs = Number.POSITIVE_INFINITY;
+  let leftMs = Number.POSITIVE_INFINITY;
+  for (const all = fieldsOf(spanOf(space.peek(keys[0]!)!.stored)); all.next(); ) {
+    if (all.isExpired(space.nowMs)) agoMs = Math.min(agoMs, Math.floor(space.nowMs - all.expiresAtMs));
+    else if (all.expiresAtMs !== 0) leftMs = Math.min(leftMs, Math.ceil(all.expiresAtMs - space.nowMs));
+  }
+  return [agoMs, leftMs].map((ms) => (Number.isFinite(ms) ? ms : noExpiry));
+};
+
+/** Each field's expiry, by name index. */
+function expiriesOf(fields: Fields, names: Names): (number | undefined)[] {
+  const expiries = new Array<number | undefined>(names.length).fill(undefined);
+  fields.each((all, expiresAtMs) => {
+    const i = names.indexOf(all.bytes, all.nameFrom, all.nameTo);
+    if (i >= 0) expiries[i] = expiresAtMs;
+  });
+  return expiries;
+}
+
+/** The unexpired fields of the hash that was looked up last. */
+class Fields {
+  readonly #found: Span;
+  readonly #isTimed: boolean;
+  readonly #nowMs: number;
+
+  constructor(found: Span, { isTimed, nowMs }: Keyspace) {
+    this.#found = found;
+    this.#isTimed = isTimed;
+    this.#nowMs = nowMs;
+  }
+
+  /** `expiresAtMs`: 0 for never. */
+  each(visit: (all: PackedCursor, expiresAtMs: number) => void): void {
+    if (!this.#isTimed) {
+      const all = new PackedCursor(Type.hash, this.#found);
+      while (all.next()) visit(all, 0);
+      return;
+    }
+    const all = fieldsOf(this.#found);
+    while (all.next()) if (!all.isExpired(this.#nowMs)) visit(all, all.expiresAtMs);
+  }
+}
+
+/** Stores the hash, or deletes it if it is empty. Returns a failure if it would grow too large. */
+function store(space: Keyspace, key: Key, hash: TimedHash, beforeBytes: number): Failure | undefined {
+  if (hash.sizeBytes > storedBytesMax && hash.sizeBytes > beforeBytes) return tooLarge;
+  const { value, endsAtMs } = hash.stored();
+  if (hash.count === 0) space.delete(key);
+  else space.setFlagged(key, value, endsAtMs);
+  return undefined;
+}
+
+/**
+ * Removes fields from the hash that was looked up last, which must use field expiry. Returns how many were
+ * missing.
+ */
+export function removeTimed(space: Keyspace, key: Key, names: Names): number {
+  const entry = space.peek(key)!;
+  const found = spanOf(entry.stored);
+  const hash = new TimedHash(entry.expiresAtMs);
+  let left = names.count;
+  new Fields(found, space).each((all, expiresAtMs) => {
+    if (names.indexOf(all.bytes, all.nameFrom, all.nameTo) < 0) hash.keep(all, expiresAtMs);
+    else left--;
+  });
+  store(space, key, hash, found.length);
+  return left;
+}
+
+export interface SetOptions {
+  readonly onlyIfNew: boolean;
+  /** An existing field keeps its expiry. */
+  readonly keepsExpiry: boolean;
+}
+
+/**
+ * Sets fields of a hash with field expiry. `values` holds field-value pairs. Returns the number of new
+ * fields.
+ */
+export function setTimed(
+  space: Keyspace,
+  key: Key,
+  fields: Names,
+  values: readonly Span[],
+  { onlyIfNew, keepsExpiry }: SetOptions,
+): number | Failure {
+  const entry = space.peek(key)!;
+  const found = spanOf(entry.stored);
+  const hash = new TimedHash(entry.expiresAtMs);
+  const { last } = fields;
+  let added = fields.count;
+  new Fields(found, space).each((all, expiresAtMs) => {
+    const i = fields.indexOf(all.bytes, all.nameFrom, all.nameTo);
+    if (i < 0) {
+      hash.keep(all, expiresAtMs);
+      return;
+    }
+    if (onlyIfNew) hash.keep(all, expiresAtMs);
+    else hash.add(fields.at(i), values[2 * last[i]! + 1]!, keepsExpiry ? expiresAtMs : 0);
+    last[i] = -1;
+    added--;
+  });
+  if (onlyIfNew && added === 0) return 0;
+  for (let i = 0; i < fields.length; i++) {
+    if (last[i]! >= 0) hash.add(fields.at(i), values[2 * last[i]! + 1]!, 0);
+  }
+  return store(space, key, hash, found.length) ?? added;
+}

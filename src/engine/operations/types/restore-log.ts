@@ -1,0 +1,29 @@
+/**
+ * The entry in which a partition remembers what was restored into it from attics (see `node/backup/restore-log.ts`).
+ * It is stored as a fragment: that hides it from clients and backups, and it is replicated with the keys it describes.
+ */
+import { Type } from "../../../storage/extension.ts";
+import { type Key, keyOf } from "../../../storage/span.ts";
+import { reservedKey } from "../../keyspace/fragments.ts";
+import { Code, type Operation, operation } from "../../keyspace/operation.ts";
+import { flagged } from "../../keyspace/packed.ts";
+import type { Execute } from "./strings.ts";
+
+export const restoreLogKey: Key = keyOf(reservedKey("restored"));
+/** Counted from the last restore. Without the log, a later restore reports conflicts that it could have resolved. */
+const keptMs = 30 * 24 * 3_600_000;
+
+/** `version` is that of the log being replaced, or 0 if there is none. For `born`, see `Partition.born`. */
+export function logRestoreOf(log: Uint8Array, version: number, born: number): Operation {
+  return operation(Code.logRestore, [], { numbers: [version, born], values: [log] });
+}
+
+/**
+ * Returns the version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the atomic
+ * batch.
+ */
+export const logRestore: Execute = (space, { numbers: [version, born], values }) => {
+  if (born !== space.born || version !== (space.peek(restoreLogKey)?.version ?? 0)) return 0;
+  space.setFlagged(restoreLogKey, flagged(Type.string, values[0]!.buffer, true), space.nowMs + keptMs);
+  return space.version;
+};

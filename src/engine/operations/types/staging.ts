@@ -1,0 +1,92 @@
+/**
+ * Replaces a key with a collection that is too large for one write. Under the key's slot lock, `stage` builds the collection
+ * page by page, and `swap` moves its head to the key. Whatever fails in between, the key has its old value or the new one.
+ *
+ * The staged head is stored as a fragment under a reserved key, which hides it from clients, watchers, backups and the
+ * evictor. It expires soon after its lock has ended, and its fragments go with it.
+ */
+import { slotOf } from "../../../ring/partition-map/slots.ts";
+import { Flag, Type } from "../../../storage/extension.ts";
+import { type Key, keyOf, Span } from "../../../storage/span.ts";
+import { expiryAt } from "../../keyspace/expiry.ts";
+import { headUnder, reservedKey } from "../../keyspace/fragments.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { Code, type Operation, ofKey, operation } from "../../keyspace/operation.ts";
+import { PackedCursor, scoreBytes, storeRefusal } from "../../keyspace/packed.ts";
+import { type Failure, isFailure, ok } from "../../keyspace/result.ts";
+import { hashSet } from "./hashes.ts";
+import { Large } from "./large.ts";
+import { ListFlag, listPush } from "./lists.ts";
+import { setAdd } from "./sets.ts";
+import { sortedAdd } from "./sorted-sets.ts";
+import type { Execute } from "./strings.ts";
+
+/** Time stands still under a lock, so this counts only once the lock has ended. */
+const stagedMs = 1_000;
+const incomplete: Failure = { failure: "TRYAGAIN the result was lost before it was complete" };
+
+const adders: Readonly<Record<number, { readonly code: Code; readonly execute: Execute }>> = {
+  [Type.hash]: { code: Code.hashSet, execute: hashSet },
+  [Type.set]: { code: Code.setAdd, execute: setAdd },
+  [Type.sortedSet]: { code: Code.sortedAdd, execute: sortedAdd },
+  [Type.list]: { code: Code.listPush, execute: listPush },
+};
+
+/** The operation that adds packed members to a collection, or appends them to a list. */
+export function additionOf(key: Buffer, type: number, page: Span): Operation {
+  const values: Span[] = [];
+  for (const all = new PackedCursor(type, page); all.next(); ) {
+    values.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
+    if (type === Type.hash) values.push(new Span().of(all.bytes, all.valueFrom, all.end));
+    else if (type === Type.sortedSet) values.push(new Span().of(all.bytes, all.from, all.from + scoreBytes));
+  }
+  return { ...ofKey(adders[type]!.code, key), values, flags: type === Type.list ? ListFlag.last : 0 };
+}
+
+/** `offset`: the number of members in earlier pages. */
+export function stageOf(key: Buffer, type: number, offset: number, page: Span): Operation {
+  return operation(Code.stage, [key], { flags: type, numbers: [offset], values: [page.buffer] });
+}
+
+/** `count`: the number of members in all pages. `expiry`: see `engine/keyspace/expiry.ts`. */
+export function swapOf(key: Buffer, count: number, expiry: number): Operation {
+  return operation(Code.swap, [key], { numbers: [count, expiry] });
+}
+
+/** Adds a page. The first one replaces whatever an abandoned command has left. */
+export const stage: Execute = (space, { keys, flags: type, numbers: [offset], values }) => {
+  const [staging, page] = [stagingKeyOf(keys[0]!), values[0]!];
+  if (offset === 0) {
+    const refusal = storeRefusal(type, page);
+    if (refusal === undefined) Large.store(space, staging, type, page, Math.floor(space.nowMs) + stagedMs);
+    return refusal ?? ok;
+  }
+  if (!isStaged(space, staging, offset!)) return incomplete;
+  const { hits, misses } = space;
+  const result = adders[type]!.execute(space, additionOf(staging.buffer, type, page));
+  // Internal lookups must not count as hits or misses.
+  [space.hits, space.misses] = [hits, misses];
+  return isFailure(result) ? result : ok;
+};
+
+/** Costs as much as deleting the old value, whatever the size of the new one. */
+export const swap: Execute = (space, { keys, numbers: [count, expiry] }) => {
+  const staging = stagingKeyOf(keys[0]!);
+  if (!isStaged(space, staging, count!)) return incomplete;
+  const head = space.peek(staging)!.flagged();
+  head.writeUInt32BE((head.readUInt32BE(0) & ~Flag.fragment) >>> 0);
+  const expiresAtMs = expiryAt(expiry!, space.nowMs);
+  const isExpired = expiresAtMs !== 0 && expiresAtMs <= space.nowMs;
+  space.remove(staging, !isExpired);
+  space.setFlagged(keys[0]!, head, expiresAtMs);
+  return ok;
+};
+
+function isStaged(space: Keyspace, staging: Key, count: number): boolean {
+  return space.has(staging) && headUnder(space.store, staging)?.count === count;
+}
+
+/** One per slot, whose lock admits one command at a time. */
+function stagingKeyOf({ bytes, from, to }: Key): Key {
+  return keyOf(reservedKey(`slot${slotOf(bytes, from, to)}`));
+}

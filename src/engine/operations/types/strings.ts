@@ -1,0 +1,196 @@
+/** Operations on string values. Results and failures match the corresponding Redis commands. */
+
+import { Type } from "../../../storage/extension.ts";
+import { integerBytesMax, sumOf } from "../../../storage/integer.ts";
+import { type Span, spanOf } from "../../../storage/span.ts";
+import { expiryAt } from "../../keyspace/expiry.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { expiresAtMsMax, noBytes, valueSizeBytesMax } from "../../keyspace/limits.ts";
+import type { Operation } from "../../keyspace/operation.ts";
+import { ok, type Result, stringTooLong, wrongType } from "../../keyspace/result.ts";
+import { addDecimals, decimalBytesMax } from "./decimal.ts";
+
+export type Execute = (space: Keyspace, operation: Operation) => Result;
+
+/** Conditions and options of {@link set}. */
+export const SetFlag = { ifAbsent: 1, ifPresent: 2, get: 4, keepExpiry: 8 } as const;
+
+const notAnInteger: Result = { failure: "ERR value is not an integer or out of range" };
+const notAFloat: Result = { failure: "ERR value is not a valid float" };
+
+/** Returns the value, or null. */
+export const get: Execute = (space, { keys }) => {
+  const value = space.read(keys[0]!);
+  return space.type === Type.string ? value : wrongType;
+};
+
+/** Returns the value and its TTL in milliseconds (0 for none), or null. */
+export const entry: Execute = (space, { keys }) => {
+  const value = space.read(keys[0]!);
+  if (space.type !== Type.string) return wrongType;
+  return value === null ? null : [value, space.ttlMs];
+};
+
+/**
+ * Value: the new value. Number: an expiry, see `engine/keyspace/expiry.ts`. Flags: {@link SetFlag}. Returns
+ * OK, or null if a condition isn't met. With `SetFlag.get`, returns the previous value.
+ */
+export const set: Execute = (space, { keys, values, numbers, flags }) => {
+  const key = keys[0]!;
+  const value = values[0]!;
+  if (flags === 0) {
+    space.set(key, value, expiryAt(numbers[0]!, space.nowMs));
+    return ok;
+  }
+  const before = space.peek(key);
+  if ((flags & SetFlag.get) !== 0 && before !== undefined && before.type !== Type.string) return wrongType;
+  const old = (flags & SetFlag.get) === 0 ? null : copyOf(before?.value);
+  const missed =
+    ((flags & SetFlag.ifAbsent) !== 0 && before !== undefined) ||
+    ((flags & SetFlag.ifPresent) !== 0 && before === undefined);
+  if (missed) return old;
+  const keeps = (flags & SetFlag.keepExpiry) !== 0;
+  space.set(key, value, keeps ? (before?.expiresAtMs ?? 0) : expiryAt(numbers[0]!, space.nowMs));
+  return (flags & SetFlag.get) === 0 ? ok : old;
+};
+
+/**
+ * Values: the new value and the expected one; without the latter, the key must be missing. Number: an expiry.
+ * Returns 1 if stored, else 0.
+ */
+export const compareAndSet: Execute = (space, { keys, values, numbers }) => {
+  const [value, expected] = values as readonly [Span, Span | undefined];
+  const before = space.peek(keys[0]!);
+  const holds = expected === undefined ? before === undefined : before?.holds(expected.buffer) === true;
+  if (!holds) return 0;
+  space.set(keys[0]!, value, expiryAt(numbers[0]!, space.nowMs));
+  return 1;
+};
+
+/** Returns the deleted value, or null. */
+export const getDelete: Execute = (space, { keys }) => {
+  const value = copyOf(space.read(keys[0]!)?.buffer);
+  if (space.type !== Type.string) return wrongType;
+  if (value !== null) space.delete(keys[0]!);
+  return value;
+};
+
+/** Number: the new expiry (see `engine/keyspace/expiry.ts`), or 0 to remove it. Returns the value, or null. */
+export const getExpire: Execute = (space, { keys, numbers }) => {
+  const value = copyOf(space.read(keys[0]!)?.buffer);
+  if (space.type !== Type.string) return wrongType;
+  if (value === null) return null;
+  const expiresAtMs = expiryAt(numbers[0]!, space.nowMs);
+  if (expiresAtMs !== space.peek(keys[0]!)!.expiresAtMs) space.touch(keys[0]!, expiresAtMs);
+  return value;
+};
+
+/** Value: the bytes to append. Returns the new length. */
+export const append: Execute = (space, { keys, values }) => {
+  const length = space.lookUp(keys[0]!) ? space.valueBytes : undefined;
+  if (space.isOpaque) return wrongType;
+  if ((length ?? 0) + values[0]!.length > valueSizeBytesMax) return stringTooLong;
+  if (length !== undefined) return space.patch(keys[0]!, length, 0, values[0]!);
+  space.set(keys[0]!, values[0]!, 0);
+  return values[0]!.length;
+};
+
+export const length: Execute = (space, { keys }) => {
+  if (!space.lookUp(keys[0]!)) return 0;
+  return space.isOpaque ? wrongType : space.valueBytes;
+};
+
+/** Numbers: first and last byte, from the end if negative. */
+export const getRange: Execute = (space, { keys, numbers }) => {
+  if (!space.lookUp(keys[0]!)) return spanOf(noBytes);
+  if (space.isOpaque) return wrongType;
+  const { from, to } = rangeOf(space.valueBytes, numbers);
+  return space.part(from, to);
+};
+
+/**
+ * Converts the indexes of {@link getRange} to the half-open range `[from, to)` in a value of `size` bytes.
+ */
+export function rangeOf(size: number, numbers: readonly number[]): { from: number; to: number } {
+  let [first, last] = numbers as [number, number];
+  if (first < 0 && last < 0 && first > last) return { from: 0, to: 0 };
+  if (first < 0) first = Math.max(size + first, 0);
+  if (last < 0) last = Math.max(size + last, 0);
+  last = Math.min(last, size - 1);
+  return first > last ? { from: 0, to: 0 } : { from: first, to: last + 1 };
+}
+
+/** Value: the bytes to write. Number: a non-negative offset. Returns the new length. */
+export const setRange: Execute = (space, { keys, values, numbers }) => {
+  const place = numbers[0]!;
+  const bytes = values[0]!;
+  const before = space.lookUp(keys[0]!) ? space.valueBytes : undefined;
+  if (space.isOpaque) return wrongType;
+  const length = before ?? 0;
+  if (bytes.length === 0) return length;
+  if (place + bytes.length > valueSizeBytesMax) return stringTooLong;
+  if (before !== undefined && place <= length) {
+    return space.patch(keys[0]!, place, Math.min(bytes.length, length - place), bytes);
+  }
+  // Pad the gap with zeros.
+  const added = Buffer.alloc(place - length + bytes.length);
+  added.set(bytes.buffer, place - length);
+  if (before !== undefined) return space.patch(keys[0]!, length, 0, spanOf(added));
+  space.set(keys[0]!, spanOf(added), 0);
+  return added.length;
+};
+
+/**
+ * Number: the increment. If it has more than 15 digits, it is passed as an i64 value instead. Returns the
+ * sum.
+ */
+export const add: Execute = (space, { keys, values, numbers }) => {
+  const [large] = values;
+  if (large === undefined) {
+    const sum = space.addSmall(keys[0]!, numbers[0]!);
+    if (!Number.isNaN(sum)) return sum;
+  }
+  const delta = large?.buffer.readBigInt64BE(0) ?? BigInt(numbers[0]!);
+  const before = space.peek(keys[0]!);
+  if (before?.isOpaque === true) return wrongType;
+  if ((before?.storedBytes ?? 0) > integerBytesMax) return notAnInteger;
+  const sum = sumOf(before?.value, delta);
+  if (typeof sum === "bigint") space.setValue(keys[0]!, before, Buffer.from(`${sum}`, "latin1"));
+  if (sum === "out-of-range") return { failure: "ERR increment or decrement would overflow" };
+  return sum === "not-an-integer" ? notAnInteger : sum;
+};
+
+/** Builds the arguments of {@link add}. */
+export function deltaOf(delta: bigint): { numbers: number[]; values?: Buffer[] } {
+  const isSmall = delta > -(10n ** 15n) && delta < 10n ** 15n;
+  return isSmall ? { numbers: [Number(delta)] } : { numbers: [0], values: [integerBytes(delta)] };
+}
+
+export function integerBytes(value: bigint): Buffer {
+  const bytes = Buffer.allocUnsafe(8);
+  bytes.writeBigInt64BE(value, 0);
+  return bytes;
+}
+
+/** Value: a decimal increment. Returns the sum as a string. */
+export const addFloat: Execute = (space, { keys, values }) => {
+  space.lookUp(keys[0]!);
+  const before = space.peek(keys[0]!);
+  if (before?.isOpaque === true) return wrongType;
+  if ((before?.storedBytes ?? 0) > decimalBytesMax) return notAFloat;
+  const sum = addDecimals(before?.value.toString("latin1") ?? "0", values[0]!.buffer.toString("latin1"));
+  if (sum === undefined) return notAFloat;
+  if (sum === "infinite") return { failure: "ERR increment would produce NaN or Infinity" };
+  const value = Buffer.from(sum, "latin1");
+  space.setValue(keys[0]!, before, value);
+  return spanOf(value);
+};
+
+export function copyOf(value: Uint8Array | undefined): Span | null {
+  return value === undefined ? null : spanOf(Buffer.from(value));
+}
+
+/** Clamps a number to {@link expiresAtMsMax}, the largest that the wire accepts. */
+export function boundedNumber(value: number): number {
+  return Math.min(value, expiresAtMsMax);
+}

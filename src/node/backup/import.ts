@@ -1,0 +1,262 @@
+/** Writes the entries of a backup through ordinary operations. Each key is kept or replaced in one write. */
+import { RingcacheError } from "../../base/errors.ts";
+import { fromNow } from "../../engine/keyspace/expiry.ts";
+import { keySizeBytesMax, valueSizeBytesMax } from "../../engine/keyspace/limits.ts";
+import {
+  atomicBatchOf,
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  type Request,
+  setOf,
+} from "../../engine/keyspace/operation.ts";
+import { PackedCursor, scoreBytes } from "../../engine/keyspace/packed.ts";
+import { isFailure, type Result } from "../../engine/keyspace/result.ts";
+import { optionsOfFlags, putOf } from "../../engine/operations/types/entries.ts";
+import { onlyIfNewField } from "../../engine/operations/types/hashes.ts";
+import { onlyIfNew } from "../../engine/operations/types/keys.ts";
+import { AddFlag } from "../../engine/operations/types/sorted-sets.ts";
+import { SetFlag } from "../../engine/operations/types/strings.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import { clientKey } from "../../storage/databases.ts";
+import { decodeExtension, Flag, isTimed, keyExpiryOf, Type, typeOf } from "../../storage/extension.ts";
+import { readImage } from "../../storage/image.ts";
+import { spanOf } from "../../storage/span.ts";
+import type { Done } from "../protocol/answers.ts";
+import { legacyMergeOf } from "./legacy-import.ts";
+import { type BackupEntry, isExpired } from "./split-collection.ts";
+
+/** The number of minimum-size entries in an image of 64 KiB. */
+const entriesMax = 8_192;
+/** Renewed by each batch, so the staging key of an interrupted restore removes itself. */
+const stagingTtlMs = 60_000;
+
+/** The part of `CacheService` that an import needs. */
+export interface ImportTarget {
+  readonly partitionCount: number;
+  owner(key: Buffer): { readonly partition: number };
+  execute(request: Request, done: Done): void;
+}
+
+/** Numbers of keys, by outcome. */
+export interface Imported {
+  stored: number;
+  /** The key already existed. */
+  kept: number;
+  expired: number;
+}
+
+export interface ImportOptions {
+  /** The current time on the clock that the backup's expiry times refer to. */
+  readonly nowMs: number;
+  readonly replace: boolean;
+}
+
+export interface BatchOptions extends ImportOptions {
+  /** The same for all batches of one collection. */
+  readonly id: string;
+  /** Only with the last batch: the number of members in all of them. */
+  readonly count: number | undefined;
+}
+
+const none: Readonly<Imported> = { stored: 0, kept: 0, expired: 0 };
+
+/** Rejects with a RangeError, before any write, if the image is malformed. */
+export async function importImage(
+  service: ImportTarget,
+  image: Buffer,
+  options: ImportOptions,
+): Promise<Imported> {
+  const imported = { ...none };
+  const byPartition = new Map<number, Operation[]>();
+  for (const entry of checkedEntriesOf(image)) {
+    if (isExpired(entry, options.nowMs)) {
+      imported.expired++;
+      continue;
+    }
+    const { partition } = service.owner(entry.key);
+    const writes = byPartition.get(partition) ?? [];
+    byPartition.set(partition, writes);
+    const expiry = expiryOf(entry.expiresAtMs, options);
+    if (!isPart(entry)) writes.push(writeOf(entry, options));
+    else
+      for (const write of legacyMergeOf(addOf(entry.key, entry, options.replace), expiry)) writes.push(write);
+  }
+  const write = async (writes: readonly Operation[]): Promise<void> => {
+    for (const [i, result] of (await executeAll(service, writes)).entries()) {
+      const { code } = writes[i]!;
+      if (code === Code.exists) imported.stored += result === 0 ? 1 : 0;
+      else if (code !== Code.set && code !== Code.put) continue;
+      else if (result === null || (Array.isArray(result) && result[0] === 0)) imported.kept++;
+      else imported.stored++;
+    }
+  };
+  const outcomes = await Promise.allSettled(Array.from(byPartition.values(), write));
+  for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
+  return imported;
+}
+
+/**
+ * Adds one batch of a collection that is too large for one write to a staging key, which the last batch renames. A batch may be repeated.
+ * All counts are 0 until the outcome is decided. If they still are after the last batch, the staging key was lost and the caller must start over.
+ */
+export async function importBatch(
+  service: ImportTarget,
+  image: Buffer,
+  options: BatchOptions,
+): Promise<Imported> {
+  const [entry, ...others] = checkedEntriesOf(image);
+  if (entry === undefined || others.length > 0 || !isPart(entry)) throw new RangeError("not a single batch");
+  const staging = stagingKeyOf(entry.key, options.id, service.partitionCount);
+  const finish = async (outcome: Partial<Imported>): Promise<Imported> => {
+    await execute(service, ofKey(Code.delete, staging));
+    return { ...none, ...outcome };
+  };
+  if (isExpired(entry, options.nowMs)) return finish({ expired: 1 });
+  const add = addOf(staging, entry, true);
+  const renew = operation(Code.expire, [staging], { numbers: [fromNow(stagingTtlMs)] });
+  const [targetTtl, renewed] = await executeAll(service, [ofKey(Code.expiry, entry.key), renew]);
+  if (!options.replace && targetTtl !== -2) return finish({ kept: 1 });
+  // In the same write, so that the staging key never exists without a TTL.
+  if (renewed === 0) await execute(service, atomicBatchOf([add, renew]));
+  else await executeAll(service, [add, renew]);
+  return options.count === undefined ? none : finish(await commit(service, staging, entry, options));
+}
+
+async function commit(
+  service: ImportTarget,
+  staging: Buffer,
+  entry: BackupEntry,
+  options: BatchOptions,
+): Promise<Partial<Imported>> {
+  const writes = await commitOf(service, staging, entry, options);
+  if (writes === undefined) return {};
+  const [unchanged, , renamed] = (await execute(service, atomicBatchOf(writes))) as readonly Result[];
+  if (unchanged !== 1) return {};
+  return renamed === 0 ? { kept: 1 } : { stored: 1 };
+}
+
+/** A guard on the staging key, then the operations that rename it. Undefined if it lacks members. */
+export async function commitOf(
+  service: ImportTarget,
+  staging: Buffer,
+  entry: BackupEntry,
+  options: BatchOptions,
+): Promise<Operation[] | undefined> {
+  const counting = operation(Code.countMembers, [staging], { flags: typeOf(entry.flags) });
+  const reads = atomicBatchOf([ofKey(Code.version, staging), counting]);
+  const [version, count] = (await execute(service, reads)) as readonly [readonly number[], number];
+  if (count !== options.count) return undefined;
+  return [
+    operation(Code.guard, [staging], { numbers: version }),
+    operation(Code.expire, [staging], { numbers: [expiryOf(entry.expiresAtMs, options)] }),
+    operation(Code.rename, [staging, entry.key], { flags: options.replace ? 0 : onlyIfNew }),
+    // Takes effect only if the target was created meanwhile and is kept.
+    operation(Code.expire, [staging], { numbers: [fromNow(1)] }),
+  ];
+}
+
+/**
+ * Searches for a key in the same partition as `key`, which makes the rename atomic. A hash tag wouldn't work
+ * for every key.
+ */
+export function stagingKeyOf(key: Buffer, id: string, partitions: number): Buffer {
+  const partition = partitionOf(slotOf(key), partitions);
+  for (let suffix = 0; ; suffix++) {
+    const candidate = Buffer.from(`ringcache:restore:${id}:${suffix}`);
+    if (partitionOf(slotOf(candidate), partitions) === partition) return candidate;
+  }
+}
+
+export function checkedEntriesOf(image: Buffer): BackupEntry[] {
+  const entries: BackupEntry[] = [];
+  readImage(image, (key, value, expiresAtMs, version, flags) => {
+    const valueBytes = value.length - (flags & Flag.length);
+    const fits =
+      key.length > 0 && clientKey(key).length <= keySizeBytesMax && valueBytes <= valueSizeBytesMax;
+    if (!fits || entries.length === entriesMax) throw new RangeError("the image exceeds a limit");
+    entries.push({ key, value, expiresAtMs, version, flags });
+  });
+  return entries;
+}
+
+export function isPart({ flags }: BackupEntry): boolean {
+  return (flags & Flag.fragment) !== 0;
+}
+
+/** An entry that is already stale becomes stale again after a millisecond. */
+function expiryOf(atMs: number, { nowMs }: ImportOptions): number {
+  return atMs === 0 ? 0 : fromNow(Math.max(Math.ceil(atMs - nowMs), 1));
+}
+
+export function writeOf(
+  { key, value: stored, expiresAtMs, flags }: BackupEntry,
+  options: ImportOptions,
+): Operation {
+  const { nowMs, replace } = options;
+  if (flags === 0) return setOf(key, stored, expiryOf(expiresAtMs, options), replace ? 0 : SetFlag.ifAbsent);
+  const value = stored.subarray(flags & Flag.length);
+  const extension = decodeExtension(stored.subarray(0, flags & Flag.length));
+  let endsAtMs = isTimed(flags) ? keyExpiryOf(value) : expiresAtMs && expiresAtMs - extension.staleMs;
+  // With an idle timeout, the record holds the idle deadline and the extension the TTL.
+  if (extension.idleMs !== 0 && endsAtMs > nowMs) endsAtMs = extension.endsAtMs;
+  return putOf(key, value, {
+    ...extension,
+    expiry: expiryOf(endsAtMs, options),
+    ...optionsOfFlags(flags),
+    ...(!replace && { if: "absent" }),
+  });
+}
+
+function addOf(key: Buffer, part: BackupEntry, overwrite: boolean): Operation {
+  const type = typeOf(part.flags);
+  const values: Uint8Array[] = [];
+  const all = new PackedCursor(type, spanOf(part.value));
+  while (all.next()) {
+    values.push(all.bytes.subarray(all.nameFrom, all.nameTo));
+    if (type === Type.hash) values.push(all.bytes.subarray(all.valueFrom, all.end));
+    if (type === Type.sortedSet) values.push(all.bytes.subarray(all.from, all.from + scoreBytes));
+  }
+  const adder = adders[type];
+  if (adder === undefined || values.length === 0) throw new RangeError("not a part of a collection");
+  return operation(adder.code, [key], { values, flags: overwrite ? 0 : adder.keepFlag });
+}
+
+const adders: Readonly<Record<number, { readonly code: Code; readonly keepFlag: number }>> = {
+  [Type.hash]: { code: Code.hashSet, keepFlag: onlyIfNewField },
+  [Type.set]: { code: Code.setAdd, keepFlag: 0 },
+  [Type.sortedSet]: { code: Code.sortedAdd, keepFlag: AddFlag.ifAbsent },
+};
+
+/**
+ * Uses one atomic batch if possible, and splits it if it is too large. Its size includes the existing values,
+ * which only the owner knows.
+ */
+async function executeAll(
+  service: ImportTarget,
+  operations: readonly Operation[],
+): Promise<readonly Result[]> {
+  if (operations.length === 1) return [await execute(service, operations[0]!)];
+  try {
+    return (await execute(service, atomicBatchOf(operations))) as readonly Result[];
+  } catch (error) {
+    if (!(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE") throw error;
+    const half = operations.length >> 1;
+    const first = await executeAll(service, operations.slice(0, half));
+    return [...first, ...(await executeAll(service, operations.slice(half)))];
+  }
+}
+
+export function execute(service: ImportTarget, request: Request): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    service.execute(request, (error, result) => {
+      const results: readonly Result[] = Array.isArray(result) ? result : [result];
+      const failed = results.find(isFailure);
+      if (error !== undefined) reject(error);
+      else if (failed !== undefined)
+        reject(new RingcacheError("INTERNAL", failed.failure, { outcome: "unknown" }));
+      else resolve(result);
+    });
+  });
+}

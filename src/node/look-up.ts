@@ -1,0 +1,37 @@
+/**
+ * Reports a key's location, size and remaining TTL, without returning its value or counting as a use of it.
+ */
+
+import { atomicBatchOf, Code, ofKey } from "../engine/keyspace/operation.ts";
+import { slotOf } from "../ring/partition-map/slots.ts";
+import type { Ring } from "../ring/ring.ts";
+import type { CacheService, LookedUp } from "./cache-service.ts";
+
+export interface LookUpOptions {
+  readonly ring: Ring;
+  readonly execute: CacheService["execute"];
+}
+
+/** Calls `done` once. Fails with the same errors as a read. */
+export function lookUp({ ring, execute }: LookUpOptions, key: Buffer, done: LookedUp): void {
+  execute(atomicBatchOf([ofKey(Code.expiry, key), ofKey(Code.inspect, key)]), (error, results) => {
+    if (error !== undefined) {
+      done(error, undefined);
+      return;
+    }
+    const [expiry, sizes] = results as [number, readonly number[] | null];
+    const partition = ring.partitionFor(key);
+    const assignment = ring.map.assignments[partition];
+    done(undefined, {
+      slot: slotOf(key),
+      partition,
+      owner: assignment?.owner ?? "",
+      backups: assignment?.replicas ?? [],
+      incoming: assignment?.incoming ?? "",
+      found: sizes !== null,
+      ttl_seconds: expiry > 0 ? expiry / 1000 : null,
+      value_bytes: sizes?.[0] ?? null,
+      memory_bytes: sizes?.[2] ?? null,
+    });
+  });
+}

@@ -1,0 +1,56 @@
+/** A partition's requests that wait for another caller's load: see `engine/keyspace/single-flight.ts`. */
+
+import type { CompletedLoad, Keyspace } from "../../engine/keyspace/keyspace.ts";
+import { atomicBatchCode, type Request } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import type { Waiter } from "../../engine/keyspace/single-flight.ts";
+import { retryResult } from "../../engine/operations/types/load-completion.ts";
+import { beginWait, type Listener } from "../protocol/answers.ts";
+
+export class LoadWaiters {
+  readonly #space: Keyspace;
+  readonly #answer: (to: Listener, number: number, result: Result) => void;
+
+  /** `answer` delivers a result once the writes that it depends on are committed. */
+  constructor(space: Keyspace, answer: (to: Listener, number: number, result: Result) => void) {
+    this.#space = space;
+    this.#answer = answer;
+  }
+
+  /** Parks the current request until the load or key that it waits for changes. */
+  wait(request: Request, to: Listener, number: number): void {
+    const { what, waitMs } = this.#space.awaited!;
+    const { loads } = this.#space;
+    const waiter = {
+      isLate: typeof what === "object" && what.isLate,
+      untilMs: Math.min(beginWait(to, number, []), loads.nowMs + waitMs),
+      notify: (result: Result) =>
+        this.#answer(to, number, request.code === atomicBatchCode ? [result] : result),
+    };
+    if (typeof what === "string") loads.watch(what, waiter);
+    else loads.wait(what, waiter);
+  }
+
+  /** Wakes the waiters and makes them retry. */
+  free(waiters: readonly Waiter[]): void {
+    this.complete({ waiters, result: retryResult });
+  }
+
+  close(): void {
+    this.free(this.#space.loads.close());
+  }
+
+  complete({ waiters, result }: CompletedLoad): void {
+    for (const waiter of waiters) waiter.notify(result);
+  }
+
+  /** `nowMs`: on the monotonic clock. */
+  expire(nowMs: number): void {
+    this.free(this.#space.loads.expire(nowMs));
+  }
+
+  /** Cancels the loads of callers that have left the cluster. */
+  review(isMember: (incarnation: string) => boolean): void {
+    this.free(this.#space.loads.endOrphaned(isMember));
+  }
+}

@@ -1,0 +1,205 @@
+/**
+ * Executes each request where its key is owned: here in the same tick, or on the owner over its peer link.
+ * While a partition moves or has no owner that may serve, its requests wait up to their deadline. A node that
+ * turns out not to own a partition says so, and the origin's router retries with the current owner. Writes
+ * are numbered, so one whose link broke can be sent again, wherever its partition is by then, and is executed
+ * once.
+ */
+
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
+import { thisRelease } from "../../config/release.ts";
+import { atomicBatchCode, everyPartition, type Request } from "../../engine/keyspace/operation.ts";
+import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
+import { mayChange } from "../../engine/operations/execute.ts";
+import { mayBlock } from "../../engine/operations/types/loads.ts";
+import { withoutWindow } from "../../engine/operations/windows.ts";
+import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import type { Ring } from "../../ring/ring.ts";
+import type { Key } from "../../storage/span.ts";
+import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
+import type { Partitions } from "../partition/partitions.ts";
+import type { Listener } from "../protocol/answers.ts";
+import { withPutsOfLevel } from "../protocol/legacy-puts.ts";
+import { levelOf } from "../protocol/wire.ts";
+import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
+import { AllPartitions } from "./all-partitions.ts";
+import { type Answer, ClientAnswer } from "./client-answer.ts";
+import { DeadlineExtension } from "./deadline-extension.ts";
+import { Deadlines } from "./deadlines.ts";
+import { type Caller, hashOf, libraryCaller, PartitionOrder, unordered } from "./key-order.ts";
+import { Lane } from "./lane.ts";
+import { type InvalidationContext, OwnerInvalidations } from "./owner-invalidation.ts";
+import { RoutedOperation } from "./routed-operation.ts";
+import type { OperationTraces } from "./traces.ts";
+import { UnansweredWrites } from "./unanswered-writes.ts";
+import { WaitingRoom } from "./waiting-room.ts";
+
+const notYet =
+  "the cluster may have nodes of an older release that doesn't support this operation: see `ringcache upgrade`";
+
+export class Router implements InvalidationContext {
+  readonly ring: Ring;
+  readonly runtime: Runtime;
+  readonly partitions: Partitions;
+  readonly room: WaitingRoom;
+  readonly deadlines: Deadlines;
+  readonly extension: DeadlineExtension;
+  readonly unanswered = new UnansweredWrites();
+  readonly invalidations: OwnerInvalidations = new OwnerInvalidations();
+  readonly counters: OperationCounters | undefined;
+  readonly traces: OperationTraces | undefined;
+  /** Must be called before replies are sent: see `Saver.flush`. */
+  save: () => boolean = () => true;
+  /** Reports a violated invariant. */
+  internalError: (thrown: unknown) => void = () => {};
+  replicas: ReplicaReader | undefined;
+  windows: RemovalWindows | undefined;
+  /** By partition, once it has had an ordered operation routed. */
+  readonly #orders: (PartitionOrder | undefined)[] = [];
+  /** By the owner's incarnation, and by partition as of {@link #map}. */
+  #lanes = new Map<string, Lane>();
+  #lanesByPartition: (Lane | undefined)[] = [];
+  #map: PartitionMap | undefined;
+  /** Members may be of an older release, which doesn't know all operations. */
+  #mayHaveOlderMembers = false;
+
+  /**
+   * `counters` and `traces` are undefined if counting or tracing is off. For `waitingBytesMax`, see
+   * {@link WaitingRoom}.
+   */
+  constructor(
+    ring: Ring,
+    runtime: Runtime,
+    partitions: Partitions,
+    counters?: OperationCounters,
+    traces?: OperationTraces,
+    waitingBytesMax?: number,
+  ) {
+    this.counters = counters;
+    this.traces = traces;
+    this.ring = ring;
+    this.runtime = runtime;
+    this.partitions = partitions;
+    this.room = new WaitingRoom(runtime, waitingBytesMax);
+    this.deadlines = new Deadlines(runtime);
+    this.extension = new DeadlineExtension(runtime, ring.config.requestDeadlineMs);
+    ring.on("map", () => {
+      this.#mayHaveOlderMembers = ring.featureLevel < thisRelease.level;
+      this.room.wakeAll();
+    });
+    ring.on("lease", () => this.room.wakeAll());
+  }
+
+  get nodeId(): string {
+    return this.ring.nodeId;
+  }
+
+  partitionOf(request: Request): number {
+    const named = request.code === atomicBatchCode ? request.partition : undefined;
+    if (named !== undefined) return named;
+    const { bytes, from, to } = request.keys[0]!;
+    return partitionOf(slotOf(bytes, from, to), this.ring.config.partitions);
+  }
+
+  /**
+   * Answers in this tick if this node serves the partition and no replica has to confirm anything. The request's bytes
+   * must not change until it is answered. Requests of one `caller` take effect in their order on each key.
+   */
+  execute(
+    given: Request,
+    partition: number,
+    client: Answer,
+    number: number,
+    caller: Caller = libraryCaller,
+  ): void {
+    const { featureLevel } = this.ring;
+    let request = supports(featureLevel, Feature.removalWindows) ? given : withoutWindow(given);
+    if (!supports(featureLevel, Feature.counterEntries)) request = withPutsOfLevel(request, featureLevel);
+    // Refuse regardless of the current owner, because the key may move to an older node.
+    if (this.#mayHaveOlderMembers && levelOf(request) > featureLevel) {
+      client.failed(number, new RingcacheError("UPGRADE_INCOMPLETE", notYet));
+      return;
+    }
+    if (partition === everyPartition && request.code === atomicBatchCode) {
+      new AllPartitions(this, request, client, number).start();
+      return;
+    }
+    const key = request.keys[0];
+    // A blocking request is left unordered, because it may be waiting for a later request.
+    const isOrdered = caller !== unordered && (key === undefined ? mayChange(request) : !mayBlock(request));
+    const owned = this.ring.serves(partition) ? this.partitions.get(partition) : undefined;
+    const mayReadReplica = caller === libraryCaller && isReplicaRead(request);
+    const mayBeLocal = owned !== undefined || mayReadReplica;
+    const isFirst = mayBeLocal && !(isOrdered && this.hasEarlier(partition, key, caller));
+    if (owned !== undefined && isFirst && !owned.locks.blocks(request)) {
+      owned.submit(request, client, number, this.runtime.wallMs());
+      return;
+    }
+    const lease = mayReadReplica && isFirst ? this.replicas?.find(request, partition) : undefined;
+    if (lease !== undefined) {
+      lease.submit(request, client, number);
+      return;
+    }
+    if (isOrdered) this.invalidations.splitOff(partition);
+    const order = isOrdered ? this.orderOf(partition) : undefined;
+    const hash = order && key && hashOf(key, caller);
+    new RoutedOperation(this, request, partition, client, number, order, hash, mayReadReplica).retry();
+  }
+
+  /** For the node's internal requests, which are not counted as client operations. */
+  executeInternal(request: Request, deadlineMs: number, listener: Listener): void {
+    const partition = this.partitionOf(request);
+    const client = new ClientAnswer(this, undefined, deadlineMs).begin(request, partition, listener);
+    this.execute(request, partition, client, 0, unordered);
+  }
+
+  /** Whether a new operation could overtake an earlier one. `key`: the key, or its `hashOf`; undefined: any of the partition. */
+  hasEarlier(partition: number, key?: Key | number, caller: Caller = libraryCaller): boolean {
+    if (this.invalidations.covers(partition)) return true;
+    const order = this.#orders[partition];
+    if (order === undefined || order.size === 0) return false;
+    return order.hasEarlier(typeof key === "object" ? hashOf(key, caller) : key);
+  }
+
+  /** See `PartitionOrder.hasEarlierOnKey`. */
+  hasEarlierOnKey(partition: number, hash: number): boolean {
+    const order = this.#orders[partition];
+    return order !== undefined && order.size > 0 && order.hasEarlierOnKey(hash);
+  }
+
+  hasQueued(partition: number): boolean {
+    return (this.#orders[partition]?.size ?? 0) > 0;
+  }
+
+  orderOf(partition: number): PartitionOrder {
+    this.#orders[partition] ??= new PartitionOrder(this.ring.config.partitions);
+    return this.#orders[partition];
+  }
+
+  laneFor(partition: number): Lane | undefined {
+    if (this.ring.map !== this.#map) this.#findLanes(this.ring.map);
+    return this.#lanesByPartition[partition];
+  }
+
+  /** Fails the operations that haven't been sent. */
+  close(): void {
+    this.replicas?.close();
+    this.room.close();
+    this.deadlines.close();
+  }
+
+  #findLanes(map: PartitionMap): void {
+    const before = this.#lanes;
+    const others = map.members.filter(({ id }) => id !== this.nodeId);
+    this.#map = map;
+    this.#lanes = new Map(
+      others.map((member) => [member.incarnation, before.get(member.incarnation) ?? new Lane(this, member)]),
+    );
+    this.#lanesByPartition = map.assignments.map(({ owner }) =>
+      this.#lanes.get(memberOf(map, owner)?.incarnation ?? ""),
+    );
+  }
+}

@@ -1,0 +1,18 @@
+/** The parts of the router that in-flight requests use. */
+import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
+import type { Partitions } from "../partition/partitions.ts";
+import type { ReplicaReader } from "../replica-reads/replica-reader.ts";
+import type { AnswerContext } from "./client-answer.ts";
+import type { FrameContext } from "./frame.ts";
+import type { Lane } from "./lane.ts";
+import type { WaitingRoom } from "./waiting-room.ts";
+
+export interface RoutingContext extends AnswerContext, FrameContext {
+  readonly partitions: Partitions;
+  /** Undefined: replicas answer no reads. */
+  readonly replicas: ReplicaReader | undefined;
+  readonly windows: RemovalWindows | undefined;
+  readonly room: WaitingRoom;
+  /** The lane to the partition's owner. Undefined if there is no owner, or if it is this node. */
+  laneFor(partition: number): Lane | undefined;
+}

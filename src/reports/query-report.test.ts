@@ -1,0 +1,88 @@
+import { expect, test } from "vitest";
+import { advisorOf } from "../query-cache/engine/advisor.ts";
+import type { QueryCacheStatus, TableStatus } from "../telemetry/metrics/query-metrics.ts";
+import { busiestStatements, queryAnswer, queryReport } from "./query-report.ts";
+
+const unattached = { database: "shop", invalidations: 0, resets: 0, bypassed_reads: 0, warnings: [] };
+const products = { table: "public.products", hits: 6, writes: 10, net_saved_ms: 70, trigger_ms: 20 };
+
+function attached(tables: TableStatus[], more: Partial<QueryCacheStatus> = {}): QueryCacheStatus {
+  const time = { saved_ms: 100, miss_ms: 7, trigger_ms: 20, wait_ms: 3 };
+  return { ...unattached, attached: { calls: 8, hits: 6 }, time, tables, ...more };
+}
+
+function reportOf(byNode: Record<string, QueryCacheStatus[]>) {
+  return queryReport(new Map(Object.entries(byNode).map(([node, all]) => [node, queryAnswer(all)])));
+}
+
+test("hits and times add up over processes, but writes and triggers count once per database and table", () => {
+  const younger = { ...products, writes: 5, net_saved_ms: 80, trigger_ms: 10 };
+  const other = attached([products], { database: "archive" });
+  expect(reportOf({ a: [attached([younger])], b: [attached([products]), other], c: [] })).toEqual({
+    ...{ processes: 2, calls: 24, hits: 18, hit_rate: 0.75, net_saved_ms: 230, warnings: [] },
+    time: { saved_ms: 300, miss_ms: 21, trigger_ms: 40, wait_ms: 9 },
+    tables: [
+      { ...products, database: "shop", hits: 12, net_saved_ms: 160 },
+      { ...products, database: "archive" },
+    ],
+  });
+});
+
+test("a process's advice against a table is shown only if the table costs the whole cluster time", () => {
+  const advice = advisorOf({
+    tables: new Map(),
+    installer: undefined,
+    reader: { namedTables: new Set() },
+    freshness: { state: undefined },
+  }).toUnwatch(products.table);
+  const writer = attached([{ ...products, hits: 0, net_saved_ms: -25, advice }]);
+  const adviceWith = (reader: TableStatus) =>
+    reportOf({ a: [writer], b: [attached([reader])] })!.tables[0]!.advice;
+  expect(adviceWith(products)).toBeUndefined();
+  expect(adviceWith({ ...products, net_saved_ms: 1 })).toBe(advice);
+  expect(adviceWith({ ...products, net_saved_ms: 50, advice: "watch `slug`" })).toBe("watch `slug`");
+  const costly = attached([{ ...products, net_saved_ms: -1, advice: "watch `slug`" }]);
+  expect(reportOf({ a: [costly], b: [attached([products])] })!.tables[0]!.advice).toBe("watch `slug`");
+});
+
+test("the report keeps 200 tables, those with advice first, and counts the triggers of all", () => {
+  const rows = (prefix: string) =>
+    Array.from({ length: 200 }, (_, i) => ({ ...products, table: prefix + i, hits: i }));
+  const advised = { ...products, table: "rare", hits: 0, advice: "watch `slug`" };
+  const { tables, time } = reportOf({
+    a: [attached(rows("a"))],
+    b: [attached(rows("b"))],
+    c: [attached([advised])],
+  })!;
+  expect(tables).toHaveLength(200);
+  expect(tables.slice(0, 3).map(({ table }) => table)).toEqual(["rare", "a199", "b199"]);
+  expect(time.trigger_ms).toBe(401 * 20);
+  expect(reportOf({ a: [attached([])] })!.time.trigger_ms).toBe(20);
+});
+
+test("a query cache's warning names its processes, unless all processes with a query cache have it", () => {
+  const warning = (...warnings: string[]) => [{ ...unattached, warnings }];
+  expect(reportOf({ a: warning(), b: [] })).toBeUndefined();
+  expect(reportOf({ a: warning("all", "one"), b: warning("all"), c: [] })).toMatchObject({
+    processes: 0,
+    warnings: ["all", "a: one"],
+  });
+  const { warnings } = reportOf({ a: warning(...Array.from({ length: 500 }, (_, i) => `table ${i}`)) })!;
+  expect(warnings.slice(19)).toEqual(["table 19", "queries.status() lists further warnings"]);
+});
+
+test("the misses of equal statements add up by reason, and rare reasons are counted together", () => {
+  const source = (misses: Record<string, number>) => ({
+    statements: [{ statement: "SELECT", calls: 100, hits: 0, hit_rate: 0, saved_ms: 0, tables: [], misses }],
+  });
+  const rare = Object.fromEntries(Array.from({ length: 12 }, (_, i) => [`invalidated by ${i}`, 1]));
+  const [merged] = busiestStatements([
+    source({ ...rare, "first call": 2 }),
+    source({ "first call": 3, "other reasons": 9 }),
+  ]);
+  expect(Object.entries(merged!.misses!)).toEqual([
+    ["first call", 5],
+    ...Object.entries(rare).slice(0, 9),
+    ["other reasons", 12],
+  ]);
+});

@@ -1,0 +1,41 @@
+/** Describes requests of the library and the HTTP API for the slow log. */
+
+import { atomicBatchCode, Code, type Request } from "../engine/keyspace/operation.ts";
+import { withoutWindow } from "../engine/operations/windows.ts";
+import { clientKey, databaseOf } from "../storage/databases.ts";
+import type { Span } from "../storage/span.ts";
+import { apis, type Via } from "../telemetry/metrics/operations.ts";
+import type { SlowOperation } from "../telemetry/slow-log.ts";
+
+/**
+ * Display names by operation code. If a library method is named differently from its operation, the method's
+ * name is used.
+ */
+const names: ReadonlyMap<number, string> = new Map<number, string>([
+  ...Object.entries(Code).map(([name, code]): [number, string] => [code, name]),
+  [Code.find, "get"],
+  [Code.nearFind, "get"],
+  [Code.entry, "get"],
+  [Code.put, "set"],
+  [Code.load, "getOrSet"],
+  [Code.add, "increment"],
+  [Code.countCalls, "rateLimit"],
+  [Code.exists, "has"],
+]);
+
+const nameOf = ({ code }: Request): string => names.get(code) ?? "";
+
+export function slowOperationOf(given: Request, via: Via): SlowOperation {
+  const request = withoutWindow(given);
+  const command =
+    request.code === atomicBatchCode ? [...new Set(request.parts.map(nameOf))].join("+") : nameOf(request);
+  const { key, database = 0 } = slowKeyOf(request.keys[0]);
+  return { interface: apis[via], command, database, key };
+}
+
+/** Splits a stored key into the client's key and its database number. */
+export function slowKeyOf(stored: Span | undefined): { key: Buffer | undefined; database?: number } {
+  if (stored === undefined) return { key: undefined };
+  const bytes = Buffer.from(stored.bytes.buffer, stored.bytes.byteOffset + stored.from, stored.length);
+  return { key: clientKey(bytes), database: databaseOf(bytes) };
+}
