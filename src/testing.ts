@@ -51,6 +51,7 @@ class TestClock implements Runtime {
 export class TestCache<V = unknown> extends Cache<V> {
   readonly #clock: TestClock;
 
+  /** @internal Use `createTestCache`. */
   constructor(node: CacheNode, clock: TestClock, options: TestCacheOptions<V>) {
     const host = new Host(new DirectNode({ node, runtime: clock, log: defaultLog, release: async () => {} }));
     // `advance` would overtake a deferred renewal, and a frozen clock can't tell a rate-limit window from the one after a reset.

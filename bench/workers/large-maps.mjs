@@ -4,6 +4,7 @@
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
+import { HeldPartitions } from "../../build/ring/ownership/held-partitions.js";
 import { Ownership } from "../../build/ring/ownership/ownership.js";
 import { MapStore } from "../../build/ring/partition-map/map-store.js";
 import { decodeMap, encodeMap } from "../../build/ring/partition-map/map-wire.js";
@@ -38,16 +39,21 @@ async function withNode(map, use) {
   const { revision } = await bucket.create("table", encodeMap(map));
   const partitions = map.assignments.length;
   const mapStore = new MapStore({ bucket, runtime, log, partitions, writer: "w", history: "h" });
-  const none = () => [];
   const no = () => false;
-  const ownership = new Ownership(
-    {
-      ...{ runtime, log, mapStore, host: undefined, onOwn: none, onRelease: none, changed() {} },
-      ...{ isDead: no, isUnreachable: no, isBroken: no, hasLeft: no, isLeased: () => true, waitMs: () => 0 },
+  const ownership = new Ownership({
+    self: map.members[1],
+    ...{
+      runtime,
+      log,
+      mapStore,
+      held: new HeldPartitions(partitions),
+      onOwn: [],
+      onRelease: [],
+      changed() {},
     },
-    map.members[1],
-    partitions,
-  );
+    ...{ crashDetector: { isDead: no }, isolation: { shouldDrop: no }, membership: { leaseHolds: true } },
+    ...{ departure: { state: "open" }, takeoverDelay: { leftMs: () => 0 } },
+  });
   mapStore.subscribe((next) => ownership.reconcile(next));
   await mapStore.start();
   use((value) => mapStore.adoptFromPeer(value, revision + 1));

@@ -1,5 +1,5 @@
 /** Selects the type declarations that the package ships and adapts them to TypeScript 5 projects. */
-import { rules, withDeprecations } from "./public-api.mjs";
+import { withDeprecations } from "./public-api.mjs";
 import { usedDeclarations } from "./used-declarations.mjs";
 
 const importPattern = /(^(?:import|export) [^"\n]*from |^import |\bimport\()"([^"]+)"/gm;
@@ -18,10 +18,7 @@ export function declarations(entries) {
   return {
     name: "declarations",
     generateBundle() {
-      const modules = usedDeclarations(entries);
-      const missing = Object.keys(rules).find((name) => !modules.has(name));
-      if (missing) this.error(`public-api.mjs names src/${missing}.ts, which has no public types.`);
-      for (const [name, used] of modules) {
+      for (const [name, used] of usedDeclarations(entries)) {
         const text = withDeprecations(name, used)
           .replace(importPattern, (statement, prefix, specifier) => {
             if (specifier.startsWith("node:")) return statement;

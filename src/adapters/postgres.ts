@@ -99,7 +99,7 @@ class QueryCache<T extends Tables = Tables> implements AsyncDisposable {
     });
   }
 
-  /** Use `queryCache` instead of calling this. */
+  /** @internal Use `queryCache`. */
   constructor(cache: Cache, options: QueryCacheOptions<T | TableNames | "auto">) {
     const backend: QueryBackend<Cache> =
       Object(cache)[queryBackendMethod]?.(thisRelease.level) ??

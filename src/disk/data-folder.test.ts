@@ -3,8 +3,7 @@ import { calmDisk, SimDisk } from "../../tests/simulation/fakes/sim-disk.ts";
 import { Random } from "../../tests/simulation/random.ts";
 import { DiskNode } from "../../tests/support/cache/disk-node.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import type { DataFolderOptions } from "./data-folder.ts";
-import { readMapFile } from "./data-folder.ts";
+import { type DataFolderOptions, readMapFile } from "./data-folder.ts";
 import { Reserve } from "./reserve.ts";
 import { StateFiles } from "./state-files.ts";
 

@@ -1,5 +1,6 @@
 /** The identity file records which node and cluster a data folder belongs to. */
 
+import { counted } from "../base/counted.ts";
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import { defaultNodeConfig } from "../config/config.ts";
@@ -134,7 +135,7 @@ function check({ location }: Disk, found: Content, owner: DiskOwner): void {
   }
   const isOwn = found.node === owner.node || isProvisional(found);
   if (!isOwn || found.platform !== owner.platform) {
-    const theirs = `node ${found.node} of cluster ${found.platform} with ${found.partitions} partitions`;
+    const theirs = `node ${found.node} of cluster ${found.platform} with ${counted(found.partitions, "partition")}`;
     const remedy = isOwn
       ? `Start it with --platform ${found.platform}, or use another folder.`
       : "Give each node a folder of its own.";

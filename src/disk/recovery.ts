@@ -3,6 +3,7 @@
  * checkpoint began. The result for each partition is either a state that it once had, or nothing.
  */
 
+import { counted } from "../base/counted.ts";
 import { isRangeError } from "../base/errors.ts";
 import type { Log } from "../telemetry/log.ts";
 import { CheckpointReader } from "./checkpoint-file.ts";
@@ -159,7 +160,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
     const effect =
       partitions === 0
         ? "no partition needs them any more"
-        : `the writes in them are lost, and ${partitions} partitions can't be served from this disk. These restart from another replica, or else empty; what is intact goes to the attic`;
+        : `the writes in them are lost, and ${counted(partitions, "partition")} can't be served from this disk. These restart from another replica, or else empty; what is intact goes to the attic`;
     this.#options.log.error(
       { event: "journal-damaged", from, bytes, partitions },
       `${bytes} bytes of the journal are damaged: ${effect}`,

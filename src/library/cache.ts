@@ -95,6 +95,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
     });
   }
 
+  /** @internal Use `sharedCache`. */
   constructor(host: Host, options: ScopeOptions<V>, release?: () => Promise<void>) {
     this.#scope = new Scope(host, options);
     this.#release = release;

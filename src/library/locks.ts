@@ -111,6 +111,7 @@ export class Lease implements AsyncDisposable {
   readonly #ttlMs: number;
   #version: Version;
 
+  /** @internal Use `cache.lock()`. */
   constructor(scope: Scope<unknown>, key: Buffer, holder: Buffer, version: Version, ttlMs: number) {
     this.#scope = scope;
     this.#key = key;

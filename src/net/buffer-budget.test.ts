@@ -1,7 +1,6 @@
 import { beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import type { Log } from "../telemetry/log.ts";
-import { silentLog } from "../telemetry/log.ts";
+import { type Log, silentLog } from "../telemetry/log.ts";
 import { BufferBudget, type BufferHolder } from "./buffer-budget.ts";
 
 const kib = 1024;

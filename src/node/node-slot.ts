@@ -3,8 +3,8 @@ import type { NodeConfig } from "../config/config.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import type { Log } from "../telemetry/log.ts";
 import { Via } from "../telemetry/metrics/operations.ts";
-import type { CacheNodeOptions } from "./assembly.ts";
 import type { CacheNode } from "./node.ts";
+import type { CacheNodeOptions } from "./node-options.ts";
 import { ServiceSlot } from "./service-slot.ts";
 
 export interface NodeSlotOptions extends Pick<NodeConfig, "node" | "maxBuffersBytes" | "maxMemoryBytes"> {

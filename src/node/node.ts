@@ -1,3 +1,4 @@
+import { counted } from "../base/counted.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin, type Timer } from "../base/runtime.ts";
 import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts";
@@ -24,7 +25,7 @@ import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { Via } from "../telemetry/metrics/operations.ts";
 import type { NodeSnapshot } from "../telemetry/metrics/snapshot.ts";
 import { SlowLog } from "../telemetry/slow-log.ts";
-import { assemble, type CacheNodeOptions, type Parts } from "./assembly.ts";
+import { assemble } from "./assembly.ts";
 import { Exports } from "./backup/exports.ts";
 import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
 import { lookUp } from "./look-up.ts";
@@ -33,8 +34,10 @@ import { type Queue, queuesOf } from "./measurements/queues.ts";
 import { snapshotOf } from "./measurements/snapshot.ts";
 import { type StorageState, storageStateOf } from "./measurements/storage-state.ts";
 import type { NearReader } from "./near/near-reader.ts";
+import type { CacheNodeOptions } from "./node-options.ts";
 import type { ReplicaState } from "./ownership/cache-host.ts";
 import { sharesWindow } from "./ownership/window-handover.ts";
+import { closeParts, type NodeParts } from "./parts.ts";
 import type { Persistence } from "./persistence/persistence.ts";
 import { defaultDiskTimeoutMs, StallGuard } from "./persistence/stall-guard.ts";
 import type { Done } from "./protocol/answers.ts";
@@ -44,6 +47,7 @@ import { ClientAnswer } from "./routing/client-answer.ts";
 import { InFlight } from "./routing/in-flight.ts";
 import { libraryCaller, unordered } from "./routing/key-order.ts";
 import { LocalReads } from "./routing/local-reads.ts";
+import { NearNeighbours } from "./routing/near-neighbours.ts";
 import { sendWindowUpdate } from "./routing/removal.ts";
 import { RuntimeConfig } from "./runtime-config.ts";
 import { Transactions } from "./transactions/transactions.ts";
@@ -56,16 +60,16 @@ const reviewEveryMs = 60_000;
 
 /** The node behind a cache, available as `cache.node`. */
 export class CacheNode implements CacheService {
-  /** Membership, partition ownership and calls between nodes. */
+  /** Membership, partition ownership and calls between nodes. @public */
   readonly ring: Ring;
   /** Slot locks for the Redis server. */
   readonly transactions: Transactions;
-  /** The latest operations of this node's clients that took at least `slowLogThresholdMs`. */
+  /** The latest operations of this node's clients that took at least `slowLogThresholdMs`. @public */
   readonly slowLog: SlowLog;
   /** For CONFIG SET. */
   readonly runtimeConfig: RuntimeConfig;
   readonly #config: NodeConfig;
-  readonly #parts: Parts;
+  readonly #parts: NodeParts;
   readonly #runtime: Runtime;
   readonly #view: ClusterView;
   readonly #readiness: Readiness;
@@ -75,14 +79,17 @@ export class CacheNode implements CacheService {
   #closed = false;
   #review: Timer;
 
-  /** Joins the ring and resolves when this node is a member. Throws the same errors as {@link Ring.join}. */
+  /**
+   * Joins the ring and resolves when this node is a member. Throws the same errors as {@link Ring.join}.
+   * @superseded Use `sharedCache`.
+   */
   static async start(options: CacheNodeOptions): Promise<CacheNode> {
-    const { ring, parts } = await keptAlive(options.runtime, assemble(options));
-    return new CacheNode(ring, options, parts);
+    return new CacheNode(options, await keptAlive(options.runtime, assemble(options)));
   }
 
-  private constructor(ring: Ring, options: CacheNodeOptions, parts: Parts) {
+  private constructor(options: CacheNodeOptions, parts: NodeParts) {
     const { config, runtime, log, sampleEveryMs } = options;
+    const { ring } = parts;
     this.ring = ring;
     this.#config = config;
     this.#parts = parts;
@@ -122,6 +129,7 @@ export class CacheNode implements CacheService {
     this.#review = this.#scheduleReview();
   }
 
+  /** @superseded Use `ring.nodeId`. */
   get nodeId(): string {
     return this.ring.nodeId;
   }
@@ -143,7 +151,7 @@ export class CacheNode implements CacheService {
     return sharesWindow(this.ring);
   }
 
-  /** Whether `GET /ready` would succeed for this node. */
+  /** Whether `GET /ready` would succeed for this node. @public */
   get ready(): boolean {
     return this.#notReady() === undefined;
   }
@@ -156,7 +164,7 @@ export class CacheNode implements CacheService {
   /**
    * Resolves when this node has its share of the partitions and no replica is missing in the cluster, so that
    * stopping another node loses nothing. After `readyTimeoutMs`, it is enough that no partition has only one
-   * copy. Never resolves if the node is closed first.
+   * copy. Never resolves if the node is closed first. @public
    */
   whenReady(): Promise<void> {
     return this.#readiness.first;
@@ -216,7 +224,7 @@ export class CacheNode implements CacheService {
     return new Batch(this.#parts.router, via);
   }
 
-  /** Watches key changes in the whole cluster. Throws UPGRADE_INCOMPLETE. */
+  /** Watches key changes in the whole cluster. Throws UPGRADE_INCOMPLETE. @superseded Use `cache.watch()`. */
   watchKeys(filter: Filter): Watcher {
     return this.#parts.watches.open(filter);
   }
@@ -224,6 +232,10 @@ export class CacheNode implements CacheService {
   /** Undefined if this node has no near cache. */
   get near(): NearReader | undefined {
     return this.#parts.near;
+  }
+
+  nearNeighbours(): NearNeighbours {
+    return new NearNeighbours(this.#parts.router);
   }
 
   /** For library reads that can be served locally. */
@@ -235,13 +247,14 @@ export class CacheNode implements CacheService {
     this.#parts.host.serveScripts(setup(this.ring));
   }
 
+  /** @superseded Use `ring.nodeFor(key)`. */
   owner(key: Buffer): OwnerReport {
     const partition = this.ring.partitionFor(key);
     const owner = this.ring.nodeForPartition(partition);
     return { partition, owner, is_local: owner === this.nodeId, this_node: this.nodeId };
   }
 
-  /** This node's entries, partitions and counters. */
+  /** This node's entries, partitions and counters. @public */
   stats(): StatsReport {
     const { partitions, host, stores } = this.#parts;
     return statsReport({
@@ -263,6 +276,7 @@ export class CacheNode implements CacheService {
     return storageStateOf(this.#parts, this.#config.eviction);
   }
 
+  /** @superseded Use `cache.status()`. */
   status(): StatusReport {
     const { map, coordinator, clients } = this.ring;
     const { about } = this.ring.inside();
@@ -323,11 +337,13 @@ export class CacheNode implements CacheService {
   /**
    * This node's state and its counters since startup. {@link ratesBetween} derives rates from two snapshots.
    * Visits every partition, which takes about 50 µs with 64 partitions and 0.3 ms with 1,024.
+   * @internal Use `cache.metrics()`.
    */
   snapshot(): NodeSnapshot {
     return snapshotOf(this, this.#parts, this.#runtime);
   }
 
+  /** @superseded Use `cache.metrics()`. */
   async metrics(): Promise<string> {
     return expositionOf(this.snapshot());
   }
@@ -345,7 +361,7 @@ export class CacheNode implements CacheService {
   /**
    * Gives up all partitions, but keeps routing operations to their new owners. A node with a disk performs no
    * handovers: replicas take over immediately, and partitions without a replica are served until
-   * the cache closes.
+   * the cache closes. @public
    */
   async drain(): Promise<void> {
     const { persistence } = this.#parts;
@@ -355,7 +371,7 @@ export class CacheNode implements CacheService {
 
   /**
    * Like {@link drain}, but hands everything over even if the node has a disk. For a node that won't return
-   * with that disk.
+   * with that disk. @public
    */
   async evacuate(): Promise<void> {
     await this.ring.drain();
@@ -369,7 +385,7 @@ export class CacheNode implements CacheService {
 
   /**
    * Finishes the operations in flight, drains, leaves the ring and calls {@link close}. No acknowledged write
-   * is lost.
+   * is lost. @superseded Use `cache.close()`.
    */
   async leave(): Promise<void> {
     if (this.#closed) return;
@@ -391,25 +407,17 @@ export class CacheNode implements CacheService {
     await this.close();
   }
 
-  /** Stops immediately. The other nodes see this as a crash, and data that only this node held is lost. */
+  /**
+   * Stops immediately. The other nodes see this as a crash, and data that only this node held is lost.
+   * @superseded Simulates a crash. Use `cache.close()`, which hands the entries over.
+   */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
     this.#review.cancel();
-    const { host, near, partitions, persistence, readers, router, watches } = this.#parts;
-    near?.close();
-    watches.close();
-    // Nothing is persisted after this tick, so replies must stop in this tick too.
-    const saved = persistence?.close();
     this.#view.close();
     this.#readiness.close();
-    router.close();
-    partitions.removeAll(new RingcacheError("CLOSED", "the node was closed", { outcome: "unknown" }));
-    host.close();
-    readers.close();
-    await this.ring.stop();
-    if (saved !== undefined) await keptAlive(this.#runtime, saved);
-    partitions.close();
+    await closeParts(this.#parts, this.#runtime);
   }
 
   async #withdraw(persistence: Persistence): Promise<void> {
@@ -443,7 +451,7 @@ export class CacheNode implements CacheService {
     if (stalledMs > 0)
       return `This node's disk has not completed a write or sync for ${stalledMs / 1_000} s.`;
     const archiving = this.#parts.persistence?.archivingCount ?? 0;
-    if (archiving > 0) return `This node is still moving ${archiving} partitions to its attic.`;
+    if (archiving > 0) return `This node is still moving ${counted(archiving, "partition")} to its attic.`;
     return this.#readiness.notReadyReason;
   }
 

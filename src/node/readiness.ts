@@ -2,6 +2,7 @@
  * Tracks whether this node is ready: see `ring/decisions/readiness.ts`. Readiness lasts for the whole incarnation.
  * Otherwise the failure of one node would take all the others out of their load balancer at once.
  */
+import { counted } from "../base/counted.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import { countUnready, type Wait } from "../ring/decisions/readiness.ts";
 import { includes, incompletePartitions, livingMembers } from "../ring/partition-map/partition-map.ts";
@@ -37,9 +38,9 @@ export class Readiness {
     const { incarnation, isClient } = this.#ring;
     if (isClient || this.#readyAs === incarnation) return undefined;
     const problem = this.#ended.has("ready")
-      ? "have a single copy: stopping another node could lose them"
-      : "are still moving or under-replicated";
-    return `This node is serving, but ${this.#unready} partitions ${problem}.`;
+      ? `${counted(this.#unready, "partition has", "partitions have")} a single copy: stopping another node could lose entries`
+      : `${counted(this.#unready, "partition is", "partitions are")} still moving or under-replicated`;
+    return `This node is serving, but ${problem}.`;
   }
 
   close(): void {

@@ -8,8 +8,7 @@ import { encodeFrame, FrameType, payloadSizeBytesMax } from "./framing/frames.ts
 import { encodeHello } from "./handshake.ts";
 import { MemoryTransport } from "./memory-transport.ts";
 import type { IncomingRequest, LinkEvent, PeerAddress, PeerIdentity } from "./messages.ts";
-import type { PeersOptions } from "./peers.ts";
-import { Peers } from "./peers.ts";
+import { Peers, type PeersOptions } from "./peers.ts";
 import { tcpTransport } from "./tcp.ts";
 import { TlsTransport } from "./tls.ts";
 import type { Transport } from "./transport.ts";

@@ -3,8 +3,7 @@ import { until } from "../../tests/support/recorder.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { silentLog } from "../telemetry/log.ts";
 import type { PeerAddress, PeerIdentity } from "./messages.ts";
-import type { PeersOptions } from "./peers.ts";
-import { Peers } from "./peers.ts";
+import { Peers, type PeersOptions } from "./peers.ts";
 import { tcpTransport } from "./tcp.ts";
 
 const [echo, silent] = [1, 2];

@@ -10,11 +10,12 @@ export function literal(text: string): string {
   return escaped.includes("\\") ? `E'${escaped}'` : `'${escaped}'`;
 }
 
+/** @internal */
 export function textArray(texts: Iterable<string>): string {
   return `ARRAY[${Array.from(texts, literal).join(", ")}]::text[]`;
 }
 
-/** An SQL expression for a short hash of the expression `text`. Servers in FIPS mode have no `md5`. */
+/** An SQL expression for a short hash of the expression `text`. Servers in FIPS mode have no `md5`. @internal */
 export function digest(text: string): string {
   return `left(encode(sha256(convert_to(${text}, getdatabaseencoding())), 'hex'), 16)`;
 }

@@ -4,8 +4,12 @@
  */
 import { residentBytes } from "../base/machine.ts";
 import { type Runtime, type Timer, untilNext } from "../base/runtime.ts";
-import type { NamespaceReading } from "../telemetry/metrics/snapshot.ts";
-import { type Counted, type DiskReading, ratesBetween } from "../telemetry/metrics/snapshot.ts";
+import {
+  type Counted,
+  type DiskReading,
+  type NamespaceReading,
+  ratesBetween,
+} from "../telemetry/metrics/snapshot.ts";
 import { NamespaceRates, type NamespaceUsage } from "./namespace-rates.ts";
 import type { DiskSample, HotKeySample, NodeSample, SampleHistory } from "./report.ts";
 

@@ -4,6 +4,7 @@ import { hasDisk } from "../ring/partition-map/disks.ts";
 import {
   type Assignment,
   aboutOf,
+  copiesOf,
   featureLevelOf,
   type Member,
   type PartitionMap,
@@ -40,7 +41,7 @@ export interface StatsSources {
 }
 
 export function statsReport({ node, map, owned, totals, ring }: StatsSources): StatsReport {
-  const copies = copiesOfAll(map);
+  const copies = copiesOf(map);
   const replicas = map.assignments.flatMap((assignment, partition) =>
     assignment.replicas.includes(node) ? [partition] : [],
   );
@@ -88,7 +89,7 @@ export function statusReport({
   clients = [],
   about = aboutOf,
 }: StatusSources): StatusReport {
-  const copies = copiesOfAll(map);
+  const copies = copiesOf(map);
   const owned = count(map.assignments.map((assignment) => assignment.owner));
   const held = count(map.assignments.flatMap((assignment) => assignment.replicas));
   const living = livingIds(map);
@@ -123,14 +124,6 @@ export function statusReport({
     unowned_partitions: map.assignments.filter(isUnowned).length,
     unsettled_partitions: map.assignments.filter(isUnstable).length,
   };
-}
-
-/** Per partition, how many copies living members hold, the owner's included. */
-function copiesOfAll(map: PartitionMap): number[] {
-  const living = livingIds(map);
-  return map.assignments.map(
-    ({ owner, replicas }) => (living.has(owner) ? 1 : 0) + replicas.filter((id) => living.has(id)).length,
-  );
 }
 
 /**

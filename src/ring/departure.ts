@@ -10,6 +10,7 @@ import type { Log } from "../telemetry/log.ts";
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import { DepartureOutage, type DepartureOutageOptions } from "./departure-outage.ts";
 import { isSameProcess } from "./membership/incarnation.ts";
+import type { HeldPartitions } from "./ownership/held-partitions.ts";
 import { hasDisk, type RingDisk } from "./partition-map/disks.ts";
 import {
   type Assignment,
@@ -24,6 +25,7 @@ import {
 import { acceptsPartitions, isOnStandby } from "./partition-map/standby.ts";
 import { unavailableIn } from "./partition-map/unavailable.ts";
 import { waitUntil } from "./partition-map/wait.ts";
+import type { Succession } from "./succession/succession.ts";
 
 /** How long a stopping node waits for the cluster to record that it will return. */
 const announceMs = 3_000;
@@ -34,12 +36,8 @@ export interface DepartureOptions extends DepartureOutageOptions {
   readonly log: Log;
   readonly coordinator: Coordinator;
   readonly disk: RingDisk | undefined;
-  /** The incarnation under which this node's calls are sent. */
-  incarnation(): string;
-  /** How many partitions this node serves. */
-  owned(): number;
-  /** Whether this node keeps its data when it is fenced, and may bring it back. */
-  retainsData(): boolean;
+  readonly held: HeldPartitions;
+  readonly succession: Succession;
 }
 
 export class Departure {
@@ -75,9 +73,13 @@ export class Departure {
   }
 
   #mayHoldLastCopy(): boolean {
-    const { incarnation, mapStore, retainsData } = this.#options;
+    const { mapStore, peers, succession } = this.#options;
     const member = this.#member;
-    if (member === undefined || !isSameProcess(member.incarnation, incarnation()) || !retainsData())
+    if (
+      member === undefined ||
+      !isSameProcess(member.incarnation, peers.self.incarnation) ||
+      !succession.retainsData
+    )
       return false;
     // A map that doesn't show this node's death is outdated, so the other holders in it may be dead too.
     if (member.dead === "")
@@ -227,7 +229,7 @@ export class Departure {
       };
       // Mark this node as leaving in the map, or future members would wait for it. No coordinator may be left to do so.
       const markLeaving = (member: Member): Member =>
-        member.incarnation === this.#options.incarnation()
+        member.incarnation === this.#options.peers.self.incarnation
           ? { ...withStandbyPhase(member, aboutOf(membership.self).standby), leaving: true }
           : member;
       this.#options.mapStore.confirm(markLeaving).then(confirmed, () => undefined);
@@ -285,13 +287,13 @@ export class Departure {
   }
 
   async #awaitHandover(phase: StandbyPhase | undefined, hasEnded: () => boolean): Promise<void> {
-    const { config, coordinator, incarnation, membership } = this.#options;
+    const { config, coordinator, peers, membership } = this.#options;
     const { about } = withStandbyPhase(membership.self, phase);
     const announced = membership.announce({ leaving: true, about });
     if (!this.#outage.isCutOff) await announced;
     coordinator.planNow();
     const isFenced = (): boolean =>
-      this.#member?.incarnation !== incarnation() || membership.isGone(membership.self);
+      this.#member?.incarnation !== peers.self.incarnation || membership.isGone(membership.self);
     const drained = (): boolean => (isFenced() ? !this.shouldRejoin : this.#isDrained() || this.#isLast());
     const isSuperseded = (): boolean => phase === "running" && !this.isOnStandby;
     await this.#waitFor(
@@ -302,12 +304,12 @@ export class Departure {
   }
 
   #logIncomplete(what: string, error: unknown): void {
-    const { log, owned, store } = this.#options;
+    const { held, log, store } = this.#options;
     const advice = store.outage
       ? `A handover needs the coordination store, but ${store.outage}`
       : "Raise --drain-timeout, and check that the other processes respond";
     log.error(
-      { event: "drain-incomplete", partitions: owned(), err: error },
+      { event: "drain-incomplete", partitions: held.active().length, err: error },
       `${what} (${messageOf(error)}). ${advice}.`,
     );
   }

@@ -32,7 +32,7 @@ import { generateNodeId } from "./node-id.ts";
  * it.
  */
 export class Embedded {
-  /** The in-memory coordination store. */
+  /** The in-memory coordination store. @internal Use the instance itself as `coordination`. */
   readonly store: MemoryStore = new MemoryStore(systemRuntime);
 }
 brand(Embedded, "Embedded");
@@ -49,7 +49,7 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly coordination?: string | Embedded | undefined;
   /**
    * In place of `coordination`: a NATS URL, several separated by commas, or an embedded cluster. Default
-   * nats://localhost:4222.
+   * nats://localhost:4222. @superseded Use `coordination`.
    */
   readonly nats?: string | Embedded;
   /** The paths `{ creds, nkey, ca, cert, key }` for NATS, read for each connection. They add to any credentials in the URL. */

@@ -1,4 +1,5 @@
 import { EventEmitter } from "node:events";
+import { counted } from "../base/counted.ts";
 import { messageOf } from "../base/errors.ts";
 import type { Log } from "../telemetry/log.ts";
 import {
@@ -39,7 +40,7 @@ export class RingEmitter extends EventEmitter<RingEvents> {
     const lost = lostPartitions(map, previous);
     if (lost.length > 0) {
       const here = lost.filter((partition) => map.assignments[partition]!.owner === nodeId);
-      const message = `${lost.length} partitions lost their owner and its entries; ${here.length} start empty here`;
+      const message = `${counted(lost.length, "partition lost its", "partitions lost their")} owner and its entries; ${counted(here.length, "starts", "start")} empty here`;
       this.#log.error({ event: "partitions-lost", partitions: lost, here, epoch: map.epoch }, message);
       this.notify("lost", lost);
     }

@@ -47,7 +47,7 @@ export interface RingOptions<R = never> {
 export interface RingEvents {
   /** This node has received a newer partition map. */
   table: [table: Table, previous: Table];
-  /** The same event for internal listeners, which are called first. */
+  /** The same event for internal listeners, which are called first. @superseded Use `table`. */
   map: [map: PartitionMap, previous: PartitionMap];
   joined: [member: Member];
   left: [member: Member];
@@ -57,7 +57,7 @@ export interface RingEvents {
   lost: [partitions: number[]];
   /**
    * For internal listeners: readiness isn't worth waiting for, because all holders have vanished or this node has
-   * yielded.
+   * yielded. @internal Use `lost` or `fenced`.
    */
   unavailable: [];
   /** The set of partitions that this node serves has changed. */

@@ -4,7 +4,7 @@ import type { About } from "../config/release.ts";
 import type { MovesReading } from "../telemetry/metrics/moves.ts";
 import type { OwnedStates } from "../telemetry/metrics/snapshot.ts";
 import { describeDifference, sharedSettingNames } from "./membership/shared-settings.ts";
-import type { Ownership } from "./ownership/ownership.ts";
+import type { HeldPartitions } from "./ownership/held-partitions.ts";
 import {
   aboutOf,
   isStable,
@@ -53,7 +53,7 @@ export interface RingDiagnostics {
   about(member: Member): About;
 }
 
-export function ringDiagnostics(services: RingServices, ownership: Ownership): RingDiagnostics {
+export function ringDiagnostics(services: RingServices, held: HeldPartitions): RingDiagnostics {
   const { membership, store, settings, clocks } = services;
   const addresses = services.addressProblems();
   const { leaseAgeMs, isCutOff } = membership;
@@ -69,8 +69,8 @@ export function ringDiagnostics(services: RingServices, ownership: Ownership): R
   return {
     leaseAgeMs,
     isCutOff,
-    owned: ownership.states(),
-    moves: ownership.counters.read(),
+    owned: held.states(),
+    moves: held.counters.read(),
     isStoring: problem === "",
     differing: Object.fromEntries(
       sharedSettingNames.map((name) => [name, differences.some(({ setting }) => setting === name)]),

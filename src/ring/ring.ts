@@ -3,25 +3,25 @@
  * and fail. It is usable without the cache.
  */
 
+import { counted } from "../base/counted.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
-import type { About } from "../config/release.ts";
+import type { About, NodeKind } from "../config/release.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Peers } from "../peers/peers.ts";
-import type { Log } from "../telemetry/log.ts";
-import { Coordinator } from "./coordinator/coordinator.ts";
 import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordinator-calls.ts";
 import { kindMismatchOf, requireCompatible } from "./decisions/compatibility.ts";
 import { mayStartWithoutCache } from "./decisions/readiness.ts";
 import { Departure } from "./departure.ts";
-import { FailedDisk } from "./failed-disk.ts";
 import type { Relay } from "./health/relay.ts";
 import { nextIncarnation } from "./membership/incarnation.ts";
 import { requireSameKind } from "./membership/node-kind.ts";
 import { Mesh } from "./mesh/mesh.ts";
+import { HeldPartitions } from "./ownership/held-partitions.ts";
 import { Ownership, type PartitionsHook } from "./ownership/ownership.ts";
-import { MapStore } from "./partition-map/map-store.ts";
+import type { PartitionHost } from "./ownership/partition-host.ts";
+import type { MapStore } from "./partition-map/map-store.ts";
 import {
   aboutOf,
   featureLevelOf,
@@ -36,10 +36,10 @@ import { releasedMapOf, type Table } from "./partition-map/released-map.ts";
 import { partitionOf, slotOf } from "./partition-map/slots.ts";
 import { waitUntil } from "./partition-map/wait.ts";
 import { HandBack } from "./recovery/hand-back.ts";
-import { ReplicaOffer } from "./recovery/replica-offer.ts";
+import { LocalData } from "./recovery/local-data.ts";
+import { openResources, type RingResources } from "./resources.ts";
 import { RingEmitter } from "./ring-emitter.ts";
 import type { RingOptions, RingStats } from "./ring-options.ts";
-import { openParts, type RingParts } from "./ring-parts.ts";
 import { type RingDiagnostics, ringDiagnostics, ringStats } from "./ring-stats.ts";
 import { type BroadcastResult, Calls } from "./rpc/calls.ts";
 import type { Handler } from "./rpc/rpc.ts";
@@ -58,179 +58,142 @@ export class Ring extends RingEmitter {
   /** Carries Redis pub/sub. Every node relays it, with or without a Redis server. */
   readonly mesh: Mesh;
   readonly coordination: Coordination;
-  readonly #log: Log;
+  readonly #options: RingOptions & { readonly startup: Startup };
   readonly #runtime: Runtime;
-  readonly #mapStore: MapStore;
+  readonly #data = new LocalData();
+  readonly #held: HeldPartitions;
   readonly #services: RingServices;
-  readonly #coordinator: Coordinator;
-  readonly #ownership: Ownership;
-  readonly #calls: Calls;
-  readonly #onOwnHooks: PartitionsHook[] = [];
-  readonly #onReleaseHooks: PartitionsHook[] = [];
+  readonly #mapStore: MapStore;
   readonly #departure: Departure;
-  readonly #failedDisk: FailedDisk;
+  readonly #calls: Calls;
+  /** The parts that run, in the order in which they stop. */
+  readonly #running: { stop(): unknown }[];
+  readonly #onOwnHooks: PartitionsHook[];
+  readonly #onReleaseHooks: PartitionsHook[];
   #leaving: Promise<void> | undefined;
-  readonly #closed: (() => Promise<void>) | undefined;
 
   /**
    * Joins the cluster, and resolves when the map includes this node. Throws NODE_ID_IN_USE,
    * PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED, RELEASE_REFUSED, JOIN_REFUSED, and
-   * DEADLINE_EXCEEDED with the coordination store's last error.
+   * DEADLINE_EXCEEDED with the coordination store's last error. @superseded Use `joinRing`.
    */
   static async join(options: RingOptions<Ring>): Promise<Ring> {
+    const ring = await Ring.open(options, options.host === undefined ? "ring" : "cache");
+    await ring.start(options.host?.(ring));
+    return ring;
+  }
+
+  /** The first half of {@link join}. The caller builds a partition host on the ring, and calls {@link start} in the same tick. */
+  static async open(options: RingOptions, kind: NodeKind): Promise<Ring> {
     const { config, runtime, log } = options;
-    const startup = options.startup ?? new Startup({ runtime, log, timeoutMs: config.startTimeoutMs });
+    const { startup = new Startup({ runtime, log, timeoutMs: config.startTimeoutMs }) } = options;
     try {
-      return await Ring.#join(options, startup);
+      return new Ring({ ...options, startup }, await openResources(options, kind, startup));
+    } catch (error) {
+      startup.close();
+      throw error;
+    }
+  }
+
+  private constructor(options: RingOptions & { readonly startup: Startup }, resources: RingResources) {
+    super(options.log);
+    const { config, runtime, log, disk, onOwn, onRelease } = options;
+    const { peers } = resources;
+    this.#options = options;
+    this.#runtime = runtime;
+    this.config = config;
+    this.coordination = options.coordination;
+    this.peers = peers;
+    this.#onOwnHooks = onOwn ? [onOwn] : [];
+    this.#onReleaseHooks = onRelease ? [onRelease] : [];
+
+    this.#held = new HeldPartitions(config.partitions);
+    const context = { config, runtime, log, peers, data: this.#data, held: this.#held };
+    this.#services = new RingServices({ ...options, ...resources, ...context });
+    const { mapStore, membership, relay, coordinator, store, succession } = this.#services;
+    const services = { mapStore, membership, coordinator, store, succession };
+    this.#mapStore = mapStore;
+    this.relay = relay;
+    this.mesh = new Mesh(this, runtime);
+    const handBack = new HandBack({ ...context, mapStore });
+    this.#departure = new Departure({ ...context, ...services, disk, handBack });
+    this.#calls = new Calls(this, runtime);
+    serveCoordinator(this, coordinator);
+    this.#running = [this.mesh, this.#services];
+  }
+
+  /** The second half of {@link join}. Without a host, the ring has no data. Stops the ring if it fails. */
+  async start(host?: PartitionHost): Promise<void> {
+    const { runtime, log, startup } = this.#options;
+    const { mapStore, membership, crashDetector, isolation, takeoverDelay, succession } = this.#services;
+    const services = { mapStore, membership, crashDetector, isolation, takeoverDelay };
+    this.#data.attach(host);
+    const ownership = new Ownership({
+      ...services,
+      runtime,
+      log,
+      host,
+      self: membership.self,
+      held: this.#held,
+      departure: this.#departure,
+      onOwn: this.#onOwnHooks,
+      onRelease: this.#onReleaseHooks,
+      gather: (asked) => this.call(this.coordinator, changeMethod, asked),
+      changed: () => this.notify("owned"),
+    });
+    this.#running.push(ownership);
+    this.#connect(ownership);
+    try {
+      await this.#enter();
+    } catch (error) {
+      const { candidacy } = succession;
+      const hasTimedOut = error instanceof RingcacheError && error.code === "DEADLINE_EXCEEDED";
+      const refusal = candidacy.refusal || (hasTimedOut ? candidacy.problem : "");
+      await this.#abandon();
+      if (refusal === "" || startup.isAborted) throw error;
+      // Keep an error that already starts with the refusal, because it may add advice.
+      if (error instanceof RingcacheError && error.message.startsWith(refusal)) throw error;
+      throw new RingcacheError("JOIN_REFUSED", refusal, { cause: error });
     } finally {
       startup.close();
     }
   }
 
-  static async #join(options: RingOptions<Ring>, startup: Startup): Promise<Ring> {
-    const parts = await openParts(options, startup);
-    const ring = new Ring(options, parts);
-    try {
-      await ring.#start(options, startup);
-      return ring;
-    } catch (error) {
-      const { candidacy } = ring.#services.succession;
-      const hasTimedOut = error instanceof RingcacheError && error.code === "DEADLINE_EXCEEDED";
-      const refusal = candidacy.refusal || (hasTimedOut ? candidacy.problem : "");
-      await ring.#abandon();
-      if (refusal === "" || startup.isAborted) throw error;
-      // Keep an error that already starts with the refusal, because it may add advice.
-      if (error instanceof RingcacheError && error.message.startsWith(refusal)) throw error;
-      throw new RingcacheError("JOIN_REFUSED", refusal, { cause: error });
-    }
-  }
-
-  private constructor(options: RingOptions<Ring>, parts: RingParts) {
-    super(options.log);
-    const { config, runtime, log } = options;
-    const { bucket, peers, self } = parts;
-    this.config = config;
-    this.coordination = options.coordination;
-    this.peers = peers;
-    this.#log = log;
-    this.#runtime = runtime;
-    this.#closed = options.closed;
-    if (options.onOwn !== undefined) this.#onOwnHooks.push(options.onOwn);
-    if (options.onRelease !== undefined) this.#onReleaseHooks.push(options.onRelease);
-    const mapStore = new MapStore({
-      bucket,
-      runtime,
-      log,
-      partitions: config.partitions,
-      writer: self.incarnation,
-      history: self.incarnation,
-      stored: (error) => this.#services.store.writer("table")(error),
+  #connect(ownership: Ownership): void {
+    const services = this.#services;
+    this.#mapStore.subscribe((map, previous) => {
+      this.peers.retain(map.members.filter((member) => member.id !== this.nodeId));
+      services.mapChanged(map, previous);
+      ownership.reconcile(map);
+      this.mesh.membershipChanged();
+      this.notifyMap(map, previous, this.nodeId);
     });
-    this.#mapStore = mapStore;
-    const regained = (): void => {
+    services.on("clients", () => {
+      this.mesh.membershipChanged();
+      this.notify("clients", this.clients);
+    });
+    services.on("health", () => ownership.check());
+    services.on("lease", () => {
       this.notify("lease");
-      this.#ownership.check();
-    };
-    // After yielding, a node offers its retained data only if it has a disk: it gives up its own partitions, but not
-    // the data that it had loaded from the disk.
-    const offer = new ReplicaOffer(options.disk, () =>
-      this.#services.succession.candidacy.hasYielded && !options.disk ? undefined : host?.retained?.(),
-    );
-    this.#services = new RingServices({
-      ...options,
-      ...parts,
-      mapStore,
-      coordinator: () => this.coordinator,
-      coordinates: () => this.#coordinator.isCoordinator,
-      isEmpty: () => host === undefined || host.isEmpty?.() === true,
-      drain: () => this.#departure.drain(),
-      missed: () => {
-        this.#coordinator.planNow();
-        if (mayStartWithoutCache(this.map, succession.missing.current)) this.notify("unavailable");
-      },
-      grantors: (partition) => this.#ownership.grantors(partition),
-      membersChanged: () => this.#coordinator.membersChanged(),
-      clientsChanged: () => {
-        this.#coordinator.upgrade.check();
-        this.mesh.membershipChanged();
-        this.notify("clients", this.clients);
-      },
-      peersChanged: () => this.#ownership.check(),
-      processIsDead: (peer) => this.#coordinator.processIsDead(peer),
-      regained,
-      offer: () => offer.report(mapStore.map, mapStore.recoveryRequest),
-      fenced: () => {
-        offer.fenced(this.incarnation);
-        void this.#rejoin();
-      },
-      beat: () => this.#coordinator.tick(),
+      ownership.check();
     });
-    this.relay = this.#services.relay;
-    this.mesh = new Mesh(this, runtime);
-    const { admission, membership, store, succession } = this.#services;
-    this.#coordinator = new Coordinator({
-      bucket,
-      runtime,
-      log,
-      mapStore,
-      membership,
-      admission,
-      ...config,
-      stored: store.writer("coordinator"),
-      closedForMs: (member) => this.#services.crashDetector.closedForMs(member),
-      isOutsider: () => this.#services.isOutsider,
-      missing: () => host && succession.missing.current,
+    services.on("fenced", () => void this.#rejoin(ownership));
+    services.on("missed", () => {
+      if (mayStartWithoutCache(this.map, services.succession.missing.current)) this.notify("unavailable");
     });
-    this.#failedDisk = new FailedDisk({ mapStore, membership, coordinator: this.#coordinator, regained });
-    const host = options.host?.(this);
-    this.#ownership = new Ownership(
-      {
-        runtime,
-        log,
-        mapStore,
-        host,
-        onOwn: () => this.#onOwnHooks,
-        onRelease: () => this.#onReleaseHooks,
-        isDead: (member) => this.#services.crashDetector.isDead(member),
-        isUnreachable: (member) => this.#services.isolation.shouldDrop(member),
-        isBroken: (partition, member) => host?.isBroken(partition, member) === true,
-        hasLeft: () => this.#departure.state === "left",
-        isLeased: () => this.#services.membership.leaseHolds,
-        waitMs: (assignment) => this.#services.takeoverDelay.leftMs(assignment),
-        gather: (asked) => this.call(this.coordinator, changeMethod, asked),
-        changed: () => this.notify("owned"),
-      },
-      self,
-      config.partitions,
-    );
-    this.#departure = new Departure({
-      config,
-      runtime,
-      log,
-      peers,
-      mapStore,
-      membership,
-      coordinator: this.#coordinator,
-      store,
-      disk: options.disk,
-      handBack: new HandBack({ log, mapStore, host, self: () => peers.self }),
-      incarnation: () => this.incarnation,
-      owned: () => this.ownedPartitions().length,
-      retainsData: () => host !== undefined && !succession.isRemoved && !succession.candidacy.hasYielded,
-    });
-    this.#calls = new Calls(this, runtime);
-    serveCoordinator(this, this.#coordinator);
+    services.on("removed", () => void this.#departure.drain().then(() => services.membership.isolate()));
   }
 
-  async #start(options: RingOptions<Ring>, startup: Startup): Promise<void> {
+  /** Registers this node, and waits for its admission. */
+  async #enter(): Promise<void> {
+    const options = this.#options;
+    const { startup } = options;
     const { startTimeoutMs } = this.config;
-    this.#mapStore.subscribe((map, previous) => this.#onMap(map, previous));
-    this.peers.onLink((peer, event) => this.#services.crashDetector.linkEvent(peer, event));
     startup.cause = () => this.#services.restoreWaitsFor;
     startup.refusal = () => this.#services.succession.candidacy.problem;
     // Load the member records and the map in parallel. A failure surfaces later, where the records are awaited.
     this.#services.membership.startWatch().catch(() => undefined);
-    await passStartGate(this.#mapStore, { ...options, startup, saved: options.disk });
+    await passStartGate(this.#mapStore, { ...options, saved: options.disk });
     const hasMembers = (): boolean => livingMembers(this.map).length > 0;
     if (this.isClient)
       await startup.within("a member", this.#waitFor(hasMembers, startTimeoutMs, "a member"));
@@ -238,7 +201,7 @@ export class Ring extends RingEmitter {
     requireCompatible(this.map, self, this.config.role);
     await startup.within("the members", requireSameKind(this, self));
     await this.#services.register(startup);
-    await startup.within("the coordinator record", this.#coordinator.start());
+    await startup.within("the coordinator record", this.#services.coordinator.start());
     const admission = (isDecided: () => boolean): Promise<void> =>
       startup.within(
         "admission by the coordinator",
@@ -259,11 +222,12 @@ export class Ring extends RingEmitter {
    */
   async #abandon(): Promise<void> {
     this.#departure.state = "left";
-    const left = this.#services.membership.leave().then(() => this.#coordinator.resign());
+    const left = this.#services.membership.leave().then(() => this.#services.coordinator.resign());
     await settledWithin(this.#runtime, left, abandonMs);
     await this.stop();
   }
 
+  /** @public */
   get nodeId(): string {
     return this.config.node;
   }
@@ -275,27 +239,28 @@ export class Ring extends RingEmitter {
 
   /**
    * The latest partition map that this node knows. For internal use; applications use the public getter
-   * below, which converts it with {@link releasedMapOf}.
+   * below, which converts it with {@link releasedMapOf}. @superseded Use `table`.
    */
   get map(): PartitionMap {
     return this.#mapStore.map;
   }
 
-  /** The latest partition map that this node knows. */
+  /** The latest partition map that this node knows. @public */
   get table(): Table {
     return releasedMapOf(this.map);
   }
 
-  /** The live clients that this node knows. They aren't in the map, and only members can {@link call} them. */
+  /** The live clients that this node knows. They aren't in the map, and only members can {@link call} them. @public */
   get clients(): readonly Member[] {
     return this.#services.membership.clients();
   }
 
+  /** @public */
   get coordinator(): string {
-    return this.#coordinator.holder;
+    return this.#services.coordinator.holder;
   }
 
-  /** Whether this node's lease is valid and, unless it is a client, the map includes its current incarnation. */
+  /** Whether this node's lease is valid and, unless it is a client, the map includes its current incarnation. @public */
   get isMember(): boolean {
     const { leaseHolds, self } = this.#services.membership;
     if (this.isClient) return leaseHolds;
@@ -314,6 +279,7 @@ export class Ring extends RingEmitter {
 
   /**
    * `left`: the node has handed everything over and accepts no partitions, even if a coordinator still assigns some.
+   * @public
    */
   get state(): "open" | "leaving" | "left" | "closed" {
     return this.#departure.state;
@@ -329,18 +295,18 @@ export class Ring extends RingEmitter {
 
   /**
    * Whether this node may act as the partition's owner in the current tick. Pass `leased` if
-   * {@link leaseLeftMs} was already found positive in this tick.
+   * {@link leaseLeftMs} was already found positive in this tick. @public
    */
   serves(partition: number, leased = false): boolean {
     // After leaving, the member record is or will be removed, which lets other nodes take over immediately
     // despite any peer leases.
-    if (this.#departure.state === "left" || this.#failedDisk.isReliedOn) return false;
-    return this.#ownership.isActive(partition) && (leased || this.#services.fencing.mayServe(partition));
+    if (this.#departure.state === "left" || this.#services.failedDisk.isReliedOn) return false;
+    return this.#held.isActive(partition) && (leased || this.#services.fencing.mayServe(partition));
   }
 
   /** Called by the partition host when the state of its replicas has changed. */
   backupsChanged(): void {
-    this.#ownership.check();
+    this.#services.emit("health");
   }
 
   /** Tells the coordinator which partitions this node has no room for, so that it plans them elsewhere. */
@@ -355,7 +321,7 @@ export class Ring extends RingEmitter {
   }
 
   #announce(about: About): void {
-    void this.#services.membership.announce({ about }).then(() => this.#coordinator.planNow());
+    void this.#services.membership.announce({ about }).then(() => this.#services.coordinator.planNow());
   }
 
   /**
@@ -374,9 +340,9 @@ export class Ring extends RingEmitter {
     return this.#waitFor(() => this.map.epoch >= epoch, timeoutMs, `partition map ${epoch}`);
   }
 
-  /** Whether this node owns the partition, even if it is currently sealed, activating or without a lease. */
+  /** Whether this node owns the partition, even if it is currently sealed, activating or without a lease. @public */
   holds(partition: number): boolean {
-    return this.#ownership.holds(partition);
+    return this.#held.holds(partition);
   }
 
   /** Whether this node's lease is still valid. */
@@ -391,50 +357,55 @@ export class Ring extends RingEmitter {
 
   /**
    * The feature level that every member supports. Nothing from a higher level is sent or stored. See
-   * `config/features.ts`.
+   * `config/features.ts`. @public
    */
   get featureLevel(): number {
     return featureLevelOf(this.map);
   }
 
+  /** @public */
   partitionFor(key: string | Uint8Array): number {
     return partitionOf(slotOf(typeof key === "string" ? Buffer.from(key) : key), this.config.partitions);
   }
 
-  /** The id of the partition's owner; empty while it has none. */
+  /** The id of the partition's owner; empty while it has none. @public */
   nodeForPartition(partition: number): string {
     return this.map.assignments[partition]?.owner ?? "";
   }
 
+  /** @public */
   nodeFor(key: string | Uint8Array): string {
     return this.nodeForPartition(this.partitionFor(key));
   }
 
+  /** @public */
   ownsKey(key: string | Uint8Array): boolean {
     return this.serves(this.partitionFor(key));
   }
 
+  /** @public */
   ownedPartitions(): number[] {
-    return this.#ownership.active();
+    return this.#held.active();
   }
 
-  /** Adds an `onOwn` hook. The hook isn't called for partitions that this node already owns. */
+  /** Adds an `onOwn` hook. The hook isn't called for partitions that this node already owns. @public */
   onOwn(hook: PartitionsHook): void {
     this.#onOwnHooks.push(hook);
   }
 
+  /** @public */
   onRelease(hook: PartitionsHook): void {
     this.#onReleaseHooks.push(hook);
   }
 
-  /** Serves calls of `method`, 1 to 255 bytes of UTF-8; a second handler replaces the first. */
+  /** Serves calls of `method`, 1 to 255 bytes of UTF-8; a second handler replaces the first. @public */
   handle<P = unknown, R = unknown>(method: string, handler: Handler<P, R>): void {
     this.#calls.handle(method, handler as Handler);
   }
 
   /**
    * Calls a member by id. Throws NODE_UNKNOWN, METHOD_UNKNOWN, HANDLER_FAILED, PEER_*, LINK_LOST, DEADLINE_EXCEEDED,
-   * OVERLOADED, VALUE_TOO_LARGE.
+   * OVERLOADED, VALUE_TOO_LARGE. @public
    */
   call<R = unknown>(
     node: string,
@@ -447,7 +418,7 @@ export class Ring extends RingEmitter {
 
   /**
    * Calls the owner of `key`. The handler starts only on a node that serves the partition in that tick. During a move
-   * the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome `unknown` the handler may have run.
+   * the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome `unknown` the handler may have run. @public
    */
   callOwner<R = unknown>(
     key: string | Uint8Array,
@@ -461,7 +432,7 @@ export class Ring extends RingEmitter {
     ) as Promise<R>;
   }
 
-  /** Calls every member, this one included. Returns one result each, in map order. */
+  /** Calls every member, this one included. Returns one result each, in map order. @public */
   broadcast(
     method: string,
     payload?: unknown,
@@ -483,25 +454,26 @@ export class Ring extends RingEmitter {
 
   /** Local diagnostics that aren't in the partition map. */
   inside(): RingDiagnostics {
-    return ringDiagnostics(this.#services, this.#ownership);
+    return ringDiagnostics(this.#services, this.#held);
   }
 
+  /** @public */
   stats(): RingStats {
-    return ringStats(this.map, this.#ownership.active().length, this.#coordinator.isCoordinator);
+    return ringStats(this.map, this.#held.active().length, this.#services.coordinator.isCoordinator);
   }
 
-  /** Resolves when the map has at least `count` live members. Throws DEADLINE_EXCEEDED. */
+  /** Resolves when the map has at least `count` live members. Throws DEADLINE_EXCEEDED. @public */
   waitForNodes(count: number, timeoutMs = 30_000): Promise<void> {
-    return this.#waitFor(() => livingMembers(this.map).length >= count, timeoutMs, `${count} nodes`);
+    return this.#waitFor(() => livingMembers(this.map).length >= count, timeoutMs, counted(count, "node"));
   }
 
-  /** Resolves when every partition has an owner and none moves; onOwn may still run. Throws DEADLINE_EXCEEDED. */
+  /** Resolves when every partition has an owner and none moves; onOwn may still run. Throws DEADLINE_EXCEEDED. @public */
   waitForPartitions(timeoutMs = 30_000): Promise<void> {
     const hasStabilized = (): boolean => this.isMember && isStable(this.map);
     return this.#waitFor(hasStabilized, timeoutMs, "every partition to be settled");
   }
 
-  /** Asks the coordinator to replan the whole ring, and resolves when the map is stable. */
+  /** Asks the coordinator to replan the whole ring, and resolves when the map is stable. @public */
   async rebalance(timeoutMs = 30_000): Promise<void> {
     if (this.coordinator !== "") await this.call(this.coordinator, planMethod, undefined, timeoutMs);
     await this.waitForPartitions(timeoutMs);
@@ -510,7 +482,7 @@ export class Ring extends RingEmitter {
   /**
    * Hands every partition over and accepts no new ones. Resolves when this node owns nothing, or logs an
    * error and resolves after `drainTimeoutMs`, or sooner if the coordination store is down and waiting would save no
-   * entries. The node keeps routing calls.
+   * entries. The node keeps routing calls. @public
    */
   drain(): Promise<void> {
     return keptAlive(this.#runtime, this.#departure.drain());
@@ -541,7 +513,7 @@ export class Ring extends RingEmitter {
    * resumed from that disk any more.
    */
   withoutDisk(): Promise<void> {
-    return this.#failedDisk.failed();
+    return this.#services.failedDisk.failed();
   }
 
   /** Whether another node is available to take partitions over. */
@@ -557,7 +529,7 @@ export class Ring extends RingEmitter {
     await keptAlive(this.#runtime, this.#departure.withdraw(drained, saved));
   }
 
-  /** Drains, leaves the ring and closes. */
+  /** Drains, leaves the ring and closes. @public */
   close(): Promise<void> {
     this.#leaving ??= keptAlive(this.#runtime, this.#departure.leave()).then((left) =>
       left ? this.stop() : undefined,
@@ -565,7 +537,7 @@ export class Ring extends RingEmitter {
     return this.#leaving;
   }
 
-  /** Closes without handing anything over: to the others this node has died. */
+  /** Closes without handing anything over: to the others this node has died. @public */
   stop(): Promise<void> {
     return keptAlive(this.#runtime, this.#stop());
   }
@@ -573,39 +545,27 @@ export class Ring extends RingEmitter {
   async #stop(): Promise<void> {
     if (this.#departure.state === "closed") return;
     this.#departure.state = "closed";
-    this.#services.stop();
-    this.mesh.stop();
-    this.#coordinator.stop();
-    this.#mapStore.close();
-    await this.#ownership.stop();
+    await Promise.all(this.#running.map((part) => part.stop()));
     await this.peers.close();
     this.removeAllListeners();
-    await this.#closed?.();
+    await this.#options.closed?.();
   }
 
-  async #rejoin(): Promise<void> {
+  async #rejoin(ownership: Ownership): Promise<void> {
     const { succession } = this.#services;
     if (!succession.isRemoved)
-      this.#log.error(
+      this.#options.log.error(
         { event: "fenced" },
         "this node was declared dead: it has stopped serving its partitions and is rejoining",
       );
     const identity = { id: this.nodeId, incarnation: nextIncarnation(this.incarnation) };
-    this.#ownership.loseAll({ ...this.#services.membership.self, ...identity });
+    ownership.loseAll({ ...this.#services.membership.self, ...identity });
     this.notify("fenced");
     if (succession.candidacy.hasYielded) this.notify("unavailable");
     this.peers.setSelf(identity);
     this.mesh.restart();
     void succession.candidacy.watch();
     await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.shouldRejoin);
-  }
-
-  #onMap(map: PartitionMap, previous: PartitionMap): void {
-    this.peers.retain(map.members.filter((member) => member.id !== this.nodeId));
-    this.#services.mapChanged(map, previous);
-    this.#ownership.reconcile(map);
-    this.mesh.membershipChanged();
-    this.notifyMap(map, previous, this.nodeId);
   }
 
   #waitFor(holds: () => boolean, timeoutMs: number, what: string): Promise<void> {

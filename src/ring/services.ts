@@ -1,14 +1,13 @@
+/** The services that keep this node in the cluster, and their reactions to each other. */
+import { EventEmitter } from "node:events";
 import { RingcacheError } from "../base/errors.ts";
-import type { Runtime } from "../base/runtime.ts";
-import type { NodeConfig } from "../config/config.ts";
 import { clusterFlags } from "../coordination/cluster-flags.ts";
-import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import type { PeerIdentity } from "../peers/messages.ts";
-import type { Peers } from "../peers/peers.ts";
-import type { Log } from "../telemetry/log.ts";
 import { MemberAdmission } from "./coordinator/admission.ts";
 import { Connectivity } from "./coordinator/connectivity.ts";
+import { Coordinator } from "./coordinator/coordinator.ts";
 import { isCertified } from "./decisions/compatibility.ts";
+import { FailedDisk } from "./failed-disk.ts";
 import { CrashDetector, presenceNameOf } from "./health/crash-detector.ts";
 import { Fencing } from "./health/fencing.ts";
 import { Isolation } from "./health/isolation.ts";
@@ -20,13 +19,13 @@ import { TakeoverDelay } from "./health/takeover-delay.ts";
 import type { Clocks } from "./membership/clocks.ts";
 import { KnownPeers } from "./membership/known-peers.ts";
 import { memberOfRecord } from "./membership/member-record.ts";
-import { Membership } from "./membership/membership.ts";
+import { Membership, type MembershipOptions } from "./membership/membership.ts";
 import { ReplicaCapacityCheck } from "./membership/replica-capacity.ts";
 import { SettingsComparison, sharedSettings } from "./membership/shared-settings.ts";
 import { pollSourcesOf } from "./membership/shared-watch.ts";
-import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
-import { isPredecessor } from "./partition-map/disks.ts";
-import type { MapStore } from "./partition-map/map-store.ts";
+import type { HeldPartitions } from "./ownership/held-partitions.ts";
+import { type DiskReport, isPredecessor } from "./partition-map/disks.ts";
+import { MapStore } from "./partition-map/map-store.ts";
 import { describeNewerMap } from "./partition-map/newer-map.ts";
 import {
   type Member,
@@ -35,264 +34,200 @@ import {
   type PartitionMap,
   partners,
 } from "./partition-map/partition-map.ts";
-import type { Settings } from "./partition-map/settings.ts";
 import { ClientRecovery } from "./recovery/client-recovery.ts";
+import type { LocalData } from "./recovery/local-data.ts";
 import { MapExchange } from "./recovery/map-exchange.ts";
 import { MapRestorer } from "./recovery/map-restorer.ts";
+import { ReplicaOffer } from "./recovery/replica-offer.ts";
 import { StoreCopyCheck } from "./recovery/store-copy.ts";
+import type { RingResources } from "./resources.ts";
+import type { RingOptions } from "./ring-options.ts";
 import type { Startup } from "./startup.ts";
-import { Succession, type SuccessionOptions } from "./succession/succession.ts";
+import { Succession } from "./succession/succession.ts";
 
 /** How long another node with this node's id has to answer a probe. */
 const probeTimeoutMs = 1_000;
 
-export interface RingServicesOptions
-  extends Pick<SuccessionOptions, "joinHistory" | "coordinates" | "isEmpty" | "drain" | "missed"> {
-  readonly config: NodeConfig;
-  readonly members: Bucket;
-  readonly bucket: Bucket;
-  readonly settings: Settings;
-  readonly coordination: Pick<
-    Coordination,
-    | "name"
-    | "location"
-    | "status"
-    | "watchFailure"
-    | "warnings"
-    | "answerAs"
-    | "seek"
-    | "route"
-    | "endpoint"
-    | "mayLackPresence"
-    | "applicationSchema"
-  >;
-  readonly runtime: Runtime;
-  readonly log: Log;
-  readonly peers: Peers;
-  readonly mapStore: MapStore;
-  readonly self: Member;
-  /** See {@link RingOptions.disk}. */
-  readonly disk?: RingDisk;
-  /** The data that this node offers in its member record until the map includes this incarnation. */
-  offer(): DiskReport | undefined;
-  /** The coordinator's id, or empty if unknown. */
-  coordinator(): string;
-  /** See {@link RingOptions.selfWatchingMax}. */
-  readonly selfWatchingMax?: number;
-  /**
-   * The members whose peer leases together let this node serve the partition without its store lease; empty
-   * if peer leases aren't enough.
-   */
-  grantors(partition: number): readonly PeerIdentity[];
-  membersChanged(): void;
-  clientsChanged(): void;
-  /** Called when a peer's crash is proven, or the set of reachable peers has changed. */
-  peersChanged(): void;
-  /** A peer's crash is proven. Called repeatedly while action may still be needed. */
-  processIsDead(peer: PeerIdentity): void;
-  /** Called when requests that were waiting for a lease may be servable again. */
-  regained(): void;
-  fenced(): void;
-  beat(): void;
+export interface RingServicesOptions extends RingOptions, RingResources {
+  readonly data: LocalData;
+  readonly held: HeldPartitions;
 }
 
-export class RingServices {
-  readonly fencing: Fencing;
-  readonly membership: Membership;
-  readonly admission: MemberAdmission;
-  readonly succession: Succession;
+export interface ServiceEvents {
+  /** A client has joined or left. */
+  clients: [];
+  /** A peer's crash is proven, or the reachable peers or the state of a replica have changed. */
+  health: [];
+  /** Requests that were waiting for a lease may be servable again. */
+  lease: [];
+  /** This incarnation was declared dead or has fenced itself. Listeners must stop all serving before they return. */
+  fenced: [];
+  /** A round of probes has found members missing. */
+  missed: [];
+  /** An operator has removed this node. */
+  removed: [];
+}
+
+export class RingServices extends EventEmitter<ServiceEvents> {
   readonly store: StoreHealth;
+  readonly mapStore: MapStore;
   readonly replicaCapacity: ReplicaCapacityCheck;
   readonly settings: SettingsComparison;
-  readonly #options: RingServicesOptions;
+  readonly membership: Membership;
+  readonly storeCopy: StoreCopyCheck;
+  readonly takeoverDelay: TakeoverDelay;
   readonly relay: Relay;
+  readonly isolation: Isolation;
+  readonly admission: MemberAdmission;
+  readonly crashDetector: CrashDetector;
+  readonly succession: Succession;
+  readonly fencing: Fencing;
+  readonly coordinator: Coordinator;
+  readonly failedDisk: FailedDisk;
+  readonly #options: RingServicesOptions;
+  readonly #offer: ReplicaOffer;
   /**
    * Rate-limits extra renewals between heartbeats. Under load, reachability may change constantly, and
    * publishing it must not add to that load.
    */
   readonly #renewals: Pacer;
   readonly #heartbeats: PeerHeartbeats;
-  readonly isolation: Isolation;
   readonly #restorer: MapRestorer | ClientRecovery;
   readonly #exchange: MapExchange;
-  readonly storeCopy: StoreCopyCheck;
-  readonly crashDetector: CrashDetector;
-  readonly takeoverDelay: TakeoverDelay;
   /** This node's latest incarnation that appeared in a map. Once admitted, an incarnation stops offering its data. */
   #admittedIncarnation = "";
 
   constructor(options: RingServicesOptions) {
+    super();
     this.#options = options;
-    const { config, members, runtime, log, peers, self, mapStore } = options;
-    const { heartbeatMs, leaseMs } = config;
+    const { config, coordination, runtime, log, peers, self } = options;
+    const { heartbeatMs, leaseMs, partitions, platform: clusterName } = config;
     const isClient = config.role === "client";
-    this.#renewals = new Pacer(runtime, heartbeatMs / 2, () => void this.membership.renew());
-    this.store = new StoreHealth(options.coordination, log);
-    this.replicaCapacity = new ReplicaCapacityCheck(config.role === "client" ? 0 : config.backups, log);
-    const shared = sharedSettings(config, options.coordination.applicationSchema);
+    const shared = sharedSettings(config, coordination.applicationSchema);
+    const flags = clusterFlags(clusterName, coordination);
+
+    this.store = new StoreHealth(coordination, log);
+    const writer = {
+      writer: self.incarnation,
+      history: self.incarnation,
+      stored: this.store.writer("table"),
+    };
+    const mapStore = new MapStore({ bucket: options.bucket, runtime, log, partitions, ...writer });
+    this.mapStore = mapStore;
+    this.#offer = new ReplicaOffer(options.disk, options.data);
+    this.replicaCapacity = new ReplicaCapacityCheck(isClient ? 0 : config.backups, log);
     this.settings = new SettingsComparison(log, isClient ? { id: self.id, settings: shared } : undefined);
-    this.membership = new Membership({
-      bucket: members,
-      peers,
-      pollSources: () => this.#pollSources(),
-      runtime,
-      log,
+    const membership = new Membership({
+      ...this.#membershipOptions(),
+      ...(!isClient && { settings: shared }),
+    });
+    this.membership = membership;
+    this.#renewals = new Pacer(runtime, heartbeatMs / 2, () => void membership.renew());
+    const context = {
+      ...options,
       heartbeatMs,
       leaseMs,
-      self,
-      isClient,
-      reach: () => {
-        const refusals = this.admission.refusals();
-        const reach = this.membership.view.reach.encode(this.#heartbeats.reach());
-        return refusals.length === 0 ? reach : { ...reach, refusals };
-      },
-      disk: () =>
-        this.#admittedIncarnation === this.membership.self.incarnation ? undefined : options.offer(),
-      // An outsider reports no map. It may not restore one, but the members would wait for it if its map were newer.
-      lastMap: () => (this.isOutsider ? undefined : this.#restorer.lastMap()),
-      isStillMember: async () => {
-        // Clients aren't in the map, so a client can't tell whether it was declared dead. It rejoins.
-        if (isClient) return false;
-        await mapStore.confirm();
-        const member = memberOf(mapStore.map, self.id);
-        return member?.incarnation === this.membership.self.incarnation && member.dead === "";
-      },
-      isAlive: async (peer) => {
-        const name = presenceNameOf(config.platform, peer);
-        const answers = [peers.probe(peer, probeTimeoutMs), options.coordination.seek(name, probeTimeoutMs)];
-        return (await Promise.all(answers)).some((answer) => answer === "alive" || answer === "present");
-      },
-      hasExited: (peer) => this.crashDetector.hasExited(peer),
-      isPredecessor: (record) => isPredecessor(memberOfRecord(record), options.disk),
-      ...(!isClient && { settings: shared }),
-      changed: () => {
-        this.settings.compare(this.membership.reports());
-        this.replicaCapacity.update(this.membership.living());
-        this.succession.candidacy.reviewRefusals();
-        options.membersChanged();
-      },
-      clientsChanged: () => {
-        this.#updateCrashDetector();
-        options.clientsChanged();
-      },
-      stored: this.store.writer("heartbeat"),
-      leaseRegained: options.regained,
-      fenced: () => this.fencing.fence(),
-      isOutsider: () => this.isOutsider,
-      beat: () => {
-        void this.succession.beat();
-        void this.storeCopy.recheck();
-        options.beat();
-      },
-    });
-    const knownPeers = new KnownPeers({ ...options, membership: this.membership });
+      clusterName,
+      clusterFlags: flags,
+      mapStore,
+      membership,
+    };
+
+    const knownPeers = new KnownPeers(context);
     peers.setAccess(knownPeers);
-    this.storeCopy = new StoreCopyCheck({ ...options, membership: this.membership });
+    this.storeCopy = new StoreCopyCheck(context);
     peers.setDirectory({
-      find: (id) => this.membership.view.get(id)?.record ?? memberOf(mapStore.map, id),
+      find: (id) => membership.view.get(id)?.record ?? memberOf(mapStore.map, id),
       isCertified: () => isCertified(mapStore.map, self.id),
     });
-    this.#heartbeats = new PeerHeartbeats({
-      runtime,
-      log,
-      peers,
-      leaseMs,
-      heartbeatMs,
-      mayGrant: ({ id, incarnation }) => {
-        const member = memberOf(options.mapStore.map, id);
-        return member?.incarnation === incarnation && member.dead === "";
-      },
-      changed: () => {
-        // The sooner the others know, the sooner an isolated node gives up its partitions.
-        this.#renewals.request();
-        options.peersChanged();
-      },
+    const heartbeats = new PeerHeartbeats({
+      ...context,
+      mayGrant: (peer) => this.#isListedAlive(peer),
+      changed: () => this.#reachChanged(),
       afterRound: (ranMs) => this.#checkHealth(ranMs),
     });
+    this.#heartbeats = heartbeats;
     this.takeoverDelay = new TakeoverDelay({
-      runtime,
-      mapStore,
-      heartbeats: this.#heartbeats,
-      membership: this.membership,
+      ...context,
+      heartbeats,
       mayHaveGranted: options.disk !== undefined,
       isDead: (incarnation) => this.crashDetector.isDead({ incarnation }),
     });
     this.relay = new Relay({
       peers,
-      self: () => this.membership.self,
-      map: () => options.mapStore.map,
-      client: (id) => {
-        const record = this.membership.view.get(id)?.record;
-        return record?.role === undefined || record.dead === true ? undefined : memberOfRecord(record);
-      },
-      heartbeats: this.#heartbeats,
-      reports: () => this.membership.reports(),
+      heartbeats,
+      self: () => membership.self,
+      map: () => mapStore.map,
+      client: (id) => this.#clientOf(id),
+      reports: () => membership.reports(),
     });
-    this.isolation = new Isolation({
-      runtime,
-      log,
-      heartbeatMs,
-      leaseMs,
-      heartbeats: this.#heartbeats,
-      membership: this.membership,
-      maps: options.mapStore,
-      isolated: () => void this.membership.isolate(),
-    });
+    const isolated = (): void => void membership.isolate();
+    const isolation = new Isolation({ ...context, heartbeats, maps: mapStore, isolated });
+    this.isolation = isolation;
     this.#restorer = isClient
-      ? new ClientRecovery({ ...options, heartbeats: this.#heartbeats })
+      ? new ClientRecovery({ ...context, heartbeats })
       : new MapRestorer({
-          ...options,
-          clusterName: config.platform,
-          leaseMs,
-          membership: this.membership,
-          isCutOff: () => options.coordination.status === "disconnected",
+          ...context,
+          isCutOff: () => coordination.status === "disconnected",
           isDead: (peer) => this.crashDetector.isDead(peer),
           isKnown: (peer) => knownPeers.knows(peer),
           mayRestore: () => this.storeCopy.hasPassed && !this.isOutsider,
         });
     this.#exchange = new MapExchange({
-      log,
-      peers,
-      mapStore,
+      ...context,
       selfId: self.id,
       intervalMs: pingIntervalMs(heartbeatMs, leaseMs),
-      isCutOff: () => options.coordination.status === "disconnected" || !this.membership.leaseHolds,
+      isCutOff: () => coordination.status === "disconnected" || !membership.leaseHolds,
     });
-    const flags = clusterFlags(config.platform, options.coordination);
-    const connectivity = new Connectivity({ peers, clusterFlags: flags, self: () => this.membership.self });
+    const connectivity = new Connectivity({ ...context, self: () => membership.self });
     this.admission = new MemberAdmission({
-      runtime,
-      log,
+      ...context,
       connectivity,
-      self: () => this.membership.self,
-      changed: () => {
-        this.#renewals.request();
-        options.membersChanged();
-      },
+      self: () => membership.self,
+      changed: () => this.#refusalsChanged(),
     });
-    this.crashDetector = new CrashDetector({
-      runtime,
-      log,
-      peers,
+    const crashDetector = new CrashDetector({
+      ...context,
       address: self,
-      clusterName: config.platform,
-      coordination: options.coordination,
       isAwaited: (incarnation) => this.takeoverDelay.awaits(incarnation),
-      dead: (peer) => {
-        options.peersChanged();
-        options.processIsDead(peer);
-      },
+      dead: (peer) => this.#crashed(peer),
     });
-    const { membership, isolation } = this;
+    this.crashDetector = crashDetector;
     this.succession = new Succession({
-      ...options,
-      membership,
+      ...context,
       isolation,
       connectivity,
-      clusterFlags: flags,
-      crashDetector: this.crashDetector,
+      crashDetector,
+      offer: () => this.#offered(),
+      missed: () => this.#missed(),
+      removed: () => this.emit("removed"),
     });
-    this.fencing = new Fencing({ ...options, membership, isolation, heartbeats: this.#heartbeats });
+    this.fencing = new Fencing({ ...context, isolation, heartbeats });
+    const coordinator = new Coordinator({
+      ...config,
+      ...context,
+      admission: this.admission,
+      stored: this.store.writer("coordinator"),
+      closedForMs: (member) => crashDetector.closedForMs(member),
+      isOutsider: () => this.isOutsider,
+      missing: () => (options.data.isAttached ? this.succession.missing.current : undefined),
+    });
+    this.coordinator = coordinator;
+    this.failedDisk = new FailedDisk({ ...context, coordinator, regained: () => this.emit("lease") });
+    peers.onLink((peer, event) => crashDetector.linkEvent(peer, event));
+  }
+
+  stop(): void {
+    this.storeCopy.stop();
+    this.succession.stop();
+    this.#restorer.stop();
+    this.crashDetector.stop();
+    this.fencing.stop();
+    this.#heartbeats.stop();
+    this.#renewals.stop();
+    this.membership.stop();
+    this.coordinator.stop();
+    this.mapStore.close();
   }
 
   /** Whether this node must neither coordinate nor declare deaths; see `decisions/eligibility.ts`. */
@@ -306,13 +241,12 @@ export class RingServices {
 
   /** Why the cluster has no current partition map, and what an operator can do; empty if nothing is awaited. */
   get restoreWaitsFor(): string {
-    const { config, mapStore } = this.#options;
     if (this.#restorer instanceof MapRestorer && this.#restorer.waitsFor !== "")
       return this.#restorer.waitsFor;
-    const { newerMap } = mapStore;
+    const { newerMap } = this.mapStore;
     return newerMap === undefined || this.#admittedIncarnation !== ""
       ? ""
-      : describeNewerMap(newerMap, config.platform);
+      : describeNewerMap(newerMap, this.#options.config.platform);
   }
 
   /** Writes this node's record. Throws NODE_ID_IN_USE, COORDINATION_REFUSED and the errors of `startup`. */
@@ -347,17 +281,17 @@ export class RingServices {
 
   /** The members to poll for member records. Empty until this node is admitted, so it watches the store itself. */
   #pollSources(): readonly Member[] {
-    const { config, coordinator, selfWatchingMax, mapStore } = this.#options;
+    const { config, selfWatchingMax } = this.#options;
+    const { map } = this.mapStore;
     const { id, incarnation } = this.membership.self;
-    const isAdmitted = config.role === "client" || memberOf(mapStore.map, id)?.incarnation === incarnation;
-    return isAdmitted ? pollSourcesOf(mapStore.map, coordinator(), selfWatchingMax) : [];
+    const isAdmitted = config.role === "client" || memberOf(map, id)?.incarnation === incarnation;
+    return isAdmitted ? pollSourcesOf(map, this.coordinator.holder, selfWatchingMax) : [];
   }
 
   /** Points the crash detector at the other members and the clients. Clients don't detect crashes. */
   #updateCrashDetector(): void {
-    const { config, mapStore } = this.#options;
-    if (config.role === "client") return;
-    const members = mapStore.map.members.filter(({ dead }) => dead !== "gone");
+    if (this.#options.config.role === "client") return;
+    const members = this.mapStore.map.members.filter(({ dead }) => dead !== "gone");
     const others = [...members, ...this.membership.clients()];
     this.crashDetector.setMembers(others.filter(({ id }) => id !== this.membership.self.id));
   }
@@ -367,15 +301,111 @@ export class RingServices {
     return [...this.crashDetector.suspicions(), ...this.admission.refusals().map(({ why }) => why)];
   }
 
-  stop(): void {
-    this.storeCopy.stop();
-    this.succession.stop();
-    this.#restorer.stop();
-    this.crashDetector.stop();
-    this.fencing.stop();
-    this.#heartbeats.stop();
-    this.#renewals.stop();
-    this.membership.stop();
+  /** The member record carries the reports of the services above it, so these functions run only after construction. */
+  #membershipOptions(): MembershipOptions {
+    const { config, coordination, members, runtime, log, peers, self, disk } = this.#options;
+    const isClient = config.role === "client";
+    return {
+      bucket: members,
+      peers,
+      runtime,
+      log,
+      heartbeatMs: config.heartbeatMs,
+      leaseMs: config.leaseMs,
+      self,
+      isClient,
+      pollSources: () => this.#pollSources(),
+      reach: () => {
+        const refusals = this.admission.refusals();
+        const reach = this.membership.view.reach.encode(this.#heartbeats.reach());
+        return refusals.length === 0 ? reach : { ...reach, refusals };
+      },
+      disk: () =>
+        this.#admittedIncarnation === this.membership.self.incarnation ? undefined : this.#offered(),
+      // An outsider reports no map. It may not restore one, but the members would wait for it if its map were newer.
+      lastMap: () => (this.isOutsider ? undefined : this.#restorer.lastMap()),
+      isStillMember: async () => {
+        // Clients aren't in the map, so a client can't tell whether it was declared dead. It rejoins.
+        if (isClient) return false;
+        await this.mapStore.confirm();
+        return this.#isListedAlive(this.membership.self);
+      },
+      isAlive: async (peer) => {
+        const name = presenceNameOf(config.platform, peer);
+        const answers = [peers.probe(peer, probeTimeoutMs), coordination.seek(name, probeTimeoutMs)];
+        return (await Promise.all(answers)).some((answer) => answer === "alive" || answer === "present");
+      },
+      hasExited: (peer) => this.crashDetector.hasExited(peer),
+      isPredecessor: (record) => isPredecessor(memberOfRecord(record), disk),
+      isOutsider: () => this.isOutsider,
+      stored: this.store.writer("heartbeat"),
+      changed: () => this.#membersChanged(),
+      clientsChanged: () => this.#clientsChanged(),
+      leaseRegained: () => this.emit("lease"),
+      fenced: () => this.#fenced(),
+      beat: () => this.#beat(),
+    };
+  }
+
+  #membersChanged(): void {
+    this.settings.compare(this.membership.reports());
+    this.replicaCapacity.update(this.membership.living());
+    this.succession.candidacy.reviewRefusals();
+    this.coordinator.membersChanged();
+  }
+
+  #clientsChanged(): void {
+    this.#updateCrashDetector();
+    this.coordinator.upgrade.check();
+    this.emit("clients");
+  }
+
+  #reachChanged(): void {
+    // The sooner the others know, the sooner an isolated node gives up its partitions.
+    this.#renewals.request();
+    this.emit("health");
+  }
+
+  #refusalsChanged(): void {
+    this.#renewals.request();
+    this.coordinator.membersChanged();
+  }
+
+  #crashed(peer: PeerIdentity): void {
+    this.emit("health");
+    this.coordinator.processIsDead(peer);
+  }
+
+  #missed(): void {
+    this.coordinator.planNow();
+    this.emit("missed");
+  }
+
+  #fenced(): void {
+    this.fencing.fence();
+    this.#offer.fenced(this.#options.peers.self.incarnation);
+    this.emit("fenced");
+  }
+
+  #beat(): void {
+    void this.succession.beat(this.coordinator.isCoordinator);
+    void this.storeCopy.recheck();
+    this.coordinator.tick();
+  }
+
+  #offered(): DiskReport | undefined {
+    const { map, recoveryRequest } = this.mapStore;
+    return this.#offer.report(map, recoveryRequest, this.succession.candidacy.hasYielded);
+  }
+
+  #isListedAlive({ id, incarnation }: PeerIdentity): boolean {
+    const member = memberOf(this.mapStore.map, id);
+    return member?.incarnation === incarnation && member.dead === "";
+  }
+
+  #clientOf(id: string): Member | undefined {
+    const record = this.membership.view.get(id)?.record;
+    return record?.role === undefined || record.dead === true ? undefined : memberOfRecord(record);
   }
 
   /**
@@ -383,15 +413,15 @@ export class RingServices {
    * expired, and peers stay unreachable. Returns true if nothing needs frequent checks.
    */
   #checkHealth(ranMs: number): boolean {
-    const { peersChanged, regained, beat, coordination } = this.#options;
+    const { coordination } = this.#options;
     const isHealthy = this.isolation.check(ranMs) && coordination.status === "connected";
     if (this.storeCopy.hasPassed) this.#exchange.poll();
-    if (!this.membership.leaseHolds) regained();
+    if (!this.membership.leaseHolds) this.emit("lease");
     if (this.#heartbeats.unreachable().length === 0) return isHealthy;
-    peersChanged();
+    this.emit("health");
     // Operations are blocked until the unreachable member's lease expires, so don't wait a whole heartbeat to
     // notice that.
-    beat();
+    this.coordinator.tick();
     return false;
   }
 }

@@ -4,8 +4,10 @@ import { expect, test } from "vitest";
 import { CheckedStore, checkMemory } from "../../tests/storage/checked-store.ts";
 import type { EvictionPolicy } from "../config/config.ts";
 import { Flag } from "./extension.ts";
+import { sumOf } from "./integer.ts";
 import { StoreMemory } from "./memory.ts";
-import { PartitionStore, type SetCondition } from "./partition-store.ts";
+import { PartitionStore } from "./partition-store.ts";
+import { keyOf } from "./span.ts";
 
 const seed = { low: 0x01234567, high: -0x76543211 };
 
@@ -76,15 +78,6 @@ const value: fc.Arbitrary<Buffer> = fc.oneof(
 /** 0 means no expiry. */
 const ttlMs = fc.constantFrom(0, 0, 0, 1, 2, 50, 300, 1_000, 2 ** 42, 2 ** 42);
 const flags = fc.constantFrom(0, 0, 0x1_0000, 0xff_0000);
-const condition: fc.Arbitrary<SetCondition> = fc.record(
-  {
-    if: fc.constantFrom("absent", "present"),
-    value: fc.oneof(value, fc.constant(Buffer.alloc(1, 0))),
-    version: fc.nat(40),
-    keepExpiry: fc.boolean(),
-  },
-  { requiredKeys: [] },
-);
 const share = fc.constantFrom(0, 0.5, 1);
 const limit = fc.constantFrom(1, 2, 7, 50, 1_000);
 
@@ -111,19 +104,6 @@ const commands: fc.Arbitrary<Command>[] = [
       real.checked.set(key, { value, expiresAtMs: expiry(real, ttlMs), version: real.version, flags });
     }),
   ),
-  command("setIf", fc.record({ key, condition, value, ttlMs, flags }), (real, args) => {
-    const entry = { ...args, expiresAtMs: expiry(real, args.ttlMs), version: real.version };
-    real.checked.setIf(args.condition, args.key, entry, real.nowMs);
-  }),
-  command("set if unchanged", fc.record({ key, value, keepExpiry: fc.boolean() }), (real, args) => {
-    const before = real.checked.model.alive(args.key, real.nowMs);
-    if (before === undefined) return;
-    const { value, version } = before;
-    const entry = { value: args.value, expiresAtMs: 0, version: real.version, flags: 0x3_0000 };
-    for (const condition of [{ value }, { version: real.version }, { version, value }]) {
-      real.checked.setIf({ ...condition, keepExpiry: args.keepExpiry }, args.key, entry, real.nowMs);
-    }
-  }),
   command("delete", key, ({ checked, nowMs }, key) => checked.delete(key, nowMs)),
   command("touch", fc.record({ key, ttlMs }), (real, { key, ttlMs }) => {
     real.checked.touch(key, expiry(real, ttlMs), real.nowMs, real.version);
@@ -343,9 +323,7 @@ test("every operation sees an entry until the exact millisecond of its expiry", 
     (store, name, nowMs) => store.has(name, nowMs),
     (store, name, nowMs) => store.touch(name, 0, nowMs),
     (store, name, nowMs) => store.delete(name, nowMs),
-    (store, name, nowMs) => store.setIf({ if: "present" }, name, name, 0, nowMs),
-    (store, name, nowMs) => !store.setIf({ if: "absent" }, name, name, 0, nowMs),
-    (store, name, nowMs) => store.add(name, 1n, nowMs) === 8n,
+    (store, name, nowMs) => store.access.add(store.hash(keyOf(name)), keyOf(name), 1, nowMs, 0) === 8,
     (store, _name, nowMs) => {
       let visits = 0;
       store.scan(0, 10, nowMs, () => visits++);
@@ -365,62 +343,14 @@ test("every operation sees an entry until the exact millisecond of its expiry", 
   }
 });
 
-test("setIf checks its conditions against unexpired entries only, and can keep the expiry", () => {
-  const [name, value, other] = ["k", "v", "w"].map((text) => Buffer.from(text)) as [Buffer, Buffer, Buffer];
-  /**
-   * Runs `setIf` on an entry with version 3 that expires at 100. Returns whether it was set, and the
-   * resulting expiry.
-   */
-  const outcome = (condition: SetCondition, nowMs: number): [boolean, number | undefined] => {
-    const store = newStore();
-    store.set(name, value, 100, 3, 0x9_0000);
-    const isSet = store.setIf(condition, name, other, 200, nowMs, 4, 0x8_0000);
-    const found = store.get(name, nowMs);
-    const wanted = isSet
-      ? { value: other, version: 4, flags: 0x8_0000 }
-      : { value, version: 3, flags: 0x9_0000 };
-    if (found !== undefined) expect(found).toMatchObject(wanted);
-    return [isSet, found?.expiresAtMs];
-  };
-  const [set, not] = [
-    [true, 200],
-    [false, 100],
-  ];
-  const cases: [SetCondition, unknown, unknown][] = [
-    [{}, set, set],
-    [{ keepExpiry: true }, [true, 100], set],
-    [{ keepExpiry: false }, set, set],
-    [{ if: "absent" }, not, set],
-    [{ if: "present" }, set, [false, undefined]],
-    [{ if: "present", keepExpiry: true }, [true, 100], [false, undefined]],
-    [{ value }, set, [false, undefined]],
-    [{ value: other }, not, [false, undefined]],
-    [{ version: 3 }, set, [false, undefined]],
-    [{ version: 0 }, not, [false, undefined]],
-    [{ version: 3, value: other }, not, [false, undefined]],
-    [{ version: 4, value }, not, [false, undefined]],
-    [{ version: 3, value, if: "present", keepExpiry: true }, [true, 100], [false, undefined]],
-  ];
-  for (const [condition, before, after] of cases) {
-    expect([outcome(condition, 99), outcome(condition, 100)], JSON.stringify(condition)).toEqual([
-      before,
-      after,
-    ]);
-  }
-});
-
 test("a counter uses 64-bit arithmetic, and rejects overflow and non-integers", () => {
-  const store = newStore();
-  const name = Buffer.from("n");
   const [most, least] = [2n ** 63n - 1n, -(2n ** 63n)];
-  expect([store.add(name, most, 0), store.add(name, 1n, 0)]).toEqual([most, "out-of-range"]);
-  expect([store.add(name, -most, 0), store.add(name, least, 0)]).toEqual([0n, least]);
-  expect([store.add(name, -1n, 0), store.add(name, 0n, 0)]).toEqual(["out-of-range", least]);
-  for (const text of ["", "-0", "01", "+1", " 1", "1.0", `${most + 1n}`, `${least - 1n}`]) {
-    store.set(name, Buffer.from(text), 0);
-    expect(store.add(name, 1n, 0)).toBe("not-an-integer");
-    expect(store.get(name, 0)?.value.toString()).toBe(text);
-  }
+  const add = (stored: bigint | string, delta: bigint) => sumOf(Buffer.from(`${stored}`), delta);
+  expect([sumOf(undefined, most), add(most, 1n)]).toEqual([most, "out-of-range"]);
+  expect([add(most, -most), add(0n, least)]).toEqual([0n, least]);
+  expect([add(least, -1n), add(least, 0n)]).toEqual(["out-of-range", least]);
+  for (const text of ["", "-0", "01", "+1", " 1", "1.0", `${most + 1n}`, `${least - 1n}`])
+    expect(add(text, 1n)).toBe("not-an-integer");
 });
 
 test("eviction keeps hot entries and drops cold ones, and the policy `none` drops nothing", () => {

@@ -14,7 +14,6 @@ import type { ExemptKeys } from "./exemptions.ts";
 import { compressionOf, decodeExtension, Flag, typeOf } from "./extension.ts";
 import type { HashSeed } from "./hash.ts";
 import { applyImage, imageOf } from "./image.ts";
-import { sumOf } from "./integer.ts";
 import { type Invalidations, Verdict } from "./invalidations.ts";
 import { cursorEnd } from "./key-index.ts";
 import { blockBytesMax, StoreMemory } from "./memory.ts";
@@ -38,18 +37,6 @@ export interface StoreOptions {
    * segments.
    */
   readonly segmentBytesMax?: number;
-}
-
-/** Conditions for {@link PartitionStore.setIf}. All that are given must hold. */
-export interface SetCondition {
-  /** Only if there is no entry, or only if there is one. */
-  readonly if?: "absent" | "present";
-  /** The entry must exist with this value. */
-  readonly value?: Uint8Array;
-  /** The entry must exist with this version. */
-  readonly version?: number;
-  /** An existing entry keeps its expiry. */
-  readonly keepExpiry?: boolean;
 }
 
 export interface Inspected {
@@ -280,28 +267,6 @@ export class PartitionStore {
     this.#store(hash, this.access.refOf(hash, keySpan.of(key)), key, value, expiresAtMs, version, flags);
   }
 
-  /** Returns whether the value was stored. */
-  setIf(
-    condition: SetCondition,
-    key: Buffer,
-    value: Uint8Array,
-    expiresAtMs: number,
-    nowMs: number,
-    version = 0,
-    flags = 0,
-  ): boolean {
-    const hash = this.#entries.hash(key);
-    const ref = this.access.refOf(hash, keySpan.of(key));
-    const before = ref === 0 || this.access.isExpired(ref, nowMs) ? undefined : this.access.entry(ref);
-    if (condition.if === "absent" && before !== undefined) return false;
-    if (condition.if === "present" && before === undefined) return false;
-    if (condition.value !== undefined && before?.value.equals(condition.value) !== true) return false;
-    if (condition.version !== undefined && before?.version !== condition.version) return false;
-    const kept = condition.keepExpiry === true && before !== undefined ? before.expiresAtMs : expiresAtMs;
-    this.#store(hash, ref, key, value, kept, version, flags);
-    return true;
-  }
-
   /** Whether there was an entry that had not expired. */
   delete(key: Buffer, nowMs: number): boolean {
     const hash = this.#entries.hash(key);
@@ -345,21 +310,6 @@ export class PartitionStore {
     }
     this.access.use(ref);
     return true;
-  }
-
-  /**
-   * Increments a signed 64-bit decimal integer and returns the sum. A missing key counts as 0, and the expiry
-   * is kept. Changes nothing if the value isn't such an integer or the sum overflows.
-   */
-  add(key: Buffer, delta: bigint, nowMs: number, version = 0): bigint | "not-an-integer" | "out-of-range" {
-    const hash = this.#entries.hash(key);
-    const ref = this.access.refOf(hash, keySpan.of(key));
-    const before = ref === 0 || this.access.isExpired(ref, nowMs) ? undefined : this.access.entry(ref);
-    const sum = sumOf(before?.value, delta);
-    if (typeof sum !== "bigint") return sum;
-    const value = Buffer.from(String(sum), "latin1");
-    this.#store(hash, ref, key, value, before?.expiresAtMs ?? 0, version, before?.flags ?? 0);
-    return sum;
   }
 
   /**

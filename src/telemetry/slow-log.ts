@@ -82,11 +82,12 @@ export class SlowLog {
     this.#entries.splice(0, this.#entries.length - entriesMax);
   }
 
-  /** Newest first. */
+  /** Newest first. @public */
   entries(): SlowEntry[] {
     return [...this.#entries].reverse();
   }
 
+  /** @public */
   reset(): void {
     this.#entries = [];
   }

@@ -1,4 +1,4 @@
-/** Checks the built package's types as an editor sees them. `scripts/bundle/public-api.mjs` decides what is public. */
+/** Checks the built package's types as an editor sees them. Tags in the source decide what is public. */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -121,9 +121,37 @@ test.each(["discouraged.mts", "discouraged.cts"])(
   },
 );
 
-test("the build fails if a rule names a declaration or member that no longer exists", () => {
-  expect(() => withDeprecations("node/node", "export {};")).toThrow("names CacheNode");
-  expect(() => withDeprecations("node/node", "declare class CacheNode {}")).toThrow("which CacheNode lacks");
+test("tags in the source become deprecations, and an unmarked member beside a @public one is internal", () => {
+  const source = `/** A part. @internal */
+export declare class Open {
+  free(): void;
+  /** @superseded Use \`free\`. */
+  old(): void;
+}
+export declare class Closed {
+  /** @public */
+  bare(): void;
+  /** Kept. @public */
+  kept(): void;
+  added(): void;
+}`;
+  expect(withDeprecations("parts", source)).toBe(`/** A part. @deprecated Internal. */
+export declare class Open {
+  free(): void;
+  /** @deprecated Use \`free\`. */
+  old(): void;
+}
+export declare class Closed {
+  bare(): void;
+  /** Kept. */
+  kept(): void;
+  /** @deprecated Internal. */
+  added(): void;
+}`);
+});
+
+test("the build fails if a superseded declaration names no successor", () => {
+  expect(() => withDeprecations("parts", "/** @superseded */ declare const a: 1;")).toThrow("src/parts.ts");
 });
 
 test("no code in the manual or the examples is struck through", () => {

@@ -89,7 +89,7 @@ test("a backup under write load restores into another cluster, with consistent p
   const restored = await run("restore", file, "--url", urlOf(to));
   expect(restored).toMatchObject({ code: 0, stderr: "" });
   expect(restored.stdout).toMatch(
-    /^3,03\d entries were restored, 1 already existed and were kept, 1 had expired in .+ s\.\n$/,
+    /^3,03\d entries were restored, 1 already existed and was kept, 1 had expired in .+ s\.\n$/,
   );
   for (const i of [0, 1_234, 2_999]) expect(await textAt(to, `key:${i}`)).toBe(`value ${i}`);
   expect([await textAt(to, "key:7"), await textAt(to, "short")]).toEqual(["newer", undefined]);
@@ -182,4 +182,19 @@ test("a failed backup leaves no partial file and keeps the previous backup", asy
   expect(failed).toMatchObject({ code: 1, stderr: expect.stringContaining("the connection is refused") });
   expect(await readFile(file, "utf8")).toBe("before");
   expect((await readdir(folder)).filter((name) => name.endsWith(".part"))).toEqual([]);
+});
+
+test("backup and restore count a single entry in the singular", async () => {
+  const [node] = (await cluster("--nodes", "1", "--partitions", "1")) as [HttpClient];
+  const single = join(folder, "single.bak");
+  await node.set("only", "one");
+  const saved = await run("backup", single, "--url", urlOf(node));
+  expect(saved.stdout).toMatch(/^Saved 1 entry of 1 partition, /);
+  const restored = await run("restore", single, "--url", urlOf(node), "--replace");
+  expect(restored.stdout).toMatch(/^1 entry was restored in /);
+  const status = await run("status", "--url", urlOf(node));
+  expect(status.stdout).toMatch(
+    /^copies +1 of 2: 1 partition\nneed replicas +1 partition, waiting for another node to join$/m,
+  );
+  expect(status.code).toBe(0);
 });

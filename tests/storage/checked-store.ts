@@ -4,9 +4,10 @@
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import type { StoredEntry } from "../../src/storage/access.ts";
+import { sumOf as storedSumOf } from "../../src/storage/integer.ts";
 import { cursorEnd } from "../../src/storage/key-index.ts";
 import type { StoreMemory } from "../../src/storage/memory.ts";
-import { PartitionStore, type SetCondition, type StoreOptions } from "../../src/storage/partition-store.ts";
+import { PartitionStore, type StoreOptions } from "../../src/storage/partition-store.ts";
 import {
   expiresAtMsAt,
   flagsAt,
@@ -86,20 +87,6 @@ export class CheckedStore {
     this.#changed(key);
   }
 
-  setIf(condition: SetCondition, key: Buffer, entry: ModelEntry, nowMs: number): void {
-    const { value, expiresAtMs, version, flags } = entry;
-    const before = this.model.alive(key, nowMs);
-    const holds =
-      (condition.if === undefined || (condition.if === "present") === (before !== undefined)) &&
-      (condition.value === undefined || before?.value.equals(condition.value) === true) &&
-      (condition.version === undefined || before?.version === condition.version);
-    strictEqual(this.store.setIf(condition, key, value, expiresAtMs, nowMs, version, flags), holds);
-    if (!holds) return;
-    const kept = condition.keepExpiry === true && before !== undefined ? before.expiresAtMs : expiresAtMs;
-    this.model.put(key, value, kept, version, flags);
-    this.#changed(key);
-  }
-
   delete(key: Buffer, nowMs: number): void {
     const wasAlive = this.model.alive(key, nowMs) !== undefined;
     strictEqual(this.store.delete(key, nowMs), wasAlive);
@@ -119,7 +106,11 @@ export class CheckedStore {
     const before = this.model.alive(key, nowMs);
     const wanted = sumOf(before?.value.toString("latin1") ?? "0", delta);
     if (!this.#addSmall(key, delta, nowMs, version, wanted)) {
-      strictEqual(this.store.add(key, delta, nowMs, version), wanted);
+      // As the increment operation does for the rest.
+      const stored = this.store.peek(key, nowMs);
+      strictEqual(storedSumOf(stored?.value, delta), wanted);
+      if (typeof wanted === "bigint")
+        this.store.set(key, Buffer.from(`${wanted}`), stored?.expiresAtMs ?? 0, version, stored?.flags ?? 0);
     }
     if (typeof wanted === "string") return;
     this.model.put(key, Buffer.from(`${wanted}`), before?.expiresAtMs ?? 0, version, before?.flags ?? 0);

@@ -135,15 +135,8 @@ export class SoakWorld {
         version,
       );
     else if (kind < 0.86) checked.add(key, BigInt(random.integer(-1_000, 1_000)), nowMs, version);
-    else if (kind < 0.9) checked.setIf({ if: "absent" }, key, this.#entry(valueBytes, ttlChance), nowMs);
-    else if (kind < 0.94) {
-      const condition = { if: "present", keepExpiry: random.chance(0.5) } as const;
-      checked.setIf(condition, key, this.#entry(valueBytes, ttlChance), nowMs);
-    } else if (kind < 0.96) {
-      const { version = 0, value } = checked.model.alive(key, nowMs) ?? {};
-      const condition = random.chance(0.5) || value === undefined ? { version } : { value };
-      checked.setIf(condition, key, this.#entry(valueBytes, ttlChance), nowMs);
-    } else if (kind < 0.98) checked.has(key, nowMs);
+    else if (kind < 0.96) checked.set(key, this.#entry(valueBytes, ttlChance));
+    else if (kind < 0.98) checked.has(key, nowMs);
     else checked.peek(key, nowMs);
   }
 

@@ -1,4 +1,5 @@
 /** Counts the outcomes of a restore and formats its summary. */
+import { counted } from "../../base/counted.ts";
 import type { Imported } from "../../node/backup/import.ts";
 import { clientKey } from "../../storage/databases.ts";
 import { printable } from "../terminal/printable.ts";
@@ -47,25 +48,27 @@ export class RestoreTally {
   get summary(): string {
     const { stored, kept, expired, superseded, removed } = this.counts;
     const others = [
-      ...(kept > 0 ? [`${formatted(kept)} already existed and were kept`] : []),
-      ...(expired > 0 ? [`${formatted(expired)} had expired`] : []),
-      ...(superseded > 0 ? [`${formatted(superseded)} were left out because they were deleted later`] : []),
-      ...(removed > 0 ? [`${formatted(removed)} that had been deleted were removed again`] : []),
+      ...(kept > 0 ? [`${counted(kept, "already existed and was", "already existed and were")} kept`] : []),
+      ...(expired > 0 ? [`${expired.toLocaleString("en-US")} had expired`] : []),
+      ...(superseded > 0
+        ? [
+            `${counted(superseded, "was left out because it was", "were left out because they were")} deleted later`,
+          ]
+        : []),
+      ...(removed > 0
+        ? [`${counted(removed, "that had been deleted was", "that had been deleted were")} removed again`]
+        : []),
     ];
-    return [`${formatted(stored)} entries were restored`, ...others].join(", ");
+    return [`${counted(stored, "entry was", "entries were")} restored`, ...others].join(", ");
   }
 
   get conflictReport(): string {
     const { conflicts } = this.counts;
     const names = `${this.#conflicting.join(", ")}${conflicts > namedConflictsMax ? ", ..." : ""}`;
     return (
-      `${formatted(conflicts)} keys differ between the attic and the cluster, and it is unknown which value is newer: ${names}\n` +
+      `${counted(conflicts, "key differs", "keys differ")} between the attic and the cluster, and it is unknown which value is newer: ${names}\n` +
       "They were left unchanged, so don't delete the attic yet. Run the command again with --keep-existing to keep " +
       "the cluster's values, or with --replace to take the attic's."
     );
   }
-}
-
-function formatted(number: number): string {
-  return number.toLocaleString("en-US");
 }

@@ -1,3 +1,4 @@
+import { counted } from "../../base/counted.ts";
 import { keepAlive } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
 import { BackupWriter } from "../../disk/backup-file.ts";
@@ -23,7 +24,7 @@ export async function backup(context: ClientContext): Promise<number> {
     progress.clear();
     const { entries, partitions, sizeBytes } = saved;
     const tookMs = runtime.monotonicMs() - fromMs;
-    const what = `${entries.toLocaleString("en-US")} entries of ${partitions} partitions, ${formatBytes(sizeBytes)}`;
+    const what = `${counted(entries, "entry", "entries")} of ${counted(partitions, "partition")}, ${formatBytes(sizeBytes)}`;
     // The standard output may be the backup itself.
     const out = target.isStdout ? context.err : context.out;
     const data = { entries, partitions, size_bytes: sizeBytes };
@@ -61,7 +62,7 @@ async function save(context: ClientContext, writer: BackupWriter, progress: Prog
     await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), exported.images());
     exported.clear();
     entries += about.entries;
-    const text = `partitions, ${entries.toLocaleString("en-US")} entries, ${formatBytes(writer.sizeBytes)}`;
+    const text = `partitions, ${counted(entries, "entry", "entries")}, ${formatBytes(writer.sizeBytes)}`;
     progress.step({ done: partition + 1, total: partitions, text });
   }
   await writer.end();

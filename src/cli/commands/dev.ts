@@ -1,3 +1,4 @@
+import { counted } from "../../base/counted.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { defaultNodeConfig, maxMemoryBytesMin } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
@@ -84,7 +85,7 @@ export async function dev(
   await stop.requested;
   await stopWithin(runtime, log, closingMs, () => closeAll(opened));
   const left = values.data === "" ? "gone" : `in ${values.data}`;
-  sink.write(`Stopped ${values.nodes} ${values.nodes === 1 ? "node" : "nodes"}; the data is ${left}.\n`);
+  sink.write(`Stopped ${counted(values.nodes, "node")}; the data is ${left}.\n`);
   return 0;
 }
 
@@ -278,7 +279,7 @@ function gettingStartedText(nodes: readonly NodeAddresses[], ca: string, joining
   const curl = isSecure && ca !== "" ? `curl --cacert ${ca}` : "curl";
   const redisCli = isSecure ? `redis-cli --tls${ca === "" ? "" : ` --cacert ${ca}`}` : "redis-cli";
   return `
-A cluster of ${urls.length} ${urls.length === 1 ? "node" : "nodes"} runs in this process:
+A cluster of ${counted(urls.length, "node")} runs in this process:
 ${nodes.map(({ url, redis }, i) => `  node-${i + 1}  ${url}${redis === "" ? "" : `  redis${isSecure ? "s" : ""}://${redis}`}`).join("\n")}
 
 The dashboard: ${first}/

@@ -1,3 +1,4 @@
+import { counted } from "../../base/counted.ts";
 import { keepAlive, sleep } from "../../base/runtime.ts";
 import type { StatusReport } from "../../reports/report.ts";
 import { canHoldReplicas } from "../../ring/membership/replica-capacity.ts";
@@ -173,5 +174,5 @@ function memberOf(report: StatusReport, node: string): StatusReport["members"][n
 }
 
 function held(count: number): string {
-  return `${count} ${count === 1 ? "partition or replica" : "partitions and replicas"}`;
+  return counted(count, "partition or replica", "partitions and replicas");
 }

@@ -1,9 +1,10 @@
+import { counted } from "../../base/counted.ts";
 import { keepAlive, sleep } from "../../base/runtime.ts";
 import type { StatusReport } from "../../reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 import { Members } from "../client/members.ts";
-import { missingCopies } from "../client/missing-copies.ts";
+import { missingCopies } from "../terminal/missing-copies.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
@@ -56,7 +57,7 @@ function describeBalanced(report: StatusReport): string {
   const { members, copies } = report;
   const partitions = Object.values(copies).reduce((sum, count) => sum + count, 0);
   const nodes = members.filter(({ dead }) => dead === "").length;
-  const placed = `${partitions} partitions on ${nodes} ${nodes === 1 ? "node" : "nodes"}`;
+  const placed = `${counted(partitions, "partition")} on ${counted(nodes, "node")}`;
   const missing = missingCopies(report);
   if (missing !== "") return `Balanced: ${placed}. ${missing}, because there are too few nodes or zones.`;
   return `Balanced${report.backups === 0 ? ", without replicas" : " and fully replicated"}: ${placed}.`;

@@ -1,4 +1,5 @@
 import { createInterface } from "node:readline/promises";
+import { counted } from "../../base/counted.ts";
 import type { StatusReport } from "../../reports/report.ts";
 import { type ClientContext, printResult, requestJson } from "../client/client.ts";
 
@@ -18,7 +19,7 @@ export async function recover(context: ClientContext): Promise<number> {
     await printResult(context, { waiting_partitions: 0, dead }, "No partitions are waiting for a node.\n");
     return 0;
   }
-  const state = `${waiting} partitions are unavailable, waiting for ${listOf(dead) || "a node that may have just died"}.`;
+  const state = `${counted(waiting, "partition is", "partitions are")} unavailable, waiting for ${listOf(dead) || "a node that may have just died"}.`;
   if (!values["accept-loss"]) {
     await printResult(
       context,

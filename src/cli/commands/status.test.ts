@@ -2,8 +2,7 @@ import { stripVTControlCharacters } from "node:util";
 import { expect, test } from "vitest";
 import type { NodeSample, StatusReport } from "../../reports/report.ts";
 import { viewOfNode } from "../terminal/node-view.ts";
-import type { Choice } from "../terminal/screen.ts";
-import { keysIn } from "../terminal/screen.ts";
+import { type Choice, keysIn } from "../terminal/screen.ts";
 import { formatBytes, formatSeconds, formatStatus, isHealthy, viewOf } from "../terminal/status-view.ts";
 import { noticeLine, screenLines } from "./status-watch.ts";
 import { formatUpgrade } from "./upgrade.ts";
@@ -300,3 +299,17 @@ The cluster runs two releases. You can upgrade the remaining nodes or roll back.
   );
   expect(reported([two!, three!], 2)).toContain("There is nothing to finish.");
 });
+
+test.each([
+  [{ 1: 64 }, 0, "64 partitions, waiting for another node to join"],
+  [{ 1: 64 }, 4, "64 partitions, 60 of them waiting for another node to join"],
+  [{ 2: 64 }, 0, "0 partitions"],
+])(
+  "the partitions that need replicas agree with the copies %j, of which %i are planned",
+  (copies, planned, line) => {
+    const shown = { ...report, copies, under_replicated_partitions: planned };
+    expect(formatStatus({ report: shown, samples: {} }, { colours: false })).toContain(
+      `\nneed replicas   ${line}\n`,
+    );
+  },
+);

@@ -3,6 +3,7 @@
  * reason.
  */
 import { isUtf8 } from "node:buffer";
+import { counted } from "../../base/counted.ts";
 import { printable } from "../terminal/printable.ts";
 import { formatDuration } from "../terminal/progress.ts";
 
@@ -88,7 +89,7 @@ export class Summary {
 }
 
 export function keyCount(count: number): string {
-  return `${count.toLocaleString("en-US")} ${count === 1 ? "key" : "keys"}`;
+  return counted(count, "key");
 }
 
 /** Binary keys are escaped as in redis-cli. */

@@ -2,6 +2,7 @@
  * Reports progress while a node loads its data from disk: as a bar on a terminal, and in NOT_READY errors.
  */
 
+import { counted } from "../../base/counted.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { NodeSlot } from "../../node/node-slot.ts";
 import { describeLoading, type LoadProgress } from "../../node/persistence/disk-load-tracker.ts";
@@ -35,7 +36,7 @@ export async function showLoading(
   log.before = () => progress.clear();
   for (let read = getProgress(); read !== undefined; read = getProgress()) {
     const { entries, readBytes, totalBytes } = read;
-    const text = `MB read from the disk, ${entries.toLocaleString("en-US")} entries`;
+    const text = `MB read from the disk, ${counted(entries, "entry", "entries")}`;
     progress.step({ done: Math.floor(readBytes / mib), total: Math.ceil(totalBytes / mib), text });
     await sleep(runtime, pollMs);
   }

@@ -1,4 +1,5 @@
 /** The detail view of one node in `ringcache top`. */
+import { counted } from "../../base/counted.ts";
 import type { NodeSample } from "../../reports/report.ts";
 import { formatDuration } from "./progress.ts";
 import {
@@ -46,7 +47,7 @@ function memberFacts(member: Member): Fact[] {
     ["HTTP", member.http || "-"],
     ["peer", member.peer],
     ["zone", member.zone || "-"],
-    ["partitions", `${member.partitions}, and replicas of ${member.backups} others`],
+    ["partitions", `${member.partitions}, and replicas of ${counted(member.backups, "other")}`],
   ];
 }
 

@@ -1,4 +1,5 @@
 /** The query caches' part of `ringcache status`. Their warnings are listed with the cluster's. */
+import { counted } from "../../base/counted.ts";
 import { missesOf, type QueryReport, type TableReport } from "../../reports/query-report.ts";
 import { printable } from "./printable.ts";
 import {
@@ -45,7 +46,7 @@ function answerOf({ calls, hit_rate, net_saved_ms: netMs }: QueryReport): Fact {
   const net = netMs < 0 ? `the cache COSTS ${formatMs(-netMs)}` : `${formatMs(netMs)} saved`;
   return [
     "query cache",
-    `${formatShare(hit_rate)} of ${formatCount(calls)} statements hit; ${net} (net, estimated)`,
+    `${formatShare(hit_rate)} of ${counted(Math.round(calls), "statement")} hit; ${net} (net, estimated)`,
   ];
 }
 

@@ -1,9 +1,11 @@
 /** Renders `ringcache status` as lines of text, with pure functions of the nodes' reports. */
 
+import { counted } from "../../base/counted.ts";
 import { firstReleases } from "../../config/release.ts";
 import type { NamespaceReport } from "../../reports/namespace-report.ts";
 import type { QueryReport } from "../../reports/query-report.ts";
 import type { NodeSample, Samples, StatusReport } from "../../reports/report.ts";
+import { shortOfCopies } from "./missing-copies.ts";
 import { printable } from "./printable.ts";
 import type { Choice } from "./screen.ts";
 
@@ -125,7 +127,7 @@ function factsOf(report: StatusReport, samples: Samples): [string, string][] {
     ...clientsOf(report),
     ["copies", formatCopies(report)],
     ...onDisksOf(report),
-    ["need replicas", partitions(report.under_replicated_partitions)],
+    ["need replicas", formatLacking(report)],
     ["syncing", partitions(report.copying_partitions)],
     ["moving", partitions(report.moving_partitions)],
     ["unowned", partitions(report.unowned_partitions)],
@@ -145,7 +147,7 @@ function clusterState(report: StatusReport): string {
   if (unowned > 0) return `UNAVAILABLE: ${partitions(unowned)} without an owner`;
   if (lacking > 0) return `DEGRADED: ${partitions(lacking)} with too few replicas`;
   const { length } = report.warnings;
-  const state = length === 0 ? "healthy" : `ATTENTION: ${length} ${length === 1 ? "warning" : "warnings"}`;
+  const state = length === 0 ? "healthy" : `ATTENTION: ${counted(length, "warning")}`;
   return report.unsettled_partitions > 0 ? `${state}, partitions or replicas are moving` : state;
 }
 
@@ -190,6 +192,14 @@ function formatCopies({ backups, copies }: StatusReport): string {
   return groups.map(([number, count]) => `${number} of ${backups + 1}: ${partitions(count)}`).join(", ");
 }
 
+/** Includes the partitions whose replicas no member can take, which don't make the cluster degraded. */
+function formatLacking(report: StatusReport): string {
+  const planned = report.under_replicated_partitions;
+  const all = Math.max(planned, shortOfCopies(report));
+  if (all === planned) return partitions(all);
+  return `${partitions(all)}, ${planned === 0 ? "" : `${all - planned} of them `}waiting for another node to join`;
+}
+
 /** The summary line for persisted copies, omitted if no node has a disk. */
 function onDisksOf({ on_disks: onDisks = {}, backups }: StatusReport): [string, string][] {
   const groups = Object.entries(onDisks).sort(([a], [b]) => Number(a) - Number(b));
@@ -203,7 +213,7 @@ function onDisksOf({ on_disks: onDisks = {}, backups }: StatusReport): [string, 
 }
 
 function partitions(count: number): string {
-  return `${count} ${count === 1 ? "partition" : "partitions"}`;
+  return counted(count, "partition");
 }
 
 interface Column {

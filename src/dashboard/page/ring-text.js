@@ -60,7 +60,7 @@ export function middleOf(model, { node, partition }) {
     const { owned, replicas } = model.holdings(node);
     return [
       line("large", format.nodeName(node)),
-      line("small", `owns ${owned}, holds ${replicas} replicas`),
+      line("small", `owns ${owned}, holds ${format.plural(replicas, "replica")}`),
       line("small", sample === undefined ? "not responding" : `${format.count(loadOf(sample))} operations/s`),
       line(
         "small",

@@ -16,6 +16,7 @@ const structuredMark = 0xc1;
 
 /**
  * Stores any JSON value, but not a top-level `undefined`. Also reads values written by {@link structuredSerializer}.
+ * @superseded Use `serializer: "json"`.
  */
 export const jsonSerializer: Serializer<unknown> = {
   encode(value) {
@@ -39,7 +40,7 @@ export const jsonSerializer: Serializer<unknown> = {
 
 /**
  * Stores values that `structuredClone` supports, including Map, Set, Date, BigInt, RegExp, typed arrays and
- * circular references. Also reads JSON.
+ * circular references. Also reads JSON. @superseded Use `serializer: "structured"`.
  */
 export const structuredSerializer: Serializer<unknown> = {
   encode(value) {
@@ -76,13 +77,13 @@ function decodeStructured(bytes: Buffer): unknown {
   return deserializer.readValue();
 }
 
-/** Stores raw bytes. */
+/** Stores raw bytes. @superseded Use `serializer: "bytes"`. */
 export const bytesSerializer: Serializer<Uint8Array> = {
   encode: (value) => value,
   decode: (bytes) => Buffer.from(bytes),
 };
 
-/** Plain UTF-8 text, as the command line, the HTTP API and Redis clients store it. */
+/** Plain UTF-8 text, as the command line, the HTTP API and Redis clients store it. @superseded Use `serializer: "string"`. */
 export const stringSerializer: Serializer<string> = {
   encode(value) {
     if (typeof value === "string" && value.isWellFormed()) return Buffer.from(value);

@@ -1,4 +1,5 @@
 /** Reports the writes that may not have arrived when the process ends. */
+import { counted } from "../../base/counted.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import type { ExitHandler } from "./process-exit.ts";
 import type { UnsentRequests } from "./unsent-requests.ts";
@@ -15,7 +16,7 @@ export function withLostWriteReport({ handle, unsent }: Writer, finish?: ExitHan
   const report = (count: number): void => {
     if (count === 0 || hasReported) return;
     hasReported = true;
-    const what = count === 1 ? "1 write" : `${count} writes`;
+    const what = counted(count, "write");
     const message = `the process is ending without a confirmation of at least ${what}, which may be lost: await writes or cache.close() before exiting`;
     log.warn({ event: "writes-unconfirmed", writes: count }, message);
     warnAtExit({ message });

@@ -4,36 +4,40 @@ import { selectorsOf } from "../../engine/keyspace/selectors.ts";
 import type { EntryValidity, NearReader, Source } from "../../node/near/near-reader.ts";
 import { hashInPlace, trackedBucketsMax } from "../../node/near/near-wire.ts";
 import { hitReportEveryMs } from "../../node/protocol/leases.ts";
+import type { NearNeighbours } from "../../node/routing/near-neighbours.ts";
 import { EntryState, type NearTracker, type PendingRead, type Validity } from "./near-tracker.ts";
 import type { PendingInvalidations } from "./pending-invalidations.ts";
 
-export class DirectTracker implements NearTracker {
-  readonly #reader: NearReader;
-  readonly #runtime: Runtime;
-  readonly #pending: PendingInvalidations;
+export interface TrackerContext {
+  readonly reader: NearReader;
+  readonly neighbours: NearNeighbours;
+  readonly runtime: Runtime;
+  readonly pending: PendingInvalidations;
+}
 
-  constructor(reader: NearReader, runtime: Runtime, pending: PendingInvalidations) {
-    this.#pending = pending;
-    this.#reader = reader;
-    this.#runtime = runtime;
+export class DirectTracker implements NearTracker {
+  readonly #context: TrackerContext;
+
+  constructor(context: TrackerContext) {
+    this.#context = context;
   }
 
   get isOn(): boolean {
-    return this.#reader.isOn;
+    return this.#context.reader.isOn;
   }
 
   get peekMs(): number {
-    return this.#reader.callbackMs;
+    return this.#context.reader.callbackMs;
   }
 
   beginRead(key: Buffer, isRead: boolean): PendingRead | undefined {
-    const reader = this.#reader;
+    const { reader, neighbours, runtime } = this.#context;
     const partition = reader.partitionOf(key);
-    const askedAtMs = this.#runtime.monotonicMs();
-    const tracked = isRead ? reader.neighbours?.trackAtReplica(partition, key, askedAtMs) : undefined;
+    const askedAtMs = runtime.monotonicMs();
+    const tracked = isRead ? neighbours.trackAtReplica(partition, key, askedAtMs) : undefined;
     const source = tracked?.source ?? reader.sourceOf(partition);
     if (source === undefined) return undefined;
-    const order = reader.neighbours?.orderOf(key) ?? 0;
+    const order = neighbours.orderOf(key);
     const askedAt = reader.now;
     return {
       askedAtMs,
@@ -41,7 +45,7 @@ export class DirectTracker implements NearTracker {
       validityOf: ({ place = tracked?.place, tags }) => {
         if (place === undefined) return undefined;
         const entry = { source, partition, bucket: place, requestedAt: askedAt };
-        return new DirectValidity(reader, this.#pending, entry, order, selectorsOf(key, tags));
+        return new DirectValidity(this.#context, entry, order, selectorsOf(key, tags));
       },
     };
   }
@@ -52,8 +56,7 @@ class DirectValidity implements Validity, EntryValidity {
   readonly partition: number;
   readonly bucket: number;
   readonly requestedAt: number;
-  readonly #reader: NearReader;
-  readonly #pending: PendingInvalidations;
+  readonly #context: TrackerContext;
   readonly selectors: readonly number[];
   /** See `NearNeighbours.orderOf`. */
   readonly #order: number;
@@ -61,8 +64,7 @@ class DirectValidity implements Validity, EntryValidity {
   #reportedAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(
-    reader: NearReader,
-    pending: PendingInvalidations,
+    context: TrackerContext,
     { source, partition, bucket, requestedAt }: EntryValidity,
     order: number,
     selectors: readonly number[],
@@ -73,18 +75,16 @@ class DirectValidity implements Validity, EntryValidity {
     this.bucket = (bucket % trackedBucketsMax) | 0;
     this.#hash = hashInPlace(bucket);
     this.requestedAt = requestedAt;
-    this.#reader = reader;
-    this.#pending = pending;
+    this.#context = context;
     this.#order = order;
     this.selectors = selectors;
   }
 
   stateAt(nowMs: number): EntryState {
-    const reader = this.#reader;
+    const { reader, neighbours, pending } = this.#context;
     if (reader.isValid(this, nowMs)) {
       const hasPendingWrite =
-        reader.neighbours?.hasEarlier(this.partition, this.#order) === true ||
-        this.#pending.mayAffect(this.selectors);
+        neighbours.hasEarlier(this.partition, this.#order) || pending.mayAffect(this.selectors);
       return hasPendingWrite ? EntryState.suspended : EntryState.valid;
     }
     if (reader.isOverwritten(this)) return EntryState.overwritten;
@@ -93,10 +93,10 @@ class DirectValidity implements Validity, EntryValidity {
 
   recordHit(nowMs: number): void {
     const { source } = this;
-    this.#reader.hits++;
+    this.#context.reader.hits++;
     source.usedAtMs = nowMs;
     if (nowMs - this.#reportedAtMs < hitReportEveryMs) return;
     this.#reportedAtMs = nowMs;
-    if (this.#hash !== undefined) this.#reader.reportHit(source, this.partition, this.#hash);
+    if (this.#hash !== undefined) this.#context.reader.reportHit(source, this.partition, this.#hash);
   }
 }

@@ -244,8 +244,9 @@ export class DirectNode implements NodeHandle {
     this.ownReads = node.ownReads();
     this.spans = spans;
     if (node.near !== undefined && nearBytesMax !== undefined) {
+      const neighbours = node.nearNeighbours();
       this.near = new NearCache({
-        tracker: new DirectTracker(node.near, runtime, this.#invalidations),
+        tracker: new DirectTracker({ reader: node.near, neighbours, runtime, pending: this.#invalidations }),
         admission: new NearAdmission(directAdmission, reuseCountsOf(node.near), runtime),
         runtime,
         sizeBytesMax: nearBytesMax,

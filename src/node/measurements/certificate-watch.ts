@@ -1,4 +1,5 @@
 /** Warns of this node's certificates before they expire. */
+import { counted } from "../../base/counted.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { CertificateExpiry } from "../../net/tls/expiry.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -37,7 +38,7 @@ export class CertificateWatch {
       const leftMs = expiresAtMs - runtime.wallMs();
       if (leftMs > warnWithinMs) return [];
       const days = Math.ceil(leftMs / dayMs);
-      const when = leftMs <= 0 ? "has expired" : `expires within ${days} ${days === 1 ? "day" : "days"}`;
+      const when = leftMs <= 0 ? "has expired" : `expires within ${counted(days, "day")}`;
       const warning = `a certificate of ${node} ${when}: renew "${subject}" in ${file}`;
       if (!before.includes(warning)) log.warn({ event: "certificate-expiring", file, subject }, warning);
       return [warning];

@@ -1,4 +1,5 @@
 /** What `status` says when a node's memory limit keeps the cluster from holding or replicating its entries. */
+import { counted } from "../../base/counted.ts";
 import { aboutOf, holds, livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { StoreMemory } from "../../storage/memory.ts";
 import type { ReplicaRoom } from "./replica-room.ts";
@@ -22,7 +23,7 @@ export function memoryWarnings(
   const warnings: string[] = [];
   const { partitions, sizeBytes } = room.missing;
   if (partitions > 0) {
-    const replicas = partitions === 1 ? "1 more replica" : `${partitions} more replicas`;
+    const replicas = counted(partitions, "more replica");
     warnings.push(
       `${node} has no room for ${replicas} (at least ${megabytes(sizeBytes)}) within ${limit}: add a node or memory, or delete entries`,
     );

@@ -6,6 +6,7 @@
  * since it was requested. It therefore doesn't matter whether the reply or the invalidation arrives first.
  */
 
+import { EventEmitter } from "node:events";
 import { microtask, type Runtime, type Timer, untilNext, wakeEveryMs } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
@@ -86,8 +87,6 @@ export interface NearReaderOptions {
   readonly isEventual: boolean;
   /** The entries are on another thread, which learns of their validity through {@link NearReader.observer}. */
   readonly isThread: boolean;
-  /** Marks an entry of this node's own partitions as used. */
-  used(partition: number, hash: number): void;
 }
 
 /** Is told of every change to the validity of entries, before an owner is. */
@@ -108,18 +107,11 @@ export interface Tracked {
   readonly place: number;
 }
 
-/** The near cache's dependencies on the rest of its node. */
-export interface NearNeighbours {
-  /** Has this node's replica invalidate the key when it is next written. Undefined: only the owner can track it. */
-  trackAtReplica(partition: number, key: Buffer, nowMs: number): Tracked | undefined;
-  /** Identifies the key for {@link hasEarlier}. */
-  orderOf(key: Buffer): number;
-  /** Whether the library has an unfinished operation on the key, which a read must not overtake. */
-  hasEarlier(partition: number, order: number): boolean;
-}
-
-export class NearReader implements LocalReader {
-  neighbours: NearNeighbours | undefined;
+/** Emits `used` when the near cache has served an entry of this node's own partitions. */
+export class NearReader
+  extends EventEmitter<{ used: [partition: number, hash: number] }>
+  implements LocalReader
+{
   observer: ValidityObserver | undefined;
   readonly isOver = false;
   readonly knownTo: LocalReader["knownTo"] = new Set();
@@ -143,6 +135,7 @@ export class NearReader implements LocalReader {
   hits = 0;
 
   constructor(options: NearReaderOptions) {
+    super();
     this.#options = options;
     const { ring, runtime } = options;
     this.#partitionsDroppedAt = new Float64Array(ring.config.partitions);
@@ -238,7 +231,7 @@ export class NearReader implements LocalReader {
 
   /** Reports a near-cache hit to the entry's owner: to a remote one with the next renewal. */
   reportHit(source: Source, partition: number, hash: number): void {
-    if (source === this.#own) this.#options.used(partition, hash);
+    if (source === this.#own) this.emit("used", partition, hash);
     else if (source.hints.length < hintsMax) source.hints.push({ partition, hash });
   }
 

@@ -59,6 +59,8 @@ export interface ReadersOptions {
     readonly leaseLeftMs: number;
   };
   readonly runtime: Runtime;
+  /** Undefined if this node has no near cache. */
+  readonly local?: LocalReader | undefined;
   /** For the eviction policy: see `RemoteReads`. */
   readonly usage: {
     cached(hash: number): void;
@@ -68,8 +70,6 @@ export interface ReadersOptions {
 }
 
 export class Readers {
-  /** Undefined if this node has no near cache. */
-  local: LocalReader | undefined;
   readonly #options: ReadersOptions;
   readonly introductions: Introductions;
   readonly #sessions = new Map<number, { readonly of: PeerAddress; readonly session: RemoteSession }>();
@@ -96,7 +96,7 @@ export class Readers {
       releaseBitmap: () => this.#bitmaps--,
       cached: (session, bucketId, hash) => {
         // This process's own hits are known at once, and are not sent.
-        if (session === this.local) return placeOf(bucketId, hash);
+        if (session === this.#options.local) return placeOf(bucketId, hash);
         usage.cached(hash);
         return supports(ring.featureLevel, Feature.nearHints) ? placeOf(bucketId, hash) : bucketId;
       },
@@ -141,7 +141,7 @@ export class Readers {
   async #dropEverywhere(partitions: readonly number[]): Promise<void> {
     const { ring, runtime } = this.#options;
     const { peers, nodeId, map } = ring;
-    this.local?.dropPartitions(partitions);
+    this.#options.local?.dropPartitions(partitions);
     const payload = encodeDrops(NearMessage.ownershipEpoch, partitions);
     const members = livingMembers(map).filter(({ id }) => id !== nodeId);
     const readers = members.filter((member) => aboutOf(member).near === "linearizable");
@@ -156,7 +156,7 @@ export class Readers {
   }
 
   #sessionOf(id: number): ReaderSession | undefined {
-    const { local } = this;
+    const { local } = this.#options;
     if (id === local?.ownSession) return local;
     const found = this.#sessions.get(id);
     return found !== undefined && this.#isKnown(found.of) ? found.session : undefined;
@@ -170,7 +170,7 @@ export class Readers {
       request.reply(encodeRenewal(this.#renew(request, asked)));
       return;
     }
-    const { local } = this;
+    const { local } = this.#options;
     if (kind === NearMessage.drop) local?.dropBuckets(decodeDrops(payload));
     else if (kind === NearMessage.ownershipEpoch) local?.dropPartitions(decodeDrops(payload));
     else if (kind === NearMessage.introduce) this.introductions.addIntroduced(decodeIntroduction(payload));

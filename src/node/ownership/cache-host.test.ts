@@ -64,8 +64,6 @@ beforeEach(() => {
       runtime,
       usage: { cached() {}, used() {}, hintOf: () => ({ partition: 0, hash: 0 }) },
     }),
-    wake: () => {},
-    completed: () => {},
   };
   host = new CacheHost(options);
   host.own(0, becomes({ owner: "a", came: "empty" }));

@@ -2,6 +2,7 @@
  * The cache's partition host. It holds, replicates and moves the data of partitions, while the ring decides
  * when to sync, activate, seal and release them.
  */
+import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -60,10 +61,13 @@ export interface CacheHostOptions {
   readonly watches?: Pick<Watches, "feeds" | "handover">;
   /** See `ReplicaLinkOptions`. */
   readonly buffersBytes?: number;
-  /** Retries the requests that are waiting for the partition. */
-  wake(partition: number): void;
+}
+
+export interface HostEvents {
+  /** The requests that are waiting for the partition should be retried. */
+  wake: [partition: number];
   /** See `UnansweredWrites.completed`. */
-  completed(sequence: number, answer: WriteAnswer): void;
+  completed: [sequence: number, answer: WriteAnswer];
 }
 
 export interface ReplicaState {
@@ -75,7 +79,7 @@ export interface ReplicaState {
   digest(): number;
 }
 
-export class CacheHost implements PartitionHost {
+export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost {
   readonly #options: CacheHostOptions;
   readonly #replicas: Replicas;
   /** By incarnation. */
@@ -94,17 +98,9 @@ export class CacheHost implements PartitionHost {
   #dropReview: Timer | undefined;
 
   constructor(options: CacheHostOptions) {
+    super();
     this.#options = options;
-    const {
-      ring,
-      log,
-      partitions,
-      stores,
-      saver,
-      runtime,
-      completed,
-      spareBytes = spareMemoryBytes,
-    } = options;
+    const { ring, log, partitions, stores, saver, runtime, spareBytes = spareMemoryBytes } = options;
     const isLeaving = ({ leaving, dead }: Member): boolean => leaving && dead === "";
     this.#scheduler = new SyncScheduler(
       runtime,
@@ -123,7 +119,7 @@ export class CacheHost implements PartitionHost {
       self: () => ring.incarnation,
       wallMs: () => runtime.wallMs(),
       aheadMs: (incarnation) => ring.aheadMs(incarnation),
-      completed,
+      completed: (sequence, answer) => this.emit("completed", sequence, answer),
       needs: (partition, since, session) => {
         const owned = partitions.find(partition);
         return owned?.since !== since || owned.streams.some((stream) => stream.session === session);
@@ -139,7 +135,7 @@ export class CacheHost implements PartitionHost {
     });
     this.#summaries = new Summaries({ ...options, replicas: this.#replicas, scheduler: this.#scheduler });
     for (const [partition, replica] of options.saved ?? []) this.#replicas.keep(partition, replica);
-    saver?.serve((partition) => {
+    saver?.serve(ring, (partition) => {
       const owned = partitions.find(partition);
       if (owned !== undefined) return { data: owned.data, committedLsn: owned.committedLsn };
       const replica = this.#replicas.get(partition);
@@ -166,7 +162,7 @@ export class CacheHost implements PartitionHost {
       exemptRoomBytes: (owned) => this.#pressure.exemptRoomBytes(owned),
       written: (sizeBytes) => this.#pressure.written(sizeBytes),
       undoMemory: stores.undo,
-      unlocked: options.wake,
+      unlocked: (partition) => this.emit("wake", partition),
       replicaBroken: () => ring.backupsChanged(),
       internalError: (err, partition) =>
         log.error(
@@ -341,7 +337,7 @@ export class CacheHost implements PartitionHost {
     this.#options.watches?.feeds.activated(owned);
     // The disk may have held more than fits in memory.
     this.#pressure.check();
-    this.#options.wake(partition);
+    this.emit("wake", partition);
   }
 
   async syncReplica(partition: number, to: Member): Promise<void> {
@@ -396,7 +392,7 @@ export class CacheHost implements PartitionHost {
       owned.serving = true;
       owned.locks.isDraining = false;
     }
-    this.#options.wake(partition);
+    this.emit("wake", partition);
   }
 
   release(partition: number, how: Release): void {
@@ -420,7 +416,7 @@ export class CacheHost implements PartitionHost {
       this.#replicas.delete(partition);
       discard(owned?.data);
     }
-    this.#options.wake(partition);
+    this.emit("wake", partition);
   }
 
   mayDrop(partition: number, replica: PeerIdentity): boolean {

@@ -6,7 +6,7 @@ import type { Key } from "../../storage/span.ts";
 import { HotKeys } from "./hot-keys.ts";
 import type { OwnedPartition } from "./owned-partition.ts";
 import { discard } from "./partition.ts";
-import { RemoteReads } from "./remote-reads.ts";
+import { type LocalHits, RemoteReads } from "./remote-reads.ts";
 import { Sweeps } from "./sweeps.ts";
 
 /**
@@ -48,9 +48,9 @@ export class Partitions {
   #cleaned = 0;
   #lost = 0;
 
-  constructor(runtime: Runtime, partitions: number) {
+  constructor(runtime: Runtime, partitions: number, near?: LocalHits) {
     this.#runtime = runtime;
-    this.remoteReads = new RemoteReads(runtime);
+    this.remoteReads = new RemoteReads(runtime, near);
     this.hotKeys = new HotKeys(runtime.monotonicMs());
     this.#partitions = new Array<OwnedPartition | undefined>(partitions).fill(undefined);
     this.#sweeps = new Sweeps(runtime, this.#partitions);

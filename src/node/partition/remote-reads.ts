@@ -4,6 +4,7 @@
  * its next report is due.
  */
 import { type Runtime, untilCheck } from "../../base/runtime.ts";
+import type { NearReader } from "../near/near-reader.ts";
 import { hitReportEveryMs } from "../protocol/leases.ts";
 
 /** A key is remembered for one or two of these periods. Reports also wait for the next lease renewal. */
@@ -15,14 +16,17 @@ const creditMax = 2 ** 16;
 /** Among fewer entries of a partition, skipping those that were merely fetched would leave only the newest to evict. */
 const evictableMin = 32;
 
+/** This process's near cache. */
+export type LocalHits = Pick<NearReader, "observer">;
+
 export class RemoteReads {
-  /** Whether this process's near cache has served the entry since its last report. */
-  hasLocalHit = (_hash: number): boolean => false;
+  readonly #near: LocalHits | undefined;
   readonly #reported: RecentHashes;
   readonly #cached: RecentHashes;
   #credit = creditMax;
 
-  constructor(runtime: Runtime) {
+  constructor(runtime: Runtime, near?: LocalHits) {
+    this.#near = near;
     this.#reported = new RecentHashes(runtime);
     this.#cached = new RecentHashes(runtime);
   }
@@ -40,7 +44,7 @@ export class RemoteReads {
   readonly spares = (hash: number, evictable: number): boolean => {
     const credit = this.#credit;
     const isSpared =
-      (credit > 0 && (this.#reported.has(hash) || this.hasLocalHit(hash))) ||
+      (credit > 0 && (this.#reported.has(hash) || this.#near?.observer?.hasUnreportedHit(hash) === true)) ||
       (credit > creditMax / 2 && evictable >= evictableMin && this.#cached.has(hash));
     this.#credit = isSpared ? credit - 1 : Math.min(credit + skipsPerEviction, creditMax);
     return isSpared;

@@ -3,6 +3,7 @@
  * file is complete.
  */
 
+import { counted } from "../../base/counted.ts";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { isFullError } from "../../disk/disk.ts";
@@ -56,7 +57,7 @@ export class AtticQueue {
         if (isFirst) {
           log.error(
             { event: "salvage-failed", partitions: this.pending.size, error: messageOf(error) },
-            `no disk space for the attic: ${this.pending.size} partitions are blocked until space is freed`,
+            `no disk space for the attic: ${counted(this.pending.size, "partition is", "partitions are")} blocked until space is freed`,
           );
         }
         await sleep(runtime, retryMs);

@@ -4,6 +4,7 @@
  */
 
 import { createHash } from "node:crypto";
+import { counted } from "../../base/counted.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
@@ -133,7 +134,7 @@ export class Attic {
     if (await this.#store(file, (draft) => this.#writeBackup(draft, replicas, isPartial))) {
       log.error(
         { event: "entries-salvaged", ...counts, file },
-        `${why}: moved ${entries} entries to ${file}; \`ringcache restore\` brings them back`,
+        `${why}: moved ${counted(entries, "entry", "entries")} to ${file}; \`ringcache restore\` brings them back`,
       );
       const warning = `Entries that the cluster no longer serves were moved to the attic of ${this.#options.disk.location}. \`ringcache restore\` brings them back.`;
       if (!this.#hasWarned) warnUnlessLogged(log, warning, "RINGCACHE_DATA");
@@ -141,7 +142,7 @@ export class Attic {
     } else {
       log.error(
         { event: "entries-discarded", ...counts },
-        `${why}, and the attic is full: discarded ${entries} entries`,
+        `${why}, and the attic is full: discarded ${counted(entries, "entry", "entries")}`,
       );
     }
   }

@@ -1,5 +1,6 @@
 /** Tracks the progress of loading the disk at startup, for periodic log lines and status requests. */
 
+import { counted } from "../../base/counted.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { ReadProgress } from "../../disk/recovery.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -83,5 +84,5 @@ function percentOf({ readBytes, totalBytes }: ReadProgress): number {
 export function describeLoading(progress: LoadProgress): string {
   const { entries, leftMs } = progress;
   const left = leftMs === undefined ? "" : `, about ${Math.ceil(leftMs / 1_000)} s left`;
-  return `loading from disk: ${percentOf(progress)} %, ${entries.toLocaleString("en-US")} entries so far${left}`;
+  return `loading from disk: ${percentOf(progress)} %, ${counted(entries, "entry", "entries")} so far${left}`;
 }

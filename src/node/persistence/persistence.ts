@@ -4,6 +4,8 @@
  * files themselves are handled by `src/disk/`, which knows nothing about nodes.
  */
 
+import { EventEmitter } from "node:events";
+import { counted } from "../../base/counted.ts";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { AtticPolicy } from "../../config/config.ts";
@@ -71,21 +73,25 @@ export interface PersistenceOptions extends DataOptions {
   readonly platform: string;
   readonly partitions: number;
   readonly stores: Stores;
-  /** The cluster's feature level. Undefined until this node has a partition map. */
-  featureLevel?(): number | undefined;
 }
 
-export class Persistence implements Saver {
+export interface PersistenceEvents {
+  /** Emitted every second while `stalledMs` is not 0. */
+  stalled: [];
+  /** Precedes the call of {@link DataOptions.failed}. */
+  failed: [];
+}
+
+export class Persistence extends EventEmitter<PersistenceEvents> implements Saver {
   /** The replicas loaded at startup, for the partition host to take over. */
   readonly replicas: ReadonlyMap<number, Replica>;
-  /** Called every second while {@link stalledMs} is not 0. */
-  stalled: () => void = () => {};
   readonly #options: PersistenceOptions;
   readonly #folder: DataFolder;
   readonly #attic: Attic;
   readonly #atticQueue: AtticQueue;
   /** The feature level of the saved partition map. */
   #savedLevel = 0;
+  #ring: { readonly map: PartitionMap } | undefined;
   /** Whether this process has joined the cluster, so that its maps may replace the saved one. */
   #isCommitted = false;
   /**
@@ -121,6 +127,7 @@ export class Persistence implements Saver {
     attic: Attic,
     replicas: ReadonlyMap<number, Replica>,
   ) {
+    super();
     this.#options = options;
     this.#folder = folder;
     this.replicas = replicas;
@@ -160,7 +167,7 @@ export class Persistence implements Saver {
             options.loading?.(() => loading?.progress);
           },
           preserve: (files, folderBytes) => attic.addJournal(files, folderBytes),
-          stalled: () => made?.stalled(),
+          stalled: () => made?.emit("stalled"),
           content: (partition) => made?.content(partition),
           failed: (error) => {
             if (made !== undefined) made.#fail();
@@ -200,7 +207,7 @@ export class Persistence implements Saver {
       const entries = salvaged.reduce((sum, [, { store }]) => sum + store.size, 0);
       this.#options.log.error(
         { event: "entries-discarded", partitions: salvaged.length, entries },
-        `the disk is full: discarded ${entries} entries that followed a torn write in the journal`,
+        `the disk is full: discarded ${counted(entries, "entry", "entries")} that followed a torn write in the journal`,
       );
     }
     for (const [, replica] of salvaged) discard(replica);
@@ -260,7 +267,8 @@ export class Persistence implements Saver {
     if (this.#unsaved !== undefined) this.saveMap(this.#unsaved);
   }
 
-  serve(find: (partition: number) => LocalPartition | undefined): void {
+  serve(ring: { readonly map: PartitionMap }, find: (partition: number) => LocalPartition | undefined): void {
+    this.#ring = ring;
     this.#find = find;
   }
 
@@ -417,7 +425,7 @@ export class Persistence implements Saver {
   }
 
   get #featureLevel(): number {
-    return this.#options.featureLevel?.() ?? this.#savedLevel;
+    return this.#ring?.map.featureLevel ?? this.#savedLevel;
   }
 
   #writeMap(map: PartitionMap): Promise<void> {
@@ -430,6 +438,7 @@ export class Persistence implements Saver {
     this.#unsafe = new Map(this.#folder.journal.unsafe);
     for (const waiter of this.#requests) this.#unsafe.set(waiter, 0);
     this.#requests.clear();
+    this.emit("failed");
   }
 
   /**

@@ -31,7 +31,7 @@ export class StallGuard {
     ring.handle(method, () => ({
       isSound: persistence === undefined || (persistence.isOn && persistence.stalledMs === 0),
     }));
-    if (persistence !== undefined) persistence.stalled = () => this.#stalled(persistence);
+    persistence?.on("stalled", () => this.#stalled(persistence));
   }
 
   /** How long the disk has stalled; 0 if that is too short to report. */

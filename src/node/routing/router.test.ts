@@ -9,6 +9,7 @@ import { unknownRequest } from "../../peers/framing/frames.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import { emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
+import { silentLog } from "../../telemetry/log.ts";
 import { countOf, sumOf } from "../../telemetry/metrics/histogram.ts";
 import { Kind, OperationCounters, Path, Via } from "../../telemetry/metrics/operations.ts";
 import { Partitions } from "../partition/partitions.ts";
@@ -69,7 +70,13 @@ function setUp(): {
   const ring = new FakeRing();
   const runtime = new ManualRuntime();
   const counters = new OperationCounters(runtime);
-  const router = new Router(ring as unknown as Ring, runtime, new Partitions(runtime, 1), counters);
+  const router = new Router({
+    ring: ring as unknown as Ring,
+    runtime,
+    log: silentLog,
+    partitions: new Partitions(runtime, 1),
+    counters,
+  });
   const answers: (RingcacheError | Result)[] = [];
   const listener: Listener = {
     done: (_, result) => answers.push(result),

@@ -19,12 +19,14 @@ import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Key } from "../../storage/span.ts";
+import type { Log } from "../../telemetry/log.ts";
 import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { withPutsOfLevel } from "../protocol/legacy-puts.ts";
 import { levelOf } from "../protocol/wire.ts";
 import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
+import type { Saver } from "../replication/saver.ts";
 import { AllPartitions } from "./all-partitions.ts";
 import { type Answer, ClientAnswer } from "./client-answer.ts";
 import { DeadlineExtension } from "./deadline-extension.ts";
@@ -40,6 +42,21 @@ import { WaitingRoom } from "./waiting-room.ts";
 const notYet =
   "the cluster may have nodes of an older release that doesn't support this operation: see `ringcache upgrade`";
 
+export interface RouterOptions {
+  readonly ring: Ring;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly partitions: Partitions;
+  /** Undefined if counting is off. */
+  readonly counters?: OperationCounters | undefined;
+  readonly traces?: OperationTraces | undefined;
+  /** The node's buffer budget. Waiting requests may use half of it. */
+  readonly buffersBytes?: number;
+  readonly saver?: Pick<Saver, "flush"> | undefined;
+  readonly replicas?: ReplicaReader;
+  readonly windows?: RemovalWindows;
+}
+
 export class Router implements InvalidationContext {
   readonly ring: Ring;
   readonly runtime: Runtime;
@@ -51,12 +68,10 @@ export class Router implements InvalidationContext {
   readonly invalidations: OwnerInvalidations = new OwnerInvalidations();
   readonly counters: OperationCounters | undefined;
   readonly traces: OperationTraces | undefined;
-  /** Must be called before replies are sent: see `Saver.flush`. */
-  save: () => boolean = () => true;
-  /** Reports a violated invariant. */
-  internalError: (thrown: unknown) => void = () => {};
-  replicas: ReplicaReader | undefined;
-  windows: RemovalWindows | undefined;
+  readonly replicas: ReplicaReader | undefined;
+  readonly windows: RemovalWindows | undefined;
+  readonly #saver: RouterOptions["saver"];
+  readonly #log: Log;
   /** By partition, once it has had an ordered operation routed. */
   readonly #orders: (PartitionOrder | undefined)[] = [];
   /** By the owner's incarnation, and by partition as of {@link #map}. */
@@ -66,24 +81,18 @@ export class Router implements InvalidationContext {
   /** Members may be of an older release, which doesn't know all operations. */
   #mayHaveOlderMembers = false;
 
-  /**
-   * `counters` and `traces` are undefined if counting or tracing is off. For `waitingBytesMax`, see
-   * {@link WaitingRoom}.
-   */
-  constructor(
-    ring: Ring,
-    runtime: Runtime,
-    partitions: Partitions,
-    counters?: OperationCounters,
-    traces?: OperationTraces,
-    waitingBytesMax?: number,
-  ) {
-    this.counters = counters;
-    this.traces = traces;
+  constructor(options: RouterOptions) {
+    const { ring, runtime, buffersBytes } = options;
     this.ring = ring;
     this.runtime = runtime;
-    this.partitions = partitions;
-    this.room = new WaitingRoom(runtime, waitingBytesMax);
+    this.partitions = options.partitions;
+    this.counters = options.counters;
+    this.traces = options.traces;
+    this.replicas = options.replicas;
+    this.windows = options.windows;
+    this.#saver = options.saver;
+    this.#log = options.log;
+    this.room = new WaitingRoom(runtime, buffersBytes && buffersBytes / 2);
     this.deadlines = new Deadlines(runtime);
     this.extension = new DeadlineExtension(runtime, ring.config.requestDeadlineMs);
     ring.on("map", () => {
@@ -95,6 +104,15 @@ export class Router implements InvalidationContext {
 
   get nodeId(): string {
     return this.ring.nodeId;
+  }
+
+  /** Must be called before replies are sent: see `Saver.flush`. */
+  save(): boolean {
+    return this.#saver?.flush() !== false;
+  }
+
+  internalError(err: unknown): void {
+    this.#log.error({ event: "defect-survived", where: "routing", err }, "a frame could not be sent");
   }
 
   partitionOf(request: Request): number {

@@ -1,4 +1,5 @@
 /** The coordinator's log lines for a map that it has published. */
+import { counted } from "../../base/counted.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import type { PartitionMap } from "../partition-map/partition-map.ts";
@@ -14,18 +15,18 @@ export function logMap(log: Log, after: PartitionMap, before: PartitionMap): voi
       before: before.members.filter((member) => member.dead === "").length,
       moves,
     },
-    `partition map ${after.epoch}: ${members} members, ${moves} partitions to move`,
+    `partition map ${after.epoch}: ${counted(members, "member")}, ${counted(moves, "partition")} to move`,
   );
   const [now, was] = [countWaitingPartitions(after), countWaitingPartitions(before)];
   if (now.disks > 0 && now.disks !== was.disks) {
     const nodes = after.members.filter((member) => member.dead !== "" && hasDisk(member)).map(({ id }) => id);
-    const message = `${now.disks} partitions are waiting for the disks of stopped nodes: start ${nodes.join(", ")}`;
+    const message = `${counted(now.disks, "partition is", "partitions are")} waiting for the disks of stopped nodes: start ${nodes.join(", ")}`;
     log.warn({ event: "partitions-awaited", partitions: now.disks, nodes }, message);
   }
   if (now.silent === 0 || now.silent === was.silent) return;
   const silent = after.members.filter((member) => member.dead === "silent").map((member) => member.id);
   const message =
-    `${now.silent} partitions are unavailable: their last holders are unresponsive and may only be paused or disconnected; ` +
+    `${counted(now.silent, "partition is", "partitions are")} unavailable: the last holders are unresponsive and may only be paused or disconnected; ` +
     `if ${silent.join(", ")} failed permanently, run \`ringcache recover --accept-loss\``;
   log.error({ event: "partitions-orphaned", partitions: now.silent, silent }, message);
 }

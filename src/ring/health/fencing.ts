@@ -31,11 +31,8 @@ export interface FencingOptions {
   readonly membership: Membership;
   readonly heartbeats: Pick<PeerHeartbeats, "holdsPeerLease" | "revoke">;
   readonly isolation: Pick<Isolation, "mayRejoin">;
-  /**
-   * The members whose peer leases together let this node serve the partition without its store lease; empty if none do.
-   */
-  grantors(partition: number): readonly PeerIdentity[];
-  fenced(): void;
+  /** See `HeldPartitions.grantors`. */
+  readonly held: { grantors(partition: number): readonly PeerIdentity[] };
 }
 
 export class Fencing {
@@ -54,7 +51,7 @@ export class Fencing {
   /** Whether it is certain, for the current tick, that no other node serves this partition, which this node owns. */
   mayServe(partition: number): boolean {
     if (this.#options.membership.leaseHolds) return true;
-    const grantors = this.#options.grantors(partition);
+    const grantors = this.#options.held.grantors(partition);
     return (
       grantors.length > 0 && grantors.every((grantor) => this.#options.heartbeats.holdsPeerLease(grantor))
     );
@@ -64,7 +61,6 @@ export class Fencing {
   fence(): void {
     this.#stopAnswering();
     this.#options.heartbeats.revoke();
-    this.#options.fenced();
   }
 
   /** Rejoins after fencing, once this node can reach the others. Retries while `isWanted` returns true. */

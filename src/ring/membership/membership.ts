@@ -16,14 +16,11 @@ import type { DiskReport } from "../partition-map/disks.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { clockDriftMax } from "./clocks.ts";
 import { markDead } from "./mark-dead.ts";
-import type { LastMap } from "./member-record.ts";
-import { encodeRecord, type MemberRecord } from "./member-record.ts";
-import type { MembershipViewOptions } from "./membership-view.ts";
-import { type MemberReport, MembershipView } from "./membership-view.ts";
+import { encodeRecord, type LastMap, type MemberRecord } from "./member-record.ts";
+import { type MemberReport, MembershipView, type MembershipViewOptions } from "./membership-view.ts";
 import { claimId } from "./registration.ts";
 import type { SharedSettings } from "./shared-settings.ts";
-import type { SharingOptions } from "./shared-watch.ts";
-import { SharedWatch } from "./shared-watch.ts";
+import { SharedWatch, type SharingOptions } from "./shared-watch.ts";
 
 /** The maximum number of consecutive compare-and-set attempts, each on a newer revision. */
 const renewalAttempts = 5;

@@ -16,7 +16,7 @@ export interface ActivationsOptions {
   readonly log: Log;
   readonly host: PartitionHost | undefined;
   readonly hooks: Hooks;
-  onOwn(): readonly PartitionsHook[];
+  readonly onOwn: readonly PartitionsHook[];
   waitMs(assignment: Assignment): number;
   view(): View;
   /** Called when `OwnershipEpoch.reconciliation` has an outcome to publish. */
@@ -101,16 +101,15 @@ export class Activations {
   #runOnOwn(ownershipEpochs: readonly OwnershipEpoch[]): void {
     const { hooks, onOwn } = this.#options;
     for (const ownershipEpoch of ownershipEpochs) ownershipEpoch.hooks = "owned";
-    const own = onOwn();
     const open = (): void => {
       for (const ownershipEpoch of ownershipEpochs)
         if (ownershipEpoch.state === "opening") this.#activate(ownershipEpoch);
     };
     // Without hooks or a host, a partition is served in the same tick in which the map assigns it.
-    if (own.length === 0) open();
+    if (onOwn.length === 0) open();
     else {
       const partitions = ownershipEpochs.map(({ partition }) => partition);
-      void hooks.run("onOwn", own, partitions).then(open);
+      void hooks.run("onOwn", onOwn, partitions).then(open);
     }
   }
 

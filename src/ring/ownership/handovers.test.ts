@@ -34,8 +34,8 @@ describe("a partition that is handed over", () => {
     await sealed();
     expect(node.assignment(0)).toMatchObject({ owner: "a", replicas: ["b"], incoming: "b" });
     expect(node.takeEvents()).toEqual(["replicas 0 b1", "seal 0"]);
-    expect(node.ownership.isActive(0)).toBe(false);
-    expect(node.ownership.holds(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(false);
+    expect(node.held.holds(0)).toBe(true);
     await node.host.end("seal 0");
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["release 0"]);
@@ -51,7 +51,7 @@ describe("a partition that is handed over", () => {
     });
     expect(node.assignment(0)).toMatchObject({ incoming: "", wait: false });
     expect(node.takeEvents()).toEqual(["release 0 done", "hand 0"]);
-    expect(node.ownership.holds(0)).toBe(false);
+    expect(node.held.holds(0)).toBe(false);
     expect(node.ownership.movesInProgress).toBe(0);
     // The partition is handed back, and the surplus replica is then dropped.
     await node.publish({ 0: { owner: "a", replicas: ["b"], came: "handover" } });
@@ -71,11 +71,11 @@ describe("a partition that is handed over", () => {
     await node.publish({ ...assignments, 10: { owner: "a", replicas: ["c"], incoming: "c" } });
     await sealed(7);
     await node.runtime.settle();
-    expect(node.ownership.active()).toEqual([8, 9, 10]);
+    expect(node.held.active()).toEqual([8, 9, 10]);
     for (const i of [0, 1, 2, 3, 4, 5, 6, 7]) await node.host.end(`seal ${i}`);
     await sealed(9);
     expect(node.bucket.writes).toBe(1);
-    expect(node.ownership.active()).toEqual([10]);
+    expect(node.held.active()).toEqual([10]);
     await Promise.all([node.host.end("seal 8"), node.host.end("seal 9")]);
     await node.host.end("seal 10");
     await until(() => node.assignment(10).owner === "c", "handed over");
@@ -114,7 +114,7 @@ describe("a partition that is handed over", () => {
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
     await node.runtime.advance(1_000);
     expect(node.assignment(0).owner).toBe("a");
-    expect(node.ownership.isActive(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(true);
     expect(node.takeEvents()).not.toContain("seal 0");
   });
 });
@@ -128,7 +128,7 @@ describe("a move that is cancelled", () => {
     node.takeEvents();
     await node.publish({ 0: { incoming: "" } });
     expect(node.takeEvents()).toEqual(["unseal 0"]);
-    expect(node.ownership.isActive(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(true);
     await node.host.end("seal 0");
     await node.runtime.advance(2_000);
     expect(node.takeEvents()).toEqual([]);
@@ -158,7 +158,7 @@ describe("a move that is cancelled", () => {
     await node.host.end("seal 1");
     await until(() => node.assignment(1).owner === "b", "the other is handed over");
     expect(node.takeEvents()).toEqual(["unseal 0", "release 1", "hand 1"]);
-    expect(node.ownership.isActive(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(true);
   });
 
   test.each(["while onRelease runs", "after onRelease has run"])(
@@ -176,11 +176,11 @@ describe("a move that is cancelled", () => {
       }
       node.takeEvents();
       await node.publish({ 0: { incoming: "" } });
-      expect(node.ownership.holds(0)).toBe(true);
+      expect(node.held.holds(0)).toBe(true);
       finish();
       await node.runtime.advance(1_000);
       expect(node.takeEvents().slice(-2)).toEqual(["own 0", "unseal 0"]);
-      expect(node.ownership.isActive(0)).toBe(true);
+      expect(node.held.isActive(0)).toBe(true);
       expect(node.assignment(0).owner).toBe("a");
       // `onRelease` runs again when the partition finally moves.
       await node.publish({ 0: { owner: "c" } });
@@ -198,7 +198,7 @@ describe("a move that is cancelled", () => {
     node.ownership.check();
     expect(node.takeEvents()).toEqual(["unseal 0", "sync 0 c"]);
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped, c is added");
-    expect(node.ownership.isActive(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(true);
   });
 });
 
@@ -214,7 +214,7 @@ describe("a partition that can't be sealed", () => {
     await fail();
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["unseal 0"]);
-    expect(node.ownership.isActive(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(true);
     await node.runtime.advance(160);
     await sealed();
     node.takeEvents();
@@ -241,7 +241,7 @@ describe("a handover whose map write is unanswered", () => {
     node.ownership.check();
     await node.runtime.advance(5_000);
     expect(node.bucket.writes).toBeGreaterThan(3);
-    expect(node.ownership.isActive(0)).toBe(false);
+    expect(node.held.isActive(0)).toBe(false);
     expect(node.takeEvents()).toEqual([]);
     await node.bucket.deliverLate();
     await until(() => node.assignment(0).owner === "b", "the node sees the handover");
@@ -278,9 +278,9 @@ describe("a handover whose map write is unanswered", () => {
     await until(() => node.bucket.writes === 1, "the map write is pending");
     await Promise.all([node.host.end("seal 0"), node.host.end("seal 1")]);
     await node.runtime.settle();
-    expect(node.ownership.active()).toEqual([]);
+    expect(node.held.active()).toEqual([]);
     await node.runtime.advance(1_001);
-    expect(node.ownership.active()).toEqual([0, 1]);
+    expect(node.held.active()).toEqual([0, 1]);
     await node.runtime.advance(5_000);
     // Once it is known that nothing can be published, nothing is sealed any more.
     expect(node.takeEvents().filter((event) => event === "seal 0")).toHaveLength(1);

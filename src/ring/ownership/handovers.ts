@@ -31,7 +31,7 @@ export interface HandoversOptions {
   readonly host: PartitionHost | undefined;
   readonly hooks: Hooks;
   readonly counters: MoveCounters;
-  onRelease(): readonly PartitionsHook[];
+  readonly onRelease: readonly PartitionsHook[];
   /** Whether the store is unresponsive. No handover starts then, because its partition would stay sealed. */
   isStuck(): boolean;
   successorOf(ownershipEpoch: OwnershipEpoch): Member | undefined;
@@ -154,15 +154,14 @@ export class Handovers {
       batch.map((step) => host && this.#awaitOrFail(step, host.seal(step.ownershipEpoch.partition))),
     );
 
-    const release = onRelease();
     const released = batch.filter(isCurrent);
     for (const { ownershipEpoch, handover } of released) {
       handover.phase = "releasing";
-      if (release.length > 0) ownershipEpoch.hooks = "released";
+      if (onRelease.length > 0) ownershipEpoch.hooks = "released";
     }
-    if (released.length > 0 && release.length > 0) {
+    if (released.length > 0 && onRelease.length > 0) {
       const partitions = released.map(({ ownershipEpoch }) => ownershipEpoch.partition);
-      await hooks.run("onRelease", release, partitions);
+      await hooks.run("onRelease", onRelease, partitions);
     }
     // Skip the handovers that were cancelled meanwhile, by a new map or by the loss of ownership.
     const handing = released.filter(isCurrent);

@@ -5,8 +5,11 @@
 
 import type { Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
+import type { CrashDetector } from "../health/crash-detector.ts";
+import type { Isolation } from "../health/isolation.ts";
 import { isStopping } from "../partition-map/disks.ts";
 import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import type { PartitionHost } from "./partition-host.ts";
 
 /**
  * The priority of a replica sync, lowest first.
@@ -103,12 +106,10 @@ export function newOwnershipEpoch(partition: number, since: number): OwnershipEp
 
 /** Local knowledge about members that isn't in the map. */
 export interface Health {
-  isDead(member: PeerIdentity): boolean;
-  isUnreachable(member: PeerIdentity): boolean;
-  /** Whether the replica reports that it doesn't have the partition. */
-  isBroken(partition: number, member: PeerIdentity): boolean;
-  /** Whether this node's store lease is valid. Without one, the node may be declared dead at any time. */
-  isLeased(): boolean;
+  readonly crashDetector: Pick<CrashDetector, "isDead">;
+  readonly isolation: Pick<Isolation, "shouldDrop">;
+  readonly host: Pick<PartitionHost, "isBroken"> | undefined;
+  readonly membership: { readonly leaseHolds: boolean };
 }
 
 /** A partition map from the perspective of the member `self`. */
@@ -163,7 +164,7 @@ export class View {
     const gone = named.filter(
       (member) =>
         !this.#isUsable(member) ||
-        this.#health.isBroken(ownershipEpoch.partition, member) ||
+        this.#health.host?.isBroken(ownershipEpoch.partition, member) === true ||
         !replicas.some(({ incarnation }) => incarnation === member.incarnation),
     );
     if (gone.length > 0) return gone;
@@ -172,7 +173,7 @@ export class View {
     if (!assignment.wanted.every((id) => assignment.replicas.includes(id))) return [];
     // Keep surplus replicas while this node has no lease: if none are wanted, the previous owner is the only other
     // holder.
-    if (!this.#health.isLeased()) return [];
+    if (!this.#health.membership.leaseHolds) return [];
     return named.filter(({ id }) => !assignment.wanted.includes(id));
   }
 
@@ -212,6 +213,7 @@ export class View {
   }
 
   #isUsable(member: Member): boolean {
-    return member.dead === "" && !this.#health.isDead(member) && !this.#health.isUnreachable(member);
+    const { crashDetector, isolation } = this.#health;
+    return member.dead === "" && !crashDetector.isDead(member) && !isolation.shouldDrop(member);
   }
 }

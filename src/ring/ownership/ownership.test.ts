@@ -14,12 +14,12 @@ describe("a newly assigned partition", () => {
   test("is served once its replicas are up to date, and only if this incarnation is its live owner", async () => {
     await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] }, 1: { owner: "b" } });
     expect(node.takeEvents()).toEqual(["keep 0 empty", "replicas 0 b1,c1", "ready 0", "activate 0"]);
-    expect([0, 1].map((partition) => node.ownership.isActive(partition))).toEqual([true, false]);
+    expect([0, 1].map((partition) => node.held.isActive(partition))).toEqual([true, false]);
     await node.publish({ 2: { owner: "a" } }, [member("a", "a2"), b, c]);
     expect(node.takeEvents()).toEqual(["drop 0"]);
     await node.publish({}, [{ ...a, dead: "silent" }, b, c]);
     expect(node.takeEvents()).toEqual([]);
-    expect(node.ownership.active()).toEqual([]);
+    expect(node.held.active()).toEqual([]);
   });
 
   test("is served in the same tick if there are no hooks and no host", async () => {
@@ -27,7 +27,7 @@ describe("a newly assigned partition", () => {
     node = await Owner.start({ keeps: false });
     let served: boolean | undefined;
     node.mapStore.subscribe(() => {
-      served = node.ownership.isActive(0);
+      served = node.held.isActive(0);
     });
     await node.publish({ 0: { owner: "a" } });
     expect(served).toBe(true);
@@ -47,8 +47,8 @@ describe("a newly assigned partition", () => {
       "replicas 1 -",
       "own 0,1",
     ]);
-    expect(node.ownership.isActive(0)).toBe(false);
-    expect(node.ownership.holds(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(false);
+    expect(node.held.holds(0)).toBe(true);
     // A move is planned meanwhile, but no sync starts before the partition is served.
     await node.publish({ 0: { incoming: "b" } });
     expect(node.takeEvents()).toEqual([]);
@@ -63,10 +63,10 @@ describe("a newly assigned partition", () => {
   test("is ignored by a node that has left, which would otherwise empty its replicas", async () => {
     await node.publish({ 0: { owner: "a", replicas: ["b"] }, 1: { owner: "b", replicas: ["a", "c"] } });
     node.takeEvents();
-    node.hasLeft = true;
+    node.departure.state = "left";
     await node.publish({ 1: { owner: "a", replicas: ["c"], came: "promotion" } });
     expect(node.takeEvents()).toEqual([]);
-    expect([0, 1].map((partition) => node.ownership.holds(partition))).toEqual([true, false]);
+    expect([0, 1].map((partition) => node.held.holds(partition))).toEqual([true, false]);
   });
 
   test("waits for the current replicas if they change during activation", async () => {
@@ -78,7 +78,7 @@ describe("a newly assigned partition", () => {
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["ready 0"]);
     await node.host.end("ready 0");
-    await until(() => node.ownership.isActive(0), "active");
+    await until(() => node.held.isActive(0), "active");
   });
 
   test("is retried if its replicas can't be brought up to date", async () => {
@@ -87,7 +87,7 @@ describe("a newly assigned partition", () => {
     await node.host.end("ready 0", new Error("a bug"));
     await node.runtime.advance(200);
     await node.host.end("ready 0");
-    await until(() => node.ownership.isActive(0), "active");
+    await until(() => node.held.isActive(0), "active");
   });
 
   test("isn't activated by the onOwn of an earlier ownership epoch", async () => {
@@ -114,7 +114,7 @@ describe("a newly assigned partition", () => {
     gates[0]!();
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["release 0", "own 0"]);
-    expect(node.ownership.isActive(0)).toBe(false);
+    expect(node.held.isActive(0)).toBe(false);
     gates[1]!();
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["ready 0", "activate 0"]);
@@ -137,7 +137,7 @@ describe("a partition whose previous owner may still be serving", () => {
     node.waitMs = Number.POSITIVE_INFINITY;
     await node.publish({ 2: { owner: "a", wait: true }, 3: { owner: "a", wait: true } });
     await node.runtime.advance(100_000);
-    expect([2, 3].map((partition) => node.ownership.isActive(partition))).toEqual([false, false]);
+    expect([2, 3].map((partition) => node.held.isActive(partition))).toEqual([false, false]);
     node.waitMs = 0;
     node.ownership.check();
     await node.runtime.settle();
@@ -171,7 +171,7 @@ describe("a partition that is taken away", () => {
     node.ownership.loseAll(member("a", "a2"));
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual(["drop 1", "release 1"]);
-    expect(node.ownership.active()).toEqual([]);
+    expect(node.held.active()).toEqual([]);
     // A map with the old incarnation assigns this node nothing. One with the new incarnation does.
     await node.publish({ 2: { owner: "a" } });
     expect(node.takeEvents()).toEqual([]);
@@ -244,7 +244,7 @@ describe("a node that stops", () => {
     await node.runtime.advance(10_000);
     expect(node.takeEvents()).toEqual(["release 0,1"]);
     expect(node.bucket.writes).toBe(0);
-    expect(node.ownership.holds(0)).toBe(false);
+    expect(node.held.holds(0)).toBe(false);
   });
 
   test("waits for running hooks", async () => {

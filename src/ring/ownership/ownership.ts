@@ -12,58 +12,47 @@
  */
 
 import { microtask, type Runtime } from "../../base/runtime.ts";
-import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { MoveCounters } from "../../telemetry/metrics/moves.ts";
-import type { OwnedStates } from "../../telemetry/metrics/snapshot.ts";
+import type { TakeoverDelay } from "../health/takeover-delay.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { type Assignment, holds, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Activations } from "./activations.ts";
 import type { ChangeRequest } from "./gathered-changes.ts";
 import { Handovers } from "./handovers.ts";
+import type { HeldPartitions } from "./held-partitions.ts";
 import { Hooks, type PartitionsHook } from "./hooks.ts";
 import { OwnerChanges } from "./owner-changes.ts";
-import { newOwnershipEpoch, type OwnershipEpoch, View } from "./ownership-epoch.ts";
+import { type Health, newOwnershipEpoch, type OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
 import type { Change } from "./reconfigure.ts";
 import { ReplicaSyncs } from "./replica-syncs.ts";
 
 export type { PartitionsHook } from "./hooks.ts";
 
-export interface OwnershipOptions {
+export interface OwnershipOptions extends Health {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly mapStore: MapStore;
+  readonly self: Member;
+  readonly held: HeldPartitions;
   /** Undefined in a ring without data, where every step of a sync or handover succeeds at once. */
   readonly host: PartitionHost | undefined;
-  onOwn(): readonly PartitionsHook[];
-  onRelease(): readonly PartitionsHook[];
+  /** Hooks may be added to both lists at any time. */
+  readonly onOwn: readonly PartitionsHook[];
+  readonly onRelease: readonly PartitionsHook[];
+  /**
+   * A node that has `left` ignores new assignments: its data is gone, and it would sync that empty state to the intact
+   * replicas.
+   */
+  readonly departure: { readonly state: string };
+  readonly takeoverDelay: Pick<TakeoverDelay, "leftMs">;
   /** Called when the set of partitions that this node serves has changed. */
   changed(): void;
-  /** Whether the member's crash is proven. */
-  isDead(member: PeerIdentity): boolean;
-  /**
-   * Whether the member has been unreachable long enough to be dropped as a replica, and this node is on the
-   * surviving side.
-   */
-  isUnreachable(member: PeerIdentity): boolean;
-  /** Whether the replica reports that it doesn't have the partition. */
-  isBroken(partition: number, member: PeerIdentity): boolean;
-  /**
-   * Whether this node has left. It then ignores new assignments: its data is gone, and it would sync that
-   * empty state to the intact replicas.
-   */
-  hasLeft(): boolean;
-  /** Whether this node's store lease is valid. Without one, the node may be declared dead at any time. */
-  isLeased(): boolean;
   /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
   gather(asked: ChangeRequest): Promise<void>;
-  /** The remaining takeover delay for an assignment with `wait`, or 0. Called again after that time. */
-  waitMs(assignment: Assignment): number;
 }
 
 export class Ownership {
-  readonly counters = new MoveCounters();
   readonly #options: OwnershipOptions;
   readonly #ownershipEpochs: (OwnershipEpoch | undefined)[];
   readonly #hooks: Hooks;
@@ -76,12 +65,12 @@ export class Ownership {
   #isNotifyPending = false;
   #stopped = false;
 
-  constructor(options: OwnershipOptions, self: Member, partitions: number) {
-    const { host, log, runtime, mapStore } = options;
-    const { counters } = this;
+  constructor(options: OwnershipOptions) {
+    const { host, log, runtime, mapStore, self, onOwn, onRelease } = options;
+    const { counters, epochs } = options.held;
     this.#options = options;
     this.#self = self;
-    this.#ownershipEpochs = new Array<OwnershipEpoch | undefined>(partitions).fill(undefined);
+    this.#ownershipEpochs = epochs;
     this.#view = new View(mapStore.map, self, options);
     this.#hooks = new Hooks(runtime, log);
     this.#changes = new OwnerChanges({
@@ -99,8 +88,8 @@ export class Ownership {
       log,
       host,
       hooks: this.#hooks,
-      onOwn: () => options.onOwn(),
-      waitMs: (assignment) => options.waitMs(assignment),
+      onOwn,
+      waitMs: (assignment) => options.takeoverDelay.leftMs(assignment),
       view: () => this.#view,
       reconciled: () => this.#changes.wake(),
       activated: (ownershipEpoch) => this.#activated(ownershipEpoch),
@@ -112,7 +101,7 @@ export class Ownership {
       host,
       hooks: this.#hooks,
       counters,
-      onRelease: () => options.onRelease(),
+      onRelease,
       isStuck: () => this.#changes.isStuck,
       successorOf: (ownershipEpoch) => {
         const assignment = this.#view.assignmentOf(ownershipEpoch);
@@ -128,49 +117,8 @@ export class Ownership {
     });
   }
 
-  /** Whether the partition is active on this node. Leases must be checked separately. */
-  isActive(partition: number): boolean {
-    return this.#ownershipEpochs[partition]?.state === "active";
-  }
-
-  /**
-   * Whether the partition is activating, active or sealed here. Its operations are routed here, but may have to wait.
-   */
-  holds(partition: number): boolean {
-    return this.#ownershipEpochs[partition] !== undefined;
-  }
-
-  active(): number[] {
-    return this.#ownershipEpochs.flatMap((ownershipEpoch, partition) =>
-      ownershipEpoch?.state === "active" ? [partition] : [],
-    );
-  }
-
-  states(): OwnedStates {
-    const states = { opening: 0, active: 0, sealed: 0 };
-    for (const ownershipEpoch of this.#ownershipEpochs) {
-      if (ownershipEpoch !== undefined && ownershipEpoch.state !== "over") states[ownershipEpoch.state]++;
-    }
-    return states;
-  }
-
   get movesInProgress(): number {
     return this.#current().filter(({ assignment }) => assignment.incoming !== "").length;
-  }
-
-  /**
-   * The members that could become an active partition's next owner. With a peer lease from each, this node is
-   * the only owner even without its store lease. An empty list means that peer leases aren't enough. Covers
-   * the map's replicas and both outcomes of a change that was sent but is still undecided.
-   */
-  grantors(partition: number): readonly Member[] {
-    const ownershipEpoch = this.#ownershipEpochs[partition];
-    if (ownershipEpoch?.state !== "active") return [];
-    if (ownershipEpoch.replicas.every(({ id }) => ownershipEpoch.dropsSent.has(id))) return [];
-    const added = [...ownershipEpoch.syncs.values()].filter((sync) => sync.sentOnEpoch !== undefined);
-    return added.length === 0
-      ? ownershipEpoch.replicas
-      : [...ownershipEpoch.replicas, ...added.map((sync) => sync.to)];
   }
 
   /**
@@ -189,7 +137,8 @@ export class Ownership {
       const isSameOwnership = isOwner && ownershipEpoch?.since === assignment.since;
       if (ownershipEpoch !== undefined && !isSameOwnership) this.#lose(ownershipEpoch, isMember, map);
       if (isSameOwnership) this.#review(ownershipEpoch!);
-      else if (isOwner && !this.#options.hasLeft()) begun.push(this.#begin(partition, assignment));
+      else if (isOwner && this.#options.departure.state !== "left")
+        begun.push(this.#begin(partition, assignment));
     });
     for (const ownershipEpoch of begun) this.#activations.add(ownershipEpoch);
     this.#activations.review();
@@ -228,7 +177,7 @@ export class Ownership {
       this.#handovers.endOwnershipEpoch(ownershipEpoch, false);
     }
     this.#ownershipEpochs.fill(undefined);
-    if (owned.length > 0) void this.#hooks.run("onRelease", this.#options.onRelease(), owned);
+    if (owned.length > 0) void this.#hooks.run("onRelease", this.#options.onRelease, owned);
     await this.#hooks.idle;
   }
 
@@ -241,7 +190,7 @@ export class Ownership {
 
   #begin(partition: number, assignment: Assignment): OwnershipEpoch {
     const ownershipEpoch = newOwnershipEpoch(partition, assignment.since);
-    if (assignment.came === "promotion") this.counters.failovers++;
+    if (assignment.came === "promotion") this.#options.held.counters.failovers++;
     this.#ownershipEpochs[partition] = ownershipEpoch;
     this.#options.host?.own(partition, assignment);
     this.#review(ownershipEpoch);
@@ -309,7 +258,7 @@ export class Ownership {
         `partition ${partition} was taken from this node`,
       );
       if (ownershipEpoch.hooks === "owned")
-        void this.#hooks.run("onRelease", this.#options.onRelease(), [partition]);
+        void this.#hooks.run("onRelease", this.#options.onRelease, [partition]);
     }
   }
 
@@ -333,7 +282,7 @@ export class Ownership {
         changes.push({ partition, since, kind: reconciliation, member: this.#self });
       for (const member of this.#view.replicasToDrop(ownershipEpoch, assignment)) {
         // Waiting for a process that has ended would only delay the failover.
-        const hasEnded = member.dead === "gone" || this.#options.isDead(member);
+        const hasEnded = member.dead === "gone" || this.#options.crashDetector.isDead(member);
         if (hasEnded || this.#options.host?.mayDrop?.(partition, member) !== false)
           changes.push({ partition, since, kind: "drop", member });
       }

@@ -1,7 +1,7 @@
 /** The interface through which the ring controls partition data. A plain ring has no host; the cache provides one. */
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Assignment, Member } from "../partition-map/partition-map.ts";
-import type { Position } from "../partition-map/position.ts";
+import type { DataSource } from "../recovery/local-data.ts";
 
 /**
  * Why ownership ended.
@@ -13,7 +13,7 @@ import type { Position } from "../partition-map/position.ts";
  */
 export type Release = "handed" | "taken" | "fenced";
 
-export interface PartitionHost {
+export interface PartitionHost extends DataSource {
   /**
    * This node owns the partition from the assignment's `since` on, but doesn't serve it yet, so operations
    * wait. The host starts from its replica (`promotion`, `handover`) or from nothing (`empty`).
@@ -54,21 +54,10 @@ export interface PartitionHost {
   /** This node no longer owns the partition. Unacknowledged operations have an unknown outcome. */
   release(partition: number, how: Release): void;
   /**
-   * By partition, the position of the data retained from before this incarnation, from which the partition may resume.
-   */
-  retained?(): ReadonlyMap<number, Position>;
-  /**
-   * Describes this node's copy of a partition that is no longer written, in about `sizeBytes`. Undefined if it has no
-   * complete copy.
-   */
-  summarize?(partition: number, sizeBytes: number): Promise<string | undefined>;
-  /**
    * Called before activation. Removes the entries that the summarized copy lacked, from the disk too. Resolves to false
    * if that fails, as when the difference is too large to decode.
    */
   reconcile?(partition: number, summary: string): Promise<boolean>;
-  /** Whether the partitions that this node owns have no entries. */
-  isEmpty?(): boolean;
   /**
    * Whether a drop of that replica may be published on the current map. If not, the host calls
    * `Ring.backupsChanged` once it may. If absent, drops are always allowed.

@@ -73,7 +73,7 @@ describe("a missing replica", () => {
     expect(node.takeEvents().slice(0, 1)).toEqual(["forget 0 b"]);
     await node.runtime.advance(1_000);
     expect(node.assignment(0).replicas).toEqual([]);
-    expect(node.ownership.isActive(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(true);
   });
 
   test("is synced once it is reachable again", async () => {
@@ -197,7 +197,7 @@ describe("a dead replica", () => {
     expect(node.takeEvents()).toEqual(["keep 0 empty", "replicas 0 b1,c1", "ready 0", "replicas 0 c1"]);
     await node.host.end("ready 0");
     await node.host.end("ready 0");
-    await until(() => node.ownership.isActive(0), "active");
+    await until(() => node.held.isActive(0), "active");
     // It is still wanted, but isn't synced.
     expect(syncs()).toEqual([]);
   });
@@ -220,7 +220,7 @@ describe("a dead replica", () => {
     expect(node.assignment(2).replicas).toEqual(["b"]);
     expect(node.bucket.writes).toBe(writes + 1);
     expect(node.takeEvents().slice(0, 2)).toEqual(["replicas 0 -", "replicas 1 -"]);
-    expect(node.ownership.isActive(0)).toBe(true);
+    expect(node.held.isActive(0)).toBe(true);
   });
 
   test("is dropped while the partition is sealed, and the handover continues without it", async () => {
@@ -231,7 +231,7 @@ describe("a dead replica", () => {
     node.dead.add("b1");
     node.ownership.check();
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped");
-    expect(node.ownership.isActive(0)).toBe(false);
+    expect(node.held.isActive(0)).toBe(false);
     await node.host.end("seal 0");
     await until(() => node.assignment(0).owner === "c", "handed over");
     expect(node.takeEvents()).toEqual(["replicas 0 c1", "hand 0"]);
@@ -295,11 +295,11 @@ describe("a surplus replica", () => {
   });
 
   test("is kept while the owner has no lease and could be declared dead", async () => {
-    node.isLeased = false;
+    node.membership.leaseHolds = false;
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: [] } });
     await node.runtime.advance(500);
     expect(node.assignment(0).replicas).toEqual(["b"]);
-    node.isLeased = true;
+    node.membership.leaseHolds = true;
     node.ownership.check();
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
   });
@@ -312,7 +312,7 @@ describe("the members whose peer leases let an owner serve", () => {
       1: { owner: "a" },
       2: { owner: "b" },
     });
-    expect([0, 1, 2].map((i) => node.ownership.grantors(i))).toEqual([[b], [], []]);
+    expect([0, 1, 2].map((i) => node.held.grantors(i))).toEqual([[b], [], []]);
   });
 
   test("are none while a drop of the last replica is undecided, and are restored if it failed", async () => {
@@ -321,10 +321,10 @@ describe("the members whose peer leases let an owner serve", () => {
     node.unreachable.add("b1");
     node.ownership.check();
     await until(() => node.bucket.writes === 1, "an attempt to drop b");
-    expect(node.ownership.grantors(0)).toEqual([]);
+    expect(node.held.grantors(0)).toEqual([]);
     node.unreachable.clear();
     await node.publish({ 1: { owner: "c" } });
-    expect(node.ownership.grantors(0)).toEqual([b]);
+    expect(node.held.grantors(0)).toEqual([b]);
   });
 
   test("include a member whose addition as a replica is undecided", async () => {
@@ -332,10 +332,10 @@ describe("the members whose peer leases let an owner serve", () => {
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b", "c"] } });
     node.bucket.faults.push("lost");
     await node.host.end("sync 0 c");
-    expect(node.ownership.grantors(0)).toEqual([b]);
+    expect(node.held.grantors(0)).toEqual([b]);
     await until(() => node.bucket.writes === 1, "an attempt to add c");
-    expect(node.ownership.grantors(0)).toEqual([b, c]);
+    expect(node.held.grantors(0)).toEqual([b, c]);
     await node.publish({ 0: { wanted: ["b"] } });
-    expect(node.ownership.grantors(0)).toEqual([b]);
+    expect(node.held.grantors(0)).toEqual([b]);
   });
 });

@@ -9,8 +9,7 @@
 
 import { backoff } from "../../base/backoff.ts";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
-import type { Runtime } from "../../base/runtime.ts";
-import { sleep } from "../../base/runtime.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Bucket, Watch } from "../../coordination/coordination.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { addClaim } from "./claim.ts";

@@ -167,7 +167,7 @@ describe("queries on a map", () => {
     "holder count, stability and replication status of %o",
     (assignment, { copies, stable, under, atRest }) => {
       const it = mapOf(assignment);
-      expect(copiesOf(it, 0)).toBe(copies);
+      expect(copiesOf(it)[0]).toBe(copies);
       expect(isStable(it)).toBe(stable);
       expect(underReplicated(it)).toEqual(under ? [0] : []);
       expect(isAtRest(it)).toBe(atRest);

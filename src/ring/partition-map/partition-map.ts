@@ -204,11 +204,12 @@ export function isStable(map: PartitionMap): boolean {
   return map.assignments.every((assignment) => living.has(assignment.owner) && assignment.incoming === "");
 }
 
-/** How many copies of the partition, the owner's included, live members hold. */
-export function copiesOf(map: PartitionMap, partition: number): number {
-  const { owner, replicas } = map.assignments[partition]!;
+/** Per partition, how many copies living members hold, the owner's included. */
+export function copiesOf(map: PartitionMap): number[] {
   const living = livingIds(map);
-  return [owner, ...replicas].filter((id) => living.has(id)).length;
+  return map.assignments.map(
+    ({ owner, replicas }) => (living.has(owner) ? 1 : 0) + replicas.filter((id) => living.has(id)).length,
+  );
 }
 
 /** The partitions that lack a live owner or one of their wanted replicas. */

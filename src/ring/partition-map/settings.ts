@@ -3,6 +3,7 @@
  * requires access to the coordination store.
  */
 
+import { counted } from "../../base/counted.ts";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Bucket, Change, Watch, WriteResult } from "../../coordination/coordination.ts";
@@ -177,7 +178,7 @@ function check(value: Uint8Array, clusterName: string, partitions?: number): Set
   if (partitions !== undefined && found.partitions !== partitions) {
     throw new RingcacheError(
       "PARTITIONS_MISMATCH",
-      `cluster "${clusterName}" has ${found.partitions} partitions, this node was started with ${partitions}: start it with --partitions ${found.partitions}`,
+      `cluster "${clusterName}" has ${counted(found.partitions, "partition")}, this node was started with ${partitions}: start it with --partitions ${found.partitions}`,
     );
   }
   return { partitions: found.partitions, secret: Buffer.from(found.secret, "hex") };

@@ -4,6 +4,7 @@
  * back* each partition to the disk that last held it, with a summary by which that disk's node finds its outdated
  * entries.
  */
+import { counted } from "../../base/counted.ts";
 import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -20,6 +21,7 @@ import {
   memberOf,
   type PartitionMap,
 } from "../partition-map/partition-map.ts";
+import type { LocalData } from "./local-data.ts";
 
 /** The size budget for all partitions' summaries together, because the map must fit in one message of the store. */
 const summariesBytes = 128 * 1024;
@@ -29,11 +31,8 @@ const partitionsMax = 4_096;
 export interface HandBackOptions {
   readonly log: Log;
   readonly mapStore: MapStore;
-  /** See `PartitionHost.summarize`. */
-  readonly host:
-    | { summarize?(partition: number, sizeBytes: number): Promise<string | undefined> }
-    | undefined;
-  self(): PeerIdentity;
+  readonly data: Pick<LocalData, "summarize">;
+  readonly peers: { readonly self: PeerIdentity };
 }
 
 /** The summaries by partition. Each is valid only for the term in which it was made. */
@@ -50,10 +49,10 @@ export class HandBack {
   }
 
   get isNeeded(): boolean {
-    const { mapStore, self } = this.#options;
+    const { mapStore, peers } = this.#options;
     const { map } = mapStore;
-    const member = memberOf(map, self().id);
-    if (!includes(map, self()) || member!.dead !== "" || hasDisk(member!)) return false;
+    const member = memberOf(map, peers.self.id);
+    if (!includes(map, peers.self) || member!.dead !== "" || hasDisk(member!)) return false;
     if (!supports(featureLevelOf(map), Feature.handBack) || map.assignments.length > partitionsMax)
       return false;
     return [...this.#lastDisks.keys()].some((partition) => holds(map.assignments[partition]!, member!.id));
@@ -61,14 +60,14 @@ export class HandBack {
 
   /** Hands the partitions back, waiting while the store is unavailable. The node must have stopped serving for good. */
   async run(): Promise<void> {
-    const { host, log, mapStore } = this.#options;
+    const { data, log, mapStore } = this.#options;
     const summaries: Summaries = new Map();
     const unsummarized = (map: PartitionMap): number[] =>
       this.#stranded(map).filter((one) => summaries.get(one)?.term !== map.assignments[one]!.term);
     while (this.isNeeded) {
       const { map } = mapStore;
       for (const partition of unsummarized(map)) {
-        const summary = await host?.summarize?.(partition, summariesBytes / map.assignments.length);
+        const summary = await data.summarize(partition, summariesBytes / map.assignments.length);
         summaries.set(partition, { term: map.assignments[partition]!.term, summary });
       }
       await mapStore.publish((base) =>
@@ -80,7 +79,7 @@ export class HandBack {
     const nodes = [...new Set(owners)];
     log.info(
       { event: "partitions-handed-back", partitions: owners.length, nodes },
-      `${owners.length} partitions will resume from the disks of ${nodes.join(", ")}`,
+      `${counted(owners.length, "partition")} will resume from the disks of ${nodes.join(", ")}`,
     );
   }
 
@@ -101,7 +100,7 @@ export class HandBack {
 
   /** The partitions that would restart empty without this node, although a disk has held them. */
   #stranded(map: PartitionMap): number[] {
-    const { id } = this.#options.self();
+    const { id } = this.#options.peers.self;
     const isGone = (holder: Member | undefined): boolean => holder?.dead === "gone" && !hasDisk(holder);
     return [...this.#lastDisks.keys()].filter((partition) => {
       const holders = holdersOf(map.assignments[partition]!);
@@ -117,7 +116,7 @@ export class HandBack {
    */
   #nextMap(map: PartitionMap, summaries: Summaries): PartitionMap {
     const epoch = map.epoch + 1;
-    const { id } = this.#options.self();
+    const { id } = this.#options.peers.self;
     const members = map.members.map((one): Member => (one.id === id ? { ...one, dead: "gone" } : one));
     const assignments = map.assignments.slice();
     for (const partition of this.#stranded(map)) {

@@ -7,18 +7,19 @@ import { type DiskReport, diskReport, type RingDisk } from "../partition-map/dis
 import { featureLevelOf, isDifferentCluster, type PartitionMap } from "../partition-map/partition-map.ts";
 import { encodePositions, type Position } from "../partition-map/position.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
+import type { LocalData } from "./local-data.ts";
 
 const incarnationsMax = 16;
 
 export class ReplicaOffer {
   readonly #disk: RingDisk | undefined;
-  readonly #retained: () => ReadonlyMap<number, Position> | undefined;
+  readonly #data: LocalData;
   /** Earlier incarnations of this process. */
   #incarnations: string[] = [];
 
-  constructor(disk: RingDisk | undefined, retained: () => ReadonlyMap<number, Position> | undefined) {
+  constructor(disk: RingDisk | undefined, data: LocalData) {
     this.#disk = disk;
-    this.#retained = retained;
+    this.#data = data;
   }
 
   fenced(incarnation: string): void {
@@ -26,8 +27,14 @@ export class ReplicaOffer {
   }
 
   /** Builds the report for this node's record. Returns undefined if the node has no data to offer. */
-  report(map: PartitionMap, request: RecoveryRequest | undefined): DiskReport | undefined {
-    const replicas = this.#retained() ?? new Map<number, Position>();
+  report(
+    map: PartitionMap,
+    request: RecoveryRequest | undefined,
+    hasYielded: boolean,
+  ): DiskReport | undefined {
+    // A node that has yielded gives up its own partitions, but not the data that it had loaded from a disk.
+    if (hasYielded && this.#disk === undefined) return undefined;
+    const replicas = this.#data.retained() ?? new Map<number, Position>();
     const hasPositions = supports(featureLevelOf(map), Feature.recovery) && replicas.size > 0;
     if (!hasPositions && this.#disk === undefined) return undefined;
     return {

@@ -8,6 +8,7 @@ import type { CrashDetector } from "../health/crash-detector.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { DiskReport } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
+import type { LocalData } from "../recovery/local-data.ts";
 
 /** The services from which the succession checks collect the evidence for `ring/decisions/`. */
 export interface Context {
@@ -21,8 +22,6 @@ export interface Context {
   readonly connectivity: Connectivity;
   readonly crashDetector: CrashDetector;
   readonly clusterFlags: string;
-  coordinates(): boolean;
+  readonly data: LocalData;
   offer(): DiskReport | undefined;
-  /** Whether this node's partitions have no entries. */
-  isEmpty(): boolean;
 }

@@ -1,4 +1,5 @@
 /** Probes the dead members that partitions are waiting for. */
+import { counted } from "../../base/counted.ts";
 import { type Absence, allowsRestart, classifyProbe, type ProbeFinding } from "../decisions/partitions.ts";
 import { presenceNameOf } from "../health/crash-detector.ts";
 import { hasDisk } from "../partition-map/disks.ts";
@@ -40,16 +41,16 @@ export class MissingMembers {
       mapStore.map.members.every(allowsRestart) && !holders.some(hasDisk)
         ? `They restart empty after two minutes without a sign of those nodes, or now with ${command}`
         : `If those nodes are permanently lost, run ${command}`;
-    return `${partitions.length} partitions are unavailable, waiting for ${ids.slice(0, namesMax).join(", ")}${more}. ${remedy}`;
+    return `${counted(partitions.length, "partition is", "partitions are")} unavailable, waiting for ${ids.slice(0, namesMax).join(", ")}${more}. ${remedy}`;
   }
 
   /** Runs one round of probes, unless one is running. Returns whether it found a member missing. */
-  async probe(): Promise<boolean> {
+  async probe(isCoordinator: boolean): Promise<boolean> {
     if (this.#isProbing) return false;
-    const { config, coordinates, mapStore, membership, runtime } = this.#context;
+    const { config, mapStore, membership, runtime } = this.#context;
     // Without a surviving holder, every new member needs the evidence to decide on its readiness.
     const isTotalOutage = isWhollyUnavailable(mapStore.map) && config.role === "member";
-    const holders = isTotalOutage || coordinates() ? unavailableIn(mapStore.map).holders : [];
+    const holders = isTotalOutage || isCoordinator ? unavailableIn(mapStore.map).holders : [];
     const members = holders.filter((holder) => !hasDisk(holder));
     if (members.length + this.current.size === 0) return false;
     this.#isProbing = true;

@@ -20,8 +20,8 @@ export interface SuccessionOptions extends Context {
   readonly joinHistory?: JoinHistory | undefined;
   /** Called when a round of probes has found members missing. */
   missed(): void;
-  /** Hands all partitions over, and keeps this node from rejoining. */
-  drain(): Promise<void>;
+  /** Called when an operator has removed this node, which must then hand its partitions over and leave. */
+  removed(): void;
 }
 
 export class Succession {
@@ -36,7 +36,7 @@ export class Succession {
 
   constructor(options: SuccessionOptions) {
     this.#options = options;
-    this.#removedMembers = new RemovedMembers(options.bucket, () => void this.#leaveIfRemoved());
+    this.#removedMembers = new RemovedMembers(options.bucket, () => this.#leaveIfRemoved());
     this.candidacy = new Candidacy(options, this.#removedMembers, options.joinHistory);
     this.missing = new MissingMembers(options);
     this.loopback = new LoopbackCheck(options, this.candidacy);
@@ -45,6 +45,11 @@ export class Succession {
 
   get isRemoved(): boolean {
     return this.#removalNotice !== "";
+  }
+
+  /** Whether this node keeps its data when it is fenced, and may bring it back. */
+  get retainsData(): boolean {
+    return this.#options.data.isAttached && !this.isRemoved && !this.candidacy.hasYielded;
   }
 
   get warnings(): string[] {
@@ -60,9 +65,9 @@ export class Succession {
   }
 
   /** Must be called at every heartbeat. */
-  async beat(): Promise<void> {
+  async beat(isCoordinator: boolean): Promise<void> {
     void this.#yielding.check((claimants) => this.#yield(claimants));
-    if (await this.missing.probe()) this.#options.missed();
+    if (await this.missing.probe(isCoordinator)) this.#options.missed();
   }
 
   stop(): void {
@@ -80,13 +85,12 @@ export class Succession {
     this.#options.isolation.leave();
   }
 
-  async #leaveIfRemoved(): Promise<void> {
-    const { drain, log, membership } = this.#options;
+  #leaveIfRemoved(): void {
+    const { log, membership, removed } = this.#options;
     if (this.isRemoved || !this.#removedMembers.includes(membership.self)) return;
     this.#removalNotice = `${membership.self.id} was removed from the cluster with \`ringcache remove\`, and rejoins only if it is restarted`;
     log.error({ event: "removed" }, this.#removalNotice);
     this.candidacy.isStopped = true;
-    await drain();
-    await membership.isolate();
+    removed();
   }
 }

@@ -208,9 +208,9 @@ test("the unsealByTimer mutant unseals a partition while its map write is unansw
   await node.publish({ 0: { owner: "a", replicas: ["b"], incoming: "b" } });
   await until(() => node.bucket.writes === 1, "the map write was sent");
   await node.runtime.advance(301);
-  expect(node.ownership.isActive(0)).toBe(true);
+  expect(node.held.isActive(0)).toBe(true);
   await node.bucket.deliverLate();
-  await until(() => !node.ownership.holds(0), "the node sees the handover");
+  await until(() => !node.held.holds(0), "the node sees the handover");
 });
 
 test("the leaseFromAnswer mutant counts a peer lease from the reply", () => {

@@ -32,14 +32,14 @@ export const ring = {
   ownBeforeRelease: [
     {
       file: "ring/ownership/handovers.ts",
-      code: 'await hooks.run("onRelease", release, partitions)',
-      becomes: 'hooks.run("onRelease", release, partitions)',
+      code: 'await hooks.run("onRelease", onRelease, partitions)',
+      becomes: 'hooks.run("onRelease", onRelease, partitions)',
     },
   ],
   /** A member record that has expired is taken as proof of death. */
   expiryIsDeath: [
     {
-      file: "ring/ring-parts.ts",
+      file: "ring/resources.ts",
       code: "{ leaseMs, isRenewal: isRenewalOf }",
       becomes: "{ ...$&, ttlMs: leaseMs }",
     },

@@ -7,6 +7,7 @@ import { Partitions } from "../../../src/node/partition/partitions.ts";
 import type { ReplicaLink } from "../../../src/node/replication/replica-link.ts";
 import { Router } from "../../../src/node/routing/router.ts";
 import type { Ring } from "../../../src/ring/ring.ts";
+import { silentLog } from "../../../src/telemetry/log.ts";
 import { ManualRuntime } from "../manual-runtime.ts";
 import { a, b } from "../ring/owner.ts";
 import { testHost } from "../ring/owner-host.ts";
@@ -24,7 +25,7 @@ export class ServedPartition {
     const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
     this.owned = new OwnedPartition(testHost(a.id), 0, 1, data);
     this.#partitions.open(this.owned);
-    this.router = new Router(ring as Ring, runtime, this.#partitions);
+    this.router = new Router({ ring: ring as Ring, runtime, log: silentLog, partitions: this.#partitions });
   }
 
   /** Adds a replica whose confirmations the test controls. */

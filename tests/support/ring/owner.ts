@@ -5,6 +5,7 @@
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
 import type { PeerIdentity } from "../../../src/peers/messages.ts";
 import type { ChangeRequest } from "../../../src/ring/ownership/gathered-changes.ts";
+import { HeldPartitions } from "../../../src/ring/ownership/held-partitions.ts";
 import type { PartitionsHook } from "../../../src/ring/ownership/hooks.ts";
 import { Ownership } from "../../../src/ring/ownership/ownership.ts";
 import type { PartitionHost, Release } from "../../../src/ring/ownership/partition-host.ts";
@@ -130,14 +131,15 @@ export class Owner {
   readonly dead = new Set<string>();
   readonly unreachable = new Set<string>();
   waitMs = 0;
-  isLeased = true;
-  hasLeft = false;
+  readonly membership = { leaseHolds: true };
+  readonly departure = { state: "open" };
   /** Sends an owner's changes to the coordinator, as in a large cluster. */
   gather: (asked: ChangeRequest) => Promise<void> = () =>
     Promise.reject(new Error("there is no coordinator"));
   readonly bucket: FaultyBucket;
   readonly mapStore: MapStore;
   readonly planner: MapStore;
+  readonly held: HeldPartitions;
   readonly ownership: Ownership;
 
   /** Starts the harness as node `a`. */
@@ -162,26 +164,24 @@ export class Owner {
     const options = { partitions, runtime, log: silentLog };
     this.mapStore = new MapStore({ ...options, bucket, writer: "a" });
     this.planner = new MapStore({ ...options, bucket: planners, writer: "planner" });
-    this.ownership = new Ownership(
-      {
-        runtime,
-        log: silentLog,
-        mapStore: this.mapStore,
-        host: keeps ? this.host : undefined,
-        onOwn: () => this.own,
-        onRelease: () => this.release,
-        changed: () => {},
-        isDead: ({ incarnation }: PeerIdentity) => this.dead.has(incarnation),
-        isUnreachable: ({ incarnation }: PeerIdentity) => this.unreachable.has(incarnation),
-        isBroken: (partition, replica) => this.host.isBroken(partition, replica),
-        hasLeft: () => this.hasLeft,
-        isLeased: () => this.isLeased,
-        gather: (asked) => this.gather(asked),
-        waitMs: () => this.waitMs,
-      },
-      a,
-      partitions,
-    );
+    this.held = new HeldPartitions(partitions);
+    this.ownership = new Ownership({
+      self: a,
+      runtime,
+      log: silentLog,
+      mapStore: this.mapStore,
+      held: this.held,
+      host: keeps ? this.host : undefined,
+      onOwn: this.own,
+      onRelease: this.release,
+      changed: () => {},
+      crashDetector: { isDead: ({ incarnation }) => this.dead.has(incarnation) },
+      isolation: { shouldDrop: ({ incarnation }: PeerIdentity) => this.unreachable.has(incarnation) },
+      departure: this.departure,
+      membership: this.membership,
+      gather: (asked) => this.gather(asked),
+      takeoverDelay: { leftMs: () => this.waitMs },
+    });
     this.mapStore.subscribe((map) => this.ownership.reconcile(map));
   }
 

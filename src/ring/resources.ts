@@ -2,7 +2,7 @@
  * The resources that a ring needs: its buckets, the cluster settings, the open peer port and this node's member entry.
  */
 
-import { type About, thisRelease } from "../config/release.ts";
+import { type About, type NodeKind, thisRelease } from "../config/release.ts";
 import type { Bucket, BucketOptions } from "../coordination/coordination.ts";
 import { Peers } from "../peers/peers.ts";
 import { requireReachable } from "./advertise.ts";
@@ -16,7 +16,7 @@ import type { RingOptions } from "./ring-options.ts";
 import { orderedKinds, transientKinds } from "./rpc/calls.ts";
 import type { Startup } from "./startup.ts";
 
-export interface RingParts {
+export interface RingResources {
   readonly members: Bucket;
   readonly bucket: Bucket;
   readonly settings: Settings;
@@ -28,7 +28,11 @@ export interface RingParts {
  * Opens the buckets and the peer port. Throws PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED,
  * DEADLINE_EXCEEDED or CLOSED, and then leaves nothing open.
  */
-export async function openParts(options: RingOptions, startup: Startup): Promise<RingParts> {
+export async function openResources(
+  options: RingOptions,
+  kind: NodeKind,
+  startup: Startup,
+): Promise<RingResources> {
   const { config, coordination, runtime, transport, log } = options;
   const { platform: clusterName, partitions } = config;
   const open = (name: string, bucketOptions?: BucketOptions): Promise<Bucket> =>
@@ -50,7 +54,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const outsider = options.joinHistory?.outsider;
   const about: About = {
     ...(options.about ?? thisRelease),
-    kind: options.host === undefined ? "ring" : "cache",
+    kind,
     ...(disk !== undefined && { disk }),
     ...(config.machine && { machine: config.machine }),
     ...(config.membersLost === "wait" && { membersLost: "wait" }),

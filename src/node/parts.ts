@@ -1,0 +1,165 @@
+/** The parts of a cache node, from the bottom up. A part is constructed with those below it, and reports upwards by events. */
+
+import { RingcacheError } from "../base/errors.ts";
+import { keptAlive, type Runtime } from "../base/runtime.ts";
+import { Feature, supports } from "../config/features.ts";
+import { mediumBytesMax } from "../net/admission.ts";
+import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
+import { RecentMaps } from "../reports/cluster-view.ts";
+import type { Ring } from "../ring/ring.ts";
+import { PeerKind } from "../ring/rpc/calls.ts";
+import { keyOf } from "../storage/span.ts";
+import { warnUnlessLogged } from "../telemetry/default-log.ts";
+import { Namespaces } from "../telemetry/metrics/namespaces.ts";
+import { OperationCounters } from "../telemetry/metrics/operations.ts";
+import { CertificateWatch } from "./measurements/certificate-watch.ts";
+import type { CountedParts } from "./measurements/snapshot.ts";
+import { NearReader } from "./near/near-reader.ts";
+import { Readers, type ReadersOptions } from "./near/readers.ts";
+import type { CacheNodeOptions } from "./node-options.ts";
+import { CacheHost } from "./ownership/cache-host.ts";
+import { Partitions } from "./partition/partitions.ts";
+import { LeaseGrantor } from "./replica-reads/lease-grantor.ts";
+import { ReplicaReader } from "./replica-reads/replica-reader.ts";
+import { serveLegacyBatches } from "./routing/legacy-batches.ts";
+import { serveOperations } from "./routing/responders.ts";
+import { Router } from "./routing/router.ts";
+import { OperationTraces } from "./routing/traces.ts";
+import { Watches } from "./watches/watches.ts";
+
+const lostMessage =
+  "Some partitions have restarted empty, because no disk had their latest state. " +
+  'Run processes that have no `data` with `role: "client"`.';
+
+export interface NodeParts extends CountedParts {
+  readonly ring: Ring;
+  readonly watches: Watches;
+  readonly maps: RecentMaps;
+}
+
+/** `base`: the parts that exist first: the ring needs the disk, and the disk needs the stores. */
+export function createParts(
+  options: CacheNodeOptions,
+  base: Pick<NodeParts, "ring" | "stores" | "persistence">,
+): NodeParts {
+  const { config, runtime, log, spans, spareBytes, isThread = false } = options;
+  const { ring, stores, persistence } = base;
+  const sizeBytesMax = buffersBytesOf(config.maxBuffersBytes, stores.memory.limitBytes);
+  const { budget = new BufferBudget({ sizeBytesMax, runtime, log }) } = options;
+  const counters = options.counts === false ? undefined : new OperationCounters(runtime);
+  const traces = spans && new OperationTraces(spans, config.node, config.platform);
+  const isEventual = options.near === "eventual";
+  const near = options.near && new NearReader({ ring, runtime, isEventual, isThread });
+  const partitions = new Partitions(runtime, config.partitions, near);
+  const context = { ring, runtime, log, partitions, stores, saver: persistence };
+  const readers = new Readers({ ...context, local: near, usage: usageOf(partitions, ring) });
+  const watches = new Watches(ring, runtime, partitions, budget);
+  const buffersBytes = budget.sizeBytesMax;
+  const saved = persistence?.replicas;
+  const host = new CacheHost({ ...context, readers, watches, saved, buffersBytes, spareBytes });
+  const replicas = new ReplicaReader({ ...context, replicas: host.replicas, near, isThrifty: isThread });
+  const router = new Router({ ...context, counters, traces, buffersBytes, replicas, windows: host.windows });
+  serveOperations(router);
+  serveLegacyBatches(router);
+  new LeaseGrantor(ring, runtime, partitions);
+  const maps = new RecentMaps(ring);
+  const certificates = certificateWatchOf(options);
+  const { fileWarnings = () => [], namespaces = new Namespaces() } = options;
+  const reported = { budget, counters, namespaces, maps, certificates, fileWarnings };
+  const parts = { ...base, ...reported, near, partitions, readers, watches, host, router };
+  connect(parts, options);
+  limitBuffers(parts);
+  return parts;
+}
+
+/** Stops every part immediately. */
+export async function closeParts(parts: NodeParts, runtime: Runtime): Promise<void> {
+  parts.near?.close();
+  parts.watches.close();
+  // Nothing is persisted after this tick, so replies must stop in this tick too. The data leaves memory only
+  // afterwards: a checkpoint that missed a replica would drop it from the disk.
+  const saved = parts.persistence?.close();
+  parts.router.close();
+  parts.partitions.removeAll(new RingcacheError("CLOSED", "the node was closed", { outcome: "unknown" }));
+  parts.host.close();
+  parts.readers.close();
+  await parts.ring.stop();
+  if (saved !== undefined) await keptAlive(runtime, saved);
+  parts.partitions.close();
+}
+
+function connect(parts: NodeParts, { log, runtime }: CacheNodeOptions): void {
+  const { host, near, partitions, persistence, readers, ring, router } = parts;
+  near?.on("used", partitions.markUsed);
+  host.on("wake", (partition) => router.room.wake(partition));
+  host.on("completed", (sequence, answer) => router.unanswered.completed(sequence, answer));
+  ring.on("map", (map) => {
+    host.mapChanged();
+    persistence?.saveMap(map);
+  });
+  ring.on("clients", () => partitions.reviewLoads(ring.departed()));
+  ring.on("fenced", () => {
+    host.fenced();
+    readers.reset();
+    near?.reset();
+  });
+  ring.on("lost", (lost) =>
+    partitions.lost(lost.filter((one) => ring.nodeForPartition(one) === ring.nodeId)),
+  );
+  if (persistence === undefined) return;
+  ring.once("lost", () => warnUnlessLogged(log, lostMessage, "RINGCACHE_DATA"));
+  // Writes that may depend on the failed disk wait until the cluster knows that this node is diskless.
+  const abandonDisk = (): void => void ring.withoutDisk().then(() => persistence.abandonDisk());
+  if (persistence.isOn) persistence.on("failed", abandonDisk);
+  else runtime.soon(abandonDisk);
+}
+
+function certificateWatchOf(options: CacheNodeOptions): CertificateWatch {
+  const { config, transport, coordination, runtime, log } = options;
+  return new CertificateWatch({
+    node: config.node,
+    runtime,
+    log,
+    certificates: () => [...(transport.certificates?.() ?? []), ...(coordination.certificates?.() ?? [])],
+  });
+}
+
+function usageOf(partitions: Partitions, ring: Ring): ReadersOptions["usage"] {
+  return {
+    cached: (hash) => partitions.remoteReads.cached(hash),
+    used: partitions.markUsed,
+    hintOf(key) {
+      const partition = ring.partitionFor(key);
+      return { partition, hash: partitions.find(partition)?.data.store.hash(keyOf(key)) ?? 0 };
+    },
+  };
+}
+
+function limitBuffers({ budget, ring, router, stores, watches }: NodeParts): void {
+  const { room, extension } = router;
+  const isEnabled = (): boolean => supports(ring.featureLevel, Feature.flowControl);
+  const transitBytes = (): number => {
+    const { queuedBytes, receivingBytes } = ring.peers.stats();
+    return queuedBytes + receivingBytes;
+  };
+  budget.includeTransit(() => (isEnabled() ? transitBytes() : 0));
+  budget.include({
+    get heldBytes() {
+      return isEnabled() ? 0 : transitBytes();
+    },
+  });
+  budget.include({
+    get heldBytes() {
+      return room.sizeBytes + stores.answers.sizeBytes + stores.undo.sizeBytes + watches.feeds.heldBytes;
+    },
+  });
+  ring.peers.controlFlow({
+    isEnabled,
+    requestKinds: [PeerKind.command],
+    replyKinds: [PeerKind.command, PeerKind.operations],
+    requests: budget.peers,
+    replies: budget.clients,
+    isBlocked: () => room.sizeBytes > mediumBytesMax,
+    delayed: () => extension.renewForMemory(),
+  });
+}
