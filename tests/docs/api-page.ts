@@ -51,7 +51,7 @@ function* membersOf(body: string): Generator<Member> {
 }
 
 function itemOf({ declaration, text }: Member): string {
-  return `- ${code(declaration)}${text === "" ? "" : `: ${text}`}`;
+  return `- ${code(declaration.replace(/(?<=^|[{;] )readonly /g, ""))}${text === "" ? "" : `: ${text}`}`;
 }
 
 /** Lists the public members. Deprecated ones follow by name, and internal ones are omitted. */
@@ -104,7 +104,9 @@ export function declarationOf(name: string, source: string): Member & { readonly
   };
 }
 
-export function chapterOf({ name, declaration, text, members }: ReturnType<typeof declarationOf>): string[] {
+type Declaration = ReturnType<typeof declarationOf>;
+
+export function chapterOf({ name, declaration, text, members }: Declaration): string[] {
   const advice = adviceOf(text);
   if (advice !== undefined) return [`## ${name}`, "", `**Deprecated.** ${advice}`, ""];
   return [
@@ -146,10 +148,7 @@ function optionItemOf({ name, declaration, text }: Member): string {
   });
 }
 
-function optionsChapter(read: (module: string) => string): string[] {
-  const members = Object.entries(optionSources).flatMap(
-    ([name, module]) => declarationOf(name, read(module)).members,
-  );
+function optionsChapter(members: readonly Member[]): string[] {
   const groups = Object.entries(optionGroups).flatMap(([heading, names]) => [
     `### ${heading}`,
     "",
@@ -158,6 +157,29 @@ function optionsChapter(read: (module: string) => string): string[] {
   ]);
   const introduction = "All options of `sharedCache`. Only `coordination` is required.";
   return ["## SharedCacheOptions", "", "`interface SharedCacheOptions<V>`", "", introduction, "", ...groups];
+}
+
+/** The chapter of an interface whose options `SharedCacheOptions` has too. It describes only those that differ there. */
+function partialOptionsChapter(options: Declaration, shared: readonly Member[]): string[] {
+  const same = options.members.filter(
+    ({ name, text }) =>
+      adviceOf(text) === undefined && shared.find((one) => one.name === name)?.text === text,
+  );
+  return [
+    ...chapterOf({ ...options, members: options.members.filter((member) => !same.includes(member)) }),
+    `As in [SharedCacheOptions](#sharedcacheoptions): ${same.map(({ name }) => code(name)).join(", ")}.`,
+    "",
+  ];
+}
+
+/** The chapter of an HTTP response. It describes only the fields that the library adds. */
+function reportChapter(report: Declaration): string[] {
+  const text = `${report.text} The [HTTP reference](http.md#stats-and-status) describes its fields.`;
+  return chapterOf({
+    ...report,
+    text,
+    members: report.members.filter(({ name }) => name === "query_caches"),
+  });
 }
 
 /** These open the page; the other declarations follow alphabetically. */
@@ -190,9 +212,16 @@ export function apiPage(root: string): string {
   });
   const rank = ({ name, text }: Member): number =>
     leading.includes(name) ? leading.indexOf(name) : leading.length + (adviceOf(text) ? 1 : 0);
+  const options = Object.entries(optionSources).flatMap(
+    ([name, module]) => declarationOf(name, read(module)).members,
+  );
   const chapters = declarations
     .sort((a, b) => rank(a) - rank(b) || a.name.localeCompare(b.name, "en"))
-    .flatMap((one) => (one.name === "SharedCacheOptions" ? optionsChapter(read) : chapterOf(one)));
+    .flatMap((one) => {
+      if (one.name === "SharedCacheOptions") return optionsChapter(options);
+      if (one.name in optionSources) return partialOptionsChapter(one, options);
+      return /^Stat(s|us)Report$/.test(one.name) ? reportChapter(one) : chapterOf(one);
+    });
   return [
     "# API reference",
     "",
@@ -200,9 +229,9 @@ export function apiPage(root: string): string {
     "alphabetical order. The [guides](../guides/caching.md) have examples, and [Library behaviour](library.md) the exact rules.",
     "The other entry points are in the [adapter API](adapter-api.md) and [the ring](ring.md).",
     "",
-    "Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",
+    "Fields are read-only. Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",
     "",
-    "This page is generated from the type declarations by `npm run build && npx vitest run tests/docs/reference-pages.test.ts -u`.",
+    "<!-- Generated from the type declarations -->",
     "",
     ...chapters,
   ].join("\n");

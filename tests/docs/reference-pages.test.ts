@@ -14,8 +14,7 @@ import { metricTable } from "../../src/telemetry/metrics/table.ts";
 import { adapterChapters, entryPoints } from "./adapter-api-page.ts";
 import { apiPage } from "./api-page.ts";
 
-const generatedFrom = (source: string): string =>
-  `This page is generated from \`${source}\` by \`npx vitest run tests/docs/reference-pages.test.ts -u\`.`;
+const generatedFrom = (source: string): string => `<!-- Generated from ${source} -->`;
 
 /** The heading of each command group, in the page's order. */
 const commandGroups: Readonly<Record<string, string>> = {
@@ -87,10 +86,23 @@ test("docs/reference/errors.md is the table of errors", async () => {
   await expect(page).toMatchFileSnapshot("../../docs/reference/errors.md");
 });
 
+/** The page describes these fields once. An event's row repeats a field's description only if it differs. */
+const commonLogFields: Readonly<Record<string, string>> = {
+  err: "the error with its stack",
+  error: "error message",
+  epoch: "partition map epoch",
+  location: "the store's URL without credentials, or its folder",
+  member: "node id",
+  partition: "partition number",
+};
+
 test("docs/reference/logs.md is the table of log events", async () => {
   const rows = Object.entries(logEvents).map(([event, entry]) => {
     const { level, fields, meaning }: LogEventEntry = entry;
-    const described = Object.entries(fields).map(([name, what]) => `\`${name.replace("?", "")}\`: ${what}`);
+    const described = Object.entries(fields).map(([field, what]) => {
+      const name = field.replace("?", "");
+      return commonLogFields[name] === what ? `\`${name}\`` : `\`${name}\`: ${what}`;
+    });
     return `| \`${event}\` | ${level} | ${described.join("; ")} | ${meaning} |`.replaceAll("|  |", "| |");
   });
   const page = [
@@ -105,7 +117,7 @@ test("docs/reference/logs.md is the table of log events", async () => {
     "",
     "Every line has `level`, `time` (UTC, with milliseconds), `event` and `msg`. All but process-wide events also have `node`.",
     "Event names and fields are stable, although more may be added. The text in `msg` may change. Logs never contain keys,",
-    "values or passwords. A field named `error` holds a message; `err` holds `type`, `message` and `stack`.",
+    "values or passwords.",
     "",
     "Logging never blocks a node. If output cannot be written (a full disk, a stalled reader), up to 256 KiB is buffered.",
     "Further lines are dropped and counted in `ringcache_log_dropped_total`, and `log-dropped` is logged when output resumes.",
@@ -126,6 +138,10 @@ test("docs/reference/logs.md is the table of log events", async () => {
     "`drain-incomplete`, `isolated`, `fenced`, `nats-closed`, `defect` and `defect-survived`. An occasional `…-retry` or",
     "`…-unanswered` event is harmless; investigate if they repeat.",
     "",
+    "Unless a row says otherwise, `error` is an error's message, and `err` has its `type`, `message` and `stack`. `member` is a",
+    "node's ID, `partition` a partition's number, and `epoch` the version of the partition map. `location` is the store's folder,",
+    "or its URL without credentials.",
+    "",
     generatedFrom("src/telemetry/log-events.ts"),
     "",
     "| event | level | fields | meaning |",
@@ -135,6 +151,13 @@ test("docs/reference/logs.md is the table of log events", async () => {
   ].join("\n");
   await expect(page).toMatchFileSnapshot("../../docs/reference/logs.md");
 });
+
+/** Many options apply to all of these, so the page names them once. */
+const clusterCommands = options.url.commands.filter((command) => command !== "drain");
+
+function commandList(commands: readonly string[]): string {
+  return commands.map((command) => `\`${command}\``).join(" ");
+}
 
 /** One row of the options page. */
 function optionRow(name: string, option: Option<unknown>): string {
@@ -148,10 +171,13 @@ function optionRow(name: string, option: Option<unknown>): string {
     `\`--${name}\``,
     description,
     presets,
-    kind.bound,
+    // The table above the options shows the format.
+    kind.bound.replace(/^a duration with a unit, such as .*?, from /, "a duration from "),
     kind.unit,
     env === undefined ? "" : `\`${env}\``,
-    commands.map((command) => `\`${command}\``).join(" "),
+    clusterCommands.every((command) => commands.includes(command))
+      ? `${commandList(commands.filter((command) => !clusterCommands.includes(command)))} and the cluster commands`
+      : commandList(commands),
   ];
   return `| ${cells.map((cell) => cell.replaceAll("|", "\\|")).join(" | ")} |`.replaceAll("|  |", "| |");
 }
@@ -193,6 +219,8 @@ test("docs/reference/options.md is the table of options", async () => {
     "",
     "**Exit codes** are 2 for a usage error and 1 if the command fails, for example because a port is in use or the store is",
     "unreachable. The reason is printed on stderr.",
+    "",
+    `In the last column, the *cluster commands* are ${commandList(clusterCommands).replaceAll(" ", ", ")}.`,
     "",
     generatedFrom("src/cli/args/options.ts"),
     "",
@@ -291,7 +319,7 @@ test("docs/reference/adapter-api.md matches the type declarations of every adapt
     "# Adapter API",
     "",
     "These are the functions and options of each adapter. A store also has the methods that its framework defines.",
-    "[Adapter behaviour](adapters.md) and [Query cache](query-cache.md) have the exact rules.",
+    "[Adapter behaviour](adapters.md) and [Query cache](query-cache.md) have the exact rules. Fields are read-only.",
     "",
     generatedFrom("src/adapters/"),
     "",
