@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { withDeprecations } from "../../scripts/bundle/public-api.mjs";
 import { bounds } from "../../src/config/bounds.ts";
 import { defaultNodeConfig, evictionPolicies } from "../../src/config/config.ts";
+import { methodExamples } from "./method-examples.ts";
 import { optionGroups } from "./option-groups.ts";
 
 const comment = String.raw`(?:/\*\*((?:(?!\*/)[\s\S])*)\*/\n *)?`;
@@ -45,7 +46,7 @@ function* membersOf(body: string): Generator<Member> {
   const pattern = new RegExp(String.raw`^ {4}${comment}(\S.*(?:\n {5,}.*|\n {4}\}.*)*)`, "gm");
   for (const [, commented, declaration] of body.matchAll(pattern)) {
     if (/^(#|(private )?constructor\b)/.test(declaration!)) continue;
-    const name = /^(?:(?:readonly|static|get) )*(\w*)/.exec(declaration!)![1]!;
+    const name = /^(?:(?:readonly|static|get) )*([\w.[\]]*)/.exec(declaration!)![1]!;
     yield { name, declaration: onOneLine(declaration!), text: textOf(commented) };
   }
 }
@@ -76,6 +77,7 @@ const summaries: Readonly<Record<string, string>> = {
 
 /** Reference material that is too long for a doc comment. */
 const details: Readonly<Record<string, string>> = {
+  Lease: "It is unrelated to [a node's lease](../start/concepts.md#leases).",
   createCache: `See [when to use it](library.md#when-to-use-createcache). It has the methods and [lenient arguments](library.md#lenient-arguments) of \`sharedCache\`, with these differences:
 
 - Each call starts a node, and an open cache keeps the process alive.
@@ -182,6 +184,37 @@ function reportChapter(report: Declaration): string[] {
   });
 }
 
+/** Whether an overload adds nothing for a reader: it only guides type inference, or another has the same and more parameters. */
+function isRedundant({ declaration }: Member, overloads: readonly Member[]): boolean {
+  const start = `${declaration.slice(0, declaration.lastIndexOf("):"))}, `;
+  return declaration.includes("<_T") || overloads.some((other) => other.declaration.startsWith(start));
+}
+
+function methodSection(name: string, overloads: readonly Member[]): string[] {
+  const signatures = overloads.filter((one) => !isRedundant(one, overloads));
+  return [
+    `### cache${name.startsWith("[") ? "" : "."}${name}`,
+    ...signatures.map(({ declaration }) => code(declaration)),
+    overloads[0]!.text,
+    `\`\`\`js${methodExamples[name]}\n\`\`\``,
+  ].flatMap((paragraph) => (paragraph === "" ? [] : [paragraph, ""]));
+}
+
+/** Gives each method with an example its own section. */
+function cacheChapter(cache: Declaration): string[] {
+  const text =
+    "Each example starts with an empty `cache`, and a comment shows the value of its line. `Redis` is the class of ioredis.";
+  return [
+    ...chapterOf({ ...cache, text, members: cache.members.filter(({ name }) => !(name in methodExamples)) }),
+    ...Object.keys(methodExamples).flatMap((name) =>
+      methodSection(
+        name,
+        cache.members.filter((member) => member.name === name),
+      ),
+    ),
+  ];
+}
+
 /** These open the page; the other declarations follow alphabetically. */
 const leading = [
   "sharedCache",
@@ -219,6 +252,7 @@ export function apiPage(root: string): string {
     .sort((a, b) => rank(a) - rank(b) || a.name.localeCompare(b.name, "en"))
     .flatMap((one) => {
       if (one.name === "SharedCacheOptions") return optionsChapter(options);
+      if (one.name === "Cache") return cacheChapter(one);
       if (one.name in optionSources) return partialOptionsChapter(one, options);
       return /^Stat(s|us)Report$/.test(one.name) ? reportChapter(one) : chapterOf(one);
     });
@@ -226,7 +260,7 @@ export function apiPage(root: string): string {
     "# API reference",
     "",
     "Import these declarations from `ringcache`. `sharedCache`, `Cache` and their main options come first; the rest is in",
-    "alphabetical order. The [guides](../guides/caching.md) have examples, and [Library behaviour](library.md) the exact rules.",
+    "alphabetical order. [Library behaviour](library.md) has the exact rules.",
     "The other entry points are in the [adapter API](adapter-api.md) and [the ring](ring.md).",
     "",
     "Fields are read-only. Deprecated exports come last, and internal members are omitted. Both still work, but editors strike them through.",

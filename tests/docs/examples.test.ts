@@ -3,11 +3,13 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { transformSync } from "esbuild";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { files, menu } from "../../site/pages.ts";
 import { freePort } from "../support/free-port.ts";
 import { Cluster, Program, settled } from "../support/processes/node-process.ts";
 import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
+import { methodExamples } from "./method-examples.ts";
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 // Inside the package, so that importing `ringcache` resolves to the build.
@@ -62,6 +64,20 @@ test.each(["NATS", "a folder"])(
     expect(runBlocks(standalone)).toMatch(/^5 from /m);
   },
 );
+
+test.each(Object.entries(methodExamples))("the example of %s has the results that it shows", (name, text) => {
+  const result = /^ *(.*); \/\/ (.*)$/gm;
+  const script = join(folder, `method-${name.replace(/\W/g, "")}.mjs`);
+  const options = { coordination: `${script}.store`, redis: name === "redisUrl" };
+  const program = `import { deepStrictEqual } from "node:assert";
+    import { sharedCache } from "ringcache";
+    ${text.includes("new Redis") ? 'import { Redis } from "ioredis";' : ""}
+    const cache = sharedCache(${JSON.stringify(options)});
+    ${text.replace(result, 'deepStrictEqual($1, $2); console.log("equal");')}`;
+  // Older versions of Node.js lack `await using`.
+  writeFileSync(script, transformSync(program, { target: "node20" }).code);
+  expect(run(script)).toEqual({ status: 0, output: "equal\n".repeat(text.split("//").length - 1) });
+});
 
 const firstExample = /^```[jt]s\n(.*?)^```$/ms.exec(readFileSync(join(root, "README.md"), "utf8"))![1]!;
 

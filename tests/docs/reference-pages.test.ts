@@ -13,6 +13,7 @@ import { queryMetrics } from "../../src/telemetry/metrics/query-metrics.ts";
 import { metricTable } from "../../src/telemetry/metrics/table.ts";
 import { adapterChapters, entryPoints } from "./adapter-api-page.ts";
 import { apiPage } from "./api-page.ts";
+import { methodExamples } from "./method-examples.ts";
 
 const generatedFrom = (source: string): string => `<!-- Generated from ${source} -->`;
 
@@ -297,6 +298,17 @@ test("the API reference describes every option that sharedCache accepts, the com
   expect(common).toMatch(/^Common options/);
   expect(namesIn(common)).toEqual(expect.arrayContaining(["coordination", "redis", "platform", "backups"]));
   expect(chapter).toMatch(/`heartbeatMs\?: number`.* from 10 to 60000\. Default: `1000`/);
+});
+
+test("every public method of Cache has a section in the API reference, with an example that calls it", () => {
+  const listed = /^Cache: (.*)/m.exec(textOf("tests/package/public-api.txt"))![1]!.split(" ");
+  const methods = listed.filter((name) => name !== "node");
+  expect(Object.keys(methodExamples).sort()).toEqual([...methods, "[Symbol.asyncDispose]"].sort());
+  const sections = apiPage(root).split(/^#+ /m);
+  for (const name of methods) {
+    const section = sections.find((text) => text.startsWith(`cache.${name}\n`));
+    expect(section).toMatch(new RegExp(`^\`${name}[<(].*^\`\`\`js$.*cache\\.${name}\\(`, "ms"));
+  }
 });
 
 test("the API reference omits internal members, and gives the replacement for deprecated names", () => {
