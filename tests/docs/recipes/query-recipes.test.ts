@@ -68,7 +68,7 @@ async function shell(cwd: string, script: string): Promise<string> {
   return (await promisify(execFile)("sh", ["-ec", script], { cwd, env })).stdout;
 }
 
-/** Results are cached, a hit equals a miss, and both processes see their own writes and those of others. */
+/** Results are cached, a hit equals a miss, both processes see their own writes and those of others, and a failed `sync()` fails no write. */
 async function expectToFollowDatabase(project: string): Promise<void> {
   await postgres.sql("INSERT INTO products VALUES (1, 7, 'Kettle', now())");
   const [one, other] = await twoProcessesIn(project, [`DATABASE_URL=${postgres.url}`]);
@@ -93,10 +93,21 @@ async function expectToFollowDatabase(project: string): Promise<void> {
     await expect.poll(() => app.evaluate("queries.status()")).toMatchObject({ warnings: [] });
   }
 
+  // The triggers can still write the log, but sync() can't read it.
+  await postgres.sql("REVOKE SELECT ON ringcache.ringcache_changes FROM app");
+  expect(await one.evaluate("queries.sync().catch(({ code }) => code)")).toBe("DATABASE_REFUSED");
+  expect(await one.evaluate("rename(1, 'Jug').catch(String)")).toBeUndefined();
+  expect(await postgres.sql("SELECT name FROM products")).toEqual([{ name: "Jug" }]);
+  await expect.poll(() => one.program.stderr).toContain("code: 'DATABASE_REFUSED'");
+  for (const app of [one, other])
+    await expect.poll(() => app.evaluate("productsIn(8)")).toMatchObject([{ name: "Jug" }]);
+  await postgres.sql("GRANT SELECT ON ringcache.ringcache_changes TO app");
+
   // A pool without an error listener ends the process when it loses an idle connection.
   await one.evaluate("rename(1, 'Cup')");
   await postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'");
   await expect.poll(() => one.evaluate("rename(1, 'Mug').catch(String)")).toBeUndefined();
+  await expect.poll(() => one.evaluate("queries.sync().catch(String)")).toBeUndefined();
 }
 
 const flagInReadme = /```sh\n(.*?)```/s.exec(sectionOf("../README.md", "Automatic queries"))![1]!;
