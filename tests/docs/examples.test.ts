@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { files, menu } from "../../site/pages.ts";
 import { freePort } from "../support/free-port.ts";
 import { Cluster, Program, settled } from "../support/processes/node-process.ts";
+import { recipe } from "../support/recipes.ts";
 import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
 import { methodExamples } from "./method-examples.ts";
 
@@ -30,7 +31,9 @@ const blocks = pages.flatMap((page) => {
 });
 
 const needsServers = ({ text }: Block): boolean => text.includes('role: "client"');
-const standalone = blocks.filter((block) => !needsServers(block));
+/** A server with decorators, which `recipes/nestjs.test.ts` compiles and runs. */
+const isNestApplication = ({ text }: Block): boolean => text === recipe("NestJS");
+const standalone = blocks.filter((block) => !needsServers(block) && !isNestApplication(block));
 
 let nats: NatsServer;
 beforeAll(async () => {

@@ -3,6 +3,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { menu, root, textOf } from "../../site/pages.ts";
+import { installBlock } from "../support/recipes.ts";
 
 test("the README has at most 8 KB", () => {
   expect(Buffer.byteLength(textOf("README.md"))).toBeLessThanOrEqual(8_000);
@@ -10,7 +11,24 @@ test("the README has at most 8 KB", () => {
 
 test.each(menu.Guides!)("%s has at most 10 KB, and begins with an example", (file) => {
   expect(Buffer.byteLength(textOf(file))).toBeLessThanOrEqual(10_000);
-  expect(textOf(file).slice(0, 400)).toContain("\n```");
+  expect(textOf(file).replace(installBlock, "").slice(0, 400)).toContain("\n```");
+});
+
+test.each([
+  ["express-and-fastify", "express fastify"],
+  ["nestjs", "@nestjs/cache-manager cache-manager keyv"],
+  ["nextjs", ""],
+  ["nuxt", ""],
+  ["fetch", "undici"],
+  ["sessions", "express-session @fastify/cookie @fastify/session"],
+  ["rate-limits", "express-rate-limit @fastify/rate-limit"],
+  ["redis-clients", "ioredis"],
+  ["queries", "pg"],
+  ["query-results", "pg"],
+])("the guide %s begins by installing the README's package and its own", (guide, packages) => {
+  const ringcache = /^npm install (\S+)$/m.exec(textOf("README.md"))![1];
+  const words = installBlock.exec(textOf(`docs/guides/${guide}.md`))?.[0].split(/\s+/);
+  expect(words).toEqual(expect.arrayContaining(`${ringcache} ${packages}`.trim().split(" ")));
 });
 
 test("the troubleshooting page has a heading for each warning code, and for no other", () => {

@@ -26,9 +26,13 @@ export function blocksOf(page: string): Recipe[] {
 /** These guides have commands and fragments, rather than whole programs. */
 const procedures = /(deploying|hosting|servers|migrating)\.md$/;
 
+/** The commands with which a guide begins. They aren't a recipe. */
+export const installBlock = /(?<=^# .*\n\n)```sh\n(npm install .*\n)+```\n\n/;
+
 export const recipes: readonly Recipe[] = menu
   .Guides!.filter((file) => !procedures.test(file))
   .map(textOf)
+  .map((page) => page.replace(installBlock, ""))
   .flatMap(blocksOf);
 
 /** Call it with literals: `tests/docs/recipes/recipe-coverage.test.ts` searches for them. */

@@ -1,25 +1,15 @@
 /**
  * The operations that a repeated use of each recipe passes to its node. A call without one sends no message.
- * `tests/library/rate-limits.test.ts` counts those of the rate limits, and `redis-libraries.test.ts` those of Redis libraries.
+ * `tests/library/rate-limits.test.ts` counts those of the rate limits, `redis-libraries.test.ts` those of Redis libraries,
+ * and `nestjs.test.ts` those of NestJS.
  */
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { recipe } from "../../support/recipes.ts";
-import { type RecipeProcess, twoProcesses } from "./recipe-process.ts";
-
-const uses = 10;
-
-/** The first uses fill the near cache, and its lease can lapse on a busy machine, so this waits for a clean series. */
-async function expectCost(app: RecipeProcess, use: string | (() => Promise<unknown>), operations: number) {
-  const perUse = async (): Promise<number> => {
-    const before = await app.operations();
-    for (let i = 0; i < uses; i++) await (typeof use === "string" ? app.evaluate(use) : use());
-    return ((await app.operations()) - before) / uses;
-  };
-  await expect.poll(perUse, { message: String(use) }).toBe(operations);
-}
+import { expectCost } from "./expectations.ts";
+import { twoProcesses } from "./recipe-process.ts";
 
 test("cached queries send nothing, even while another process invalidates other tags", async () => {
   const [app, other] = await twoProcesses(recipe("Namespaces and tags"));
@@ -59,7 +49,6 @@ test.each([
   ["feature flags", recipe("Changing a value"), 'flags.get("shop")', 0],
   ["a lock", recipe("Locks"), '(await cache.lock("job", { ttl: "30s" })).release()', 2],
   ["cache-manager", recipe("cache-manager"), 'manager.wrap("price", async () => 12)', 0],
-  ["NestJS", recipe("NestJS"), 'app.get(Cache).wrap("price", async () => 12)', 0],
   ["unstorage", recipe("unstorage"), 'storage.getItem("greeting")', 0],
 ])("the recipe for %s sends no more than it must", async (_, text, use, operations) => {
   const [app] = await twoProcesses(text);

@@ -8,6 +8,7 @@ test("every code block of the recipes is used by an application test", () => {
     "docs/recipes/redis-libraries",
     "library/lifecycle/deployments",
     "docs/recipes/file-watchers",
+    "docs/recipes/nestjs",
     "docs/recipes/query-recipes",
     "docs/recipes/test-runners",
     "docs/recipes/third-party-recipes",

@@ -5,22 +5,13 @@ import { type AddressInfo, connect } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
 import { freePort } from "../../support/free-port.ts";
 import { recipe } from "../../support/recipes.ts";
+import { expectTtl } from "./expectations.ts";
 import { projectOf, RecipeProcess, twoProcesses } from "./recipe-process.ts";
 
 async function send(method: string, url: string, cookie = "") {
   const response = await fetch(url, { method, headers: { cookie } });
   const { status, headers } = response;
   return { status, headers, body: await response.text(), cookie: headers.getSetCookie()[0]?.split(";")[0] };
-}
-
-/** Checks the TTL that `write` gives the key. The bounds widen with the time that the calls take. */
-async function expectTtl(app: RecipeProcess, write: string, key: string, minMs: number, maxMs = minMs) {
-  const beforeMs = Date.now();
-  await app.evaluate(write);
-  const { expiresAt } = await app.evaluate<{ expiresAt: number }>(`cache.entry("${key}")`);
-  const elapsedMs = Date.now() - beforeMs;
-  expect(expiresAt - beforeMs).toBeGreaterThan(minMs - elapsedMs - 1_000);
-  expect(expiresAt - beforeMs).toBeLessThan(maxMs + 2 * elapsedMs + 1_000);
 }
 
 test("the first recipe loads a value and removes it", async () => {
@@ -239,16 +230,13 @@ test("the test recipe expires its entry without waiting", async () => {
   expect(await new RecipeProcess(projectOf(recipe("Testing expiry"))).output()).toBe("undefined\n");
 });
 
-test.each([
-  ["cache-manager", recipe("cache-manager"), "manager"],
-  ["NestJS", recipe("NestJS"), "app.get(Cache)"],
-])("the %s recipe shares values and removals", async (_, text, manager) => {
-  const [one, other] = await twoProcesses(text);
+test("the cache-manager recipe shares values and removals", async () => {
+  const [one, other] = await twoProcesses(recipe("cache-manager"));
   expect(await one.output()).toMatch(/12\n$/);
-  await expectTtl(one, `${manager}.wrap("tax", () => 1)`, "keyv:shop:tax", 60_000);
-  expect(await other.evaluate(`${manager}.wrap("tax", () => 2)`)).toBe(1);
-  await one.evaluate(`${manager}.del("tax")`);
-  expect(await other.evaluate(`${manager}.wrap("tax", () => 3)`)).toBe(3);
+  await expectTtl(one, 'manager.wrap("tax", () => 1)', "keyv:shop:tax", 60_000);
+  expect(await other.evaluate('manager.wrap("tax", () => 2)')).toBe(1);
+  await one.evaluate('manager.del("tax")');
+  expect(await other.evaluate('manager.wrap("tax", () => 3)')).toBe(3);
 });
 
 test("the unstorage recipe shares items under its base, with its default TTL", async () => {
