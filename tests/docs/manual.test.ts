@@ -2,7 +2,7 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { menu, root, textOf } from "../../site/pages.ts";
+import { files, menu, root, textOf } from "../../site/pages.ts";
 import { installBlock } from "../support/recipes.ts";
 
 test("the README has at most 8 KB", () => {
@@ -29,6 +29,14 @@ test.each([
   const ringcache = /^npm install (\S+)$/m.exec(textOf("README.md"))![1];
   const words = installBlock.exec(textOf(`docs/guides/${guide}.md`))?.[0].split(/\s+/);
   expect(words).toEqual(expect.arrayContaining(`${ringcache} ${packages}`.trim().split(" ")));
+});
+
+test("every command in the manual that starts a server says start, and names its coordination store", () => {
+  const starts = files
+    .filter((file) => file !== "CHANGELOG.md" && !menu.Contributing!.includes(file))
+    .flatMap((file) => textOf(file).match(/(?<=^ *|npx |`)ringcache (start )?-(?!-help)[^`\n]*/gm) ?? []);
+  expect(starts.length).toBeGreaterThan(10);
+  expect(starts.filter((line) => !/^ringcache start .*--coordination /.test(line))).toEqual([]);
 });
 
 test("the troubleshooting page has a heading for each warning code, and for no other", () => {

@@ -37,17 +37,14 @@ test.each([
   ],
   ["guides/servers.md", "Running servers", /"success":true.*Alice\n/s],
 ])("the three servers of %s share a key", async (page, heading, expected) => {
-  const nats = await startNatsServer();
-  onTestFinished(() => nats.stop());
   const ports = new Map<string, number>();
   for (const port of ["8081", "8082", "8083", "6381", "6382", "6383"]) ports.set(port, await freePort());
-  const commands = commandsOf(page, heading)
-    .filter((line) => !line.startsWith("nats-server"))
-    .map((line) => line.replace("npx ", "").replace(/(808|638)\d/g, (port) => String(ports.get(port))));
+  const commands = commandsOf(page, heading).map((line) =>
+    line.replace("npx ", "").replace(/(808|638)\d/g, (port) => String(ports.get(port))),
+  );
   for (const [i, command] of commands.slice(0, 3).entries()) {
     const args = command.replace("./.ringcache", join(dir, "store")).split(" ").slice(1);
-    const store = args.includes("--coordination") ? [] : ["--nats", nats.url];
-    const server = new Program([...args, ...store]);
+    const server = new Program(args);
     onTestFinished(async () => void (await server.kill()));
     await expect
       .poll(async () => (await fetch(`http://localhost:${ports.get(`808${i + 1}`)}/ready`)).ok)

@@ -1,4 +1,4 @@
-/** The walk-through of the README, as a newcomer types it: three processes, and every curl line run by curl itself. */
+/** The requests of the README's walk-through, to three processes on NATS, with every curl line run by curl itself. */
 import { spawnSync } from "node:child_process";
 import { afterAll, describe, expect, test } from "vitest";
 import { freePort } from "../support/free-port.ts";
