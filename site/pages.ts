@@ -70,7 +70,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     ]),
     "CHANGELOG.md",
   ],
-  Explanation: pagesIn("explanation", ["guarantees", "benchmarks"]),
+  Explanation: pagesIn("explanation", ["how-it-works", "guarantees", "benchmarks"]),
   Contributing: [
     "CONTRIBUTING.md",
     "docs/contributing/architecture.md",

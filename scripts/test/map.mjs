@@ -173,6 +173,7 @@ export const suitesByPath = {
     "tests/security/credentials/rotation",
   ],
   "docs/reference/register.md": ["tests/query-cache/register/loaders"],
+  "docs/explanation/how-it-works.md": ["tests/docs/how-it-works"],
   "docs/operations/upgrading.md": [deployments],
   "docs/guides/": [...applications, "tests/package/install", "tests/adapters/next/"],
   "docs/guides/queries.md": [...queryRecipes, "tests/query-cache/schema-tools"],
