@@ -78,6 +78,13 @@ function webPair(name: string): string {
   return `${figure(value)} / ${figure(baseline)} ${unit.replace("requests/s", "per s")}`;
 }
 
+const withMemory: Labels = { ...webColumns, Memory: "RSS added" };
+
+function memorySentence(): string {
+  const [value, baseline, , unit] = caseOf("web", "4 workers: RSS added");
+  return `With 100 active users, ringcache adds ${figure(value)} ${unit} of memory in all, and Redis ${figure(baseline)} ${unit}.`;
+}
+
 const fleetLoads: Labels = {
   "3 processes, 1% writes": "sharedCache, 3 processes, 1% writes: CPU per call",
   "8 processes, 1% writes": "sharedCache, 8 processes, 1% writes: CPU per call",
@@ -126,9 +133,12 @@ export const blocks: Labels = {
     `All figures are from one idle machine with ${machine.cores} cores (${machine.cpu.replaceAll("(R)", "")}), Node.js ${machine.node},`,
     `Redis ${machine.redis}, NATS ${machine.nats} and PostgreSQL ${machine.postgres}.`,
   ].join("\n"),
-  headline: webGrid("Traffic", headlineRows, webColumns, (name) => ratioText(ratioOf("web", name))),
+  headline: [
+    webGrid("Traffic", headlineRows, withMemory, (name) => ratioText(ratioOf("web", name))),
+    memorySentence(),
+  ].join("\n\n"),
   web: [
-    webGrid("ringcache / Redis", webRows, { ...webColumns, Memory: "RSS added" }, webPair),
+    webGrid("ringcache / Redis", webRows, withMemory, webPair),
     [
       `Under the load of 100 users, a one-byte echo takes ${webPair("4 workers: loopback echo p50")} at p50 on loopback.`,
       `With the delay, it takes ${webPair("4 workers: delayed echo p50")} at p50, and ${webPair("4 workers: delayed echo p99")} at p99.`,
