@@ -71,11 +71,13 @@ for await (const entry of cache.entries()) {
   entry; // ["a", 1]
 }`,
   watch: `
-const changes = cache.watch({ key: "a" });
-(await changes.next()).value; // { type: "gap" }
-await cache.set("a", 1);
-(await changes.next()).value; // { type: "set", key: "a" }
-await changes.return();`,
+for await (const change of cache.watch({ key: "a" })) {
+  if (change.type === "gap") await cache.set("a", 1);
+  else {
+    change; // { type: "set", key: "a" }
+    break;
+  }
+}`,
   rateLimit: `
 (await cache.rateLimit("alice", { name: "login", limit: 5, window: "15m" })).remaining; // 4`,
   lock: `

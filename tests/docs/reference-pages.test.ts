@@ -172,9 +172,8 @@ function optionRow(name: string, option: Option<unknown>): string {
     `\`--${name}\``,
     description,
     presets,
-    // The table above the options shows the format.
+    // The table above the options shows the formats and units.
     kind.bound.replace(/^a duration with a unit, such as .*?, from /, "a duration from "),
-    kind.unit,
     env === undefined ? "" : `\`${env}\``,
     clusterCommands.every((command) => commands.includes(command))
       ? `${commandList(commands.filter((command) => !clusterCommands.includes(command)))} and the cluster commands`
@@ -225,8 +224,8 @@ test("docs/reference/options.md is the table of options", async () => {
     "",
     generatedFrom("src/cli/args/options.ts"),
     "",
-    "| option | description | default | valid values | unit | environment | commands |",
-    "|---|---|---|---|---|---|---|",
+    "| option | description | default | valid values | environment | commands |",
+    "|---|---|---|---|---|---|",
     ...optionNames.map((name) => optionRow(name, options[name])),
     "",
   ].join("\n");
