@@ -28,7 +28,11 @@ function leadLinksToPages(markdown) {
 const styleOfDiagrams = /<style>.*?<\/style>/s;
 
 function drawDiagram(text) {
-  return renderMermaidSVG(text, { bg: "var(--vp-c-bg)", fg: "var(--vp-c-text-1)" });
+  return renderMermaidSVG(text, {
+    bg: "var(--vp-c-bg)",
+    fg: "var(--vp-c-text-1)",
+    muted: "var(--vp-c-text-2)",
+  });
 }
 
 /** Diagrams become pictures, as on GitHub. */
