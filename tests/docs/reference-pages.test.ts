@@ -4,7 +4,7 @@ import { parseAst } from "rolldown/parseAst";
 import { expect, test } from "vitest";
 import { root, textOf } from "../../site/pages.ts";
 import { errorTable } from "../../src/base/errors.ts";
-import { type Option, optionNames, options } from "../../src/cli/args/options.ts";
+import { type CommandName, type Option, optionNames, options } from "../../src/cli/args/options.ts";
 import { sharedCacheOptionNames } from "../../src/library/shared-cache.ts";
 import { commandDefinitions } from "../../src/redis/commands/index.ts";
 import { type LogEventEntry, logEvents } from "../../src/telemetry/log-events.ts";
@@ -154,7 +154,7 @@ test("docs/reference/logs.md is the table of log events", async () => {
 });
 
 /** Many options apply to all of these, so the page names them once. */
-const clusterCommands = options.url.commands.filter((command) => command !== "drain");
+const clusterCommands: readonly CommandName[] = options.url.commands.filter((command) => command !== "drain");
 
 function commandList(commands: readonly string[]): string {
   return commands.map((command) => `\`${command}\``).join(" ");
