@@ -84,7 +84,7 @@ export class PublicationGuard {
     const [before] = await client.query(inspect, [schema]);
     let [after, obstacle] = [before, before?.removals ? "a publication names it" : "its role doesn't own it"];
     if (before?.owned === "t" && before.removals === null) {
-      obstacle = "another session holds a lock on it";
+      obstacle = "another connection holds a lock on it";
       await client.query(convert(schema)).catch((error: unknown) => {
         if (sqlStateOf(error) === "") throw error;
         obstacle = messageOf(error);

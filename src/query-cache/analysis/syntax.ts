@@ -15,7 +15,7 @@ const pureNodes = new Set(
 /** The effects of impure nodes. An unlisted statement may change the catalog, and an unlisted expression rows. */
 const impureNodes: readonly [RegExp, Effect, string][] = [
   [/^(Insert|Update|Delete|Merge|Copy)Stmt$/, Effect.write, "it is a write"],
-  [/^(VariableSet|Discard|Load)Stmt$/, Effect.session, "it changes the session"],
+  [/^(VariableSet|Discard|Load)Stmt$/, Effect.session, "it changes the connection's state"],
   [
     /^((Transaction|VariableShow|Listen|Unlisten|Notify|Explain|DeclareCursor|Fetch|ClosePortal|Deallocate)Stmt|DefElem)$/,
     Effect.readOnly,
@@ -27,7 +27,7 @@ const impureNodes: readonly [RegExp, Effect, string][] = [
   [/^ColumnDef$/, Effect.readOnly, "it has a column definition list"],
   [/^LockingClause$/, Effect.lock, "it locks rows"],
   [/^RangeTableSample$/, Effect.readOnly, "it uses TABLESAMPLE"],
-  [/^SQLValueFunction$/, Effect.readOnly, "it reads the current time or a property of the session"],
+  [/^SQLValueFunction$/, Effect.readOnly, "it reads the current time or a property of the connection"],
 ];
 
 const systemColumn = /^(ctid|xmin|xmax|cmin|cmax|tableoid)$/;

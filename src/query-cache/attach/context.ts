@@ -49,9 +49,9 @@ const contextSql = (extensionSettings: readonly string[]): string => `(WITH show
       WHEN current_setting('client_encoding') <> 'UTF8' THEN 'client_encoding is not UTF8'
       WHEN current_setting('standard_conforming_strings') <> 'on' THEN 'standard_conforming_strings is off'
       WHEN EXISTS (SELECT FROM pg_catalog.pg_depend WHERE refclassid = 'pg_catalog.pg_namespace'::regclass AND refobjid = pg_my_temp_schema())
-        THEN 'the session has temporary tables'
+        THEN 'the connection has temporary tables'
       WHEN EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid())
-        THEN 'the session holds an advisory lock' END)
+        THEN 'the connection holds an advisory lock' END)
   FROM (TABLE shown UNION ALL SELECT name, current_setting(name, true), NULL, NULL, '' FROM pg_catalog.unnest(${textArray(extensionSettings)}) name
     WHERE split_part(name, '.', 1) NOT IN (SELECT split_part(name, '.', 1) FROM shown WHERE name LIKE '%.%')) settings
   WHERE source NOT IN ('default', 'override') AND name !~ '${ignoredSettings}')`;
@@ -78,7 +78,7 @@ export function contextOf(
     id: digestOf(definitions.version + JSON.stringify(identity)),
     refusal:
       refusal ??
-      (isPooled && is_altered ? "the session has changed its role or settings behind a pooler" : undefined),
+      (isPooled && is_altered ? "the connection has changed its role or settings behind a pooler" : undefined),
     isPooled,
     check: isPooled
       ? { sql: contextSql(extensionSettings), expected: json }

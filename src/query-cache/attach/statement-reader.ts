@@ -65,7 +65,7 @@ const waitMsMax = 250;
 const shortWaitMs = 5;
 /** Longer parameters are replaced by their digest in a key. */
 const keyLengthMax = 200;
-const unreadable = "the session's settings or roles can't be read";
+const unreadable = "the connection's settings or roles can't be read";
 const catchingUp = "the process is catching up";
 const overBudget = "writes are too frequent for its hits to pay";
 const neverRepeats = "its recent calls had no hits";
