@@ -60,9 +60,7 @@ export class TestCache<V = unknown> extends Cache<V> {
     this.#clock = clock;
   }
 
-  /**
-   * Advances the clock. Entries whose TTL ends in that interval expire immediately. Throws OPTION_INVALID.
-   */
+  /** Advances the clock. Entries whose TTL ends in that interval expire immediately. Throws OPTION_INVALID. */
   advance(by: Duration): void {
     this.#clock.advance(requireDuration(by, "advance"));
   }

@@ -22,10 +22,7 @@ export function freeBuffer(bytes: Buffer): void {
   if (bytes.length >= freedBytesMin) nowhere.postMessage(undefined, [bytes.buffer as ArrayBuffer]);
 }
 
-/**
- * Whether the buffer is worth freeing and spans its whole `ArrayBuffer`, apart from a header of up to 16
- * bytes.
- */
+/** Whether the buffer is worth freeing and spans its whole `ArrayBuffer`, apart from a header of up to 16 bytes. */
 export function ownsItsMemory(bytes: Buffer): boolean {
   return bytes.length >= freedBytesMin && unpaddedBytesOf(bytes.buffer) - bytes.length <= 16;
 }

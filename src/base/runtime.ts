@@ -206,10 +206,7 @@ export function raceTimeout<T>(
   });
 }
 
-/**
- * Resolves when `work` settles or after `delayMs`, whichever comes first. Never rejects, and doesn't cancel
- * `work`.
- */
+/** Resolves when `work` settles or after `delayMs`, whichever comes first. Never rejects, and doesn't cancel `work`. */
 export async function settledWithin(
   runtime: Runtime,
   work: Promise<unknown>,

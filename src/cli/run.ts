@@ -1,6 +1,4 @@
-/**
- * Parses the command line, runs the command and returns its exit code: 0 success, 1 failure, 2 usage error.
- */
+/** Parses the command line, runs the command and returns its exit code: 0 success, 1 failure, 2 usage error. */
 import { messageOf } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { thisRelease } from "../config/release.ts";

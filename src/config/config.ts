@@ -11,10 +11,7 @@ export interface NodeConfig {
   readonly platform: string;
   /** The number of partitions, fixed when the cluster is created. */
   readonly partitions: number;
-  /**
-   * Bind address of the peer port. Empty: loopback if a loopback address is advertised, otherwise all
-   * addresses.
-   */
+  /** Bind address of the peer port. Empty: loopback if a loopback address is advertised, otherwise all addresses. */
   readonly peerHost: string;
   /** Listen port for peer links. 0: any free port. */
   readonly peerPort: number;
@@ -64,10 +61,7 @@ export interface NodeConfig {
   readonly heartbeatMs: number;
   /** How long a node may be unresponsive before it is declared dead. At least two heartbeats. May differ between nodes. */
   readonly leaseMs: number;
-  /**
-   * How long startup may take, from connecting to the coordination store until the node is admitted to the
-   * cluster.
-   */
+  /** How long startup may take, from connecting to the coordination store until the node is admitted to the cluster. */
   readonly startTimeoutMs: number;
   /** How long a drain may take before the node leaves without handing over its remaining partitions. */
   readonly drainTimeoutMs: number;

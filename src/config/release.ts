@@ -43,27 +43,18 @@ export interface About {
   readonly level: number;
   /** The boot ID under which the cluster knows this node's disk. Absent without persistence. */
   readonly disk?: string;
-  /**
-   * The node was stopped and has a disk, so it is expected back and isn't replaced during the restart grace
-   * period.
-   */
+  /** The node was stopped and has a disk, so it is expected back and isn't replaced during the restart grace period. */
   readonly returns?: boolean;
   /** Present once the node's process has had a shutdown signal. Sent with `Feature.standby`. */
   readonly standby?: StandbyPhase;
-  /**
-   * The consistency of the node's near cache; absent if it has none. Writes don't wait for an `eventual`
-   * reader.
-   */
+  /** The consistency of the node's near cache; absent if it has none. Writes don't wait for an `eventual` reader. */
   readonly near?: NearConsistency;
   /**
    * The node runs on a thread of its own, and its application may read the near cache for this long after that thread
    * has died and its connections have closed. Understood with `Feature.nodeThread`.
    */
   readonly lingersMs?: number;
-  /**
-   * The machine that the node runs on; if absent, the advertised host identifies it. Earlier releases ignore
-   * it.
-   */
+  /** The machine that the node runs on; if absent, the advertised host identifies it. Earlier releases ignore it. */
   readonly machine?: string;
   /** Equal for nodes that end with the same process. If absent, the node is alone. Used with `Feature.processDomains`. */
   readonly process?: string;

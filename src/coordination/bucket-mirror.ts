@@ -48,10 +48,7 @@ export class BucketMirror {
     return [...this.#watches].every(({ isPaused }) => isPaused) ? "losses" : "changes";
   }
 
-  /**
-   * Throws CLOSED after {@link end}, and COORDINATION_TIMEOUT until the watches have been notified of a data
-   * loss.
-   */
+  /** Throws CLOSED after {@link end}, and COORDINATION_TIMEOUT until the watches have been notified of a data loss. */
   requireUsable(): void {
     if (this.#endedBy !== undefined) throw this.#endedBy;
     if (this.#next === undefined) return;

@@ -112,9 +112,7 @@ export type CoordinationStatus = "connected" | "disconnected" | "closed";
 export interface Channel {
   /** Resolves once the subscription is active. Never rejects. */
   readonly ready: Promise<void>;
-  /**
-   * Returns whether the message was sent, which is false after closing. Throws INTERNAL if it is too long.
-   */
+  /** Returns whether the message was sent, which is false after closing. Throws INTERNAL if it is too long. */
   send(message: Uint8Array): boolean;
   close(): void;
 }

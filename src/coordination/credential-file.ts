@@ -1,6 +1,4 @@
-/**
- * Credential and certificate files for the coordination store. Each use reloads them if they have changed.
- */
+/** Credential and certificate files for the coordination store. Each use reloads them if they have changed. */
 import { readFileSync, statSync } from "node:fs";
 import { messageOf } from "../base/errors.ts";
 import { refusalWarning } from "../net/tls/live-files.ts";

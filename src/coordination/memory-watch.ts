@@ -1,7 +1,4 @@
-/**
- * A watch on a bucket that is stored or mirrored in memory. It queues changes and delivers them in a later
- * tick.
- */
+/** A watch on a bucket that is stored or mirrored in memory. It queues changes and delivers them in a later tick. */
 import type { Runtime } from "../base/runtime.ts";
 import type { Change, Watch, WatchHandlers } from "./coordination.ts";
 

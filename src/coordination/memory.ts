@@ -19,9 +19,7 @@ import {
 import { MemoryWatch } from "./memory-watch.ts";
 import { requireBucketName, requireKey, requireMessage, requireRevision } from "./names.ts";
 
-/**
- * An undefined `value` is a tombstone. As in NATS, it is kept because it carries the key's latest revision.
- */
+/** An undefined `value` is a tombstone. As in NATS, it is kept because it carries the key's latest revision. */
 interface Stored {
   readonly value: Uint8Array | undefined;
   readonly revision: number;

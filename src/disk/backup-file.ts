@@ -80,9 +80,7 @@ export class BackupReader {
     this.#visitor = visitor;
   }
 
-  /**
-   * Reads `file` sequentially. Throws DATA_CORRUPT, or DATA_DIR_TOO_NEW for a backup from a later release.
-   */
+  /** Reads `file` sequentially. Throws DATA_CORRUPT, or DATA_DIR_TOO_NEW for a backup from a later release. */
   async read(file: Pick<DiskFile, "read">): Promise<void> {
     const reader = new FrameReader(file, Number.POSITIVE_INFINITY, mark);
     const bodies = new BodyAssembler((kind, _, body) => this.#visit(kind, body));

@@ -13,9 +13,7 @@ import type { Disk, DiskFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { BodyAssembler, type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
 
-/**
- * Checkpoints are synced at this interval, or the journal's next sync would have to wait for the whole file.
- */
+/** Checkpoints are synced at this interval, or the journal's next sync would have to wait for the whole file. */
 const syncEveryBytes = 4 * 1024 * 1024;
 const headerBytes = 18;
 const footerBytes = 9;

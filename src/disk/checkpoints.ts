@@ -28,10 +28,7 @@ export interface Chunk {
 export interface CheckpointContent {
   /** Metadata that the loader needs first, as of the tick in which the content was requested. */
   readonly about: Uint8Array;
-  /**
-   * Polled once per tick for about 64 KiB of the current data. No longer polled once the partition is
-   * dropped.
-   */
+  /** Polled once per tick for about 64 KiB of the current data. No longer polled once the partition is dropped. */
   readonly chunks: Iterator<Chunk>;
 }
 
@@ -44,9 +41,7 @@ export interface CheckpointsOptions {
   readonly mark: number;
   /** The journal may always grow to this size. */
   readonly journalBytesMin: number;
-  /**
-   * By partition: the journal position from which replay must start, or -1 if the partition isn't on disk.
-   */
+  /** By partition: the journal position from which replay must start, or -1 if the partition isn't on disk. */
   readonly from: Float64Array;
   /** By partition: the position of the last frame that mentions it. */
   readonly lastFrames: Float64Array;
@@ -305,10 +300,7 @@ export class Checkpoints {
     return sumBytes / changed > journalBytesMax / 2 ? oldest : undefined;
   }
 
-  /**
-   * The earliest journal position that any partition needs, or may come to need while files are being
-   * removed.
-   */
+  /** The earliest journal position that any partition needs, or may come to need while files are being removed. */
   #needed(): number {
     const { files, from, lastFrames } = this.#options;
     return from.reduce(

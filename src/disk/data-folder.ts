@@ -65,10 +65,7 @@ export interface DataFolderOptions {
    * its data on disk.
    */
   content(partition: number): CheckpointContent | undefined;
-  /**
-   * Called once if the disk fails or another process takes the folder. Nothing is written or confirmed
-   * afterwards.
-   */
+  /** Called once if the disk fails or another process takes the folder. Nothing is written or confirmed afterwards. */
   failed(error: unknown): void;
   /** Called every second while {@link DataFolder.stalledMs} is not 0. */
   stalled?(): void;

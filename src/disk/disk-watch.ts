@@ -1,7 +1,4 @@
-/**
- * Checks once a second how far syncs lag behind writes, whether the disk has stalled, and how much space is
- * free.
- */
+/** Checks once a second how far syncs lag behind writes, whether the disk has stalled, and how much space is free. */
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";
 import type { Journal } from "./journal.ts";

@@ -1,7 +1,4 @@
-/**
- * Reads a file's frames through a fixed-size window, which bounds its memory. Corrupt content never makes it
- * throw.
- */
+/** Reads a file's frames through a fixed-size window, which bounds its memory. Corrupt content never makes it throw. */
 import type { DiskFile } from "./disk.ts";
 import {
   type Chain,
@@ -51,10 +48,7 @@ export class FrameReader {
     return next;
   }
 
-  /**
-   * Classifies the bytes after the point where {@link follow} stopped: none, a partial frame, or anything
-   * else.
-   */
+  /** Classifies the bytes after the point where {@link follow} stopped: none, a partial frame, or anything else. */
   restAt(at: number): "nothing" | "part" | "other" {
     if (this.#to !== this.#sizeBytes) return "other";
     const leftBytes = this.#to - at;
@@ -100,9 +94,7 @@ export class FrameReader {
     return this.#to > at;
   }
 
-  /**
-   * Reads block by block and zeroes unreadable blocks, so that they are handled like any other corruption.
-   */
+  /** Reads block by block and zeroes unreadable blocks, so that they are handled like any other corruption. */
   async #readBlocks(bytes: Buffer, at: number): Promise<number> {
     for (let from = 0; from < bytes.length; from += blockBytes) {
       const block = bytes.subarray(from, from + blockBytes);

@@ -54,10 +54,7 @@ export interface PartitionLoader {
 interface Held {
   /** The journal position from which writes are replayed. */
   readonly from: number;
-  /**
-   * The position up to which the journal must be replayed for a consistent state; 0 if it is already
-   * consistent.
-   */
+  /** The position up to which the journal must be replayed for a consistent state; 0 if it is already consistent. */
   readonly to: number;
   /** False if later writes are missing. */
   isWhole: boolean;
@@ -91,10 +88,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
   readonly sizes = new Map<number, number>();
   readonly #options: RecoveryOptions;
   readonly #held = new Map<number, Held>();
-  /**
-   * Partitions whose checkpoints are obsolete. They must be removed, because the journal won't record that
-   * forever.
-   */
+  /** Partitions whose checkpoints are obsolete. They must be removed, because the journal won't record that forever. */
   readonly #void = new Set<number>();
   /** The subset whose checkpoint is unusable only because the journal lacks the writes that complete it. */
   readonly #stranded = new Set<number>();

@@ -113,9 +113,7 @@ function partsOf(pattern: Buffer): Part[] {
 
 const everyByte = Uint8Array.from({ length: 256 }, (_, byte) => byte);
 
-/**
- * Parses the pattern element at `at`. Returns the bytes that it accepts and the offset of the next element.
- */
+/** Parses the pattern element at `at`. Returns the bytes that it accepts and the offset of the next element. */
 function placeAt(pattern: Buffer, at: number): { bytes: Uint8Array; next: number } {
   const first = pattern[at]!;
   if (first === question) return { bytes: everyByte, next: at + 1 };

@@ -10,9 +10,7 @@ const stepMinutes = 10;
 interface Expected {
   readonly value: number;
   readonly tags: readonly string[];
-  /**
-   * In steps: `lifeEnds` is the end of the TTL, and `ends` is when the entry expires unless it is read again.
-   */
+  /** In steps: `lifeEnds` is the end of the TTL, and `ends` is when the entry expires unless it is read again. */
   readonly lifeEnds: number;
   ends: number;
   readonly idle: number;

@@ -31,10 +31,7 @@ const logEveryMs = 10_000;
 /** Used when no limit is configured. */
 export const defaultBuffersBytesMax: number = 64 * 1024 * 1024;
 
-/**
- * `maxBuffersBytes` or, if that is 0, a quarter of the entry memory but at least
- * {@link defaultBuffersBytesMax}.
- */
+/** `maxBuffersBytes` or, if that is 0, a quarter of the entry memory but at least {@link defaultBuffersBytesMax}. */
 export function buffersBytesOf(maxBuffersBytes: number, maxMemoryBytes: number): number {
   return maxBuffersBytes || Math.max(Math.floor(maxMemoryBytes / 4), defaultBuffersBytesMax);
 }

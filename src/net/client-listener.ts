@@ -89,10 +89,7 @@ export class ClientListener<C extends { destroy(): void }> {
     return actualPort;
   }
 
-  /**
-   * Admits a connection. At the limit, it refuses a silent connection, or else an idle one, or else the new
-   * one.
-   */
+  /** Admits a connection. At the limit, it refuses a silent connection, or else an idle one, or else the new one. */
   enter(connection: C): void {
     this.#accepted++;
     if (this.#admitted.size >= this.#options.connectionsMax) {

@@ -77,16 +77,10 @@ export interface CacheService {
   clusterWarnings(): Promise<readonly string[]>;
   /** The slow logs of all nodes. Waits up to a second for the other nodes. */
   slowOperations(): Promise<SlowLogReport>;
-  /**
-   * Sends the watcher the cluster's state and then its changes, until {@link unwatch}. Throws OVERLOADED or
-   * CLOSED.
-   */
+  /** Sends the watcher the cluster's state and then its changes, until {@link unwatch}. Throws OVERLOADED or CLOSED. */
   watch(watcher: ClusterWatcher): Promise<void>;
   unwatch(watcher: ClusterWatcher): void;
-  /**
-   * Reports changes to the keys that match the filter, until the watcher is closed. Throws
-   * UPGRADE_INCOMPLETE.
-   */
+  /** Reports changes to the keys that match the filter, until the watcher is closed. Throws UPGRADE_INCOMPLETE. */
   watchKeys(filter: Filter): Watcher;
   /**
    * Signatures of the text that only nodes of this cluster can compute. The first is the current one; the
@@ -101,9 +95,7 @@ export interface CacheService {
    * `Ring.call`.
    */
   exportPartition(partition: number, id: string | undefined): Promise<Buffer>;
-  /**
-   * Reports a key's location and TTL without counting as a use of the key. Same errors as {@link execute}.
-   */
+  /** Reports a key's location and TTL without counting as a use of the key. Same errors as {@link execute}. */
   lookUp(key: Buffer, done: LookedUp): void;
 }
 

@@ -1,6 +1,4 @@
-/**
- * TTLs must hold on every node and across partition moves, even if the nodes' wall clocks differ by hours.
- */
+/** TTLs must hold on every node and across partition moves, even if the nodes' wall clocks differ by hours. */
 import { afterEach, expect, test } from "vitest";
 import { ask } from "../../tests/support/cache/ask.ts";
 import { systemRuntime } from "../base/runtime.ts";

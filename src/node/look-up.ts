@@ -1,6 +1,4 @@
-/**
- * Reports a key's location, size and remaining TTL, without returning its value or counting as a use of it.
- */
+/** Reports a key's location, size and remaining TTL, without returning its value or counting as a use of it. */
 
 import { atomicBatchOf, Code, ofKey } from "../engine/keyspace/operation.ts";
 import { slotOf } from "../ring/partition-map/slots.ts";

@@ -10,14 +10,9 @@ import type { DataOptions } from "./persistence/persistence.ts";
 
 /** The ring's options plus the cache's own. The cache supplies the partition host itself. */
 export interface CacheNodeOptions extends Omit<RingOptions, "host" | "closed"> {
-  /**
-   * Whether operations are counted and timed. Default: true. Benchmarks turn it off to measure the overhead.
-   */
+  /** Whether operations are counted and timed. Default: true. Benchmarks turn it off to measure the overhead. */
   readonly counts?: boolean;
-  /**
-   * Interval between samples of the node. Default: one second. For the simulator, which doesn't read the
-   * samples.
-   */
+  /** Interval between samples of the node. Default: one second. For the simulator, which doesn't read the samples. */
   readonly sampleEveryMs?: number;
   /** Lets CONFIG SET change the log level; absent if the application owns the logger. */
   readonly logControl?: LogControl;
@@ -35,10 +30,7 @@ export interface CacheNodeOptions extends Omit<RingOptions, "host" | "closed"> {
   readonly namespaces?: Namespaces;
   /** The budget for the buffers of the node and its servers, excluding entries. Default: a new budget. */
   readonly budget?: BufferBudget;
-  /**
-   * For the simulator, which raises the limit of a running node. Default: a new one with the configured
-   * limit.
-   */
+  /** For the simulator, which raises the limit of a running node. Default: a new one with the configured limit. */
   readonly memory?: StoreMemory;
   /** For the simulator: how much the process can still grow. Default: what its container or machine allows. */
   readonly spareBytes?: () => number;

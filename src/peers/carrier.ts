@@ -39,10 +39,7 @@ export function usesPeerConnection(self: PeerIdentity, peer: PeerIdentity): bool
   return self.id > peer.id;
 }
 
-/**
- * Delivers a reply, partial reply or refusal to the call's handler. Throws FRAME_INVALID if there is no such
- * call.
- */
+/** Delivers a reply, partial reply or refusal to the call's handler. Throws FRAME_INVALID if there is no such call. */
 export function deliverAnswer(
   context: HandlerContext,
   calls: PendingCalls,

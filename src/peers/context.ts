@@ -34,9 +34,7 @@ export interface LinkContext extends LinkSecrets {
   readonly noticeHandlers: ReadonlyMap<number, NoticeHandler>;
   /** Limit on unanswered calls, per link and direction. */
   readonly inFlightCallsMax: number;
-  /**
-   * Limit on a connection's send queue. Calls are rejected beyond it; replies may use the same amount again.
-   */
+  /** Limit on a connection's send queue. Calls are rejected beyond it; replies may use the same amount again. */
   readonly queuedBytesMax: number;
   /** Requests of these kinds arrive in the order in which they were made, large ones too. */
   readonly orderedKinds: readonly number[];
@@ -47,9 +45,7 @@ export interface LinkContext extends LinkSecrets {
   readonly silence: SilenceWatch;
   /** Covers both connecting and the handshake. */
   readonly connectTimeoutMs: number;
-  /**
-   * Returns an unused connection dialed by `peer` that should carry this node's calls to it, if there is one.
-   */
+  /** Returns an unused connection dialed by `peer` that should carry this node's calls to it, if there is one. */
   carrierFrom(peer: PeerIdentity): Carrier | undefined;
   linkEvent(peer: PeerAddress, event: LinkEvent): void;
 }

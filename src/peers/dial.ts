@@ -1,7 +1,4 @@
-/**
- * An outbound connection. It connects, authenticates, and then carries requests and replies in both
- * directions.
- */
+/** An outbound connection. It connects, authenticates, and then carries requests and replies in both directions. */
 import type { KeyObject } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
@@ -155,10 +152,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.#closed = undefined;
   }
 
-  /**
-   * Closes the connection and logs the reason, after a protocol violation or a request that couldn't be
-   * handled.
-   */
+  /** Closes the connection and logs the reason, after a protocol violation or a request that couldn't be handled. */
   invalid(code: "FRAME_INVALID" | "LINK_LOST" | "OVERLOADED" | "INTERNAL", why: string): void {
     if (this.#over) return;
     const { id } = this.#peer;

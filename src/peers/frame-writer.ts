@@ -23,10 +23,7 @@ import type { ByteStream } from "./transport.ts";
 const slabBytes = 64 * 1024;
 /** From this payload size on a frame gets a buffer of its own, so that its bytes are copied once and fit exactly. */
 const ownBufferBytes = 32 * 1024;
-/**
- * No further part is written while the stream has this much queued, because small frames would wait behind
- * it.
- */
+/** No further part is written while the stream has this much queued, because small frames would wait behind it. */
 const aheadSizeBytesMax = 256 * 1024;
 /** Limit on the bytes of parts sent per tick, so that reads aren't starved. */
 const tickSizeBytesMax = 1024 * 1024;
@@ -57,9 +54,7 @@ interface Large {
 export class FrameWriter {
   /** The largest frame that the peer accepts. Larger payloads are sent in parts. */
   sizeBytesMax: number = frameSizeBytesMax;
-  /**
-   * Called at the end of a tick that has something to send. Frames that it writes join the same socket write.
-   */
+  /** Called at the end of a tick that has something to send. Frames that it writes join the same socket write. */
   beforeSend: (() => void) | undefined;
   /** Holds large payloads until the peer has memory for them. Undefined without flow control. */
   offers: { readonly requests: Offers; readonly replies: Offers } | undefined;

@@ -175,9 +175,7 @@ export function encodeWelcome(
   return Buffer.concat([signed, mac(secret, "welcome", hello, signed)]);
 }
 
-/**
- * `hello` is the complete hello message that was sent. Returns undefined if the peer doesn't know the secret.
- */
+/** `hello` is the complete hello message that was sent. Returns undefined if the peer doesn't know the secret. */
 export function decodeWelcome(secret: KeyObject, message: Buffer, hello: Buffer): Welcome | undefined {
   const signed = signedPart(secret, "welcome", message, hello);
   if (signed === undefined) return undefined;

@@ -11,10 +11,7 @@ import type { ByteStream } from "./transport.ts";
  * requested them and its clients are waiting.
  */
 const tickMs = 5;
-/**
- * A tick may read many chunks, so the time spent accumulates across them. Totals below this threshold are
- * ignored.
- */
+/** A tick may read many chunks, so the time spent accumulates across them. Totals below this threshold are ignored. */
 const countedMs = 0.1;
 
 export class LinkIntake {

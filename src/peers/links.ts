@@ -73,9 +73,7 @@ export async function openLinks({
   }
 }
 
-/**
- * Parses one secret per line: the secret to use, then optionally one that is also accepted during a rotation.
- */
+/** Parses one secret per line: the secret to use, then optionally one that is also accepted during a rotation. */
 function secretsIn(path: string, content: Buffer): readonly KeyObject[] {
   const lines = content.toString("latin1").split(/\s+/).filter(Boolean);
   if (lines.length < 1 || lines.length > 2 || !lines.every((line) => /^[0-9a-f]{64}$/i.test(line))) {

@@ -1,7 +1,4 @@
-/**
- * An in-process transport. It provides the guarantees that `Peers` may rely on, and none that are specific to
- * TCP.
- */
+/** An in-process transport. It provides the guarantees that `Peers` may rely on, and none that are specific to TCP. */
 
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";

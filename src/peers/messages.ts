@@ -69,10 +69,7 @@ export type NoticeHandler = (from: PeerIdentity, payload: Buffer) => void;
 export interface CallHandler {
   /** A view that is valid during the call only: copy what is kept. */
   reply(payload: Buffer): void;
-  /**
-   * A partial reply; the call stays open. Partial replies may arrive in any order, but always before the call
-   * ends.
-   */
+  /** A partial reply; the call stays open. Partial replies may arrive in any order, but always before the call ends. */
   partial?(payload: Buffer): void;
   /** Called when a request that waited for a grant is about to be sent. A result is sent in its place. */
   replacement?(): Uint8Array | undefined;

@@ -169,10 +169,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#connect();
   }
 
-  /**
-   * A connection can be cut without either end noticing, while the kernel retransmits with an ever longer
-   * backoff.
-   */
+  /** A connection can be cut without either end noticing, while the kernel retransmits with an ever longer backoff. */
   #watchSilence(): void {
     const { silence } = this.#context;
     const connection = (): Carrier | Dial => (this.#carrier ?? this.#dial)!;

@@ -65,9 +65,7 @@ export interface PeersOptions {
   readonly protocols?: Protocols;
   /** Per link and direction, 1 to 65,536 (the default). */
   readonly inFlightCallsMax?: number;
-  /**
-   * Per connection; 64 MiB by default. Calls are rejected beyond it; replies may use the same amount again.
-   */
+  /** Per connection; 64 MiB by default. Calls are rejected beyond it; replies may use the same amount again. */
   readonly queuedBytesMax?: number;
   /** Requests of these kinds arrive in the order in which they were made, large ones too; others overtake large ones. */
   readonly orderedKinds?: readonly number[];
@@ -344,10 +342,7 @@ export class Peers implements IncomingOwner {
     });
   }
 
-  /**
-   * Sets the secret for new links, when the cluster's secret differs from the one that this node started
-   * with.
-   */
+  /** Sets the secret for new links, when the cluster's secret differs from the one that this node started with. */
   setSecret(secret: Uint8Array): void {
     this.#secret = createSecretKey(secret);
   }

@@ -1,12 +1,7 @@
-/**
- * The pending calls of one link, looked up by call id without a `Map` and without a timer or an object per
- * call.
- */
+/** The pending calls of one link, looked up by call id without a `Map` and without a timer or an object per call. */
 import type { CallHandler } from "./messages.ts";
 
-/**
- * The low 16 bits of a call id are its slot, and the high 16 bits count how often that slot was used before.
- */
+/** The low 16 bits of a call id are its slot, and the high 16 bits count how often that slot was used before. */
 const slotBits = 16;
 const slotMask = 0xffff;
 /** The maximum capacity of {@link PendingCalls}. */
@@ -82,10 +77,7 @@ export class PendingCalls {
     return this.has(callId) ? this.#handlers[callId & slotMask] : undefined;
   }
 
-  /**
-   * Removes an unsent call so that it can be added elsewhere. Returns undefined if the call has already
-   * ended.
-   */
+  /** Removes an unsent call so that it can be added elsewhere. Returns undefined if the call has already ended. */
   withdraw(callId: number): { handler: CallHandler; deadlineMs: number } | undefined {
     const deadlineMs = this.#deadlinesMs[callId & slotMask]!;
     const handler = this.take(callId);

@@ -1,6 +1,4 @@
-/**
- * Chooses and enforces each link's protection from the settings of both ends, so that it can't be downgraded.
- */
+/** Chooses and enforces each link's protection from the settings of both ends, so that it can't be downgraded. */
 import { RingcacheError } from "../base/errors.ts";
 import { type About, type LinkProtection, linkProtections } from "../config/release.ts";
 import type { PeerAddress, PeerIdentity } from "./messages.ts";

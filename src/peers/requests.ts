@@ -1,7 +1,4 @@
-/**
- * Serves the peer's requests on one connection: dispatches each to the handler of its kind and sends the
- * reply.
- */
+/** Serves the peer's requests on one connection: dispatches each to the handler of its kind and sends the reply. */
 
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { LinkContext } from "./context.ts";

@@ -24,9 +24,7 @@ function make(self: PeerIdentity, options: Partial<PeersOptions> = {}): Peers {
   return peers;
 }
 
-/**
- * Between members, the ids decide which connection carries calls. With a client there is only one connection.
- */
+/** Between members, the ids decide which connection carries calls. With a client there is only one connection. */
 async function memberAndClient(memberId: string, options: Partial<PeersOptions> = {}) {
   const member = make({ id: memberId, incarnation: "m1" }, options);
   const self = { id: "client", incarnation: "c1" };

@@ -11,9 +11,7 @@ interface Watched {
 
 /** Shared by all links of a node. */
 export class SilenceWatch {
-  /**
-   * Called before each tick's calls, as a signal that {@link check} must run regularly while they are pending.
-   */
+  /** Called before each tick's calls, as a signal that {@link check} must run regularly while they are pending. */
   beforeCalls: () => void = () => {};
   readonly #runtime: Runtime;
   readonly #quietChecksMax: number;

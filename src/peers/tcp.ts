@@ -22,9 +22,7 @@ function isRefusal(error: Error | undefined): boolean {
   return codeOf(error) === "ECONNREFUSED";
 }
 
-/**
- * Consecutive reads share a slab of this size. A retained view of one read keeps the whole slab in memory.
- */
+/** Consecutive reads share a slab of this size. A retained view of one read keeps the whole slab in memory. */
 const slabSizeBytes = 64 * 1024;
 /** A new slab is allocated when less than this remains. */
 const readSizeBytesMin = 16 * 1024;

@@ -75,10 +75,7 @@ class TlsStream extends TcpStream {
     this.#wire = wire;
   }
 
-  /**
-   * Makes an abnormal TLS close reset the TCP connection. Call it as soon as the connection is known to carry
-   * TLS.
-   */
+  /** Makes an abnormal TLS close reset the TCP connection. Call it as soon as the connection is known to carry TLS. */
   guard(): void {
     const wire = this.#wire;
     const { destroy } = wire;
@@ -242,9 +239,7 @@ export class TlsTransport implements Transport {
     };
   }
 
-  /**
-   * Accepts both the secret and certificates, because other nodes may not have switched to certificates yet.
-   */
+  /** Accepts both the secret and certificates, because other nodes may not have switched to certificates yet. */
   #server(known: () => LinkSecrets): TlsServer {
     const options: TlsOptions = {
       ciphers: `${secretCipher}:${certificateCiphers}`,

@@ -329,9 +329,7 @@ export class ClusterView {
     for (const watcher of this.#watchers) watcher.clientsChanged(clients);
   }
 
-  /**
-   * Polls the other members. Resolves when all have replied or timed out, with their histories if requested.
-   */
+  /** Polls the other members. Resolves when all have replied or timed out, with their histories if requested. */
   async #askAll(history: boolean): Promise<Record<string, SampleHistory>> {
     const { ring } = this.#options;
     const others = livingMembers(ring.map).filter(({ id }) => id !== ring.nodeId);

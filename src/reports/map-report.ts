@@ -1,6 +1,4 @@
-/**
- * Pure functions that encode the partition map for watchers, either in full as columns or as a difference.
- */
+/** Pure functions that encode the partition map for watchers, either in full as columns or as a difference. */
 
 import type { About } from "../config/release.ts";
 import { formatAddress } from "../net/addresses.ts";

@@ -1,7 +1,4 @@
-/**
- * The JSON types of a node's reports on the cluster: the partition map, each node's samples, and recent
- * events.
- */
+/** The JSON types of a node's reports on the cluster: the partition map, each node's samples, and recent events. */
 
 import type { RingStats } from "../ring/ring-options.ts";
 import type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";
@@ -10,9 +7,7 @@ import type { QueryCacheStatus } from "../telemetry/metrics/query-metrics.ts";
 export interface NodeSample {
   /** When the sample was taken, in milliseconds since 1970 on that node's clock. */
   readonly at_ms: number;
-  /**
-   * Completed operations of the node's clients, whichever node executed them. Null if they are not counted.
-   */
+  /** Completed operations of the node's clients, whichever node executed them. Null if they are not counted. */
   readonly operations_per_second: number | null;
   /** Operations that it executed as the owner, whichever node received them. Absent without `Feature.executedCounts`. */
   readonly executed_per_second?: number | null;
@@ -78,10 +73,7 @@ export interface DiskSample {
   readonly checkpoint_age_seconds: number;
 }
 
-/**
- * One node's samples of the last few minutes, oldest first and a second apart. Stored as columns to save
- * space.
- */
+/** One node's samples of the last few minutes, oldest first and a second apart. Stored as columns to save space. */
 export interface SampleHistory {
   /** When the last sample was taken. */
   readonly end_ms: number;
@@ -118,10 +110,7 @@ export const eventKinds = [
 export type EventKind = (typeof eventKinds)[number];
 
 export interface ClusterEvent {
-  /**
-   * An increasing ID, assigned by the reporting node. An event that is updated is sent again with the same
-   * ID.
-   */
+  /** An increasing ID, assigned by the reporting node. An event that is updated is sent again with the same ID. */
   readonly id: number;
   readonly at_ms: number;
   readonly kind: EventKind;
@@ -248,10 +237,7 @@ export interface StatsReport {
   readonly entries_with_ttl: number;
   readonly partitions: readonly number[];
   readonly partition_count: number;
-  /**
-   * For each of {@link partitions}, in the same order: the number of copies on live nodes, including this
-   * node's.
-   */
+  /** For each of {@link partitions}, in the same order: the number of copies on live nodes, including this node's. */
   readonly partition_copies: readonly number[];
   /** The partitions of which this node holds a replica. */
   readonly backup_partitions: readonly number[];

@@ -1,7 +1,4 @@
-/**
- * The low-level lookups and writes of a store. They take hashes and spans, so they allocate no views or
- * objects.
- */
+/** The low-level lookups and writes of a store. They take hashes and spans, so they allocate no views or objects. */
 import type { Compactor } from "./compactor.ts";
 import { initialFrequencyOf } from "./counter-evictor.ts";
 import { databaseOf } from "./databases.ts";
@@ -116,10 +113,7 @@ export class Access {
     return ref === 0 || this.isExpired(ref, nowMs) ? 0 : ref;
   }
 
-  /**
-   * Like {@link refOf}, but a repeated call skips the index, so the result must not be passed to
-   * {@link store}.
-   */
+  /** Like {@link refOf}, but a repeated call skips the index, so the result must not be passed to {@link store}. */
   locate(hash: number, key: Key): number {
     const { generation } = this.index;
     if (key.generation !== generation || key.ref === 0) {

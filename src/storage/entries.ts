@@ -1,7 +1,4 @@
-/**
- * Keeps a store's index, segments and counters consistent. Compaction, eviction, expiry and images build on
- * it.
- */
+/** Keeps a store's index, segments and counters consistent. Compaction, eviction, expiry and images build on it. */
 import { invariant } from "../base/invariant.ts";
 import { type DatabaseSize, databaseOf } from "./databases.ts";
 import { Exemptions, type ExemptKeys } from "./exemptions.ts";

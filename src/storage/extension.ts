@@ -128,10 +128,7 @@ export interface Extension {
   /** Sliding expiry: the entry expires after this long without an access, and at `endsAtMs` at the latest. */
   readonly idleMs: number;
   readonly endsAtMs: number;
-  /**
-   * The LSN of the write that stored an entry with `idleMs`. Needed because renewals raise the record's
-   * version.
-   */
+  /** The LSN of the write that stored an entry with `idleMs`. Needed because renewals raise the record's version. */
   readonly writtenAt: number;
   /** The value's size before compression. */
   readonly plainBytes: number;

@@ -30,10 +30,7 @@ export function smallIntegerAt(bytes: Uint8Array, from: number, to: number): num
   return isNegative ? -value : value;
 }
 
-/**
- * Parses a signed 64-bit decimal integer without spaces, plus sign or leading zeros. Returns undefined if
- * invalid.
- */
+/** Parses a signed 64-bit decimal integer without spaces, plus sign or leading zeros. Returns undefined if invalid. */
 export function integerOf(bytes: Buffer): bigint | undefined {
   if (bytes.length === 0 || bytes.length > integerBytesMax) return undefined;
   const small = smallIntegerAt(bytes, 0, bytes.length);

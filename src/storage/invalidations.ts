@@ -27,10 +27,7 @@ export const Invalidation = {
 } as const;
 export type Invalidation = (typeof Invalidation)[keyof typeof Invalidation];
 
-/**
- * Beyond this many of one kind, they are merged into one that matches all tags or all keys, so that none is
- * lost.
- */
+/** Beyond this many of one kind, they are merged into one that matches all tags or all keys, so that none is lost. */
 export const invalidationsMax = 16_384;
 /** About the most that the names of one kind take. Only those of `clearCached` can reach it. */
 const namesBytesMax = 256 * invalidationsMax;
@@ -154,9 +151,7 @@ export class Invalidations {
     this.apply(encoded);
   }
 
-  /**
-   * Adds the output of {@link encode} or {@link encodeInvalidation}. Throws a RangeError if it is truncated.
-   */
+  /** Adds the output of {@link encode} or {@link encodeInvalidation}. Throws a RangeError if it is truncated. */
   apply(encoded: Buffer): void {
     for (let at = 0; at < encoded.length; ) {
       const end = at + headerBytes + encoded.readUInt16BE(at + 7);

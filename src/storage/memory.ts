@@ -28,9 +28,7 @@ const largest = blockBytes.length - 1;
 const chunkBytesMin = blockBytesMax;
 const chunkBytesMax = 4 * 1024 * 1024;
 
-/**
- * The slot counts through which an index page grows. Each size packs into a slab with at most about 2% waste.
- */
+/** The slot counts through which an index page grows. Each size packs into a slab with at most about 2% waste. */
 export const tableSlots = [16, 32, 64, 128, 256, 384, 512, 680, 800, 1_000, 1_168, 1_360] as const;
 const slotBytes = 8;
 const slabOfEachBytes = tableSlots.length * blockBytesMax;

@@ -32,10 +32,7 @@ export interface StoreOptions {
   readonly eviction?: EvictionPolicy;
   /** Never evicted, like entries with `Flag.exempt`. */
   readonly exemptKeys?: ExemptKeys | undefined;
-  /**
-   * A power of 4 from 1,024 to 65,536 (the default). An entry larger than an eighth of it gets its own
-   * segments.
-   */
+  /** A power of 4 from 1,024 to 65,536 (the default). An entry larger than an eighth of it gets its own segments. */
   readonly segmentBytesMax?: number;
 }
 
@@ -150,9 +147,7 @@ export class PartitionStore {
     );
   }
 
-  /**
-   * The approximate memory that a new replica of this store would count against its limit; 0 if it is empty.
-   */
+  /** The approximate memory that a new replica of this store would count against its limit; 0 if it is empty. */
   get replicaBytes(): number {
     const { index, segments, tags } = this.#entries;
     return this.size === 0 ? 0 : index.allocatedBytes + tags.allocatedBytes + segments.compactedBytes;
@@ -224,10 +219,7 @@ export class PartitionStore {
     return ref === 0 ? undefined : this.access.entry(ref);
   }
 
-  /**
-   * The value's uncompressed size, including its extension; 0 if the key is missing. Doesn't count as an
-   * access.
-   */
+  /** The value's uncompressed size, including its extension; 0 if the key is missing. Doesn't count as an access. */
   valueLength(key: Buffer, nowMs: number): number {
     const ref = this.access.refOf(this.#entries.hash(key), keySpan.of(key));
     if (ref === 0 || this.access.isGone(ref, nowMs)) return 0;
@@ -239,10 +231,7 @@ export class PartitionStore {
     return Math.max(length, extension.length + decodeExtension(extension).plainBytes);
   }
 
-  /**
-   * The sizes of the entry's value and record, its recent access frequency (0 to 3), and its
-   * {@link typeOf type}.
-   */
+  /** The sizes of the entry's value and record, its recent access frequency (0 to 3), and its {@link typeOf type}. */
   inspect(key: Buffer, nowMs: number): Inspected | undefined {
     const ref = this.access.find(this.#entries.hash(key), keySpan.of(key), nowMs);
     if (ref === 0) return undefined;
@@ -467,9 +456,7 @@ export class PartitionStore {
     return imageOf(this.#entries, cursor, sizeBytes, space);
   }
 
-  /**
-   * Stores the entries of an image, overwriting existing keys. Throws a RangeError if the image is malformed.
-   */
+  /** Stores the entries of an image, overwriting existing keys. Throws a RangeError if the image is malformed. */
   apply(image: Buffer): void {
     applyImage(this.#entries, image, (key, value, expiresAtMs, version, flags) => {
       this.set(key, value, expiresAtMs, version, flags);

@@ -66,9 +66,7 @@ export class Segments {
   readonly sizeBytesMax: number;
   /** By number; 0 is no segment. */
   readonly #segments: (Segment | undefined)[] = [undefined];
-  /**
-   * Lookups address a segment through its memory chunk, because the few chunk objects stay in the CPU cache.
-   */
+  /** Lookups address a segment through its memory chunk, because the few chunk objects stay in the CPU cache. */
   readonly #bytes: Buffer[] = [noBytes];
   readonly #offsets: number[] = [0];
   readonly #spare: number[] = [];
@@ -272,10 +270,7 @@ export class Segments {
     return contentBytes > this.sizeBytesMax >> 3;
   }
 
-  /**
-   * Copies the record to the end of `queue`, or into `target`, which must have room. Marks the old record
-   * dead.
-   */
+  /** Copies the record to the end of `queue`, or into `target`, which must have room. Marks the old record dead. */
   move(ref: number, queue: LogQueue, frequency: number, target?: Segment): number {
     const from = this.segmentOf(ref);
     const at = placeInSegment(ref);

@@ -89,9 +89,7 @@ const slabBytes = 8 * 1024;
 let slab = Buffer.alloc(0);
 let slabUsedBytes = 0;
 
-/**
- * Points the span at newly allocated bytes. Unlike `Buffer.allocUnsafe`, it creates no view for small sizes.
- */
+/** Points the span at newly allocated bytes. Unlike `Buffer.allocUnsafe`, it creates no view for small sizes. */
 export function allocate<S extends Span>(span: S, sizeBytes: number): S {
   if (sizeBytes > slabBytes / 2) return span.of(Buffer.allocUnsafeSlow(sizeBytes));
   if (slabUsedBytes + sizeBytes > slab.length) {

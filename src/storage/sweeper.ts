@@ -1,6 +1,4 @@
-/**
- * Active expiry: removes expired entries segment by segment, scanning only segments that have entries due.
- */
+/** Active expiry: removes expired entries segment by segment, scanning only segments that have entries due. */
 import type { Entries } from "./entries.ts";
 import { expiresAtMsAt, Mark, recordBytesAt } from "./record.ts";
 import { Queue, type Segment } from "./segments.ts";

@@ -23,10 +23,7 @@ export interface OpenSpan {
 export interface OperationSpans {
   /** Starts a client span under the active context. Undefined if it isn't recorded. */
   client(name: string, attributes: Attributes): OpenSpan | undefined;
-  /**
-   * Starts a server span for another node's request. Undefined if it isn't recorded or the context is
-   * invalid.
-   */
+  /** Starts a server span for another node's request. Undefined if it isn't recorded or the context is invalid. */
   server(name: string, attributes: Attributes, context: Uint8Array, atMs?: number): OpenSpan | undefined;
 }
 

@@ -1,6 +1,4 @@
-/**
- * Stored passwords are scrypt hashes in the PHC string format (https://github.com/P-H-C/phc-string-format).
- */
+/** Stored passwords are scrypt hashes in the PHC string format (https://github.com/P-H-C/phc-string-format). */
 import { createHash, randomBytes, type ScryptOptions, scrypt, timingSafeEqual } from "node:crypto";
 
 /**

@@ -131,9 +131,7 @@ export class SignOuts {
     this.#share(key).catch(() => {});
   }
 
-  /**
-   * Ensures that the stored record covers all revocations known here. A later release may keep more in it.
-   */
+  /** Ensures that the stored record covers all revocations known here. A later release may keep more in it. */
   async #share(key: string): Promise<void> {
     const group = this.#groupOf(key);
     if (this.#bucket === undefined || isStored(group)) return;

@@ -91,9 +91,7 @@ export const everybody: User = new User(
   async () => true,
 );
 
-/**
- * The only user of a server that has a password but no users file. `version` must change with the password.
- */
+/** The only user of a server that has a password but no users file. `version` must change with the password. */
 export function defaultUser(password: string, version = ""): User {
   const right = Buffer.from(password);
   return new User(everybody.name, everybody.rights, version, async (given) => isSame(given, right));

@@ -1,6 +1,4 @@
-/**
- * Resolves `_FILE` variables: `RINGCACHE_NATS_FILE` names a file that holds the value of `RINGCACHE_NATS`.
- */
+/** Resolves `_FILE` variables: `RINGCACHE_NATS_FILE` names a file that holds the value of `RINGCACHE_NATS`. */
 import { readFileSync, statSync } from "node:fs";
 import * as v from "valibot";
 import { messageOf } from "../../base/errors.ts";

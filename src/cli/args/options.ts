@@ -346,9 +346,7 @@ export type CommandName = keyof typeof commands;
 
 export interface Option<T> {
   readonly kind: Kind<T>;
-  /**
-   * In command line syntax. Empty if there is no default, or if it is computed as the description explains.
-   */
+  /** In command line syntax. Empty if there is no default, or if it is computed as the description explains. */
   readonly default: string;
   /** Per-command overrides of the default. */
   readonly defaultIn?: Partial<Record<CommandName, string>>;

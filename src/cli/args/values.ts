@@ -78,9 +78,7 @@ export function duration({ min, max }: { min: number; max: number }): Kind<numbe
   };
 }
 
-/**
- * Parses `512mb`, `2gb` or `50%` into bytes. A percentage refers to the memory of the machine or container.
- */
+/** Parses `512mb`, `2gb` or `50%` into bytes. A percentage refers to the memory of the machine or container. */
 export const memory: Kind<number> = {
   placeholder: "SIZE",
   unit: "mb, gb or %",

@@ -104,10 +104,7 @@ export function parseJsonResponse(
   return { status, body };
 }
 
-/**
- * Sends a request with a raw body and returns the raw response. Throws a {@link CommandError} if none
- * arrives.
- */
+/** Sends a request with a raw body and returns the raw response. Throws a {@link CommandError} if none arrives. */
 export async function exchange(
   { values, runtime, clientNode }: RequestContext,
   method: string,

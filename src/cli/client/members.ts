@@ -14,15 +14,9 @@ const triesMax = 8;
 
 export class Members {
   readonly #context: RequestContext;
-  /**
-   * URLs in the order to try them: the member that last responded, other known members, then those that
-   * failed.
-   */
+  /** URLs in the order to try them: the member that last responded, other known members, then those that failed. */
   #candidates: string[];
-  /**
-   * The cluster name from the first response. A remembered address may since have been reused by another
-   * cluster.
-   */
+  /** The cluster name from the first response. A remembered address may since have been reused by another cluster. */
   #clusterName: string | undefined;
 
   constructor(context: RequestContext) {
@@ -121,9 +115,7 @@ export class Members {
     }
   }
 
-  /**
-   * Updates the candidates from a report. The original --url is always kept, because that node may come back.
-   */
+  /** Updates the candidates from a report. The original --url is always kept, because that node may come back. */
   #updateCandidates(url: string, { members }: StatusReport): void {
     // Either all nodes of a cluster use TLS or none does.
     const { protocol } = new URL(url);

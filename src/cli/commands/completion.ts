@@ -1,6 +1,4 @@
-/**
- * `ringcache completion SHELL`: generates a shell completion script from the command and option definitions.
- */
+/** `ringcache completion SHELL`: generates a shell completion script from the command and option definitions. */
 
 import { CommandError } from "../args/command-error.ts";
 import { firstSentence } from "../args/help.ts";

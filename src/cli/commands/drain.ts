@@ -10,9 +10,7 @@ import { formatDuration, Progress } from "../terminal/progress.ts";
 const pollMs = 200;
 /** Timeout for getting a status report from any member. */
 const statusTimeoutMs = 10_000;
-/**
- * Timeout of one long poll for the end of the drain. The node closes a request that waits for two minutes.
- */
+/** Timeout of one long poll for the end of the drain. The node closes a request that waits for two minutes. */
 const waitMsMax = 60_000;
 /** How long to wait for the node's final response once it has left. The node sends it before leaving. */
 const outcomeWaitMs = 1_000;

@@ -10,10 +10,7 @@ import { formatDuration, Progress } from "../terminal/progress.ts";
 const pollMs = 200;
 /** Minimum timeout for getting a status report from any member. */
 const statusTimeoutMsMin = 2_000;
-/**
- * Consecutive polls that must show no pending work, because a new partition map takes a moment to reach every
- * node.
- */
+/** Consecutive polls that must show no pending work, because a new partition map takes a moment to reach every node. */
 const stablePollsMin = 3;
 
 /** `ringcache rebalance`: exit code 0 once nothing moves and every replica that can be placed is in sync. */

@@ -1,7 +1,4 @@
-/**
- * Implements the admin operations (drain, rebalance, forget, upgrade) for a node started from the command
- * line.
- */
+/** Implements the admin operations (drain, rebalance, forget, upgrade) for a node started from the command line. */
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { NodeControl } from "../../http/handlers/control.ts";

@@ -43,10 +43,7 @@ export function listenForStop(runtime: Runtime, log: Log): StopRequest {
   return { requested, request };
 }
 
-/**
- * Exits on an uncaught exception, because the process's state can no longer be trusted. The other nodes take
- * over.
- */
+/** Exits on an uncaught exception, because the process's state can no longer be trusted. The other nodes take over. */
 export function exitOnInternalError(log: Log): void {
   // Any value can be thrown, and an error in this handler would end the process without a log line.
   process.on("uncaughtException", (err: unknown) => {

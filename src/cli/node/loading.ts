@@ -1,6 +1,4 @@
-/**
- * Reports progress while a node loads its data from disk: as a bar on a terminal, and in NOT_READY errors.
- */
+/** Reports progress while a node loads its data from disk: as a bar on a terminal, and in NOT_READY errors. */
 
 import { counted } from "../../base/counted.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -22,9 +20,7 @@ export function explainLoading(slot: NodeSlot, getProgress: ProgressSource): voi
   });
 }
 
-/**
- * Does nothing without a terminal. `log` writes to the same terminal, so the bar is cleared before each line.
- */
+/** Does nothing without a terminal. `log` writes to the same terminal, so the bar is cleared before each line. */
 export async function showLoading(
   getProgress: ProgressSource,
   log: LogSink,

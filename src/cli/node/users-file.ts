@@ -10,10 +10,7 @@ import { CommandError } from "../args/command-error.ts";
 import { replaceFile } from "../client/replace-file.ts";
 import type { FileContext } from "./secret-files.ts";
 
-/**
- * Returns undefined if the path is empty. Changes to the file take effect within seconds. Throws
- * OPTION_INVALID.
- */
+/** Returns undefined if the path is empty. Changes to the file take effect within seconds. Throws OPTION_INVALID. */
 export async function openUsers(
   path: string,
   { reloads, runtime, log }: FileContext,

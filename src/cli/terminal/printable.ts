@@ -1,9 +1,6 @@
 /** Escapes untrusted text for output to a terminal. */
 
-/**
- * Characters that a terminal would interpret instead of displaying: control characters and bidirectional
- * overrides.
- */
+/** Characters that a terminal would interpret instead of displaying: control characters and bidirectional overrides. */
 const unprintable = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu;
 
 /** Escapes those characters as JSON does, such as `\u001b`, except the ones in `kept`. */

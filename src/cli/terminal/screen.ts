@@ -1,7 +1,4 @@
-/**
- * A full-screen terminal view that is refreshed in place. The terminal's state is restored however the view
- * ends.
- */
+/** A full-screen terminal view that is refreshed in place. The terminal's state is restored however the view ends. */
 import type { Terminal } from "./terminal.ts";
 
 /** The actions that keys are bound to. Other keys are ignored. */

@@ -43,10 +43,7 @@ function discard(root: Root, path: string): void {
   removeQuietly(trash);
 }
 
-/**
- * If several processes race, only one succeeds, because a non-empty folder can be neither removed nor
- * replaced.
- */
+/** If several processes race, only one succeeds, because a non-empty folder can be neither removed nor replaced. */
 function create(root: Root, folder: string, runtime: Runtime): void {
   const prepared = root.scratchPath();
   try {

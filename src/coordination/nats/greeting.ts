@@ -51,10 +51,7 @@ export async function firstGreeting(
   }
 }
 
-/**
- * Returns the `-ERR` with which the server closes connections right after `INFO`, or undefined if it sends
- * none.
- */
+/** Returns the `-ERR` with which the server closes connections right after `INFO`, or undefined if it sends none. */
 export async function readServerError(
   server: string,
   runtime: Runtime,

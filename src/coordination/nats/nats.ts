@@ -158,9 +158,7 @@ export class NatsCoordination implements Coordination {
     return this.#session.status;
   }
 
-  /**
-   * NATS requires `ttlMs` to be at least 100. An existing bucket keeps the options that it was created with.
-   */
+  /** NATS requires `ttlMs` to be at least 100. An existing bucket keeps the options that it was created with. */
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
     requireBucketName(name);
     const stream = await NatsStream.open(this.#session, name, options);

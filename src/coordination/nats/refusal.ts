@@ -1,7 +1,4 @@
-/**
- * Recognizes permanent NATS errors. Retrying can't fix them, so each message tells the operator what to
- * change.
- */
+/** Recognizes permanent NATS errors. Retrying can't fix them, so each message tells the operator what to change. */
 import { JetStreamApiError } from "@nats-io/jetstream";
 import { errors as natsErrors } from "@nats-io/transport-node";
 import { isError, RingcacheError } from "../../base/errors.ts";
@@ -9,10 +6,7 @@ import { payloadBytesMin } from "./layout.ts";
 
 const moreRoom = "free disk space, or raise `max_file_store` of the server or `max_file` of the account";
 
-/**
- * Remedies by nats-server error code (`server/errors.json`). All other errors are treated as transient and
- * retried.
- */
+/** Remedies by nats-server error code (`server/errors.json`). All other errors are treated as transient and retried. */
 const remedies: ReadonlyMap<number, string> = new Map([
   [10002, moreRoom],
   [10023, moreRoom],

@@ -39,9 +39,7 @@ export class BucketReplicas {
   /** Why the last attempt did not raise the count. */
   #obstacle = "";
   #isRaising = false;
-  /**
-   * The creation time of a stream whose server reports a cluster name but has turned out to be standalone.
-   */
+  /** The creation time of a stream whose server reports a cluster name but has turned out to be standalone. */
   #singleSince = "";
 
   constructor(session: NatsSession, bucket: string) {

@@ -10,10 +10,7 @@ import type { Log } from "../../telemetry/log.ts";
 import type { CoordinationStatus } from "../coordination.ts";
 import { isConsumerLimit, isExpectedError, refusalOf } from "./refusal.ts";
 
-/**
- * How long the server keeps the consumers of a killed process. Until then they count towards the consumer
- * limit.
- */
+/** How long the server keeps the consumers of a killed process. Until then they count towards the consumer limit. */
 export const consumerInactiveMs = 5_000;
 
 export interface NatsSessionParts {

@@ -166,10 +166,7 @@ function mayBeMissingStream(error: unknown): boolean {
 /** The error code of an account that requires `max_bytes` on every stream. */
 const maxBytesRequired = 10113;
 
-/**
- * Finds or creates the bucket's stream. If several nodes race, the first one wins, because stream names are
- * unique.
- */
+/** Finds or creates the bucket's stream. If several nodes race, the first one wins, because stream names are unique. */
 async function openStream(
   { manager, runtime }: NatsSession,
   name: string,

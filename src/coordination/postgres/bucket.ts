@@ -22,9 +22,7 @@ export class PostgresBucket implements Bucket, Follower {
   #generation: string;
   /** {@link #generation} has ended, and the next one is not open yet. */
   #isLost = false;
-  /**
-   * The highest revision seen in this generation. A lower counter in the database proves that data was lost.
-   */
+  /** The highest revision seen in this generation. A lower counter in the database proves that data was lost. */
   #seen = 0;
   /** The mirror has all changes up to this revision. */
   #mirrored = 0;
@@ -203,9 +201,7 @@ export class PostgresBucket implements Bucket, Follower {
   }
 }
 
-/**
- * Returns the bucket's generation. Starts a new one if there is none, or if the stored one is still `lost`.
- */
+/** Returns the bucket's generation. Starts a new one if there is none, or if the stored one is still `lost`. */
 async function openGeneration(
   { runtime }: PostgresConnection,
   { client, statements }: Session,

@@ -28,9 +28,7 @@ export interface PresenceOptions {
 interface SessionState {
   /** The names whose locks the session holds. */
   readonly locked: Set<string>;
-  /**
-   * Names that have replied during this session. Their nodes have reconnected, so they need no grace period.
-   */
+  /** Names that have replied during this session. Their nodes have reconnected, so they need no grace period. */
   readonly answered: Set<string>;
   readonly graceEndsAtMs: number;
   isListening: boolean;

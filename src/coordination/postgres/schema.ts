@@ -15,9 +15,7 @@ const lostRace: readonly string[] = [
   SqlState.duplicateTable,
   SqlState.duplicateObject,
 ];
-/**
- * Allows for losing the race to create the schema and then the table, plus a final attempt that finds both.
- */
+/** Allows for losing the race to create the schema and then the table, plus a final attempt that finds both. */
 const attemptsMax = 3;
 
 /** Below the request timeout, so that a blocked statement ends before its node gives up and opens another session. */
@@ -67,9 +65,7 @@ export function revokeDefaultGrants(table: string): string {
 END $$;`;
 }
 
-/**
- * The SQL that an administrator runs for a role that may not create the table. `role` must already be quoted.
- */
+/** The SQL that an administrator runs for a role that may not create the table. `role` must already be quoted. */
 export function setupSql(schema: string, role: string): string {
   return [
     `CREATE SCHEMA IF NOT EXISTS "${schema}";`,

@@ -31,10 +31,7 @@ function originOf(table: string, knowsHistory: boolean): string {
   return `(SELECT ${serverHistory} || '/' || '${table}'::regclass::oid WHERE NOT pg_is_in_recovery())`;
 }
 
-/**
- * Hashes the schema into the name, because channels are database-wide and their names are limited to 63
- * bytes.
- */
+/** Hashes the schema into the name, because channels are database-wide and their names are limited to 63 bytes. */
 export function channelOf(schema: string, topic: string): string {
   return `ringcache_${createHash("sha256").update(`${schema} ${topic}`).digest("hex").slice(0, 32)}`;
 }

@@ -1,8 +1,5 @@
 // @ts-check
-/**
- * SVG geometry of the ring diagram, in viewBox coordinates. Slot 0 is at the top, and slots increase
- * clockwise.
- */
+/** SVG geometry of the ring diagram, in viewBox coordinates. Slot 0 is at the top, and slots increase clockwise. */
 
 export const size = 760;
 export const center = size / 2;

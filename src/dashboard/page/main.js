@@ -1,7 +1,5 @@
 // @ts-check
-/**
- * The dashboard's entry point. The feed updates the model, and the views redraw in the next animation frame.
- */
+/** The dashboard's entry point. The feed updates the model, and the views redraw in the next animation frame. */
 import { render } from "preact";
 import { Charts } from "./charts.js";
 import { ClientTable } from "./clients.js";
@@ -19,9 +17,7 @@ import { Selection } from "./selection.js";
 import { SlowLogPanel } from "./slow-log.js";
 import { Theme } from "./theme.js";
 
-/**
- * The maximum fraction of time spent drawing. The frame rate drops when thousands of partitions are moving.
- */
+/** The maximum fraction of time spent drawing. The frame rate drops when thousands of partitions are moving. */
 const drawingShare = 1 / 4;
 
 const place = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));

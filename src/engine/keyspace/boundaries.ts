@@ -5,9 +5,7 @@ import type { PackedCursor } from "./packed.ts";
 
 const other = new Span();
 
-/**
- * A monotonic predicate over ordered members: once a member is after the boundary, so are all that follow.
- */
+/** A monotonic predicate over ordered members: once a member is after the boundary, so are all that follow. */
 export interface Boundary {
   /** All members with a lower score are before the boundary. */
   readonly score?: number;

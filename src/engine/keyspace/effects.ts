@@ -17,19 +17,13 @@ export const EffectKind = {
    */
   touch: 3,
   // 4: see `atomicBatchKind`.
-  /**
-   * Changes part of the value and keeps the expiry: see {@link patchOf}. Requires feature level
-   * `Feature.patches`.
-   */
+  /** Changes part of the value and keeps the expiry: see {@link patchOf}. Requires feature level `Feature.patches`. */
   patch: 5,
   /** Like `set`, for an entry with flags, which precede the value as a u32. Requires feature level 2. */
   setFlagged: 6,
   /** Like `patch`, for an entry that an earlier effect of the same write changed. */
   patchMore: 8,
-  /**
-   * Removes many entries or marks them stale: see `storage/invalidations.ts`. Has no key. Requires feature
-   * level 2.
-   */
+  /** Removes many entries or marks them stale: see `storage/invalidations.ts`. Has no key. Requires feature level 2. */
   invalidate: 7,
 } as const;
 
@@ -37,10 +31,7 @@ export const alreadyChanged: Span = spanOf(Buffer.of(1));
 
 export const patchHeaderBytes = 8;
 
-/**
- * Encodes a patch: u32 offset of the first changed byte, u32 number of bytes removed, then the replacement
- * bytes.
- */
+/** Encodes a patch: u32 offset of the first changed byte, u32 number of bytes removed, then the replacement bytes. */
 export function patchSpan(place: number, removed: number, { bytes, from, to }: Span): Span {
   const patch = Buffer.allocUnsafe(patchHeaderBytes + to - from);
   patch.writeUInt32BE(place, 0);

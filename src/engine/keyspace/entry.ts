@@ -47,9 +47,7 @@ export class Entry {
     this.#stored = stored;
   }
 
-  /**
-   * The stored bytes: the extension, then the value. Expensive for a large entry, which must be reassembled.
-   */
+  /** The stored bytes: the extension, then the value. Expensive for a large entry, which must be reassembled. */
   get raw(): Buffer {
     this.#raw ??= this.#stored.value;
     return this.#raw;
@@ -65,10 +63,7 @@ export class Entry {
     return this.flags & Flag.length;
   }
 
-  /**
-   * The LSN of the write that stored the value. Unlike `version`, it is unaffected by renewals of a sliding
-   * expiry.
-   */
+  /** The LSN of the write that stored the value. Unlike `version`, it is unaffected by renewals of a sliding expiry. */
   get writtenAt(): number {
     return this.extension.writtenAt || this.version;
   }
@@ -161,9 +156,7 @@ export function flaggedBytes(flags: number, extension: Extension, value: Uint8Ar
   return bytes;
 }
 
-/**
- * Decompresses the entry's `value` if necessary. Throws if it is corrupt or longer than the entry declares.
- */
+/** Decompresses the entry's `value` if necessary. Throws if it is corrupt or longer than the entry declares. */
 export function plainOf(value: Span, entry: Entry): Span {
   if (compressionOf(entry.flags) === Compression.none) return value;
   const { plainBytes } = entry.extension;

@@ -16,14 +16,9 @@ import type { PartitionStore } from "../../storage/partition-store.ts";
 import { allocate, copyBytes, equalBytes, Key, Span } from "../../storage/span.ts";
 import type { UndoLog } from "./undo-log.ts";
 
-/**
- * The largest collection stored as a single entry, and the average fragment size. The simulator lowers both.
- */
+/** The largest collection stored as a single entry, and the average fragment size. The simulator lowers both. */
 export const fragmentation = { packedBytesMax: 8 * 1_024, fragmentBytes: 2 * 1_024 };
-/**
- * Beyond this count, fragments grow instead: they are all deleted together, and each takes a few
- * microseconds.
- */
+/** Beyond this count, fragments grow instead: they are all deleted together, and each takes a few microseconds. */
 const fragmentsMax = 8_192;
 
 /** The target average fragment size for a collection. */
@@ -34,9 +29,7 @@ export function fragmentBytesOf({ sizeBytes }: Pick<Head, "sizeBytes">): number 
 /** The prefix of fragment keys. No valid UTF-8 text starts with it. */
 const prefix = Buffer.from("ff72696e67667267", "hex");
 export const idBytes = 10;
-/**
- * Size of one child record in a branch of `ranks.ts`. The record starts with the child's u32 fragment number.
- */
+/** Size of one child record in a branch of `ranks.ts`. The record starts with the child's u32 fragment number. */
 export const childBytes = 16;
 
 /** The key of a fragment. */
@@ -71,9 +64,7 @@ export interface Head {
   count: number;
   /** Total packed size of all members. */
   sizeBytes: number;
-  /**
-   * The number of hashed fragments, which are numbered from 0. Empty fragments aren't stored. 0 for a list.
-   */
+  /** The number of hashed fragments, which are numbered from 0. Empty fragments aren't stored. 0 for a list. */
   fragments: number;
   /**
    * The B+ tree of a sorted set or list (see `ranks.ts`): the root's number, the number of branch levels, and
@@ -159,9 +150,7 @@ export function storedIn(store: PartitionStore, fragment: Fragment): Span {
   return ref === 0 ? new Span() : access.valueInto(new Span(), ref);
 }
 
-/**
- * The head of the large collection at the key, even if expired or invalidated; undefined if there is none.
- */
+/** The head of the large collection at the key, even if expired or invalidated; undefined if there is none. */
 export function headUnder(store: PartitionStore, key: Key): Head | undefined {
   // The common case.
   if (store.fragments === 0) return undefined;

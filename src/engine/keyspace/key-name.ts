@@ -2,10 +2,7 @@ import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { Key } from "../../storage/span.ts";
 
-/**
- * V8 hashes longer strings by length alone, so a lookup among thousands of them would compare against every
- * one.
- */
+/** V8 hashes longer strings by length alone, so a lookup among thousands of them would compare against every one. */
 const hashedCharsMax = 16_383;
 /** The name of a longer key keeps this much of it, so that clearing a namespace finds its loads. */
 const prefixBytes = 256;

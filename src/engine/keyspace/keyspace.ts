@@ -64,10 +64,7 @@ function isSet(kind: number): boolean {
 
 export class Keyspace {
   readonly store: PartitionStore;
-  /**
-   * The epoch since which no acknowledged write was lost. Versions restart when it changes. See
-   * `Partition.born`.
-   */
+  /** The epoch since which no acknowledged write was lost. Versions restart when it changes. See `Partition.born`. */
   readonly born: number;
   /** The epoch at which the current owner took ownership. */
   readonly ownershipEpoch: number;
@@ -85,10 +82,7 @@ export class Keyspace {
   scriptReplyBytes = 0;
   /** Where the current request saves entries before it changes them. */
   undo: UndoLog | undefined;
-  /**
-   * What the current request must wait for, and the timeout: a load in progress, or the removal of the named
-   * key.
-   */
+  /** What the current request must wait for, and the timeout: a load in progress, or the removal of the named key. */
   awaited: { readonly what: Load | string; readonly waitMs: number } | undefined;
   /** The loads that the current request has completed, whose waiters must be notified. */
   completedLoads: readonly CompletedLoad[] = noCompletedLoads;
@@ -211,9 +205,7 @@ export class Keyspace {
     return this.#value.of(access.segments.partOf(this.#ref, first + from, first + to));
   }
 
-  /**
-   * Whether the value that was looked up last is encoded, so that byte-level operations make no sense on it.
-   */
+  /** Whether the value that was looked up last is encoded, so that byte-level operations make no sense on it. */
   get isOpaque(): boolean {
     return this.#ref !== 0 && (this.store.access.flags & opaqueFlags) !== 0;
   }
@@ -378,10 +370,7 @@ export class Keyspace {
     return sum;
   }
 
-  /**
-   * Returns whether the key existed. With `isMoved`, the fragments are kept because the entry moves to
-   * another key.
-   */
+  /** Returns whether the key existed. With `isMoved`, the fragments are kept because the entry moves to another key. */
   delete(key: Key, isMoved = false): boolean {
     if (!this.loads.isEmpty) this.loads.removed(nameOf(key));
     return this.remove(key, isMoved);
@@ -398,9 +387,7 @@ export class Keyspace {
     return found;
   }
 
-  /**
-   * Sets the expiry (0 for none) and returns whether the key existed. An expiry in the past deletes the key.
-   */
+  /** Sets the expiry (0 for none) and returns whether the key existed. An expiry in the past deletes the key. */
   touch(key: Key, expiresAtMs: number): boolean {
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) return this.delete(key);
     const entry = this.peek(key);
@@ -421,10 +408,7 @@ export class Keyspace {
     return true;
   }
 
-  /**
-   * Adds a marker or, with `Invalidation.forget`, drops the markers up to `lsn`, which no longer
-   * match any entry.
-   */
+  /** Adds a marker or, with `Invalidation.forget`, drops the markers up to `lsn`, which no longer match any entry. */
   invalidate(kind: Invalidation, name: Uint8Array, lsn: number = this.version): void {
     for (let log = this.undo; log !== undefined; log = log.outer) log.discard();
     const encoded = encodeInvalidation(kind, name, lsn);
@@ -513,10 +497,7 @@ export class Keyspace {
     else this.effects.push(effect);
   }
 
-  /**
-   * Records the whole entry as the effect. For a short value such as a counter, that is no larger than a
-   * patch.
-   */
+  /** Records the whole entry as the effect. For a short value such as a counter, that is no larger than a patch. */
   #recordWholeEntry(key: Key): void {
     this.changes++;
     if (!this.loads.isEmpty) this.loads.keyWritten(nameOf(key));

@@ -47,9 +47,7 @@ export class Names {
     return count;
   }
 
-  /**
-   * Advances to the next member with one of these names. Returns the name's first index, or -1 at the end.
-   */
+  /** Advances to the next member with one of these names. Returns the name's first index, or -1 at the end. */
   next(all: PackedCursor): number {
     if (this.length === 1) return all.find(this.at(0)) ? 0 : -1;
     while (all.next()) {

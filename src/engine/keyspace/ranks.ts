@@ -138,10 +138,7 @@ export class Ranks {
     return spanOf(joined);
   }
 
-  /**
-   * Like {@link slice} without copying, valid until the next change. Undefined if the range spans several
-   * leaves.
-   */
+  /** Like {@link slice} without copying, valid until the next change. Undefined if the range spans several leaves. */
   view(first: number, count: number): Span | undefined {
     const { leaf, before, size } = this.#leafAt(first);
     return before + count <= size ? this.#partOf(this.#span(leaf), before, before + count) : undefined;
@@ -285,10 +282,7 @@ export class Ranks {
     return all.end;
   }
 
-  /**
-   * Finds the leaf that holds `rank`. `before` is the index within the leaf, and `size` is the leaf's member
-   * count.
-   */
+  /** Finds the leaf that holds `rank`. `before` is the index within the leaf, and `size` is the leaf's member count. */
   #leafAt(rank: number): Omit<Place, "place"> & { readonly size: number } {
     const { height } = this.#head;
     const path = new Array<Step>(height);

@@ -33,10 +33,7 @@ export interface Load {
   readonly holder: string;
   readonly call: number;
   readonly untilMs: number;
-  /**
-   * The key was written after the load began, so the value is only returned to existing waiters and not
-   * stored.
-   */
+  /** The key was written after the load began, so the value is only returned to existing waiters and not stored. */
   isVoid: boolean;
   /**
    * A tag was invalidated after the load began. The value's tags aren't known yet; if they include that tag,

@@ -24,9 +24,7 @@ import { operationTable } from "./table.ts";
 import { withoutWindow } from "./windows.ts";
 
 const mib = 1024 * 1024;
-/**
- * Space reserved in a message apart from a batch's changes and results: headers, a key and the trace context.
- */
+/** Space reserved in a message apart from a batch's changes and results: headers, a key and the trace context. */
 const otherBytesMax = 192 * 1024;
 
 /** The most that one atomic batch may write and return: 64 MiB, capped by the size of a peer message. */

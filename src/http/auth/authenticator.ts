@@ -1,7 +1,4 @@
-/**
- * Identifies the caller of an HTTP request: by password or token, or by its address if no users are
- * configured.
- */
+/** Identifies the caller of an HTTP request: by password or token, or by its address if no users are configured. */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { clientAddress } from "../../net/addresses.ts";
@@ -95,9 +92,7 @@ export class Authenticator {
     if (signIn !== undefined) await users!.signOuts.add(signIn);
   }
 
-  /**
-   * Admits a caller by its address. The `Host` header must also name this node, which prevents DNS rebinding.
-   */
+  /** Admits a caller by its address. The `Host` header must also name this node, which prevents DNS rebinding. */
   #withoutUsers(req: IncomingMessage): Caller {
     const { isInsecure, hosts } = this.#options;
     const connection = connectionOf(req.socket);

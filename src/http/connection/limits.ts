@@ -23,10 +23,7 @@ export interface HttpLimits {
   readonly inactivityMs: number;
   /** How long a refused client's input is read and discarded, so that it receives the error response. */
   readonly lingerMs: number;
-  /**
-   * During shutdown, how long a connection must be idle before it is closed. Leaves time for one last
-   * request.
-   */
+  /** During shutdown, how long a connection must be idle before it is closed. Leaves time for one last request. */
   readonly closeGraceMs: number;
   /** During shutdown, how long requests in progress may take. */
   readonly closeTimeoutMs: number;

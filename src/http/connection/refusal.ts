@@ -10,10 +10,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { connectionOf } from "./http-connection.ts";
 import { rawError, sendErrorUnended } from "./reply.ts";
 
-/**
- * Rejects a request whose body is still arriving. Closes the connection when the body ends, or after
- * `lingerMs`.
- */
+/** Rejects a request whose body is still arriving. Closes the connection when the body ends, or after `lingerMs`. */
 export function refuseBody(
   runtime: Runtime,
   lingerMs: number,

@@ -112,9 +112,7 @@ export function sendErrorUnended(res: ServerResponse, error: RingcacheError, ope
   res.write(body);
 }
 
-/**
- * A complete raw response, for a connection that has no request object because its input was not valid HTTP.
- */
+/** A complete raw response, for a connection that has no request object because its input was not valid HTTP. */
 export function rawError(error: RingcacheError): string {
   const body = errorBody(error);
   return (

@@ -44,9 +44,7 @@ export function keyOfQuery(query: string): Buffer {
   return checkKey(parametersOf(query, "key")[0] ?? noBytes);
 }
 
-/**
- * Parses a boolean parameter: false if absent, true if it has no value. Throws URL_INVALID and FIELD_INVALID.
- */
+/** Parses a boolean parameter: false if absent, true if it has no value. Throws URL_INVALID and FIELD_INVALID. */
 export function booleanOfQuery(query: string, name: string): boolean {
   const text = parametersOf(query, name)[0]?.toString() ?? "false";
   const value = text === "" || parseBoolean(text);
@@ -108,9 +106,7 @@ function secondsOf(name: string, query: string, body: JsonFields | undefined): n
   );
 }
 
-/**
- * Returns all values of the parameter, with case-insensitive matches after exact ones. Throws URL_INVALID.
- */
+/** Returns all values of the parameter, with case-insensitive matches after exact ones. Throws URL_INVALID. */
 export function parametersOf(query: string, wanted: string): Buffer[] {
   if (query === "") return [];
   const found: Buffer[] = [];
@@ -242,9 +238,7 @@ function textOf(name: string, field: JsonField | undefined): BoundedBytes {
   return field.bytes;
 }
 
-/**
- * Converts a TTL in seconds to an operation's expiry. 0 means no expiry, and a positive TTL is at least 1 ms.
- */
+/** Converts a TTL in seconds to an operation's expiry. 0 means no expiry, and a positive TTL is at least 1 ms. */
 function expiryOf(ttl: number, nowMs: number): number {
   if (!(ttl >= 0)) throw new RingcacheError("TTL_INVALID", "The ttl is negative.");
   if (ttl === 0) return 0;

@@ -18,10 +18,7 @@ export class StallWatch {
   readonly #progress = new WeakMap<Socket, Progress>();
   #timer: Timer;
 
-  /**
-   * Destroys any socket that has transferred no data for `inactivityMs`. Detection can take up to a quarter
-   * longer.
-   */
+  /** Destroys any socket that has transferred no data for `inactivityMs`. Detection can take up to a quarter longer. */
   constructor(runtime: Runtime, inactivityMs: number, sockets: () => Iterable<Socket>) {
     this.#runtime = runtime;
     this.#inactivityMs = inactivityMs;

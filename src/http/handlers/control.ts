@@ -1,7 +1,4 @@
-/**
- * Administrative requests over HTTP: draining a node, rebalancing, removing a dead member and finishing an
- * upgrade.
- */
+/** Administrative requests over HTTP: draining a node, rebalancing, removing a dead member and finishing an upgrade. */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { isLoopback } from "../../net/addresses.ts";

@@ -171,10 +171,7 @@ class EventStream implements ClusterWatcher {
     else sendError(this.#res, error);
   }
 
-  /**
-   * Ends the stream to make room for another. The `replaced` event tells the client not to reconnect
-   * immediately.
-   */
+  /** Ends the stream to make room for another. The `replaced` event tells the client not to reconnect immediately. */
   replace(): void {
     if (this.#res.headersSent) this.#write("replaced", { watchers_max: watchersMax });
     this.end();

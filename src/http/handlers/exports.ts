@@ -20,10 +20,7 @@ const imageSizeBytesMax = valueSizeBytesMax + Flag.length + keySizeBytesMax + 64
 /** The heading of a merge request consists mostly of the restore log. */
 const mergeHeadingBytesMax = 4 * 1024 * 1024;
 
-/**
- * The query has `partition` and, to continue an export, the `id` from the previous chunk. Throws
- * FIELD_INVALID.
- */
+/** The query has `partition` and, to continue an export, the `id` from the previous chunk. Throws FIELD_INVALID. */
 export function sendChunk(context: EntryContext, res: HttpResponse, query: string): void {
   res.caller.requireKeyAccess(undefined);
   const parameters = new URLSearchParams(query);

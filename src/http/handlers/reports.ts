@@ -1,7 +1,4 @@
-/**
- * The node's serialized reports. Building one can take milliseconds, so all requests of a tick share the
- * result.
- */
+/** The node's serialized reports. Building one can take milliseconds, so all requests of a tick share the result. */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { CacheService } from "../../node/cache-service.ts";

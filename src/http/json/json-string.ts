@@ -1,7 +1,4 @@
-/**
- * Decodes one JSON string, which may span chunks, into UTF-8. The caller has already validated the input as
- * UTF-8.
- */
+/** Decodes one JSON string, which may span chunks, into UTF-8. The caller has already validated the input as UTF-8. */
 import type { BoundedBytes } from "./bounded-bytes.ts";
 
 const quote = 0x22;
@@ -46,9 +43,7 @@ export class JsonString {
     this.hasLoneSurrogate = false;
   }
 
-  /**
-   * Returns the offset at which it stopped: after the closing quote, at an error, or at the end of `bytes`.
-   */
+  /** Returns the offset at which it stopped: after the closing quote, at an error, or at the end of `bytes`. */
   read(bytes: Buffer, start: number): number {
     const { length } = bytes;
     let i = start;

@@ -16,9 +16,7 @@ const fileSizeBytesMax = 1024 * 1024;
  */
 const pollEveryMs = 1_000;
 
-/**
- * Parses the files' contents, given in the order of their paths. Throws a readable error if they are invalid.
- */
+/** Parses the files' contents, given in the order of their paths. Throws a readable error if they are invalid. */
 export type Parse<T> = (contents: readonly Buffer[]) => T;
 
 export interface LiveFilesOptions<T> {

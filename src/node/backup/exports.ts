@@ -1,7 +1,4 @@
-/**
- * Serves exports of the partitions that this node owns, and forwards requests for other partitions to their
- * owners.
- */
+/** Serves exports of the partitions that this node owns, and forwards requests for other partitions to their owners. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";

@@ -1,7 +1,4 @@
-/**
- * Places a replica or an export in its partition's history, so that its writes can be compared with
- * another's.
- */
+/** Places a replica or an export in its partition's history, so that its writes can be compared with another's. */
 
 import { comparePositions } from "../../ring/partition-map/position.ts";
 import type { Ancestor } from "../partition/ancestry.ts";

@@ -59,9 +59,7 @@ export class Precedence {
     return this.#copy !== undefined && this.#supersededLsn >= this.#copy.origin.lsn;
   }
 
-  /**
-   * Decides for a key that exists in the attic copy. `liveVersion` is 0 if the live partition lacks the key.
-   */
+  /** Decides for a key that exists in the attic copy. `liveVersion` is 0 if the live partition lacks the key. */
   winner(version: number, liveVersion: number): Winner {
     if (version <= this.#supersededLsn) return "live";
     if (liveVersion === 0) return version <= this.#deletedLsn ? "live" : "attic";

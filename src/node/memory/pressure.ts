@@ -26,19 +26,13 @@ import type { ShareWarnings } from "./share-warnings.ts";
 const reliefEveryMs = 20;
 /** Eviction candidates examined per tick, which takes about a millisecond. */
 const candidatesPerTick = 2_000;
-/**
- * Eviction candidates examined per write. More are examined for a large write, or if the limit is already
- * exceeded.
- */
+/** Eviction candidates examined per write. More are examined for a large write, or if the limit is already exceeded. */
 const candidatesPerWrite = 4;
 const bytesPerCandidate = 64;
 const candidatesPerWriteMax = 512;
 /** The approximate overhead of an entry, excluding its key and value. */
 const entryBytes = 32;
-/**
- * The largest partition is chosen again after this many candidates, or once it has shrunk by
- * `sharePerChoice`.
- */
+/** The largest partition is chosen again after this many candidates, or once it has shrunk by `sharePerChoice`. */
 const candidatesPerChoice = 256;
 const sharePerChoice = 1 / 8;
 /**
@@ -46,10 +40,7 @@ const sharePerChoice = 1 / 8;
  * of this node's memory.
  */
 const evenShare = 0.8;
-/**
- * How long a node counts as full after reporting so. A full node repeats the report every
- * {@link reliefEveryMs}.
- */
+/** How long a node counts as full after reporting so. A full node repeats the report every {@link reliefEveryMs}. */
 const fullForMs = 1_000;
 /** The exempt share may stay full for a long time, so it is reported less often. */
 const exemptNoticeEveryMs = 200;
@@ -168,9 +159,7 @@ export class MemoryPressure {
     return isDiskFull() || isAnyFull(owned, this.#diskFullUntilMs, runtime);
   }
 
-  /**
-   * The room left in this node's exempt share, or 0 if the share is full on one of the partition's replicas.
-   */
+  /** The room left in this node's exempt share, or 0 if the share is full on one of the partition's replicas. */
   exemptRoomBytes(owned: OwnedPartition): number {
     const { stores, runtime } = this.#options;
     if (isAnyFull(owned, this.#exemptFullUntilMs, runtime)) return 0;
@@ -350,10 +339,7 @@ function isAnyFull(
   return owned.streams.some(({ required, to }) => required && (fullUntilMs.get(to.incarnation) ?? 0) > nowMs);
 }
 
-/**
- * The partition to evict from, until its evictable entries shrink to `untilBytes` or `candidatesLeft` reaches
- * zero.
- */
+/** The partition to evict from, until its evictable entries shrink to `untilBytes` or `candidatesLeft` reaches zero. */
 interface Choice {
   readonly owned: OwnedPartition;
   readonly untilBytes: number;
@@ -397,10 +383,7 @@ function evenBytesOf(held: ReadonlyMap<string, Held>, costBytes: number): number
   return (exemptBytes === 0 ? costBytes : (costBytes * bytes) / (bytes + exemptBytes)) / count;
 }
 
-/**
- * Evictions are writes, so they pause while a partition is sealed or activating, or while its replicas are
- * lagging.
- */
+/** Evictions are writes, so they pause while a partition is sealed or activating, or while its replicas are lagging. */
 function mayEvict(owned: OwnedPartition): boolean {
   return owned.serving && !owned.isCongested && owned.data.store.size > 0;
 }

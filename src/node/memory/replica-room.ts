@@ -67,10 +67,7 @@ interface Refusal {
   readonly sizeBytes: number;
   readonly sinceMs: number;
   readonly untilMs: number;
-  /**
-   * The size at which a sync was aborted. Until `untilMs`, it overrides a smaller or missing figure from the
-   * owner.
-   */
+  /** The size at which a sync was aborted. Until `untilMs`, it overrides a smaller or missing figure from the owner. */
   readonly aborted: { readonly sizeBytes: number; readonly untilMs: number } | undefined;
 }
 

@@ -39,9 +39,7 @@ export interface IntroductionsOptions {
 
 export class Introductions {
   readonly #ring: IntroductionsOptions;
-  /**
-   * By incarnation: the clients that read from this node and, below, those that other owners have introduced.
-   */
+  /** By incarnation: the clients that read from this node and, below, those that other owners have introduced. */
   readonly #own = new Map<string, Introduced>();
   readonly #others = new Map<string, PeerAddress>();
 
@@ -55,9 +53,7 @@ export class Introductions {
     return client !== undefined && aboutOf(client).near !== undefined ? client : undefined;
   }
 
-  /**
-   * Whether all members know of the client. If not, this starts introducing it, and the client must retry.
-   */
+  /** Whether all members know of the client. If not, this starts introducing it, and the client must retry. */
   isKnown(client: PeerAddress): boolean {
     const { incarnation, map } = this.#ring;
     let introduced = this.#own.get(client.incarnation);

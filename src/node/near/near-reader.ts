@@ -212,10 +212,7 @@ export class NearReader
     return nowMs < entry.source.leaseEndsAtMs && !this.isInvalidated(entry);
   }
 
-  /**
-   * Whether the entry's session has ended, or an invalidation that may cover it has arrived since it was
-   * requested.
-   */
+  /** Whether the entry's session has ended, or an invalidation that may cover it has arrived since it was requested. */
   isInvalidated(entry: EntryValidity): boolean {
     return (
       this.isOverwritten(entry) ||

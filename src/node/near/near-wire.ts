@@ -114,9 +114,7 @@ export function splitBucketId(bucket: number): { partition: number; bucket: numb
   return { partition: (bucket - within) / (bucketsPerPartition + 1), bucket: within };
 }
 
-/**
- * u8 {@link NearMessage}, then a list of u32: bucket IDs to invalidate, or partitions that have a new owner.
- */
+/** u8 {@link NearMessage}, then a list of u32: bucket IDs to invalidate, or partitions that have a new owner. */
 export function encodeDrops(
   message: typeof NearMessage.drop | typeof NearMessage.ownershipEpoch,
   numbers: readonly number[],
@@ -133,10 +131,7 @@ export function encodeIntroduction(clients: readonly PeerIdentity[]): Buffer {
   return Buffer.concat([Buffer.of(NearMessage.introduce), Buffer.from(JSON.stringify(named))]);
 }
 
-/**
- * The addresses are empty because clients accept no connections. Calls use the connection that the client
- * opened.
- */
+/** The addresses are empty because clients accept no connections. Calls use the connection that the client opened. */
 export function decodeIntroduction(bytes: Buffer): PeerAddress[] {
   const named = JSON.parse(bytes.toString("utf8", 1)) as readonly PeerIdentity[];
   return named.map(({ id, incarnation }) => ({ id, incarnation, host: "", port: 0 }));

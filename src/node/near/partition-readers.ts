@@ -19,9 +19,7 @@ export interface PartitionReadersOptions {
   readonly partition: number;
   readonly store: PartitionStore;
   session(id: number): ReaderSession | undefined;
-  /**
-   * Reserves memory for one more reader's bucket bitmap, or returns false. {@link releaseBitmap} releases it.
-   */
+  /** Reserves memory for one more reader's bucket bitmap, or returns false. {@link releaseBitmap} releases it. */
   reserveBitmap(): boolean;
   releaseBitmap(): void;
   /** Called when a reader caches the entry with this key hash. Returns its `Found.place`. */
@@ -37,10 +35,7 @@ export class PartitionReaders {
   readonly #buckets: CachedBuckets;
   /** One bit per bucket that the reader has read. Undefined means that it may have read any bucket. */
   readonly #readers = new Map<ReaderSession, Uint32Array | undefined>();
-  /**
-   * The closed gates, by bucket. Keys in one bucket wait for each other, because readers invalidate them
-   * together.
-   */
+  /** The closed gates, by bucket. Keys in one bucket wait for each other, because readers invalidate them together. */
   readonly #gates = new Map<number, Gate>();
   /** While false, requests skip the lookups in the maps above. */
   #wasRead = false;

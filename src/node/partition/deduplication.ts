@@ -243,9 +243,7 @@ export class DedupRecords {
     });
   }
 
-  /**
-   * Replaces one origin's records with a buffer from {@link encode}. Throws a RangeError if it is malformed.
-   */
+  /** Replaces one origin's records with a buffer from {@link encode}. Throws a RangeError if it is malformed. */
   add(bytes: Buffer): void {
     const nameEnd = 1 + bytes.readUInt8(0);
     const found = new Origin(bytes.readUIntBE(nameEnd, 6));

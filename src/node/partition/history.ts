@@ -76,9 +76,7 @@ export class RemovedKeys {
   }
 }
 
-/**
- * Two replicas with the same replication ID are identical up to the last write that both know is committed.
- */
+/** Two replicas with the same replication ID are identical up to the last write that both know is committed. */
 export class History implements Ancestry {
   readonly replicationId: string;
   readonly ancestors: readonly Ancestor[];

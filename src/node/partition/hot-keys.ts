@@ -29,9 +29,7 @@ interface Count {
 }
 
 export class HotKeys {
-  /**
-   * The number of operations until the next sample. The caller decrements it and calls {@link add} at zero.
-   */
+  /** The number of operations until the next sample. The caller decrements it and calls {@link add} at zero. */
   left = 1;
   #intervalsSum = 1;
   readonly #counts = new Map<string, Count>();

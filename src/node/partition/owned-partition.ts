@@ -320,10 +320,7 @@ export class OwnedPartition implements StreamOwner {
     return this.streams.every(({ link }) => link.unconfirmedBytes < deferredBytesMax);
   }
 
-  /**
-   * The fast path for a GET that changes nothing and waits for nothing. Returns false if the read doesn't
-   * qualify.
-   */
+  /** The fast path for a GET that changes nothing and waits for nothing. Returns false if the read doesn't qualify. */
   #readPlain(key: Key, to: Listener, number: number, wallMs: number): boolean {
     if (!this.#isKeyCommitted(key) || this.readers?.isClean(key) === false) return false;
     const value = this.#space.readPlain(key, wallMs + this.data.clockOffsetMs);
@@ -484,10 +481,7 @@ export class OwnedPartition implements StreamOwner {
     if (space.changes > 0) this.#changed(space.effects, undefined, undefined, cause);
   }
 
-  /**
-   * Removes expired or invalidated entries through owner-initiated writes. Returns the number of entries
-   * examined.
-   */
+  /** Removes expired or invalidated entries through owner-initiated writes. Returns the number of entries examined. */
   sweep(wallMs: number, limit: number): number {
     const nowMs = wallMs + this.data.clockOffsetMs;
     const examined = this.data.store.sweep(this.locks.expirableUntil(nowMs), limit, (key) =>
@@ -506,10 +500,7 @@ export class OwnedPartition implements StreamOwner {
     return Math.min(this.data.store.dueAtMs, this.#lazyFree.dueAtMs) - this.data.clockOffsetMs;
   }
 
-  /**
-   * Evicts through owner-initiated writes: see `PartitionStore.evict`. Returns the number of entries
-   * examined.
-   */
+  /** Evicts through owner-initiated writes: see `PartitionStore.evict`. Returns the number of entries examined. */
   evict(limit: number, wallMs: number): number {
     return this.data.store.evict(
       limit,

@@ -9,10 +9,7 @@ import { discard } from "./partition.ts";
 import { type LocalHits, RemoteReads } from "./remote-reads.ts";
 import { Sweeps } from "./sweeps.ts";
 
-/**
- * The current size of a node's owned partitions, and counters over all partitions that it has owned since
- * startup.
- */
+/** The current size of a node's owned partitions, and counters over all partitions that it has owned since startup. */
 export interface PartitionTotals {
   readonly entries: number;
   readonly entriesWithTtl: number;

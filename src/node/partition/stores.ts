@@ -1,7 +1,4 @@
-/**
- * Creates a node's partition stores. They share its memory, and each gets its own hash seed unless it is a
- * replica.
- */
+/** Creates a node's partition stores. They share its memory, and each gets its own hash seed unless it is a replica. */
 
 import { machineMemoryBytes } from "../../base/machine.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -27,10 +24,7 @@ export interface StoresOptions {
   readonly memory?: StoreMemory | undefined;
 }
 
-/**
- * 1/64 of the memory is used to log recently removed keys. Each partition gets at least
- * {@link removalsBytesMin}.
- */
+/** 1/64 of the memory is used to log recently removed keys. Each partition gets at least {@link removalsBytesMin}. */
 const removalsShare = 64;
 const removalsBytesMin = 4 * 1024;
 const replicationIdBytes = 8;
@@ -59,9 +53,7 @@ export class Stores {
       : Math.floor(this.memory.limitBytes * exemptShare);
   }
 
-  /**
-   * Creates the history of a partition that may have replicas on disks. Its removal log starts after `lsn`.
-   */
+  /** Creates the history of a partition that may have replicas on disks. Its removal log starts after `lsn`. */
   history(
     lsn: number,
     { replicationId = this.#newReplicationId(), ancestors = [] }: Partial<Ancestry> = {},

@@ -44,9 +44,7 @@ export class Uncommitted {
     return this.waiting === 0;
   }
 
-  /**
-   * Whether a key with this hash may have an uncommitted write. Keys with the same hash wait for each other.
-   */
+  /** Whether a key with this hash may have an uncommitted write. Keys with the same hash wait for each other. */
   has(hash: number): boolean {
     if (this.waiting > searchedMax) {
       this.#index ??= this.#newIndex();

@@ -58,9 +58,7 @@ export interface DataOptions {
   readonly timeoutMs?: number;
   /** See `DataFolderOptions`. */
   readonly journalBytesMin?: number;
-  /**
-   * Called when loading starts. `progress` returns the current progress, or undefined once loading has ended.
-   */
+  /** Called when loading starts. `progress` returns the current progress, or undefined once loading has ended. */
   loading?(progress: () => LoadProgress | undefined): void;
   /** Called once if the disk fails. Nothing is persisted afterwards. */
   failed(error: unknown): void;
@@ -94,10 +92,7 @@ export class Persistence extends EventEmitter<PersistenceEvents> implements Save
   #ring: { readonly map: PartitionMap } | undefined;
   /** Whether this process has joined the cluster, so that its maps may replace the saved one. */
   #isCommitted = false;
-  /**
-   * Finds a partition's complete data for a checkpoint. Until the ring exists, that is the data loaded from
-   * disk.
-   */
+  /** Finds a partition's complete data for a checkpoint. Until the ring exists, that is the data loaded from disk. */
   #find = (partition: number): LocalPartition | undefined => {
     const replica = this.replicas.get(partition);
     return replica && { data: replica, committedLsn: replica.committedLsn };

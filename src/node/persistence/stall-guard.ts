@@ -64,10 +64,7 @@ export class StallGuard {
       persistence.fail(new Error(`a write or sync has not completed for ${stalledMs} ms`));
   }
 
-  /**
-   * Whether at least half of the members have healthy disks, and the coordination store can record the
-   * change.
-   */
+  /** Whether at least half of the members have healthy disks, and the coordination store can record the change. */
   async #othersCanTakeOver(): Promise<boolean> {
     const { ring } = this.#options;
     const members = livingMembers(ring.map);

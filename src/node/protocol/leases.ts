@@ -6,9 +6,7 @@ export const readLeaseMs = 500;
 export const renewEveryMs = 150;
 /** A near-cache entry's hits are reported to its owner at most this often. */
 export const hitReportEveryMs = 2_000;
-/**
- * The grantor assumes that a lease lasts longer by this factor, because clocks drift apart by less than 2%.
- */
+/** The grantor assumes that a lease lasts longer by this factor, because clocks drift apart by less than 2%. */
 export const driftFactor = 1.02;
 
 /**

@@ -1,7 +1,4 @@
-/**
- * Error messages for requests that a partition refuses. These refusals are final: the router doesn't retry
- * them.
- */
+/** Error messages for requests that a partition refuses. These refusals are final: the router doesn't retry them. */
 import type { RingcacheError } from "../../base/errors.ts";
 import { exemptShare } from "../../config/config.ts";
 import { atomicBatchOperationsMax, atomicBatchSizeBytesMax } from "../../engine/operations/execute.ts";

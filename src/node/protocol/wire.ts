@@ -37,19 +37,14 @@ const scratch = Buffer.allocUnsafeSlow(scratchBytes);
  */
 let lastScratch = scratch;
 
-/**
- * Returns a buffer for one message, valid until the next call. The link copies it before its `call` returns.
- */
+/** Returns a buffer for one message, valid until the next call. The link copies it before its `call` returns. */
 function frameOf(sizeBytes: number): Buffer {
   if (sizeBytes > scratchBytes) return transitBuffer(sizeBytes);
   if (lastScratch.length !== sizeBytes) lastScratch = scratch.subarray(0, sizeBytes);
   return lastScratch;
 }
 
-/**
- * A request's encoding. The most common requests have a short form, and all others are sent as an atomic
- * batch.
- */
+/** A request's encoding. The most common requests have a short form, and all others are sent as an atomic batch. */
 const Form = { get: 1, set: 2, delete: 3, exists: 4, compareAndSet: 5, atomicBatch: 6 } as const;
 type Form = (typeof Form)[keyof typeof Form];
 
@@ -284,10 +279,7 @@ export const AnswerCode = {
   found: 1,
   /** Executed: the key didn't exist, or the value wasn't stored. */
   absent: 2,
-  /**
-   * Not executed, because another node owns the partition. Followed by the u48 epoch of the map that shows
-   * this.
-   */
+  /** Not executed, because another node owns the partition. Followed by the u48 epoch of the map that shows this. */
   notOwner: 3,
   /** Not executed, because the sender's deadline has passed. */
   late: 4,
@@ -295,9 +287,7 @@ export const AnswerCode = {
   overloaded: 5,
   /** Not executed, because the node is closing. */
   closed: 6,
-  /**
-   * Executed, but possibly not committed. The sender must retry, and a write must keep its sequence number.
-   */
+  /** Executed, but possibly not committed. The sender must retry, and a write must keep its sequence number. */
   uncommitted: 7,
   /** Not executed, because memory is full. */
   full: 8,

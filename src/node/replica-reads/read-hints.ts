@@ -10,10 +10,7 @@ const hintsMax = 2_048;
 export class ReadHints {
   readonly #bytes = Buffer.allocUnsafeSlow(hintsMax * hintBytes);
   #sizeBytes = 0;
-  /**
-   * The hashes in the current message, XORed with the message's number so that the array never needs
-   * clearing.
-   */
+  /** The hashes in the current message, XORed with the message's number so that the array never needs clearing. */
   readonly #seen = new Int32Array(hintsMax);
   #message = 1;
 

@@ -1,7 +1,4 @@
-/**
- * Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are
- * reads.
- */
+/** Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are reads. */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";

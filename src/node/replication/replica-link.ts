@@ -24,10 +24,7 @@ const spareMax = 16;
 /** The range of {@link ReplicaLink.congestedBytes}. */
 const unconfirmedBytesMin = 64 * 1024 * 1024;
 export const unconfirmedBytesMax = 128 * 1024 * 1024;
-/**
- * The limit on bytes in flight. The rest is queued here, so that a slow replica isn't sent the same writes
- * twice.
- */
+/** The limit on bytes in flight. The rest is queued here, so that a slow replica isn't sent the same writes twice. */
 const windowBytes = 4 * 1024 * 1024;
 /**
  * Once this many bytes are unacknowledged, further writes wait for an acknowledgement or a full batch. Under
@@ -127,9 +124,7 @@ export class ReplicaLink implements StreamLink {
     return this.#unconfirmedBytes;
   }
 
-  /**
-   * Sends the write at the end of this tick, or once the writes in flight are acknowledged. Copies the bytes.
-   */
+  /** Sends the write at the end of this tick, or once the writes in flight are acknowledged. Copies the bytes. */
   add(
     stream: WriteStream,
     partition: number,

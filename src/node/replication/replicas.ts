@@ -46,10 +46,7 @@ import {
   yes,
 } from "./transfer-wire.ts";
 
-/**
- * The size limit for the keys in which a retained replica has diverged. Beyond it, the replica gets a full
- * sync.
- */
+/** The size limit for the keys in which a retained replica has diverged. Beyond it, the replica gets a full sync. */
 const changedBytesMax = 8 * 1024 * 1024;
 const changedAtOnce = 4_096;
 
@@ -136,9 +133,7 @@ export class Replicas {
   readonly #warmUp = new WarmUp(prefetchedMax);
   readonly #options: ReplicasOptions;
   readonly #replicas = new Map<number, Replica>();
-  /**
-   * By partition, the ancestry in the latest offer. The replica that the following sync creates inherits it.
-   */
+  /** By partition, the ancestry in the latest offer. The replica that the following sync creates inherits it. */
   readonly #offered = new Map<number, Ancestry>();
 
   constructor(options: ReplicasOptions) {
@@ -149,10 +144,7 @@ export class Replicas {
     return this.#replicas.get(partition);
   }
 
-  /**
-   * Every change to `#replicas` goes through here, because a replica that is replaced must answer no more
-   * reads.
-   */
+  /** Every change to `#replicas` goes through here, because a replica that is replaced must answer no more reads. */
   #set(partition: number, replica: Replica | undefined): void {
     this.#replicas.get(partition)?.endReads();
     if (replica === undefined) this.#replicas.delete(partition);
@@ -210,10 +202,7 @@ export class Replicas {
     return this.#replicas.entries();
   }
 
-  /**
-   * Removes the replica so that this node can serve it as the owner. Undefined if there is no complete
-   * replica.
-   */
+  /** Removes the replica so that this node can serve it as the owner. Undefined if there is no complete replica. */
   take(partition: number): Replica | undefined {
     const replica = this.#replicas.get(partition);
     if (replica?.isComplete === false) discard(replica);
@@ -455,10 +444,7 @@ export class Replicas {
     return keys === undefined ? Buffer.from([Position.forgotten]) : encodePosition(common!, keys);
   }
 
-  /**
-   * Applies all repairs in one tick. A partly repaired replica would be in a state that the partition never
-   * had.
-   */
+  /** Applies all repairs in one tick. A partly repaired replica would be in a state that the partition never had. */
   #fixed(partition: number, replica: Replica, { lsn, fixes }: Fixed): Buffer {
     // A repair message is missing, or is left over from an abandoned attempt.
     if (replica.fixes.length !== fixes) return no;

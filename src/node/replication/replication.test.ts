@@ -1,6 +1,4 @@
-/**
- * Tests an owner and its replicas over unreliable links. Every acknowledged write must be on all replicas.
- */
+/** Tests an owner and its replicas over unreliable links. Every acknowledged write must be on all replicas. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { plain } from "../../../tests/support/cache/ask.ts";

@@ -228,9 +228,7 @@ class Snapshot {
     this.#batch.invalidations(encoded);
   }
 
-  /**
-   * Adds the key's current value, or its deletion. Returns whether there are enough records for a message.
-   */
+  /** Adds the key's current value, or its deletion. Returns whether there are enough records for a message. */
   entry(store: PartitionStore, key: Buffer): boolean {
     const entry = store.peek(key, Number.NEGATIVE_INFINITY);
     if (entry === undefined) this.#batch.delete(key);

@@ -53,18 +53,13 @@ function spyOnCalls({ nodes }: MemoryCluster = cluster) {
   return { spy, original, sent: () => spy.mock.calls.map(([, kind]) => kind).filter(isRequest) };
 }
 
-/**
- * Freezes the clock. Otherwise, on a slow machine, an owner would refuse the rest of a frame that takes too
- * long.
- */
+/** Freezes the clock. Otherwise, on a slow machine, an owner would refuse the rest of a frame that takes too long. */
 function stopClock() {
   const spy = vi.spyOn(systemRuntime, "monotonicMs").mockReturnValue(systemRuntime.monotonicMs());
   onTestFinished(() => spy.mockRestore());
 }
 
-/**
- * An operation with the arguments that its form requires. Some of these fail, which also counts as a reply.
- */
+/** An operation with the arguments that its form requires. Some of these fail, which also counts as a reply. */
 function sampleOf(code: Code, key: Buffer): Operation {
   const letters = [...operationTable[code]!.form];
   const numbers = letters.filter((letter) => letter === "n" || letter === "i").map(() => 0);

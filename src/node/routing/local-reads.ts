@@ -34,10 +34,7 @@ export class LocalReads implements Listener {
     this.#answer = new ClientAnswer(router, Via.library, router.ring.config.requestDeadlineMs);
   }
 
-  /**
-   * Returns the decoded value, undefined if the key is missing, or {@link notLocal}. Rethrows errors from
-   * `decode`.
-   */
+  /** Returns the decoded value, undefined if the key is missing, or {@link notLocal}. Rethrows errors from `decode`. */
   read<V>(name: string, decode: (value: Span) => V): V | undefined | typeof notLocal {
     // A nested read from inside a decoder also goes through the router.
     if (this.#decode !== undefined || name.length > keyCharsMax) return notLocal;

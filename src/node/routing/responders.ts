@@ -120,10 +120,7 @@ class FrameResponder implements Responder {
     if (!isLarge && this.#spare.length < spareMax) this.#spare.push(bytes);
   }
 
-  /**
-   * Replaces all results with retryable refusals, because the disk hasn't accepted the writes that they
-   * depend on.
-   */
+  /** Replaces all results with retryable refusals, because the disk hasn't accepted the writes that they depend on. */
   #allUncommitted(): Buffer {
     const bytes = Buffer.allocUnsafe(refusalBytes * this.#indexes.length);
     for (const [i, index] of this.#indexes.entries())

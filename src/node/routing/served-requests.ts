@@ -41,9 +41,7 @@ const warmUp = new WarmUp(batchOperationsMax);
 /** Encodes and sends the answers to the requests of one message. It flushes the journal before any result leaves. */
 export interface Responder {
   readonly message: IncomingRequest;
-  /**
-   * Whether the results have reached their size limit, so that further requests must be resent one by one.
-   */
+  /** Whether the results have reached their size limit, so that further requests must be resent one by one. */
   readonly isFull: boolean;
   /** Exactly one of these is called for each request. `result` is valid during the call only. */
   found(index: number, result: Result, request: Request): void;

@@ -58,9 +58,7 @@ export class OperationTraces {
     return this.#spans.client(this.#nameOf(request), attributes);
   }
 
-  /**
-   * Starts the span of a routed operation that arrived with a trace context. Undefined if it isn't recorded.
-   */
+  /** Starts the span of a routed operation that arrived with a trace context. Undefined if it isn't recorded. */
   serve({ request, partition, trace }: SentRequest, origin: string): ServerSpan | undefined {
     const attributes = { ...this.#attributes(request, partition), "ringcache.origin": origin };
     const span = this.#spans.server(this.#nameOf(request), attributes, trace!);

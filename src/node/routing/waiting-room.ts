@@ -10,9 +10,7 @@ export interface Waiter {
   readonly deadlineAtMs: number;
   /** The memory that the waiter retains. */
   readonly sizeBytes: number;
-  /**
-   * Called when the partition's state has changed or the retry delay has passed. The waiter may enter again.
-   */
+  /** Called when the partition's state has changed or the retry delay has passed. The waiter may enter again. */
   retry(): void;
   expire(): void;
   close(): void;

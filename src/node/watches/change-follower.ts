@@ -36,10 +36,7 @@ export class ChangeFollower implements Follower {
   readonly acked: number = Number.POSITIVE_INFINITY;
   readonly isCongested = false;
   readonly #options: ChangeFollowerOptions;
-  /**
-   * Watched keys that were invalidated and not written since. Used to report each invalidated entry only
-   * once.
-   */
+  /** Watched keys that were invalidated and not written since. Used to report each invalidated entry only once. */
   #ended = new Map<string, ChangeKind>();
   #pending: Change[] = [];
   /** Earlier changes, which are published as soon as their writes are visible. */
@@ -161,10 +158,7 @@ export class ChangeFollower implements Follower {
     }
   }
 
-  /**
-   * Whether an entry from before the current write is now deleted or stale. Undefined if it is fresh or
-   * missing.
-   */
+  /** Whether an entry from before the current write is now deleted or stale. Undefined if it is fresh or missing. */
   #invalidationKindOf(key: Key): ChangeKind | undefined {
     const { data } = this.#options.owned;
     const { access } = data.store;

@@ -34,10 +34,7 @@ export interface Change {
   /** A key, a tag or a key prefix, as Latin-1 (one character per byte). */
   readonly name: string;
   readonly partition: number;
-  /**
-   * The ownership epoch of the change. Watchers ignore changes from an earlier epoch than the latest they
-   * know.
-   */
+  /** The ownership epoch of the change. Watchers ignore changes from an earlier epoch than the latest they know. */
   readonly since: number;
   /** For kind `event`: the Redis event name. Empty for a gap in the events. */
   readonly event?: string;
@@ -45,9 +42,7 @@ export interface Change {
   readonly lsn?: number | undefined;
 }
 
-/**
- * Selects the changes of one key, or of all keys with a prefix. Both are Latin-1 (one character per byte).
- */
+/** Selects the changes of one key, or of all keys with a prefix. Both are Latin-1 (one character per byte). */
 export interface Filter {
   /** Requests keyspace events instead of the other kinds of change. Gaps are still reported. */
   readonly events?: boolean;

@@ -64,9 +64,7 @@ export class WatchFeed {
     return this.#pendingReply !== undefined;
   }
 
-  /**
-   * Acknowledges the changes up to number `after`, and replies with the later ones as soon as there are any.
-   */
+  /** Acknowledges the changes up to number `after`, and replies with the later ones as soon as there are any. */
   poll(after: number, nowMs: number, reply: (answer: FeedAnswer) => void): void {
     // End any earlier poll: the watcher may be polling again because its link broke.
     this.answer();

@@ -28,10 +28,7 @@ import { type FeedMemory, WatchFeed } from "./feed.ts";
 
 const feedsMax = 4_096;
 const reviewEveryMs = 1_000;
-/**
- * A feed is closed if its watcher doesn't poll for this long, because the watcher is gone or not consuming
- * changes.
- */
+/** A feed is closed if its watcher doesn't poll for this long, because the watcher is gone or not consuming changes. */
 const idleMsMax = 30_000;
 /** Shorter, because a lossless feed may hold far more memory. */
 const orphanedIdleMsMax = 2_000;

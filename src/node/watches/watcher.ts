@@ -29,10 +29,7 @@ import {
 import { Continuity } from "./continuity.ts";
 import type { Feeds } from "./feeds.ts";
 
-/**
- * Polling pauses while this many changes are unconsumed. Owners then buffer further changes, up to their
- * limit.
- */
+/** Polling pauses while this many changes are unconsumed. Owners then buffer further changes, up to their limit. */
 const waitingMax = 1_024;
 const retryMs = 50;
 const answerMsMax = 5_000;

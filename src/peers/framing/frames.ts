@@ -83,9 +83,7 @@ const headerBytes = 10;
 const announcementBytes = 5;
 const mib = 1024 * 1024;
 
-/**
- * Limit on a request or reply: the 64 MiB that an atomic operation may read or write, plus encoding overhead.
- */
+/** Limit on a request or reply: the 64 MiB that an atomic operation may read or write, plus encoding overhead. */
 export const payloadSizeBytesMax: number = 65 * mib;
 /** Larger payloads travel in parts of this size. */
 export const partSizeBytes: number = 128 * 1024;

@@ -1,7 +1,4 @@
-/**
- * The object that a command handler receives. It represents one request of a connection until its reply is
- * written.
- */
+/** The object that a command handler receives. It represents one request of a connection until its reply is written. */
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
@@ -227,10 +224,7 @@ export class Call {
     });
   }
 
-  /**
-   * Whether the call need not finish: the client has disconnected, and the call neither writes nor holds
-   * locks.
-   */
+  /** Whether the call need not finish: the client has disconnected, and the call neither writes nor holds locks. */
   get isAbandoned(): boolean {
     return this.session.isClosed && this.attempt === undefined && this.spec?.flags.has("readonly") === true;
   }
@@ -290,10 +284,7 @@ export class Call {
     this.end();
   }
 
-  /**
-   * Creates a child call for part of this call's work. Its reply goes to `buffer`, or else to this call's
-   * output.
-   */
+  /** Creates a child call for part of this call's work. Its reply goes to `buffer`, or else to this call's output. */
   part(
     ended: () => void,
     buffer: ReplyWriter | undefined = this.#buffer,
@@ -362,10 +353,7 @@ export class Call {
     if (this.#own !== undefined && this.#own.size > 0) this.#own.reset();
   }
 
-  /**
-   * Called by the connection. Moves the reply that was buffered behind earlier requests to `into`, or
-   * discards it.
-   */
+  /** Called by the connection. Moves the reply that was buffered behind earlier requests to `into`, or discards it. */
   takeOwn(into: ReplyWriter | undefined): void {
     if (this.#own === undefined || this.#own.size === 0) return;
     if (into === undefined) this.#own.reset();

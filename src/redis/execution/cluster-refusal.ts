@@ -4,10 +4,7 @@ import { mastersOf } from "../cluster/cluster-map.ts";
 import { keyBytesMax } from "../resp/limits.ts";
 import type { RedisContext } from "./session.ts";
 
-/**
- * Returns undefined if this node serves the request. A request for a partition that is being moved waits for
- * it.
- */
+/** Returns undefined if this node serves the request. A request for a partition that is being moved waits for it. */
 export function clusterRefusal(
   { ring, mastership }: RedisContext,
   keys: readonly Buffer[],

@@ -38,10 +38,7 @@ export interface ServerContext {
   readonly mastership: Mastership | undefined;
   /** Undefined if no users are configured, in which case every client has full access. */
   readonly users: Users | undefined;
-  /**
-   * The enabled keyspace notifications, as `notify-keyspace-events` letters; see
-   * `redis/pubsub/notifications.ts`.
-   */
+  /** The enabled keyspace notifications, as `notify-keyspace-events` letters; see `redis/pubsub/notifications.ts`. */
   readonly notify: string;
   /** The host and port on which this server listens, as a client sees them. */
   readonly host: string;

@@ -1,6 +1,4 @@
-/**
- * Tests how slot locks interact with other APIs, slow clients, size and memory limits, and older releases.
- */
+/** Tests how slot locks interact with other APIs, slow clients, size and memory limits, and older releases. */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";

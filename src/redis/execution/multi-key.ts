@@ -92,9 +92,7 @@ export function eachResult(
 
 export interface PartitionBatch {
   readonly operations: readonly Operation[];
-  /**
-   * True if there are too many operations for one atomic batch. `operations` then holds only the first ones.
-   */
+  /** True if there are too many operations for one atomic batch. `operations` then holds only the first ones. */
   readonly isTruncated: boolean;
 }
 

@@ -9,9 +9,7 @@ const noChannelPermission =
   "NOPERM this user has no permissions to access one of the channels used as arguments";
 
 const tooMany = "ERR too many keys or channels in one request for a restricted user";
-/**
- * The limit on pattern matching for all keys or channels of a request, a few milliseconds; see `User.work`.
- */
+/** The limit on pattern matching for all keys or channels of a request, a few milliseconds; see `User.work`. */
 const workMax = 1024 * 1024;
 
 /** Returns an error message if the user may not execute this request. */

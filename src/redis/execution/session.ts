@@ -61,10 +61,7 @@ export interface TrackedCall {
 export interface KeyTracking {
   /** How many clients have tracking on. */
   readonly clients: number;
-  /**
-   * Resolves once the client will be notified of every later change. Throws the errors of
-   * `CacheService.watchKeys`.
-   */
+  /** Resolves once the client will be notified of every later change. Throws the errors of `CacheService.watchKeys`. */
   track(session: Session, tracking: Tracking): Promise<void>;
   untrack(session: Session): void;
   /** Tells the client to flush its cache. */
@@ -121,10 +118,7 @@ export abstract class Session {
   readonly out: ReplyWriter;
   /** Undefined until the client has authenticated. */
   user: User | undefined;
-  /**
-   * Whether the client connected to the cluster port, where SCAN, DBSIZE and similar commands cover only this
-   * node.
-   */
+  /** Whether the client connected to the cluster port, where SCAN, DBSIZE and similar commands cover only this node. */
   readonly isOnClusterPort: boolean;
   /** Whether the client gets MOVED and CROSSSLOT instead of having its requests forwarded. */
   isClusterAware: boolean;
@@ -205,9 +199,7 @@ export abstract class Session {
    */
   abstract closeForMemory(): void;
   abstract destroy(): void;
-  /**
-   * Handles an internal error that occurred while serving this client, so that other clients are unaffected.
-   */
+  /** Handles an internal error that occurred while serving this client, so that other clients are unaffected. */
   abstract fail(thrown: unknown): void;
 
   /** Requests are executed and answered as they come, with nothing to queue, track or mute. */

@@ -42,10 +42,7 @@ export function widenIntegers(lua: Lua): void {
   }
 }
 
-/**
- * Replaces integer arguments that are negative or exceed 32 bits with their text, and their conversions with
- * `%s`.
- */
+/** Replaces integer arguments that are negative or exceed 32 bits with their text, and their conversions with `%s`. */
 function formatLargeIntegers(lua: Lua): void {
   let index = 1;
   const rewrite = (

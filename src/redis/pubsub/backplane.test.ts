@@ -39,9 +39,7 @@ interface Node {
 
 class Network {
   readonly nodes: Node[] = [];
-  /**
-   * Decides what happens to the bytes, in both directions, on a connection that `from` has opened to `to`.
-   */
+  /** Decides what happens to the bytes, in both directions, on a connection that `from` has opened to `to`. */
   fault: (from: string, to: string) => "none" | "drop" | "reset" = () => "none";
   readonly #store = new MemoryStore(runtime);
   readonly #transport = new MemoryTransport(runtime);

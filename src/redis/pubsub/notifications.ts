@@ -173,10 +173,7 @@ const channelPrefixes = Array.from({ length: databaseCount }, (_, database) => (
 }));
 const channelPrefixBytesMax = channelPrefixes.at(-1)!.keyspace.length;
 
-/**
- * The subscribers that may receive the message. A keyspace notification reaches only users with access to its
- * key.
- */
+/** The subscribers that may receive the message. A keyspace notification reaches only users with access to its key. */
 export function permittedSubscribers(
   subscribers: Iterable<Session>,
   channel: Buffer,

@@ -9,10 +9,7 @@ export class RemoteNode {
   readonly shards = new Map<string, number>();
   /** How much of its snapshot has arrived. */
   snapshot: "none" | "partial" | "complete" = "none";
-  /**
-   * Whether the remote node has received everything that this node published on the coordination store's
-   * channel.
-   */
+  /** Whether the remote node has received everything that this node published on the coordination store's channel. */
   hasDrainedChannel = false;
   readonly #matcher: PatternMatcher;
   #isOverflowed = false;

@@ -4,9 +4,7 @@
 export const kinds = ["channels", "patterns", "shards"] as const;
 export type Kind = (typeof kinds)[number];
 
-/**
- * V8 doesn't hash the content of longer strings, so such names would collide in a Map; see `nameOf` for keys.
- */
+/** V8 doesn't hash the content of longer strings, so such names would collide in a Map; see `nameOf` for keys. */
 export const channelBytesMax = 16_000;
 export const longChannel: string = `ERR the channel name is longer than ${channelBytesMax} bytes`;
 

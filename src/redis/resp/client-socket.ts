@@ -1,6 +1,4 @@
-/**
- * The socket and listener interfaces that the Redis server needs. The simulator has its own implementations.
- */
+/** The socket and listener interfaces that the Redis server needs. The simulator has its own implementations. */
 import type { PortServer } from "../../net/listening.ts";
 import type { Output } from "./writer.ts";
 

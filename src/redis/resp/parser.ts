@@ -52,10 +52,7 @@ const keptArguments = 1024;
 
 const shortArgumentBytesMin = "$1\r\na\r\n".length;
 
-/**
- * Special results of parsing a length: it is incomplete, not a number, longer than the line limit, or
- * negative.
- */
+/** Special results of parsing a length: it is incomplete, not a number, longer than the line limit, or negative. */
 const incomplete = -1;
 const invalid = -2;
 const tooLong = -3;
@@ -119,9 +116,7 @@ export class RequestParser {
     this.#break("");
   }
 
-  /**
-   * Releases the input buffer. Call it once the last requests have been processed and {@link heldBytes} is 0.
-   */
+  /** Releases the input buffer. Call it once the last requests have been processed and {@link heldBytes} is 0. */
   releaseBuffer(): void {
     this.#adopt(noBytes, 0, 0);
   }
@@ -340,9 +335,7 @@ export class RequestParser {
     return this.#refused ? Parsed.refused : Parsed.request;
   }
 
-  /**
-   * Consumes a header line and returns its number. Undefined if the line is incomplete or a protocol error.
-   */
+  /** Consumes a header line and returns its number. Undefined if the line is incomplete or a protocol error. */
   #header(header: Header, max: number): number | undefined {
     const marker = this.#buffer[this.#at]!;
     let value = this.#length(marker === cr ? this.#at : this.#at + 1);

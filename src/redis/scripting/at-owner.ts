@@ -39,10 +39,7 @@ import type { Evaluation } from "./evaluation.ts";
 const Flag = { readOnly: 1, resp3: 2, mayEscalate: 4, underLock: 8 } as const;
 /** A script that can't escalate has no loop, but may pass large values around. */
 const shortScriptSteps = 8 * stepsMax;
-/**
- * A script that reaches a limit after this many commands is probably a loop of commands, which needs no
- * thread.
- */
+/** A script that reaches a limit after this many commands is probably a loop of commands, which needs no thread. */
 const manyCommands = 500;
 /** The scripts of one request share a budget, but each gets enough for a few commands. */
 const stepsMin = 100_000;

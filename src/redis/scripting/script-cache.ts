@@ -14,9 +14,7 @@ const poolBytesMax = 8 * 1024 * 1024;
 const entryOverheadBytes = 1024;
 
 export interface Script extends Analysis {
-  /**
-   * Why an earlier run needed a worker thread. Later calls use it to skip attempts that would be rolled back.
-   */
+  /** Why an earlier run needed a worker thread. Later calls use it to skip attempts that would be rolled back. */
   threadReason?: ThreadReason | undefined;
   readonly sha: string;
   readonly shaBytes: Span;

@@ -14,10 +14,7 @@ import { PendingKeys } from "./pending-keys.ts";
 
 /** The number of finished calls kept for reuse. */
 const spareMax = 32;
-/**
- * A request with more arguments runs alone on its connection, which avoids the cost of tracking each of its
- * keys.
- */
+/** A request with more arguments runs alone on its connection, which avoids the cost of tracking each of its keys. */
 const argumentsMax = 1_000;
 /** The array is compacted once this many entries at its front are unused. */
 const emptyMax = 1_024;
@@ -233,9 +230,7 @@ export class CallQueue {
     call.direct = true;
   }
 
-  /**
-   * Called when the client has read most of the output. Resumes the first call if it was waiting for room.
-   */
+  /** Called when the client has read most of the output. Resumes the first call if it was waiting for room. */
   resume(): void {
     const first = this.#calls[this.#head];
     if (first?.direct === true) first.resume();

@@ -1,6 +1,4 @@
-/**
- * The Redis server: listens on its ports, creates a `RedisConnection` for each client, and shuts down gracefully.
- */
+/** The Redis server: listens on its ports, creates a `RedisConnection` for each client, and shuts down gracefully. */
 
 import type { Reword } from "../../base/option-names.ts";
 import type { Runtime } from "../../base/runtime.ts";

@@ -112,10 +112,7 @@ export class Ticks {
     }
   }
 
-  /**
-   * Executes the connections' batchable requests together. Returns the connections that have more than their
-   * share.
-   */
+  /** Executes the connections' batchable requests together. Returns the connections that have more than their share. */
   #executeBatches(connections: readonly TickTask[]): ReadonlySet<object> | undefined {
     const batch = this.#batch();
     if (batch === undefined) return undefined;

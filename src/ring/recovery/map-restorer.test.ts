@@ -1,7 +1,4 @@
-/**
- * Tests of map restoration in a running ring, where some nodes know newer maps than others or are
- * unreachable.
- */
+/** Tests of map restoration in a running ring, where some nodes know newer maps than others or are unreachable. */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { FaultyBucket } from "../../../tests/support/ring/faulty-bucket.ts";

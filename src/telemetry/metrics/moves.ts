@@ -13,10 +13,7 @@ export interface MovesReading {
   readonly handoffsCalledOff: number;
   /** The time from when the map named the next owner until ownership changed. */
   readonly handoff: HistogramReading;
-  /**
-   * How long a handover blocked operations: from sealing until ownership changed or the partition was
-   * unsealed.
-   */
+  /** How long a handover blocked operations: from sealing until ownership changed or the partition was unsealed. */
   readonly sealed: HistogramReading;
   /** Completed replica syncs from this node and, below, failed or cancelled ones. */
   readonly copied: number;

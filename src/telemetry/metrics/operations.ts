@@ -40,9 +40,7 @@ export const outcomes = [
 ] as const;
 const codes = outcomes.map((outcome) => outcome.toUpperCase());
 
-/**
- * On average, one in this many local operations is timed, at random intervals. Each sample has this weight.
- */
+/** On average, one in this many local operations is timed, at random intervals. Each sample has this weight. */
 export const sampleShare = 32;
 
 /** From a microsecond, which a local operation takes, to the usual deadline. */

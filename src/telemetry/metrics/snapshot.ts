@@ -1,6 +1,4 @@
-/**
- * A node's state at one moment. All counters are totals since the node started, so two snapshots give rates.
- */
+/** A node's state at one moment. All counters are totals since the node started, so two snapshots give rates. */
 import { between, countOf, type HistogramReading, quantileMs, sumOf } from "./histogram.ts";
 import type { MovesReading } from "./moves.ts";
 import type { OperationsReading } from "./operations.ts";

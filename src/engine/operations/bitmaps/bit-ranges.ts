@@ -10,10 +10,7 @@ import type { Execute } from "../types/strings.ts";
  */
 export const BitFlag = { inBits: 1, one: 2, hasEnd: 4 } as const;
 
-/**
- * The most that one operation scans, which takes a few milliseconds. A command that needs more runs in
- * chunks.
- */
+/** The most that one operation scans, which takes a few milliseconds. A command that needs more runs in chunks. */
 export const scannedBytesMax = 1024 * 1024;
 export const scanTooLong: Failure = {
   failure: `${limitPrefix}at most ${scannedBytesMax} bytes of bitmaps can be read at a time`,

@@ -19,9 +19,7 @@ import {
 import { Large, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/**
- * The flags are a {@link Combination}, plus, for sorted sets, this constant times ({@link Aggregate} + 1).
- */
+/** The flags are a {@link Combination}, plus, for sorted sets, this constant times ({@link Aggregate} + 1). */
 export const aggregateFlag = 4;
 
 /** Numbers: a weight per key, for sorted sets. Returns the packed members of the result. */

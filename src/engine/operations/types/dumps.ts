@@ -104,10 +104,7 @@ export function isDumpOfString({ buffer }: Span): boolean {
   return buffer[checksumBytes + 1] === Type.string;
 }
 
-/**
- * Whether the members are valid for the type: not truncated, unique except in a list, and ordered in a sorted
- * set.
- */
+/** Whether the members are valid for the type: not truncated, unique except in a list, and ordered in a sorted set. */
 function isWellFormed(space: Keyspace, type: number, body: Span): boolean | "too many" {
   const isHash = type === Type.hash || type === timedHash;
   if (!isHash && type !== Type.set && type !== Type.sortedSet && type !== Type.list) return false;

@@ -66,10 +66,7 @@ export const hashExpire: Execute = (space, operation) => {
   return store(space, keys[0]!, hash, found.length) ?? results;
 };
 
-/**
- * The result code for one field. `before` is its current expiry: 0 for none, undefined if the field is
- * missing.
- */
+/** The result code for one field. `before` is its current expiry: 0 for none, undefined if the field is missing. */
 function resultCodeOf(before: number | undefined, expiresAtMs: number, flags: number, nowMs: number): number {
   if (before === undefined) return noField;
   if (flags === persists) return before === 0 ? noExpiry : done;
@@ -158,10 +155,7 @@ function store(space: Keyspace, key: Key, hash: TimedHash, beforeBytes: number):
   return undefined;
 }
 
-/**
- * Removes fields from the hash that was looked up last, which must use field expiry. Returns how many were
- * missing.
- */
+/** Removes fields from the hash that was looked up last, which must use field expiry. Returns how many were missing. */
 export function removeTimed(space: Keyspace, key: Key, names: Names): number {
   const entry = space.peek(key)!;
   const found = spanOf(entry.stored);
@@ -181,10 +175,7 @@ export interface SetOptions {
   readonly keepsExpiry: boolean;
 }
 
-/**
- * Sets fields of a hash with field expiry. `values` holds field-value pairs. Returns the number of new
- * fields.
- */
+/** Sets fields of a hash with field expiry. `values` holds field-value pairs. Returns the number of new fields. */
 export function setTimed(
   space: Keyspace,
   key: Key,

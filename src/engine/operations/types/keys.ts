@@ -91,9 +91,7 @@ export const expiry: Execute = (space, { keys, flags }) => {
   return flags === asTime ? entry.expiresAtMs : ttlMsAt(entry.expiresAtMs, space.nowMs);
 };
 
-/**
- * Keys: source, destination. Returns OK. With {@link onlyIfNew}, returns 1, or 0 if the destination exists.
- */
+/** Keys: source, destination. Returns OK. With {@link onlyIfNew}, returns 1, or 0 if the destination exists. */
 export const rename: Execute = (space, { keys, flags }) => {
   const [from, to] = keys as [Key, Key];
   const entry = space.peek(from);
@@ -261,8 +259,5 @@ export const flush: Execute = (space, { numbers }) => {
   return next;
 };
 
-/**
- * Value: one byte for the database, default 0. Returns its entry count, including expired entries not yet
- * removed.
- */
+/** Value: one byte for the database, default 0. Returns its entry count, including expired entries not yet removed. */
 export const size: Execute = (space, { values }) => space.store.count(values[0]?.buffer[0] ?? 0);

@@ -49,10 +49,7 @@ const hashes = 2 ** 32;
 export const touchedMax = 4_096;
 /** Members over this size get more than one fragment each, so that they rarely share one. */
 const sparseBytes = 16 * 1_024;
-/**
- * Limits the bytes that one write moves between fragments. After a very large member, later writes do the
- * rest.
- */
+/** Limits the bytes that one write moves between fragments. After a very large member, later writes do the rest. */
 const resizedBytesMax = 2 * storedBytesMax;
 /** Rewriting a fragment takes about as long as moving this much. */
 const rewriteBytes = 1_024;
@@ -147,10 +144,7 @@ export class Large {
     space.misses = misses;
   }
 
-  /**
-   * Whether every fragment still fits in an entry once these members are stored. For `step`, see
-   * {@link each}.
-   */
+  /** Whether every fragment still fits in an entry once these members are stored. For `step`, see {@link each}. */
   hasRoomFor(values: readonly Span[], step: number): boolean {
     if (this.head.sizeBytes + packedBytesOf(values) <= valueSizeBytesMax) return true;
     let hasRoom = true;
@@ -365,10 +359,7 @@ export function wholeOf(
   return count > answerMembersMax || sizeBytes > bytesMax ? tooMany : large.whole();
 }
 
-/**
- * Executes a read in each fragment that holds one of its names. Returns a result per name, in the original
- * order.
- */
+/** Executes a read in each fragment that holds one of its names. Returns a result per name, in the original order. */
 export function readEach(large: Large, execute: Execute, operation: Operation): Result[] | Failure {
   if (operation.values.length > touchedMax) return tooMany;
   const results: Result[] = [];

@@ -10,9 +10,7 @@ import { detached, type Result } from "../../keyspace/result.ts";
 import { keySelectorOf, selectorsOf } from "../../keyspace/selectors.ts";
 import type { Load, Waiter } from "../../keyspace/single-flight.ts";
 
-/**
- * The right to load a key's value for the whole cluster. Valid only in the ownership epoch that issued it.
- */
+/** The right to load a key's value for the whole cluster. Valid only in the ownership epoch that issued it. */
 export interface Token {
   readonly ownershipEpoch: number;
   readonly id: number;

@@ -153,10 +153,7 @@ const forced = 3;
 const afterGet = 4;
 const afterFind = 5;
 
-/**
- * Waits up to `waitMs` for the entry to be removed or to expire, without loading. A removal wakes only one
- * waiter.
- */
+/** Waits up to `waitMs` for the entry to be removed or to expire, without loading. A removal wakes only one waiter. */
 export function waitUntilRemoved(key: Uint8Array, waitMs: number): Operation {
   return operation(Code.load, [key], {
     flags: untilRemoved,

@@ -14,9 +14,7 @@ const repeatedMax = 100_000;
 /** Limits the sample size from a large collection. Each member takes one or two microseconds. */
 export const drawnMax = 16_384;
 
-/**
- * Numbers: the count (negative to allow repeats), and a random seed from 0 to 1. Returns the packed sample.
- */
+/** Numbers: the count (negative to allow repeats), and a random seed from 0 to 1. Returns the packed sample. */
 export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
   if (found === undefined) return wrongType;

@@ -18,10 +18,7 @@ export function logRestoreOf(log: Uint8Array, version: number, born: number): Op
   return operation(Code.logRestore, [], { numbers: [version, born], values: [log] });
 }
 
-/**
- * Returns the version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the atomic
- * batch.
- */
+/** Returns the version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the atomic batch. */
 export const logRestore: Execute = (space, { numbers: [version, born], values }) => {
   if (born !== space.born || version !== (space.peek(restoreLogKey)?.version ?? 0)) return 0;
   space.setFlagged(restoreLogKey, flagged(Type.string, values[0]!.buffer, true), space.nowMs + keptMs);

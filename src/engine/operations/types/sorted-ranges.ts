@@ -108,10 +108,7 @@ export const sortedPop: Execute = (space, operation) => {
   return null;
 };
 
-/**
- * Keys: destination, source. Replaces the destination with a range of the source, and returns its member
- * count.
- */
+/** Keys: destination, source. Replaces the destination with a range of the source, and returns its member count. */
 export const storeSortedRange: Execute = (space, operation) => {
   const [to, from] = operation.keys;
   const found = collectionOf(space, from!, Type.sortedSet);
@@ -213,9 +210,7 @@ function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Opera
   ];
 }
 
-/**
- * Converts inclusive Redis indexes to a half-open range within `all` members. The end may precede the start.
- */
+/** Converts inclusive Redis indexes to a half-open range within `all` members. The end may precede the start. */
 export function ranksIn(numbers: readonly number[], all: number, flags = 0): [number, number] {
   const min = numbers[0]!;
   const max = numbers[1]!;
@@ -281,9 +276,7 @@ function nameReader(found: Span, offsets: readonly number[]): (i: number) => Spa
 
 const [lowest, highest, exclusive] = [..."-+("].map((sign) => sign.charCodeAt(0));
 
-/**
- * Compares a name with a bound, which starts with `-`, `+`, `(` or `[`. Positive if the name comes after it.
- */
+/** Compares a name with a bound, which starts with `-`, `+`, `(` or `[`. Positive if the name comes after it. */
 function compareToBound(name: Span, bound: Span): number {
   const sign = bound.bytes[bound.from];
   if (sign === lowest || sign === highest) return sign === lowest ? 1 : -1;

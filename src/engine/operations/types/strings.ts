@@ -108,9 +108,7 @@ export const getRange: Execute = (space, { keys, numbers }) => {
   return space.part(from, to);
 };
 
-/**
- * Converts the indexes of {@link getRange} to the half-open range `[from, to)` in a value of `size` bytes.
- */
+/** Converts the indexes of {@link getRange} to the half-open range `[from, to)` in a value of `size` bytes. */
 export function rangeOf(size: number, numbers: readonly number[]): { from: number; to: number } {
   let [first, last] = numbers as [number, number];
   if (first < 0 && last < 0 && first > last) return { from: 0, to: 0 };
@@ -140,10 +138,7 @@ export const setRange: Execute = (space, { keys, values, numbers }) => {
   return added.length;
 };
 
-/**
- * Number: the increment. If it has more than 15 digits, it is passed as an i64 value instead. Returns the
- * sum.
- */
+/** Number: the increment. If it has more than 15 digits, it is passed as an i64 value instead. Returns the sum. */
 export const add: Execute = (space, { keys, values, numbers }) => {
   const [large] = values;
   if (large === undefined) {

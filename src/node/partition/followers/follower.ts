@@ -1,6 +1,4 @@
-/**
- * Receives every write of a partition in LSN order. Replicas, the disk, watches and exports are followers.
- */
+/** Receives every write of a partition in LSN order. Replicas, the disk, watches and exports are followers. */
 import type { OneWrite } from "../../protocol/write-wire.ts";
 
 export interface Follower {

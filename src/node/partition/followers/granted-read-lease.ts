@@ -5,9 +5,7 @@
 import { driftFactor, readLeaseMs } from "../../protocol/leases.ts";
 
 export class GrantedReadLease {
-  /**
-   * Set when the first lease is granted. Called when the replica has a key that only a watermark can clean.
-   */
+  /** Set when the first lease is granted. Called when the replica has a key that only a watermark can clean. */
   onDirty: (() => void) | undefined;
   /** The last write that needs a watermark, and the last watermark that was sent. */
   dirtyLsn = 0;

@@ -8,9 +8,7 @@ import { atomicBatchKind, type Cause, type DedupRecord, type OneWrite } from "..
 import type { Follower } from "./follower.ts";
 import { ReplicaStream } from "./replica-stream.ts";
 
-/**
- * `written` is the result of the request that `dedupRecord` identifies. For the other parameters, see `OneWrite`.
- */
+/** `written` is the result of the request that `dedupRecord` identifies. For the other parameters, see `OneWrite`. */
 export function oneWrite(
   effects: readonly Effect[],
   dedupRecord: DedupRecord | undefined,
@@ -54,10 +52,7 @@ export function resultOnly(dedupRecord: DedupRecord, written: WriteAnswer): OneW
   };
 }
 
-/**
- * The only required follower, if it is a replica that the map lists. In that case no other node could be
- * promoted.
- */
+/** The only required follower, if it is a replica that the map lists. In that case no other node could be promoted. */
 export function onlyReplica(followers: readonly Follower[]): ReplicaStream | undefined {
   let only: Follower | undefined;
   for (const follower of followers) {

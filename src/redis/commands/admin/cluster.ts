@@ -26,10 +26,7 @@ const busPortOffset = 10_000;
 
 const disabled = "ERR This instance has cluster support disabled";
 
-/**
- * Both the plain port and the cluster port report the topology, so a client can discover the cluster from
- * either.
- */
+/** Both the plain port and the cluster port report the topology, so a client can discover the cluster from either. */
 /** For a preconfigured or imported connection, RedisInsight tries cluster mode first, and would then have one database. */
 function isInsightAtPlainPort({ session, isClusterAware }: Call): boolean {
   return !isClusterAware && session.name.startsWith("redisinsight-");

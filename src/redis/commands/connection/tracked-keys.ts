@@ -76,10 +76,7 @@ export class TrackedKeys implements KeyTracking {
   readonly #context: RedisContext;
   /** By name, as latin1. */
   readonly #keys = new Map<string, TrackedKey>();
-  /**
-   * Clients with reads that could not be tracked. They receive a full invalidation at the next change of any
-   * key.
-   */
+  /** Clients with reads that could not be tracked. They receive a full invalidation at the next change of any key. */
   readonly #overflowedClients = new Set<Session>();
   readonly #clients = new Set<Session>();
   readonly #prefixes = new TrackedPrefixes();

@@ -19,10 +19,7 @@ const scanCountMax = 100_000;
 
 const cursorMax = 2 ** 32;
 
-/**
- * Which parts of each member a reply contains. `texts` is like `both`, but writes scores as strings even in
- * RESP3.
- */
+/** Which parts of each member a reply contains. `texts` is like `both`, but writes scores as strings even in RESP3. */
 export type Part = "name" | "value" | "both" | "texts";
 
 /** Writes a header of the given kind, followed by the result's members. */

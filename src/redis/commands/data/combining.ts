@@ -20,10 +20,7 @@ import { writeMember } from "./collections.ts";
 export interface Combining extends Operands {
   /** The destination key. If absent, the result is returned in the reply. */
   readonly to?: Buffer;
-  /**
-   * The error for an invalid argument after the keys. It is reported only after the keys' types have been
-   * checked.
-   */
+  /** The error for an invalid argument after the keys. It is reported only after the keys' types have been checked. */
   readonly refusal?: string;
   /** If set, the reply is the size of the intersection, capped at this value. */
   readonly countMax?: number;

@@ -45,9 +45,7 @@ const scanCountMax = 100_000;
 const keysBytesMax = 64 * 1024 * 1024;
 const scanBytesMax = 1024 * 1024;
 
-/**
- * Executes an operation on one partition and passes the result to `next`. An error fails the call instead.
- */
+/** Executes an operation on one partition and passes the result to `next`. An error fails the call instead. */
 type Ask = (partition: number, what: Operation, next: (result: Result) => void) => void;
 
 /**
@@ -91,9 +89,7 @@ function overPartitions(
   for (let i = 0; i < Math.min(concurrentPartitionsMax, count); i++) begin();
 }
 
-/**
- * The partitions that the request covers: all of them or, on the cluster port, those that this node serves.
- */
+/** The partitions that the request covers: all of them or, on the cluster port, those that this node serves. */
 function partitionsOf(call: Call, set = setOf(call)): number[] {
   const all = Array.from({ length: partitionCount(call) }, (_, partition) => partition);
   return set === undefined ? all : all.filter((partition) => set[partition] === 1);

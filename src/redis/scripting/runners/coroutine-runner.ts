@@ -17,10 +17,7 @@ const stepsPerCommand = 5_000;
 export type ThreadReason = "long" | "cannotYield";
 
 export interface CoroutineListener extends RunnerListener {
-  /**
-   * The script can't continue on the main thread. `reason` is undefined if the script itself is not the
-   * cause.
-   */
+  /** The script can't continue on the main thread. `reason` is undefined if the script itself is not the cause. */
   needsThread(reason: ThreadReason | undefined): void;
 }
 

@@ -47,9 +47,7 @@ export function decodeStart({ sha, seed, protocol, checks, keyCount, bytes }: St
   return { protocol, checks, invocation: { sha, seed, source: items[0]!, keys, args } };
 }
 
-/**
- * Each command is a header with its protocol, its `Need` and its argument count, followed by the arguments.
- */
+/** Each command is a header with its protocol, its `Need` and its argument count, followed by the arguments. */
 export function encodeCommands(commands: readonly ScriptCommand[]): ArrayBuffer {
   const items: Span[] = [];
   for (const { args, protocol, need } of commands) {

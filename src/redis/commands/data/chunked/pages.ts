@@ -1,7 +1,4 @@
-/**
- * Reads whole collections, page by page. A page is a sequence of packed members that one operation can
- * handle.
- */
+/** Reads whole collections, page by page. A page is a sequence of packed members that one operation can handle. */
 import { noBytes } from "../../../../engine/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../../engine/keyspace/operation.ts";
 import { PackedCursor } from "../../../../engine/keyspace/packed.ts";
