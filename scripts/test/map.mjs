@@ -65,7 +65,7 @@ export const suitesByPath = {
   "src/node/persistence/": persistence,
   "src/node/measurements/": reports,
   "src/node/readiness": reports,
-  "src/node/ownership/": memory,
+  "src/node/partition-host/": memory,
   "src/node/routing/": [
     ...inTests("cluster", "network/broken-links", "limits/overload"),
     "tests/redis/routed-reads",

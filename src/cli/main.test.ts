@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { StoreService } from "../../tests/support/cache/store-service.ts";
+import { StoreService } from "../../tests/support/node/store-service.ts";
 import { PseudoTerminal } from "../../tests/support/processes/pseudo-terminal.ts";
 import { needsPrograms } from "../../tests/support/requirements.ts";
 import { systemRuntime } from "../base/runtime.ts";

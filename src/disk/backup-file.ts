@@ -3,6 +3,7 @@
  * is written and read sequentially, so it can be piped. The first frame describes the backup, and the last
  * holds the partition count, so truncation is detected.
  */
+import { counted } from "../base/counted.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { type CheckpointHeader, CheckpointWriter, readHeader } from "./checkpoint-file.ts";
 import type { DiskFile } from "./disk.ts";
@@ -91,7 +92,7 @@ export class BackupReader {
     const what = rest === "other" ? "is damaged" : "is truncated";
     const { partitions } = this.#about;
     throw corrupt(
-      `${this.#name} ${what} after ${end} bytes: ${this.#partitions} of its ${partitions} partitions are readable.`,
+      `${this.#name} ${what} after ${end} bytes: ${this.#partitions} of its ${counted(partitions, "partition is", "partitions are")} readable.`,
     );
   }
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { calmDisk, SimDisk } from "../../tests/simulation/fakes/sim-disk.ts";
 import { Random } from "../../tests/simulation/random.ts";
-import { DiskNode } from "../../tests/support/cache/disk-node.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
+import { DiskNode } from "../../tests/support/node/disk-node.ts";
 import { type DataFolderOptions, readMapFile } from "./data-folder.ts";
 import { Reserve } from "./reserve.ts";
 import { StateFiles } from "./state-files.ts";

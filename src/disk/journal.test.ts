@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { calmDisk } from "../../tests/simulation/fakes/sim-disk.ts";
-import { JournalBench } from "../../tests/support/cache/journal.ts";
+import { JournalBench } from "../../tests/support/node/journal.ts";
 
 /** `1;2;3;` and so on. */
 function written(from: number, to: number): string {

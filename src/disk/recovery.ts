@@ -154,7 +154,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
     const effect =
       partitions === 0
         ? "no partition needs them any more"
-        : `the writes in them are lost, and ${counted(partitions, "partition")} can't be served from this disk. These restart from another replica, or else empty; what is intact goes to the attic`;
+        : `the writes in them are lost, and ${counted(partitions, "partition")} can't be served from this disk. Such partitions restart from another replica, or else empty; what is intact goes to the attic`;
     this.#options.log.error(
       { event: "journal-damaged", from, bytes, partitions },
       `${bytes} bytes of the journal are damaged: ${effect}`,

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
-import { StoreService } from "../../tests/support/cache/store-service.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
+import { StoreService } from "../../tests/support/node/store-service.ts";
 import { type ErrorCode, errorTable } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { eventKinds } from "../reports/report.ts";

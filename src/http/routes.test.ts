@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { StoreService } from "../../tests/support/cache/store-service.ts";
 import { type RawAnswer, RawClient, rawRequest } from "../../tests/support/clients/raw-http.ts";
+import { StoreService } from "../../tests/support/node/store-service.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { defaultHttpLimits } from "./connection/limits.ts";

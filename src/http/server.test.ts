@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { StoreService } from "../../tests/support/cache/store-service.ts";
 import { RawClient, rawRequest } from "../../tests/support/clients/raw-http.ts";
+import { StoreService } from "../../tests/support/node/store-service.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { setOf } from "../engine/keyspace/operation.ts";

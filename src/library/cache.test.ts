@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { ask } from "../../tests/support/cache/ask.ts";
+import { ask } from "../../tests/support/node/ask.ts";
 import { systemRuntime as runtime } from "../base/runtime.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";

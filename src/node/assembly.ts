@@ -17,21 +17,24 @@ export async function assemble(options: CacheNodeOptions): Promise<NodeParts> {
   const { startup = new Startup({ runtime, log, timeoutMs: config.startTimeoutMs }) } = options;
   const stores = new Stores({ runtime, ...config, memory: options.memory });
   let persistence: Persistence | undefined;
+  let ring: Ring | undefined;
   let parts: NodeParts | undefined;
   try {
     persistence = await openPersistence(options, stores, startup);
     const disk = await persistence?.found();
     const about = advertised(options, stores);
-    const ring = await Ring.open({ ...options, startup, about, ...(disk && { disk }) }, "cache");
+    const opened = await Ring.open({ ...options, startup, about, ...(disk && { disk }) }, "cache");
+    ring = opened.ring;
     parts = createParts(options, { ring, stores, persistence });
-    await ring.start(parts.host);
+    await opened.start(parts.host);
     if (options.scripts !== undefined) parts.host.serveScripts(options.scripts(ring));
     await persistence?.commit(ring.map);
     return parts;
   } catch (error) {
     startup.close();
     parts?.budget.excludeQueues();
-    await (parts === undefined ? persistence?.close() : closeParts(parts, runtime));
+    if (parts === undefined) await Promise.all([persistence?.close(), ring?.stop()]);
+    else await closeParts(parts, runtime);
     throw error;
   }
 }

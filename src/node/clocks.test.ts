@@ -1,6 +1,6 @@
 /** TTLs must hold on every node and across partition moves, even if the nodes' wall clocks differ by hours. */
 import { afterEach, expect, test } from "vitest";
-import { ask } from "../../tests/support/cache/ask.ts";
+import { ask } from "../../tests/support/node/ask.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { defaultNodeConfig } from "../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { ask } from "../../tests/support/cache/ask.ts";
+import { ask } from "../../tests/support/node/ask.ts";
 import { until } from "../../tests/support/recorder.ts";
 import type { RingcacheError } from "../base/errors.ts";
 import { systemRuntime as runtime } from "../base/runtime.ts";

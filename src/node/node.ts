@@ -35,8 +35,8 @@ import { snapshotOf } from "./measurements/snapshot.ts";
 import { type StorageState, storageStateOf } from "./measurements/storage-state.ts";
 import type { NearReader } from "./near/near-reader.ts";
 import type { CacheNodeOptions } from "./node-options.ts";
-import type { ReplicaState } from "./ownership/cache-host.ts";
-import { sharesWindow } from "./ownership/window-handover.ts";
+import type { ReplicaState } from "./partition-host/cache-host.ts";
+import { sharesWindow } from "./partition-host/window-handover.ts";
 import { closeParts, type NodeParts } from "./parts.ts";
 import type { Persistence } from "./persistence/persistence.ts";
 import { defaultDiskTimeoutMs, StallGuard } from "./persistence/stall-guard.ts";
@@ -279,9 +279,10 @@ export class CacheNode implements CacheService {
   /** @superseded Use `cache.status()`. */
   status(): StatusReport {
     const { map, coordinator, clients } = this.ring;
-    const { about } = this.ring.inside();
+    const { about, backups } = this.ring.inside();
     return statusReport({
-      config: this.#config,
+      // A client's own `backups` has no effect.
+      config: this.ring.isClient && backups !== undefined ? { ...this.#config, backups } : this.#config,
       map,
       coordinator,
       clients,

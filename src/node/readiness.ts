@@ -65,8 +65,8 @@ export class Readiness {
       const outcome =
         unready === 0
           ? "ready anyway, because stopping one live node would lose nothing"
-          : `not ready while ${unready} of them have a single copy`;
-      const message = `${partitions} partitions are still moving or under-replicated after ${config.readyTimeoutMs} ms: ${outcome}`;
+          : `not ready while ${counted(unready, "partition has", "partitions have")} a single copy`;
+      const message = `${counted(partitions, "partition is", "partitions are")} still moving or under-replicated after ${config.readyTimeoutMs} ms: ${outcome}`;
       this.#log.warn({ event: "ready-incomplete", partitions, timeoutMs: config.readyTimeoutMs }, message);
     }
     if (unready > 0) return;

@@ -38,6 +38,8 @@ export interface RingDiagnostics {
   readonly moves: MovesReading;
   /** False if the coordination store is connected but this node's writes fail. */
   readonly isStoring: boolean;
+  /** The coordinator's `backups`, which decides the placement. Undefined if that isn't known. */
+  readonly backups: number | undefined;
   /** For each option that should match on all members, whether it differs. */
   readonly differing: Readonly<Record<string, boolean>>;
   /** How many milliseconds each other member's wall clock is ahead of this node's, by ID. */
@@ -60,6 +62,8 @@ export function ringDiagnostics(services: RingServices, held: HeldPartitions): R
   const { problem, watchFailure } = store;
   const { differences } = settings;
   const { id } = membership.self;
+  const backups = membership.reports().find((one) => one.id === services.coordinator.holder)
+    ?.settings?.backups;
   const writeWarnings =
     problem === "" ? [] : [`${id} is connected to ${store.name}, but its writes fail: ${problem}`];
   const watchWarnings =
@@ -72,6 +76,7 @@ export function ringDiagnostics(services: RingServices, held: HeldPartitions): R
     owned: held.states(),
     moves: held.counters.read(),
     isStoring: problem === "",
+    backups: typeof backups === "number" ? backups : undefined,
     differing: Object.fromEntries(
       sharedSettingNames.map((name) => [name, differences.some(({ setting }) => setting === name)]),
     ),

@@ -1,10 +1,15 @@
 import { createServer } from "node:net";
 import { expect, test } from "vitest";
+import { freePort } from "../../tests/support/free-port.ts";
 import { until } from "../../tests/support/recorder.ts";
-import { MemoryCoordination } from "../coordination/memory.ts";
-import type { Log } from "../telemetry/log.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { defaultNodeConfig } from "../config/config.ts";
+import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
+import { tcpTransport } from "../peers/tcp.ts";
+import { type Log, silentLog } from "../telemetry/log.ts";
 import { joinRing } from "./index.ts";
 import { Embedded } from "./member-options.ts";
+import { Ring } from "./ring.ts";
 
 test("a node that leaves after an incomplete drain stops serving its remaining partitions", async () => {
   const common = { nats: new Embedded(), partitions: 64, backups: 1 };
@@ -105,4 +110,26 @@ test("a node that is repeatedly declared dead backs off before rejoining, and lo
     ),
   );
   await Promise.all([one.stop(), two.stop()]);
+});
+
+test("a ring whose partition host can't be created is stopped, and frees its port", async () => {
+  const port = await freePort();
+  const options = {
+    config: {
+      ...defaultNodeConfig,
+      node: "one",
+      peerHost: "127.0.0.1",
+      advertiseHost: "127.0.0.1",
+      peerPort: port,
+    },
+    coordination: new MemoryCoordination(new MemoryStore(systemRuntime)),
+    runtime: systemRuntime,
+    transport: tcpTransport,
+    log: silentLog,
+  };
+  const host = (): never => {
+    throw new Error("no host");
+  };
+  await expect(Ring.join({ ...options, host })).rejects.toThrow("no host");
+  await (await Ring.join(options)).close();
 });

@@ -60,7 +60,7 @@ export class Ring extends RingEmitter {
   readonly coordination: Coordination;
   readonly #options: RingOptions & { readonly startup: Startup };
   readonly #runtime: Runtime;
-  readonly #data = new LocalData();
+  readonly #localData = new LocalData();
   readonly #held: HeldPartitions;
   readonly #services: RingServices;
   readonly #mapStore: MapStore;
@@ -78,17 +78,29 @@ export class Ring extends RingEmitter {
    * DEADLINE_EXCEEDED with the coordination store's last error. @superseded Use `joinRing`.
    */
   static async join(options: RingOptions<Ring>): Promise<Ring> {
-    const ring = await Ring.open(options, options.host === undefined ? "ring" : "cache");
-    await ring.start(options.host?.(ring));
-    return ring;
+    const { ring, start } = await Ring.open(options, options.host === undefined ? "ring" : "cache");
+    try {
+      await start(options.host?.(ring));
+      return ring;
+    } catch (error) {
+      await ring.stop();
+      throw error;
+    }
   }
 
-  /** The first half of {@link join}. The caller builds a partition host on the ring, and calls {@link start} in the same tick. */
-  static async open(options: RingOptions, kind: NodeKind): Promise<Ring> {
+  /**
+   * {@link join} in two steps. The caller builds a partition host on the ring, and in the same tick either starts the ring with
+   * it, or stops the ring. Without a host, the ring has no data.
+   */
+  static async open(
+    options: RingOptions,
+    kind: NodeKind,
+  ): Promise<{ ring: Ring; start(host?: PartitionHost): Promise<void> }> {
     const { config, runtime, log } = options;
     const { startup = new Startup({ runtime, log, timeoutMs: config.startTimeoutMs }) } = options;
     try {
-      return new Ring({ ...options, startup }, await openResources(options, kind, startup));
+      const ring = new Ring({ ...options, startup }, await openResources(options, kind, startup));
+      return { ring, start: (host) => ring.#start(host) };
     } catch (error) {
       startup.close();
       throw error;
@@ -108,7 +120,7 @@ export class Ring extends RingEmitter {
     this.#onReleaseHooks = onRelease ? [onRelease] : [];
 
     this.#held = new HeldPartitions(config.partitions);
-    const context = { config, runtime, log, peers, data: this.#data, held: this.#held };
+    const context = { config, runtime, log, peers, localData: this.#localData, held: this.#held };
     this.#services = new RingServices({ ...options, ...resources, ...context });
     const { mapStore, membership, relay, coordinator, store, succession } = this.#services;
     const services = { mapStore, membership, coordinator, store, succession };
@@ -122,12 +134,11 @@ export class Ring extends RingEmitter {
     this.#running = [this.mesh, this.#services];
   }
 
-  /** The second half of {@link join}. Without a host, the ring has no data. Stops the ring if it fails. */
-  async start(host?: PartitionHost): Promise<void> {
+  async #start(host: PartitionHost | undefined): Promise<void> {
     const { runtime, log, startup } = this.#options;
     const { mapStore, membership, crashDetector, isolation, takeoverDelay, succession } = this.#services;
     const services = { mapStore, membership, crashDetector, isolation, takeoverDelay };
-    this.#data.attach(host);
+    this.#localData.attach(host);
     const ownership = new Ownership({
       ...services,
       runtime,
@@ -545,6 +556,7 @@ export class Ring extends RingEmitter {
   async #stop(): Promise<void> {
     if (this.#departure.state === "closed") return;
     this.#departure.state = "closed";
+    this.#options.startup.close();
     await Promise.all(this.#running.map((part) => part.stop()));
     await this.peers.close();
     this.removeAllListeners();

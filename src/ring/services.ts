@@ -49,7 +49,7 @@ import { Succession } from "./succession/succession.ts";
 const probeTimeoutMs = 1_000;
 
 export interface RingServicesOptions extends RingOptions, RingResources {
-  readonly data: LocalData;
+  readonly localData: LocalData;
   readonly held: HeldPartitions;
 }
 
@@ -114,7 +114,7 @@ export class RingServices extends EventEmitter<ServiceEvents> {
     };
     const mapStore = new MapStore({ bucket: options.bucket, runtime, log, partitions, ...writer });
     this.mapStore = mapStore;
-    this.#offer = new ReplicaOffer(options.disk, options.data);
+    this.#offer = new ReplicaOffer(options.disk, options.localData);
     this.replicaCapacity = new ReplicaCapacityCheck(isClient ? 0 : config.backups, log);
     this.settings = new SettingsComparison(log, isClient ? { id: self.id, settings: shared } : undefined);
     const membership = new Membership({
@@ -210,7 +210,7 @@ export class RingServices extends EventEmitter<ServiceEvents> {
       stored: this.store.writer("coordinator"),
       closedForMs: (member) => crashDetector.closedForMs(member),
       isOutsider: () => this.isOutsider,
-      missing: () => (options.data.isAttached ? this.succession.missing.current : undefined),
+      missing: () => (options.localData.isAttached ? this.succession.missing.current : undefined),
     });
     this.coordinator = coordinator;
     this.failedDisk = new FailedDisk({ ...context, coordinator, regained: () => this.emit("lease") });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { testStores } from "../../tests/support/cache/stores.ts";
+import { testStores } from "../../tests/support/node/stores.ts";
 import { cursorEnd } from "./key-index.ts";
 import { spanOf } from "./span.ts";
 

@@ -7,8 +7,8 @@ import { systemRuntime } from "../../src/base/runtime.ts";
 import { dashboardPages } from "../../src/dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../src/http/server.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
-import { StoreService } from "../support/cache/store-service.ts";
 import { RawClient, rawRequest } from "../support/clients/raw-http.ts";
+import { StoreService } from "../support/node/store-service.ts";
 
 const service = new StoreService(systemRuntime);
 const builtPage = new URL("../../dist/dashboard/page/", import.meta.url);

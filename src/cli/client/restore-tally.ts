@@ -67,7 +67,7 @@ export class RestoreTally {
     const names = `${this.#conflicting.join(", ")}${conflicts > namedConflictsMax ? ", ..." : ""}`;
     return (
       `${counted(conflicts, "key differs", "keys differ")} between the attic and the cluster, and it is unknown which value is newer: ${names}\n` +
-      "They were left unchanged, so don't delete the attic yet. Run the command again with --keep-existing to keep " +
+      "Such keys are left unchanged, so don't delete the attic yet. Run the command again with --keep-existing to keep " +
       "the cluster's values, or with --replace to take the attic's."
     );
   }

@@ -6,8 +6,8 @@ import { mkdir, mkdtemp, rm, stat, truncate, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { ask } from "../../../tests/support/command.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { BackupWriter } from "../../disk/backup-file.ts";

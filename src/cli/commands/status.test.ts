@@ -301,8 +301,8 @@ The cluster runs two releases. You can upgrade the remaining nodes or roll back.
 });
 
 test.each([
-  [{ 1: 64 }, 0, "64 partitions, waiting for another node to join"],
-  [{ 1: 64 }, 4, "64 partitions, 60 of them waiting for another node to join"],
+  [{ 1: 64 }, 0, "64 partitions, but there are too few nodes or zones"],
+  [{ 1: 64 }, 4, "64 partitions, but there are too few nodes or zones"],
   [{ 2: 64 }, 0, "0 partitions"],
 ])(
   "the partitions that need replicas agree with the copies %j, of which %i are planned",

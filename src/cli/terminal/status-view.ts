@@ -194,10 +194,8 @@ function formatCopies({ backups, copies }: StatusReport): string {
 
 /** Includes the partitions whose replicas no member can take, which don't make the cluster degraded. */
 function formatLacking(report: StatusReport): string {
-  const planned = report.under_replicated_partitions;
-  const all = Math.max(planned, shortOfCopies(report));
-  if (all === planned) return partitions(all);
-  return `${partitions(all)}, ${planned === 0 ? "" : `${all - planned} of them `}waiting for another node to join`;
+  const [planned, short] = [report.under_replicated_partitions, shortOfCopies(report)];
+  return short > planned ? `${partitions(short)}, but there are too few nodes or zones` : partitions(planned);
 }
 
 /** The summary line for persisted copies, omitted if no node has a disk. */

@@ -1,8 +1,8 @@
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
-import { orphansIn } from "../../../tests/support/cache/orphans.ts";
-import { PartitionPair } from "../../../tests/support/cache/partition-pair.ts";
-import { testStores } from "../../../tests/support/cache/stores.ts";
+import { orphansIn } from "../../../tests/support/node/orphans.ts";
+import { PartitionPair } from "../../../tests/support/node/partition-pair.ts";
+import { testStores } from "../../../tests/support/node/stores.ts";
 import { Type } from "../../storage/extension.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { encodeEffects } from "../keyspace/effects.ts";

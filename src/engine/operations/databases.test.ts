@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { orphansIn } from "../../../tests/support/cache/orphans.ts";
+import { orphansIn } from "../../../tests/support/node/orphans.ts";
 import { Feature } from "../../config/features.ts";
 import { freeInvalidated } from "../../node/backup/exported-partition.ts";
 import { HotKeys } from "../../node/partition/hot-keys.ts";

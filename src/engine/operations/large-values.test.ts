@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { testStores } from "../../../tests/support/cache/stores.ts";
+import { testStores } from "../../../tests/support/node/stores.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import { atomicBatchOf, Code, type OperationArguments, operation } from "../keyspace/operation.ts";
 import { execute } from "./execute.ts";

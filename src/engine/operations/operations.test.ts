@@ -1,12 +1,12 @@
 import { throws } from "node:assert/strict";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { plain } from "../../../tests/support/cache/ask.ts";
+import { plain } from "../../../tests/support/node/ask.ts";
 import {
   encodedOperations as encoded,
   encodedResult,
   PartitionPair as Pair,
-} from "../../../tests/support/cache/partition-pair.ts";
+} from "../../../tests/support/node/partition-pair.ts";
 import { DedupRecords } from "../../node/partition/deduplication.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { Span } from "../../storage/span.ts";

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { RawClient } from "../../../tests/support/clients/raw-http.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { until } from "../../../tests/support/recorder.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { setOf } from "../../engine/keyspace/operation.ts";

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { RawClient, rawRequest } from "../../../tests/support/clients/raw-http.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { setOf } from "../../engine/keyspace/operation.ts";
 import { silentLog } from "../../telemetry/log.ts";

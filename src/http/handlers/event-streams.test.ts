@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { RawClient, rawRequest } from "../../../tests/support/clients/raw-http.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { until } from "../../../tests/support/recorder.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { atomicBatchOf, Code, operation } from "../../engine/keyspace/operation.ts";

@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { Reports } from "./reports.ts";
 
 test("a report is built once for all requests of a tick, and rebuilt for later ones", async () => {

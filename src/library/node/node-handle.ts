@@ -25,7 +25,7 @@ export interface NodeFacts {
   readonly clusterId: string;
   readonly partitionCount: number;
   readonly featureLevel: number;
-  /** See `sharesWindow` in `node/ownership/window-handover.ts`. */
+  /** See `sharesWindow` in `node/partition-host/window-handover.ts`. */
   readonly sharesWindow: boolean;
   /** Infinity if the slow log is disabled. */
   readonly slowLogThresholdMs: number;

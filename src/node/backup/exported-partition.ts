@@ -1,5 +1,6 @@
 /** Reassembles a partition from the chunks of an export. All of its entries are held in memory. */
 
+import { counted } from "../../base/counted.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { clockOffsetMs } from "../../engine/keyspace/expiry.ts";
 import { Keyspace } from "../../engine/keyspace/keyspace.ts";
@@ -80,7 +81,9 @@ export class ExportedPartition {
     }
     if (end === undefined) return false;
     if (end.entries !== store.size)
-      throw new RangeError(`${end.entries} entries were sent, but ${store.size} arrived`);
+      throw new RangeError(
+        `${counted(end.entries, "entry was", "entries were")} sent, but ${store.size} arrived`,
+      );
     this.#lsn = end.lsn;
     freeInvalidated(store, end.lsn, this.#runtime.wallMs() + this.#offsetMs);
     return true;

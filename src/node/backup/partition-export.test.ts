@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Random } from "../../../tests/simulation/random.ts";
-import { contentsOf, testStores } from "../../../tests/support/cache/stores.ts";
+import { contentsOf, testStores } from "../../../tests/support/node/stores.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import {

@@ -3,9 +3,9 @@
  * eviction is off.
  */
 import { afterEach, describe, expect, test } from "vitest";
-import { plain } from "../../../tests/support/cache/ask.ts";
-import { orphansIn } from "../../../tests/support/cache/orphans.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { plain } from "../../../tests/support/node/ask.ts";
+import { orphansIn } from "../../../tests/support/node/orphans.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { type EvictionPolicy, evictionPolicies } from "../../config/config.ts";
 import { thisRelease } from "../../config/release.ts";

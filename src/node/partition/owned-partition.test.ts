@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { ServedPartition } from "../../../tests/support/cache/served-partition.ts";
+import { ServedPartition } from "../../../tests/support/node/served-partition.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { setOf } from "../../engine/keyspace/operation.ts";
 

@@ -3,7 +3,7 @@
  * were already waiting.
  */
 import { beforeEach, expect, test } from "vitest";
-import { testStores } from "../../../tests/support/cache/stores.ts";
+import { testStores } from "../../../tests/support/node/stores.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";

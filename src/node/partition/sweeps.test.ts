@@ -1,7 +1,7 @@
 /** Tests that expired entries are removed promptly, and that idle partitions rarely wake the node. */
 import { beforeEach, expect, test, vi } from "vitest";
-import { testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { testStores } from "../../../tests/support/node/stores.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { type Request, setOf } from "../../engine/keyspace/operation.ts";
 import { loadOf } from "../../engine/operations/types/loads.ts";

@@ -134,7 +134,7 @@ export class Attic {
     if (await this.#store(file, (draft) => this.#writeBackup(draft, replicas, isPartial))) {
       log.error(
         { event: "entries-salvaged", ...counts, file },
-        `${why}: moved ${counted(entries, "entry", "entries")} to ${file}; \`ringcache restore\` brings them back`,
+        `${why}: moved ${counted(entries, "entry", "entries")} to ${file}; \`ringcache restore\` brings the data back`,
       );
       const warning = `Entries that the cluster no longer serves were moved to the attic of ${this.#options.disk.location}. \`ringcache restore\` brings them back.`;
       if (!this.#hasWarned) warnUnlessLogged(log, warning, "RINGCACHE_DATA");

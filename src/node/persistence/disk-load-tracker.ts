@@ -54,7 +54,7 @@ export class DiskLoadTracker {
     const tookMs = Math.round(this.#elapsedMs);
     log.info(
       { event: "disk-loaded", ...found, tookMs },
-      `loaded ${found.entries} entries in ${partitions} partitions from disk in ${tookMs} ms`,
+      `loaded ${counted(found.entries, "entry", "entries")} in ${counted(partitions, "partition")} from disk in ${tookMs} ms`,
     );
   }
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import { SimDisk } from "../../../tests/simulation/fakes/sim-disk.ts";
 import { Random } from "../../../tests/simulation/random.ts";
-import { contentsOf, testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { contentsOf, testStores } from "../../../tests/support/node/stores.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { BackupReader } from "../../disk/backup-file.ts";
 import { EffectKind, patchSpan } from "../../engine/keyspace/effects.ts";

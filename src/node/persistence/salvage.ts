@@ -1,5 +1,6 @@
 /** Replays the journal past damage, for the attic. The result is never served, because it may lack any write. */
 
+import { counted } from "../../base/counted.ts";
 import { decodeEffects, type Effect, EffectKind } from "../../engine/keyspace/effects.ts";
 import { isReserved } from "../../engine/keyspace/fragments.ts";
 import { nameOf } from "../../engine/keyspace/key-name.ts";
@@ -83,6 +84,9 @@ export class Salvage {
 export function describeSalvage(all: ReadonlyMap<number, Salvage>): string {
   let [applied, unusable] = [0, 0];
   for (const one of all.values()) [applied, unusable] = [applied + one.applied, unusable + one.unusable];
-  const lost = unusable === 0 ? "" : `, and ${unusable} more are lost because they build on missing ones`;
-  return `the writes in a damaged part of the data folder are lost; ${applied} writes after the damage were recovered${lost}`;
+  const lost =
+    unusable === 0
+      ? ""
+      : `, and ${counted(unusable, "more is lost because it builds", "more are lost because they build")} on missing ones`;
+  return `the writes in a damaged part of the data folder are lost; ${counted(applied, "write after the damage was", "writes after the damage were")} recovered${lost}`;
 }

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { type Plain, plain } from "../../../tests/support/cache/ask.ts";
+import { type Plain, plain } from "../../../tests/support/node/ask.ts";
 import {
   atomicBatchCode,
   atomicBatchOf,

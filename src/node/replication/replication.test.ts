@@ -1,8 +1,8 @@
 /** Tests an owner and its replicas over unreliable links. Every acknowledged write must be on all replicas. */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { plain } from "../../../tests/support/cache/ask.ts";
-import { contentsOf, testStores } from "../../../tests/support/cache/stores.ts";
+import { plain } from "../../../tests/support/node/ask.ts";
+import { contentsOf, testStores } from "../../../tests/support/node/stores.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";

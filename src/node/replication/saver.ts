@@ -16,7 +16,7 @@ export interface LocalPartition {
 export interface Saver {
   /** Whether the disk is full, so that writes that add data must be refused. */
   readonly isFull: boolean;
-  /** Sets the function that finds a partition's complete local data, whether owned or a replica. */
+  /** Sets the function that finds a partition's complete local data, whether owned or a replica. `ring` gives the feature level. */
   serve(ring: { readonly map: PartitionMap }, find: (partition: number) => LocalPartition | undefined): void;
   /** Starts journaling a partition that this node now owns. `isNew` means that it starts empty. */
   follow(owned: OwnedPartition, isNew: boolean): void;

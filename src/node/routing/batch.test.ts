@@ -1,7 +1,7 @@
 /** Tests that batched requests have the same guarantees as single ones. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { plain } from "../../../tests/support/cache/ask.ts";
-import { ServedPartition } from "../../../tests/support/cache/served-partition.ts";
+import { plain } from "../../../tests/support/node/ask.ts";
+import { ServedPartition } from "../../../tests/support/node/served-partition.ts";
 import { a, b } from "../../../tests/support/ring/owner.ts";
 import { Code, ofKey } from "../../engine/keyspace/operation.ts";
 import { emptyMap } from "../../ring/partition-map/partition-map.ts";

@@ -2,7 +2,7 @@
 import { getEventListeners, once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
-import { ask } from "../../../tests/support/cache/ask.ts";
+import { ask } from "../../../tests/support/node/ask.ts";
 import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
 import { RingcacheError } from "../../base/errors.ts";

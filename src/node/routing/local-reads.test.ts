@@ -1,6 +1,6 @@
 /** Tests that synchronous local reads reveal nothing that routed reads wouldn't. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { ServedPartition } from "../../../tests/support/cache/served-partition.ts";
+import { ServedPartition } from "../../../tests/support/node/served-partition.ts";
 import { a } from "../../../tests/support/ring/owner.ts";
 import { setOf } from "../../engine/keyspace/operation.ts";
 import type { Span } from "../../storage/span.ts";

@@ -2,7 +2,7 @@
 import { context, SpanKind, SpanStatusCode, trace } from "@opentelemetry/api";
 import type { ReadableSpan } from "@opentelemetry/sdk-trace-node";
 import { afterAll, beforeAll, beforeEach, expect, test, vi } from "vitest";
-import { ask } from "../../../tests/support/cache/ask.ts";
+import { ask } from "../../../tests/support/node/ask.ts";
 import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";

@@ -1,7 +1,7 @@
 /** Tests the changes that an owner reports to watchers, including when polls are lost or late. */
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { testStores } from "../../../tests/support/node/stores.ts";
 import { b } from "../../../tests/support/ring/owner.ts";
 import { testHost } from "../../../tests/support/ring/owner-host.ts";
 import { Code, ofKey, setOf } from "../../engine/keyspace/operation.ts";

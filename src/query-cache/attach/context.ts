@@ -78,7 +78,9 @@ export function contextOf(
     id: digestOf(definitions.version + JSON.stringify(identity)),
     refusal:
       refusal ??
-      (isPooled && is_altered ? "the connection has changed its role or settings behind a pooler" : undefined),
+      (isPooled && is_altered
+        ? "the connection has changed its role or settings behind a pooler"
+        : undefined),
     isPooled,
     check: isPooled
       ? { sql: contextSql(extensionSettings), expected: json }

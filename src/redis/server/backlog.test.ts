@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { until } from "../../../tests/support/recorder.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { BufferBudget } from "../../net/buffer-budget.ts";

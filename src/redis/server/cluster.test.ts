@@ -1,6 +1,6 @@
 import { connect, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import {
   type Assignment,

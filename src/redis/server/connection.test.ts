@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { startHoldableNode } from "../../../tests/support/redis/holdable-node.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";
 import { batchOperationsMax } from "../../engine/keyspace/limits.ts";

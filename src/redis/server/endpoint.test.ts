@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { encode, RespConnection } from "../../../tests/support/redis/resp.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";

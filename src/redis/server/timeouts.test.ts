@@ -1,6 +1,6 @@
 import { afterEach, describe, expect, test } from "vitest";
-import { StoreService } from "../../../tests/support/cache/store-service.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { StoreService } from "../../../tests/support/node/store-service.ts";
 import { encode, RespConnection } from "../../../tests/support/redis/resp.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { defaultUser } from "../../users/user.ts";

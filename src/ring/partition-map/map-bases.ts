@@ -8,6 +8,7 @@
  */
 
 import { backoff } from "../../base/backoff.ts";
+import { counted } from "../../base/counted.ts";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
@@ -116,7 +117,7 @@ export class MapBases {
 
   #check(map: PartitionMap): PartitionMap | string {
     const { length } = map.assignments;
-    return length === this.#partitions ? map : `it has ${length} partitions`;
+    return length === this.#partitions ? map : `it has ${counted(length, "partition")}`;
   }
 
   #read(value: Uint8Array, revision: number): PartitionMap | Promise<PartitionMap | undefined> {

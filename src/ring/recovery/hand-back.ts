@@ -31,7 +31,7 @@ const partitionsMax = 4_096;
 export interface HandBackOptions {
   readonly log: Log;
   readonly mapStore: MapStore;
-  readonly data: Pick<LocalData, "summarize">;
+  readonly localData: Pick<LocalData, "summarize">;
   readonly peers: { readonly self: PeerIdentity };
 }
 
@@ -60,14 +60,14 @@ export class HandBack {
 
   /** Hands the partitions back, waiting while the store is unavailable. The node must have stopped serving for good. */
   async run(): Promise<void> {
-    const { data, log, mapStore } = this.#options;
+    const { localData, log, mapStore } = this.#options;
     const summaries: Summaries = new Map();
     const unsummarized = (map: PartitionMap): number[] =>
       this.#stranded(map).filter((one) => summaries.get(one)?.term !== map.assignments[one]!.term);
     while (this.isNeeded) {
       const { map } = mapStore;
       for (const partition of unsummarized(map)) {
-        const summary = await data.summarize(partition, summariesBytes / map.assignments.length);
+        const summary = await localData.summarize(partition, summariesBytes / map.assignments.length);
         summaries.set(partition, { term: map.assignments[partition]!.term, summary });
       }
       await mapStore.publish((base) =>

@@ -22,6 +22,6 @@ export interface Context {
   readonly connectivity: Connectivity;
   readonly crashDetector: CrashDetector;
   readonly clusterFlags: string;
-  readonly data: LocalData;
+  readonly localData: LocalData;
   offer(): DiskReport | undefined;
 }

@@ -39,7 +39,7 @@ export class MissingMembers {
     const command = `\`ringcache recover --accept-loss ${clusterFlags}\``;
     const remedy =
       mapStore.map.members.every(allowsRestart) && !holders.some(hasDisk)
-        ? `They restart empty after two minutes without a sign of those nodes, or now with ${command}`
+        ? `Such partitions restart empty after two minutes without a sign of those nodes, or now with ${command}`
         : `If those nodes are permanently lost, run ${command}`;
     return `${counted(partitions.length, "partition is", "partitions are")} unavailable, waiting for ${ids.slice(0, namesMax).join(", ")}${more}. ${remedy}`;
   }

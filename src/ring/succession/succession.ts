@@ -49,7 +49,7 @@ export class Succession {
 
   /** Whether this node keeps its data when it is fenced, and may bring it back. */
   get retainsData(): boolean {
-    return this.#options.data.isAttached && !this.isRemoved && !this.candidacy.hasYielded;
+    return this.#options.localData.isAttached && !this.isRemoved && !this.candidacy.hasYielded;
   }
 
   get warnings(): string[] {

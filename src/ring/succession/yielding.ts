@@ -43,7 +43,7 @@ export class Yielding {
   }
 
   #claimants(): Member[] {
-    const { data, mapStore, membership } = this.#context;
+    const { localData, mapStore, membership } = this.#context;
     const joining = membership.living().filter((node) => !includes(mapStore.map, node));
     if (joining.length === 0 || !membership.leaseHolds || !includes(mapStore.map, membership.self)) return [];
     const applicants = joining.map((node) => ({
@@ -51,6 +51,6 @@ export class Yielding {
       offer: membership.view.get(node.id)?.record?.disk,
       wasReplaced: this.#replaced.some((was) => isSameProcess(was.incarnation, node.incarnation)),
     }));
-    return decideClaimants(mapStore.map, membership.self, applicants, data.isEmpty);
+    return decideClaimants(mapStore.map, membership.self, applicants, localData.isEmpty);
   }
 }

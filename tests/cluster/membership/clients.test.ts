@@ -208,3 +208,15 @@ test("a node with --role client serves HTTP and Redis as a sidecar", async () =>
   expect(drain.stdout).toBe("edge has left: it was a client and held no data.\n");
   expect(await endpoint.exited).toEqual({ code: 0, signal: null });
 });
+
+test("a client's status reports the members' backups, not its own", async () => {
+  const client = await createCache({
+    coordination: nats.url,
+    platform,
+    partitions: 32,
+    role: "client",
+    backups: 3,
+  });
+  open.push(client);
+  await expect.poll(async () => (await client.status()).backups).toBe(1);
+});

@@ -34,7 +34,7 @@ test.each<[string, Replacement]>([
   const { fleet, apps, status } = await replace(replacement);
   for (const { node } of apps) {
     expect(node!.status().warnings).toEqual([
-      `8 partitions are unavailable, waiting for o1, o2, o3, o4. They restart empty after two minutes without a sign of those nodes, or now with ${command}`,
+      `8 partitions are unavailable, waiting for o1, o2, o3, o4. Such partitions restart empty after two minutes without a sign of those nodes, or now with ${command}`,
     ]);
   }
   await fleet.wait(118_000);

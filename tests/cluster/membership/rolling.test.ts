@@ -67,7 +67,7 @@ test("a node that can't get its share of partitions becomes ready after --ready-
     const { status, body } = await three.http.request("GET", "/ready");
     expect(status).toBe(503);
     expect(body).toMatchObject({
-      error: { code: "NOT_READY", message: expect.stringMatching(/ \d+ partitions /) },
+      error: { code: "NOT_READY", message: expect.stringMatching(/ \d+ partitions? /) },
     });
     expect((await three.http.request("GET", "/health")).status).toBe(200);
     await ready(three);

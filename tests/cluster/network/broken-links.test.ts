@@ -11,7 +11,7 @@ import { CacheNode } from "../../../src/node/node.ts";
 import { tcpTransport } from "../../../src/peers/tcp.ts";
 import type { ByteStream, StreamHandlers, Transport } from "../../../src/peers/transport.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";
-import { ask } from "../../support/cache/ask.ts";
+import { ask } from "../../support/node/ask.ts";
 
 /** The test runs until it reaches all of these counts, however slow the machine is. */
 const wanted = { broken: 30, joins: 8, leaves: 6, operations: 10_000 };

@@ -4,7 +4,7 @@ import { BackupReader } from "../../../src/disk/backup-file.ts";
 import { Recovery } from "../../../src/disk/recovery.ts";
 import { SavedPartitions } from "../../../src/node/persistence/saved-partitions.ts";
 import { silentLog } from "../../../src/telemetry/log.ts";
-import { contentsOf, testStores } from "../../support/cache/stores.ts";
+import { contentsOf, testStores } from "../../support/node/stores.ts";
 import type { SimDisk } from "../fakes/sim-disk.ts";
 import { Simulation } from "../fakes/sim-runtime.ts";
 

@@ -2,7 +2,7 @@
  * Continuously checks cluster-wide invariants from outside the nodes, such as a single owner per partition,
  * consistent replicas and increasing epochs.
  */
-import type { ReplicaState } from "../../../src/node/ownership/cache-host.ts";
+import type { ReplicaState } from "../../../src/node/partition-host/cache-host.ts";
 import { hasDisk } from "../../../src/ring/partition-map/disks.ts";
 import {
   type Assignment,

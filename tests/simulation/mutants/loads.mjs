@@ -84,11 +84,11 @@ export const loads = {
   shareFromWindow: [{ file: "library/loads/key-load.ts", within: "isValidAfter", becomes: "return true;" }],
   /** A partition is handed over without its owner's removal windows. */
   handWithoutWindows: [
-    { file: "node/ownership/window-handover.ts", code: "sent.length === 0", becomes: "true" },
+    { file: "node/partition-host/window-handover.ts", code: "sent.length === 0", becomes: "true" },
   ],
   /** A promoted replica assumes that no removal is in progress. */
   promoteWithoutWindow: [
-    { file: "node/ownership/window-handover.ts", code: 'came === "handover"', becomes: "true" },
+    { file: "node/partition-host/window-handover.ts", code: 'came === "handover"', becomes: "true" },
   ],
   /** Changing the expiry revives an entry whose tag was invalidated. */
   touchRevives: [

@@ -53,7 +53,7 @@ export const readers = {
   ],
   /** An owner hands a partition over while other nodes have near-cache entries of it. */
   handBeforeReaders: [
-    { file: "node/ownership/cache-host.ts", code: "await owned.readers?.dropped();", becomes: "" },
+    { file: "node/partition-host/cache-host.ts", code: "await owned.readers?.dropped();", becomes: "" },
     { file: "node/partition/owned-partition.ts", code: "this.readers?.dropAll();", becomes: "" },
   ],
   /** A node's thread acknowledges an invalidation, and tells its application's thread only afterwards. */

@@ -28,7 +28,9 @@ export const replication = {
     },
   ],
   /** The old owner deletes its data at the ownership switch, before the new owner is active. */
-  deleteBeforeActive: [{ file: "node/ownership/cache-host.ts", code: 'how === "handed"', becomes: "false" }],
+  deleteBeforeActive: [
+    { file: "node/partition-host/cache-host.ts", code: 'how === "handed"', becomes: "false" },
+  ],
   /** A read, batched or not, returns a write that the replicas don't have yet. */
   readUnreplicated: [
     { file: "node/partition/owned-partition.ts", within: "#isKeyCommitted", becomes: "return true;" },
@@ -57,7 +59,7 @@ export const replication = {
     },
   ],
   /** An owner drops a replica whose read lease still runs. */
-  dropWhileLeased: [{ file: "node/ownership/cache-host.ts", code: "leftMs === 0", becomes: "true" }],
+  dropWhileLeased: [{ file: "node/partition-host/cache-host.ts", code: "leftMs === 0", becomes: "true" }],
   /** A replica shows a write that its owner hasn't declared visible. */
   readDirtyKey: [
     { file: "node/replica-reads/read-lease.ts", code: "dirtyLsn > this.#visible", becomes: "false" },
@@ -73,12 +75,12 @@ export const replication = {
   ],
   /** Entries are stored though the memory is full and nothing may be evicted. */
   writeWhenFull: [
-    { file: "node/ownership/cache-host.ts", code: "this.#pressure.isFull(owned)", becomes: "false" },
+    { file: "node/partition-host/cache-host.ts", code: "this.#pressure.isFull(owned)", becomes: "false" },
   ],
   /** A replica sync proceeds although it was cancelled while the target was being sent the list of near-cache readers. */
   missCallOff: [
     {
-      file: "node/ownership/cache-host.ts",
+      file: "node/partition-host/cache-host.ts",
       within: "syncReplica",
       becomes: "await this.#options.readers.introductions.introduceAllTo(to); $&",
     },

@@ -90,8 +90,8 @@ export const ring = {
   resumeWithoutLease: [{ file: "ring/health/fencing.ts", within: "mayServe", becomes: "return true;" }],
   /** A node that was declared dead serves its old data after it rejoins. */
   serveStaleReplica: [
-    { file: "node/ownership/cache-host.ts", code: 'how !== "handed"', becomes: "false" },
-    { file: "node/ownership/cache-host.ts", code: "discard(owned?.data);", becomes: "" },
+    { file: "node/partition-host/cache-host.ts", code: 'how !== "handed"', becomes: "false" },
+    { file: "node/partition-host/cache-host.ts", code: "discard(owned?.data);", becomes: "" },
     {
       file: "node/partition/partitions.ts",
       code: "removed.close(error);",

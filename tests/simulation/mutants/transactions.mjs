@@ -51,5 +51,7 @@ export const transactions = {
     },
   ],
   /** A partition is handed over while slots are locked. */
-  sealWhileLocked: [{ file: "node/ownership/cache-host.ts", within: "drain", becomes: "return undefined;" }],
+  sealWhileLocked: [
+    { file: "node/partition-host/cache-host.ts", within: "drain", becomes: "return undefined;" },
+  ],
 };

@@ -1,7 +1,7 @@
 import type { Request } from "../../../src/engine/keyspace/operation.ts";
 import type { CacheNode } from "../../../src/node/node.ts";
 import { LockScope } from "../../../src/node/transactions/lock-scope.ts";
-import { type Plain, plain } from "../cache/ask.ts";
+import { type Plain, plain } from "../node/ask.ts";
 
 export interface HeldLocks {
   execute(request: Request): Promise<Plain>;

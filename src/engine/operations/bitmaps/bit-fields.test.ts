@@ -1,7 +1,7 @@
 /** What a change of a few bits costs in a large value, and how it is rolled back. */
 import fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { PartitionPair } from "../../../../tests/support/cache/partition-pair.ts";
+import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Segments } from "../../../storage/segments.ts";
 import { atomicBatchOf, Code, type Operation, ofKey, operation, setOf } from "../../keyspace/operation.ts";
 import { fits } from "../execute.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import type { Plain } from "../../../../tests/support/cache/ask.ts";
-import { PartitionPair } from "../../../../tests/support/cache/partition-pair.ts";
+import type { Plain } from "../../../../tests/support/node/ask.ts";
+import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Code } from "../../keyspace/operation.ts";
 
 const sha = {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { testStores } from "../../../../tests/support/cache/stores.ts";
+import { testStores } from "../../../../tests/support/node/stores.ts";
 import { Flag } from "../../../storage/extension.ts";
 import { Invalidation } from "../../../storage/invalidations.ts";
 import type { Span } from "../../../storage/span.ts";

@@ -1,8 +1,8 @@
 import { crc32 } from "node:zlib";
 import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
-import type { Plain } from "../../../../tests/support/cache/ask.ts";
-import { PartitionPair } from "../../../../tests/support/cache/partition-pair.ts";
+import type { Plain } from "../../../../tests/support/node/ask.ts";
+import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { Code } from "../../keyspace/operation.ts";
 import { writeScore } from "../../keyspace/packed.ts";

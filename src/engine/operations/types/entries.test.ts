@@ -1,6 +1,6 @@
 import { deflateRawSync } from "node:zlib";
 import { beforeEach, expect, test } from "vitest";
-import { testStores } from "../../../../tests/support/cache/stores.ts";
+import { testStores } from "../../../../tests/support/node/stores.ts";
 import type { Partition } from "../../../node/partition/partition.ts";
 import { applyEffects, isApplicable } from "../../../node/replication/apply.ts";
 import { Flag } from "../../../storage/extension.ts";

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { beforeEach, expect, test } from "vitest";
-import type { Plain } from "../../../../tests/support/cache/ask.ts";
-import { PartitionPair } from "../../../../tests/support/cache/partition-pair.ts";
+import type { Plain } from "../../../../tests/support/node/ask.ts";
+import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { Code } from "../../keyspace/operation.ts";
 import { persists } from "./field-expiry.ts";

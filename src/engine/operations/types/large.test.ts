@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { PartitionPair } from "../../../../tests/support/cache/partition-pair.ts";
+import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { Type } from "../../../storage/extension.ts";
 import { spanOf } from "../../../storage/span.ts";
 import { fragmentation } from "../../keyspace/fragments.ts";

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { PartitionPair } from "../../../../tests/support/cache/partition-pair.ts";
+import { PartitionPair } from "../../../../tests/support/node/partition-pair.ts";
 import { fromNow } from "../../keyspace/expiry.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../../keyspace/operation.ts";
 import { putOf } from "./entries.ts";

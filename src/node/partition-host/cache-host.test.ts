@@ -1,7 +1,7 @@
 /** Tests what happens to a partition's data when this node stops owning it. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { testStores } from "../../../tests/support/cache/stores.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { testStores } from "../../../tests/support/node/stores.ts";
 import { member } from "../../../tests/support/ring/owner.ts";
 import { setOf } from "../../engine/keyspace/operation.ts";
 import { type Assignment, emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
