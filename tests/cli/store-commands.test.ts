@@ -144,7 +144,7 @@ describe.each(backends)("commands through $name", (backend) => {
     expect(await outputOf("get", "k")).toBe("42\n");
     expect(await outputOf("owner", "k")).toBe("app\n");
     expect(await outputOf("keys")).toMatch(/app +k\n$/);
-    expect(await outputOf("backup", join(scratch, "backup"))).toContain("Saved 1 entries of 4 partitions");
+    expect(await outputOf("backup", join(scratch, "backup"))).toContain("Saved 1 entry of 4 partitions");
     expect(await outputOf("del", "k")).toBe("deleted on app\n");
     expect(await ringcache("get", "k")).toEqual(failure("not found"));
     await outputOf("restore", join(scratch, "backup"));

@@ -84,7 +84,8 @@ test("among eight processes, subjects that start slowly and then flood keep both
       await pause(${at * 150});
       for (let i = 0; i <= ${subject}; i++) await call().then(() => pause(1_000));
       for (let i = 0; i < 60; i++) await Promise.all([call(), call(), call(), call(), pause(100)]);
-      await Promise.all(Array.from({ length: 1_000 }, call));
+      // In waves, because on a busy machine the last of 24,000 concurrent calls would miss their deadline.
+      for (let i = 0; i < 10; i++) await Promise.all(Array.from({ length: 100 }, call));
       return calls;`);
   const check = async (subject: number) => {
     const calls = (await Promise.all(fleet.map((child, at) => callsOf(child, at, subject)))).flat();

@@ -225,7 +225,7 @@ test("a cluster that resumed from an older replica takes the attic's later chang
   const file = await history.save("b");
   expect(await restore(file)).toMatchObject({
     code: 1,
-    stderr: expect.stringMatching(/1 keys differ.*: both\n/),
+    stderr: expect.stringMatching(/1 key differs.*: both\n/),
   });
   expect(await liveValues(...keys, "added")).toEqual([
     "old",

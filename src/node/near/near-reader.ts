@@ -107,11 +107,12 @@ export interface Tracked {
   readonly place: number;
 }
 
-/** Emits `used` when the near cache has served an entry of this node's own partitions. */
-export class NearReader
-  extends EventEmitter<{ used: [partition: number, hash: number] }>
-  implements LocalReader
-{
+export interface NearEvents {
+  /** The near cache has served an entry of this node's own partitions. */
+  used: [partition: number, hash: number];
+}
+
+export class NearReader extends EventEmitter<NearEvents> implements LocalReader {
   observer: ValidityObserver | undefined;
   readonly isOver = false;
   readonly knownTo: LocalReader["knownTo"] = new Set();
