@@ -16,7 +16,7 @@ import { benchmark } from "./redis.mjs";
 import { inBatches } from "./support/batches.mjs";
 import { compare, measure } from "./support/compare.mjs";
 import { measureBusyFailover, startCluster } from "./support/failover.mjs";
-import { startNats, startServer, startWorker } from "./support/processes.mjs";
+import { startFolder, startNats, startServer, startWorker } from "./support/processes.mjs";
 import { settled } from "./support/settle.mjs";
 import { startCases, startCpuMs } from "./support/start-cost.mjs";
 
@@ -53,16 +53,16 @@ async function ratios(name, subjects, plan) {
   ];
 }
 
-async function start({ rounds }, _nats, folders) {
+async function start(plan, _nats, folders) {
   const results = [];
   for (const [name, argsOf] of Object.entries(startCases)) {
-    const measured = { subject: [], baseline: [] };
-    // The first start fills the compile cache.
-    await both(folders, (folder) => startCpuMs(argsOf, folder));
-    for (let round = 0; round < rounds; round++)
-      await both(folders, async (folder, side) =>
-        measured[side].push({ ms: await startCpuMs(argsOf, folder) }),
-      );
+    const subjects = await both(folders, (folder) => {
+      // The warm-up fills a new compile cache. One from an earlier run has the bytecode for that run's options.
+      const temporaryFolder = startFolder().url;
+      const run = async () => ({ ms: await startCpuMs(argsOf, folder, temporaryFolder) });
+      return { processes: [], servers: [], run };
+    });
+    const measured = await measure(subjects, plan);
     const bound = { target: 1.05, atMost: true };
     results.push(
       compare({ name: `start of ${name}: CPU time`, unit: "ms", field: "ms", ...measured, ...bound }),

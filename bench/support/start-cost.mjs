@@ -30,13 +30,21 @@ export const startCases = {
   ],
 };
 
-/** The process ends gracefully, so that it can save its compile cache. */
-export async function startCpuMs(argsOf, folder) {
+/**
+ * The process ends gracefully, so that it can save its compile cache in `temporaryFolder`.
+ *
+ * @type {(argsOf: (dist: string, store: string) => string[], folder: string, temporaryFolder: string) => Promise<number>}
+ */
+export async function startCpuMs(argsOf, folder, temporaryFolder) {
   const store = mkdtempSync(join(tmpdir(), "ringcache-bench-"));
-  // Node 20 would parse extra certificates at startup.
-  const { NODE_EXTRA_CA_CERTS: _, ...env } = process.env;
   const child = spawn(process.execPath, argsOf(join(folder, "dist"), store), {
-    env,
+    // Node 20 would parse extra certificates at startup.
+    env: {
+      ...process.env,
+      NODE_EXTRA_CA_CERTS: undefined,
+      NODE_COMPILE_CACHE: undefined,
+      TMPDIR: temporaryFolder,
+    },
     stdio: ["pipe", "pipe", "inherit"],
   });
   const exited = once(child, "exit");
