@@ -66,7 +66,7 @@ function usage() {
     "  --seconds S  duration of each measurement in a round, 0.1 to 60 (default 2; web: 27; query-cache: 1; applications: 4)",
     "  --only RE    web, cluster, fleet, libraries, coordination, moves, pubsub, query-cache, applications, revisions: run only the cases whose names match",
     "               web: 'near hits', 'tags' and 'invalidateTag' run only if selected",
-    "  --delay      web: also measure latency with about 0.5 ms per round trip on every link (Linux only)",
+    "  --delay      web: also measure latency with 0.3 to 0.5 ms per round trip on every link (Linux only)",
     "  --brief RE   web: give the rows that match one round and no delay",
     "  --stores RE  web: run only the stores that match: no cache, Redis, bentocache, ringcache",
     "  --warm-up N  web: warm-up requests per worker, 1 to 100,000 (default 2500)",

@@ -25,7 +25,7 @@
  * least 100 requests for each of `--seconds`. Redis spends its pause idle while earlier runs are measured.
  *
  * Delay. With `--delay`, the benchmark runs in a network namespace of its own. After the measurement on loopback, the same
- * processes get the paced load again, while routing rules send their packets through a relay that adds about 0.5 ms per round
+ * processes get the paced load again, while routing rules send their packets through a relay that adds 0.3 to 0.5 ms per round
  * trip. That covers every link except the load generator's: to Redis and its replica, between workers, and to NATS. The run
  * fails if a connection bypasses the relay. "Delayed echo" is the round trip of one byte meanwhile, under each store's
  * load, and "loopback echo" is that during the paced warm-up. The relay shares the cores, but no CPU time includes it.

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { percentile } from "../support/compare.mjs";
 
-/** Each way. Waking the relay, for the packet and for its timeout, adds about 0.15 ms. */
+/** Each way. Waking the relay, for the packet and for its timeout, adds 0.05 to 0.15 ms, depending on the machine. */
 const holdMs = 0.1;
 const device = "delay";
 const echoPauseMs = 50;

@@ -19,7 +19,8 @@ export function ratioOf(bench: string, name: string): number {
 }
 
 const figure = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 2 });
-export const ratioText = (ratio: number): string => ratio.toFixed(ratio < 0.5 ? 2 : 1);
+export const ratioText = (ratio: number): string =>
+  ratio >= 10 ? figure(ratio) : ratio.toFixed(ratio < 0.5 ? 2 : 1);
 
 /** `rows` maps each row's label to the argument of `cellsOf`. */
 function table(head: string[], rows: Labels, cellsOf: (name: string) => string[]): string {
@@ -45,9 +46,9 @@ function grid(corner: string, rows: Labels, columns: Labels, cellOf: (name: stri
 /** Each row's value is the start of its cases' names. */
 const headlineRows: Labels = {
   "100 active users": "4 workers:",
-  "100 active users, 0.5 ms links": "4 workers: delayed",
+  "100 active users, delayed links": "4 workers: delayed",
   "Visits of ten requests": "visits:",
-  "Visits of ten requests, 0.5 ms links": "visits: delayed",
+  "Visits of ten requests, delayed links": "visits: delayed",
 };
 
 export const webRows: Labels = {
