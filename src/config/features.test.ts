@@ -14,6 +14,7 @@ const released = {
     memberRemoval nodeThread pubsubFlushAndLoss`,
   6: `countCalls findFlags handBack invalidateTags nearHints provisionalClusters stateFiles unrestorableTag`,
   7: "earlyCalls readOrLoad removalWindows standby statementReports",
+  8: "leaveNotices localResults ownerInvalidations processDomains queryReports sharedWindows",
 };
 
 test("released features keep their levels, and all others have the level of this release", () => {

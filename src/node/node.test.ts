@@ -141,7 +141,7 @@ test("a new operation is refused until the upgrade is finished, whichever node o
   await expect(start("old", { about: firstReleases })).rejects.toMatchObject({
     code: "RELEASE_REFUSED",
     message: expect.stringMatching(
-      /^old can't join the cluster: it runs ringcache 0\.1\.0, .* ringcache 0\.8\.0 /,
+      /^old can't join the cluster: it runs ringcache 0\.1\.0, .* ringcache 0\.9\.0 /,
     ),
   });
 });
