@@ -51,7 +51,12 @@ export const suitesByPath = {
   "src/adapters/": ["src/adapters/", "tests/adapters/", "tests/docs/recipes/recipes", deployments],
   "src/adapters/postgres.ts": queryCache,
   "src/query-cache/": ["src/query-cache/", ...queryCache],
-  "src/register/": ["tests/query-cache/register/", ...deployedExamples, ...packaging],
+  "src/register/": [
+    "tests/query-cache/register/",
+    "tests/releases/query-cache-flag",
+    ...deployedExamples,
+    ...packaging,
+  ],
   "src/cli/args/": ["tests/query-cache/register/processes"],
   "src/base/": everything,
   "src/engine/": node,

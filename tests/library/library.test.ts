@@ -1,13 +1,13 @@
 /** Tests the built library as applications use it, in separate processes and embedded in one. */
 import { execFile } from "node:child_process";
-import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Cache } from "../../src/index.ts";
 import type { Ring } from "../../src/ring/index.ts";
-import { LibraryProcess } from "../support/processes/library-process.ts";
+import { checkHooks, LibraryProcess } from "../support/processes/library-process.ts";
 import { Cluster, eventually, spread } from "../support/processes/node-process.ts";
 import { type NatsServer, startNatsServer } from "../support/servers/nats.ts";
 
@@ -218,28 +218,6 @@ describe("a ring in three processes", () => {
     return stats[0]!.partitions_by_node;
   }
 
-  /** Checks the order of the logged hook calls, and returns each partition's final state and holder. */
-  function checkHooks(): Map<number, string> {
-    const states = new Map<number, string>();
-    const before: Record<string, string> = {
-      "own starts": "free",
-      "own ends": "own starts",
-      "release starts": "own ends",
-      "release ends": "release starts",
-    };
-    for (const line of readFileSync(hooksFile, "utf8").trim().split("\n")) {
-      const [what, node, partitions, owned] = JSON.parse(line) as [string, string, number[], number[]];
-      // A node must not report owning a partition before onOwn has finished or once onRelease has started.
-      expect([line, owned]).toEqual([line, []]);
-      for (const partition of partitions) {
-        const wanted = before[what] === "free" ? "free" : `${before[what]} ${node}`;
-        expect([line, states.get(partition) ?? "free"]).toEqual([line, wanted]);
-        states.set(partition, what === "release ends" ? "free" : `${what} ${node}`);
-      }
-    }
-    return states;
-  }
-
   beforeAll(async () => {
     const nodes = ["ring-1", "ring-2", "ring-3"];
     processes = await Promise.all(nodes.map((node) => child("ring", node, { hooksFile, hookMs: 40 })));
@@ -316,11 +294,11 @@ describe("a ring in three processes", () => {
     running.push(await child("ring", "ring-1", { hooksFile, hookMs: 20 }));
     await running[1]!.do("rebalance");
     await isSettled(running);
-    const holders = [...checkHooks().values()];
+    const holders = [...checkHooks(hooksFile).values()];
     expect(holders.length).toBe(16);
     expect(holders.filter((state) => !state.startsWith("own ends"))).toEqual([]);
     // Close the nodes one at a time.
     for (; running.length > 0; running = running.slice(1)) await running[0]!.do("close");
-    expect([...checkHooks().values()].filter((state) => state !== "free")).toEqual([]);
+    expect([...checkHooks(hooksFile).values()].filter((state) => state !== "free")).toEqual([]);
   });
 });

@@ -16,6 +16,7 @@ export const releases = [
   { version: "0.5.0", level: 5, commit: "55037c1d" },
   { version: "0.6.0", level: 6, commit: "4a000d75" },
   { version: "0.7.0", level: 7, commit: "cfa4e1a4" },
+  { version: "0.8.0", level: 8, commit: "9beead67" },
 ] as const;
 
 /** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */

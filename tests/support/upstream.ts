@@ -31,10 +31,11 @@ export function installProject(source: string, name: string, flags: readonly str
 }
 
 /** Installs this tree's build in a project, replacing an earlier one. */
-export function installBuild(project: string): void {
+export function installBuild(project: string, build = root): void {
   const own = join(project, "node_modules", "ringcache");
   rmSync(own, { recursive: true, force: true });
-  for (const name of ["dist", "package.json"]) cpSync(join(root, name), join(own, name), { recursive: true });
+  for (const name of ["dist", "package.json"])
+    cpSync(join(build, name), join(own, name), { recursive: true });
 }
 
 /** Loads a package from the project in `UPSTREAM_FOLDER`, or else from the development dependencies. */

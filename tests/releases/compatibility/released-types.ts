@@ -1,4 +1,4 @@
-/** The types, options and members exported by 0.1.0 to 0.7.0. The type check fails when one disappears. Only add to this list. */
+/** The types, options and members exported by 0.1.0 to 0.8.0. The type check fails when one disappears. Only add to this list. */
 
 import type * as keyv from "../../../src/adapters/keyv.ts";
 import type * as next from "../../../src/adapters/next.ts";
@@ -8,6 +8,7 @@ import type * as session from "../../../src/adapters/session.ts";
 import type * as undici from "../../../src/adapters/undici.ts";
 import type * as unstorage from "../../../src/adapters/unstorage.ts";
 import type * as main from "../../../src/index.ts";
+import type * as register from "../../../src/register/index.ts";
 import type * as ring from "../../../src/ring/index.ts";
 import type * as testing from "../../../src/testing.ts";
 
@@ -528,4 +529,10 @@ export type Released = [
     "prefix" | "init" | "get" | "increment" | "decrement" | "resetKey" | "resetAll"
   >,
   Pick<rateLimit.FastifyStore, "incr" | "read" | "child">,
+  Pick<postgres.QueryCacheOptions, "except" | "maxMemory">,
+  postgres.QueryCacheOptions<"auto">,
+  Pick<postgres.QueryCacheStatus, "hit_rate" | "net_saved_ms" | "results" | "tables" | "time">,
+  Pick<postgres.StatementStatus, "misses">,
+  Pick<postgres.TableStatus, "table" | "hits" | "writes" | "trigger_ms" | "net_saved_ms" | "advice">,
+  Pick<typeof register, "cache" | "queries">,
 ];

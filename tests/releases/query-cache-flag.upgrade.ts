@@ -1,0 +1,78 @@
+/** An application with `--import ringcache/postgres/register`, whose triggers 0.8.0 has added, during its upgrade. */
+import { expect, test } from "vitest";
+import { thisRelease } from "../../src/config/release.ts";
+import {
+  nodesOf,
+  projectOf,
+  silently,
+  untilCached,
+  withPool,
+  writeAndFetch,
+} from "../query-cache/register/project.ts";
+import { useServer } from "../query-cache/shop.ts";
+import { ringcache } from "../support/processes/deployment.ts";
+import { installBuild } from "../support/upstream.ts";
+import { folderOf } from "./releases.ts";
+
+const { empty } = useServer();
+
+/** A GET reads the price, and a POST raises it. The continual reads leave only a signal to make a write show at once. */
+const application = `${withPool}
+  const raise = async () => (await pool.query("UPDATE products SET price = price + 1 WHERE id = 7 RETURNING price")).rows[0].price;
+  const server = process.getBuiltinModule("node:http").createServer(async ({ method }, response) =>
+    response.end(String(await (method === "POST" ? raise() : price()))));
+  server.listen(0, "127.0.0.1", () => console.log("port", server.address().port));
+  setInterval(() => price().catch(() => {}), 20).unref();`;
+const triggers = "SELECT oid, xmin::text, tgfoid FROM pg_trigger WHERE NOT tgisinternal ORDER BY oid";
+
+const priceAt = async (url: string, method = "GET") => Number(await (await fetch(url, { method })).text());
+
+test("processes with the flag cache and see each other's writes through an upgrade from 0.8.0, on its triggers", async () => {
+  const shop = await empty();
+  const [old, current] = [projectOf(shop), projectOf(shop)];
+  installBuild(old.cwd, folderOf("9beead67"));
+  const servers = [await old.serve(application), await old.serve(application)];
+  const installed = await shop.sql(triggers);
+  expect(installed).not.toEqual([]);
+
+  const expectWritesSeen = async (): Promise<void> => {
+    for (const writer of servers) {
+      for (const { url } of servers) await untilCached(shop, () => priceAt(url));
+      const price = await priceAt(writer.url, "POST");
+      expect(await Promise.all(servers.map(({ url }) => priceAt(url)))).toEqual([price, price]);
+    }
+    const price = 1 + (await priceAt(servers[0]!.url, "POST"));
+    await shop.sql(`UPDATE products SET price = ${price}`);
+    for (const { url } of servers) await expect.poll(() => priceAt(url)).toBe(price);
+  };
+  const expectCommandSeen = async ({ run }: typeof old): Promise<void> => {
+    const { url } = servers[1]!;
+    await untilCached(shop, () => priceAt(url));
+    expect(await run(withPool + writeAndFetch(url))).toEqual(silently("0"));
+  };
+  const releases = async () => (await nodesOf(shop)).map(({ about }) => about.release).sort();
+  const replace = async (i: number, { serve }: typeof old): Promise<void> => {
+    const { program } = servers[i]!;
+    program.signal("SIGTERM");
+    await program.exited;
+    expect(program.stderr).toBe("");
+    servers[i] = await serve(application);
+    await expectWritesSeen();
+  };
+
+  await replace(0, current);
+  expect(await releases()).toEqual(["0.8.0", thisRelease.release]);
+  await expectCommandSeen(current);
+  // A rollback.
+  await replace(0, old);
+  await replace(0, current);
+  await replace(1, current);
+  await expectCommandSeen(old);
+
+  await expect
+    .poll(() => ringcache("upgrade", "--finish", "--coordination", shop.urlFor()))
+    .toMatchObject({ code: 0, text: expect.stringContaining(`level ${thisRelease.level}`) });
+  await expectWritesSeen();
+  expect(await shop.sql(triggers)).toEqual(installed);
+  expect(servers.map(({ program }) => program.stderr)).toEqual(["", ""]);
+});
