@@ -139,7 +139,7 @@ export const suitesByPath = {
     ...["src/", "tests/cluster/membership/", ...failover, releases, ".chaos.ts", "tests/support/chaos/"],
     ...["tests/library/shared-cache", "tests/persistence/recovery", "tests/docs/recovery-runbooks"],
     ...inTests("cli", "drain", "refusals", "store-commands"),
-    ...inTests("coordination", "move-store", "new-store", "store-loss", "store-shutdown"),
+    ...inTests("coordination", "move-store", "new-store", "store-loss", "store-shutdown", "tokens"),
     ...inTests("library/lifecycle", "blocked-reload", "job-process", "lifecycle", "stopping", "worker-pool"),
     "tests/library/lifecycle/threads",
   ],

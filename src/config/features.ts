@@ -87,6 +87,9 @@ const levels = {
   processDomains: 8, // A partition keeps a copy outside its owner's process, which `About.process` identifies.
   queryReports: 8, // `cache.sample` can ask for the warnings, times, tables and miss reasons of query caches.
   sharedWindows: 8, // Until the cluster has run a nested load, removals share a window that nobody closes.
+
+  // Release 0.9.0
+  tokenBases: 9, // The map has a base, by which versions and fencing tokens exceed those of earlier clusters.
 };
 
 /** A feature's value is its level. The brand exists only in the type, so that no other number passes for a feature. */

@@ -101,8 +101,8 @@ function lockPutOf(ttlMs: number, condition: Put["if"]): Put {
 /** A lock held by this process. */
 export class Lease implements AsyncDisposable {
   /**
-   * A 25-digit fencing token, greater than that of every previous holder, even across failovers. The protected
-   * resource can reject lower tokens.
+   * A 25-digit fencing token, greater than that of every previous holder, even across failovers and a new
+   * coordination store. The protected resource can reject lower tokens.
    */
   readonly token: string;
   readonly #scope: Scope<unknown>;

@@ -93,9 +93,15 @@ function connect(parts: NodeParts, { log, runtime }: CacheNodeOptions): void {
   near?.on("used", partitions.markUsed);
   host.on("wake", (partition) => router.room.wake(partition));
   host.on("completed", (sequence, answer) => router.unanswered.completed(sequence, answer));
-  ring.on("map", (map) => {
+  ring.on("map", (map, previous) => {
     host.mapChanged();
     persistence?.saveMap(map);
+    if (map.tokenBase === previous.tokenBase || previous.epoch === 0) return;
+    // Every version has risen, so those in near caches would fail each conditional write.
+    for (const partition of map.assignments.keys()) {
+      if (partitions.find(partition) === undefined) near?.dropPartitions([partition]);
+      else void readers.begin(partition);
+    }
   });
   ring.on("clients", () => partitions.reviewLoads(ring.departed()));
   ring.on("fenced", () => {

@@ -3,6 +3,7 @@
  * store immediately and recorded as effects for the partition's followers (replicas, the disk and watchers).
  */
 
+import { countsPerEpoch } from "../../ring/partition-map/tokens.ts";
 import { clearedPrefixOf } from "../../storage/cached-clear.ts";
 import {
   compressionOf,
@@ -64,8 +65,6 @@ function isSet(kind: number): boolean {
 
 export class Keyspace {
   readonly store: PartitionStore;
-  /** The epoch since which no acknowledged write was lost. Versions restart when it changes. See `Partition.born`. */
-  readonly born: number;
   /** The epoch at which the current owner took ownership. */
   readonly ownershipEpoch: number;
   /** Tracks the readers that hold near-cache entries: see `PartitionReaders`. */
@@ -74,7 +73,9 @@ export class Keyspace {
   readonly absent = new AbsentKeys();
   readonly scriptClock = new ScriptClock();
   /** The owning node. */
-  host: { readonly scripts?: ScriptRunner; readonly windows?: RemovalWindows } | undefined;
+  host:
+    | { readonly scripts?: ScriptRunner; readonly windows?: RemovalWindows; tokenBase?(): number }
+    | undefined;
   /** The partition's number. */
   partition = 0;
   /** Resources used by the scripts of the current request. */
@@ -105,6 +106,7 @@ export class Keyspace {
   by: Operation | undefined;
   /** Whether the partition's changes are reported to watchers. */
   isWatched = false;
+  readonly #born: number;
   #isFollowed = false;
   #mayPatch = false;
   /** The result of the last {@link read}. */
@@ -113,9 +115,22 @@ export class Keyspace {
 
   constructor(store: PartitionStore, born = 0, ownershipEpoch = born, readers?: Keyspace["readers"]) {
     this.store = store;
-    this.born = born;
+    this.#born = born;
     this.ownershipEpoch = ownershipEpoch;
     this.readers = readers;
+  }
+
+  /** `Partition.born` as a token epoch, which is the first part of every version. LSNs may restart when it changes. */
+  get born(): number {
+    return this.#born + (this.host?.tokenBase?.() ?? 0);
+  }
+
+  /**
+   * The LSNs that a version's text has carried into its token epoch `since`, which takes trillions of writes. NaN if
+   * the version predates {@link born}, so that it matches no entry.
+   */
+  carriedLsns(since: number): number {
+    return since < this.born ? Number.NaN : ((since - this.born) * countsPerEpoch) / 2;
   }
 
   /**

@@ -1,25 +1,20 @@
-/** The string form of entry versions and fencing tokens. */
+/** The string form of entry versions and of the fencing tokens of locks. */
 
 import { RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import type { Version } from "../../engine/operations/types/entries.ts";
-
-const sinceDigits = 10;
-/** The second part of a version is twice the LSN, plus one if the entry is stale. */
-const changeDigits = 15;
-const versionPattern = new RegExp(`^\\d{${sinceDigits + changeDigits}}$`);
+import { parseToken, tokenOf } from "../../ring/partition-map/tokens.ts";
 
 /** Formats a version as 25 digits. A later version of a key is greater, whether compared as a string or as a number. */
 export function versionText({ since, lsn, isStale = false }: Version): string {
-  const change = 2 * lsn + (isStale ? 1 : 0);
-  return `${since}`.padStart(sinceDigits, "0") + `${change}`.padStart(changeDigits, "0");
+  return tokenOf(since, 2 * lsn + (isStale ? 1 : 0));
 }
 
 /** Throws OPTION_INVALID. */
 export function versionOf(text: string): Version {
-  if (typeof text === "string" && versionPattern.test(text)) {
-    const change = Number(text.slice(sinceDigits));
-    const since = Number(text.slice(0, sinceDigits));
+  const parts = typeof text === "string" ? parseToken(text) : undefined;
+  if (parts !== undefined) {
+    const [since, change] = parts;
     return { since, lsn: Math.floor(change / 2), isStale: change % 2 === 1 };
   }
   throw new RingcacheError(

@@ -34,7 +34,7 @@ export interface ExportEnd {
   readonly entries: number;
   /** Absent before 0.4.0. */
   readonly origin?: Origin;
-  /** See `Partition.born`. Absent before 0.4.0. */
+  /** See `Keyspace.born`. Absent before 0.4.0. */
   readonly born?: number | undefined;
 }
 

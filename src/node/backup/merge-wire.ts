@@ -2,7 +2,7 @@
 
 export interface MergeRequest {
   readonly partition: number;
-  /** The `Partition.born` of the export that the write was planned on. */
+  /** The `Keyspace.born` of the export that the write was planned on. */
   readonly born: number;
   /** The current time on the clock that the entries' expiry times refer to. */
   readonly nowMs: number;

@@ -91,8 +91,8 @@ export class PartitionExport implements Follower {
 
   /** Returns the end marker if the chunks so far add up to the partition's current state. */
   #end(): Pick<Chunk, "end"> {
-    const { data } = this.owned;
-    const { lsn, store, born } = data;
+    const { data, born } = this.owned;
+    const { lsn, store } = data;
     if (this.#cursor < cursorEnd || this.#changed.size > 0) return {};
     if (store.invalidations.last !== 0 && !this.#hasInvalidations) return {};
     // The last chunk is held back until this write is committed.

@@ -2,6 +2,7 @@
  * The cache's partition host. It holds, replicates and moves the data of partitions, while the ring decides
  * when to sync, activate, seal and release them.
  */
+
 import { EventEmitter } from "node:events";
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
@@ -14,6 +15,7 @@ import type { PeerIdentity } from "../../peers/messages.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
 import { type Assignment, type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Position } from "../../ring/partition-map/position.ts";
+import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
@@ -157,6 +159,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     this.#host = {
       nodeId: ring.nodeId,
       windows: this.#windowHandover.windows,
+      tokenBase: () => tokenBaseOf(ring.map),
       isMemoryFull: (owned) => this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),
       exemptRoomBytes: (owned) => this.#pressure.exemptRoomBytes(owned),

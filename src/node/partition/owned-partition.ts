@@ -61,6 +61,8 @@ export interface OwnerHost {
   /** Absent on a node without a Redis server. */
   scripts?: ScriptRunner;
   readonly windows?: RemovalWindows;
+  /** That of the current partition map. Default: 0. */
+  tokenBase?(): number;
   /** For the undo logs of slot locks. */
   readonly undoMemory: UndoMemory;
   /** Requests that wait for a slot lock should try again. */
@@ -162,6 +164,11 @@ export class OwnedPartition implements StreamOwner {
       (nowMs, change) => this.#write(nowMs, change, "tidying"),
       () => this.isFull() || host.exemptRoomBytes(this) < ampleRoomBytes,
     );
+  }
+
+  /** See `Keyspace.born`. */
+  get born(): number {
+    return this.#space.born;
   }
 
   /** Whether writes that add data must be refused for lack of memory. */

@@ -65,6 +65,7 @@ export class ReadLease implements ReplicaReads {
     lessor: Lessor,
     partitions: Partitions,
     near: NearReader | undefined,
+    tokenBase: () => number,
   ) {
     this.#partition = partition;
     this.replica = replica;
@@ -76,6 +77,7 @@ export class ReadLease implements ReplicaReads {
     this.#allDirtyLsn = replica.lsn;
     this.#lastLsn = replica.lsn;
     this.#space = new Keyspace(replica.store, replica.born, replica.since);
+    this.#space.host = { tokenBase };
   }
 
   /** Times are on the monotonic clock. */

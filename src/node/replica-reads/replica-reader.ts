@@ -1,9 +1,11 @@
 /** Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are reads. */
+
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import { Code, type Request } from "../../engine/keyspace/operation.ts";
 import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
+import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { NearReader } from "../near/near-reader.ts";
@@ -173,7 +175,9 @@ export class ReplicaReader {
       known.lessor = lessor;
       return known;
     }
-    const lease = new ReadLease(partition, replica, lessor, partitions, near);
+    const lease = new ReadLease(partition, replica, lessor, partitions, near, () =>
+      tokenBaseOf(this.#options.ring.map),
+    );
     replica.reads = lease;
     this.#leases[partition] = lease;
     return lease;

@@ -27,6 +27,7 @@ import {
   withHistory,
 } from "./partition-map.ts";
 import { decodeRecoveryRequest, type RecoveryRequest, recoveryKey } from "./recovery-request.ts";
+import { tokenBaseAt, tokenBaseOf, withTokenBase } from "./tokens.ts";
 
 /** Delay between retries while the store doesn't answer or returns stale reads. */
 const retryDelayMs = backoff({ firstMs: 20, maxMs: 500 });
@@ -89,6 +90,8 @@ export class MapStore {
   #valueToOverwrite = { revision: 0, epoch: 0 };
   /** The last revision that overwrote or deleted the map in an otherwise intact store; 0 if none did. */
   #overwrittenAt = 0;
+  /** The highest token epoch of any other cluster that has used the store while it lacked this map. */
+  #foreignTokenEpoch = 0;
 
   constructor(options: MapStoreOptions) {
     this.#options = options;
@@ -251,7 +254,7 @@ export class MapStore {
       writer: this.#nextWriter(),
       ...withHistory({ id: this.#map.history?.id ?? history, restoredFrom: this.#map.epoch }),
     };
-    const value = encodeMap(map);
+    const value = encodeMap(withTokenBase(map, this.#restoredTokenBase(map.epoch)));
     try {
       const result =
         revision === 0 ? await bucket.create(mapKey, value) : await bucket.update(mapKey, value, revision);
@@ -267,6 +270,15 @@ export class MapStore {
       );
     }
     await this.checkRestored();
+  }
+
+  /**
+   * The base that puts the tokens of a map restored at `epoch` above those that other clusters have given meanwhile.
+   * Partitions from disks get later epochs than that, whereas those in memory keep theirs.
+   */
+  #restoredTokenBase(epoch: number): number {
+    const byClock = this.#isFromDisk ? tokenBaseAt(this.#options.runtime.wallMs()) - epoch : 0;
+    return Math.max(byClock, this.#foreignTokenEpoch, this.recoveryRequest?.tokenBase ?? 0);
   }
 
   /**
@@ -322,7 +334,12 @@ export class MapStore {
       assertSuccessor(next, this.#map);
       const history = this.#map.epoch > 0 ? this.#map.history : undefined;
       const { id = this.#options.history, restoredFrom = 0 } = history ?? {};
-      const map = { ...next, writer: this.#nextWriter(), ...withHistory({ id, restoredFrom }) };
+      const tokenBase = this.#map.epoch === 0 ? tokenBaseAt(this.#options.runtime.wallMs()) : 0;
+      const map = {
+        ...withTokenBase(next, tokenBase),
+        writer: this.#nextWriter(),
+        ...withHistory({ id, restoredFrom }),
+      };
       const value = await this.#bases.encode(map, this.#map);
       // The store may have lost its data meanwhile, in which case the same revision number means something else.
       if (storeLosses !== this.#storeLosses || base !== this.#revision || this.isRestoring) continue;
@@ -454,6 +471,8 @@ export class MapStore {
     const known = this.#map;
     const isRestored = isMap && this.#restoration !== undefined && this.#isRestored(found);
     if (this.#restoration !== undefined && !isRestored) {
+      if (isMap && tokenBaseOf(found) !== tokenBaseOf(known))
+        this.#foreignTokenEpoch = Math.max(this.#foreignTokenEpoch, tokenBaseOf(found) + epoch);
       // All nodes must agree on the revision in `generation`, and some may have seen only this one.
       if (this.#overwrittenAt > 0) this.#handleOverwrite("it was overwritten again", revision, epoch);
       else this.#valueToOverwrite = { revision, epoch };

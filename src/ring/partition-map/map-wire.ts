@@ -145,6 +145,7 @@ function mapFrom(
     history,
     featureLevel,
     overrides,
+    tokenBase,
     members: named,
     rows: listed,
     base,
@@ -174,6 +175,7 @@ function mapFrom(
     ...(history !== undefined && { history }),
     ...(featureLevel !== undefined && { featureLevel }),
     ...(overrides !== undefined && { overrides }),
+    ...(tokenBase !== undefined && { tokenBase }),
     ...(Object.keys(later).length > 0 && { later }),
   };
 }

@@ -74,6 +74,8 @@ export interface PartitionMap {
   readonly featureLevel?: number;
   /** Settings that override each node's own options: see `node/runtime-config.ts`. Needs `Feature.configOverrides`. */
   readonly overrides?: Overrides;
+  /** Added to epochs in versions and fencing tokens: see `tokens.ts`. It never falls. Needs `Feature.tokenBases`. */
+  readonly tokenBase?: number;
   /** Fields added by a later release, if any, which are preserved unchanged. */
   readonly later?: Readonly<Record<string, unknown>>;
 }

@@ -13,6 +13,8 @@ export interface RecoveryRequest {
    * keep growing.
    */
   readonly epoch: number;
+  /** The removed map's `tokenBase`, if it had one. The restored map gets at least this base. */
+  readonly tokenBase?: number | undefined;
   /** The completed request that this one has overwritten, for `--cancel` to put back. */
   readonly previous?: RecoveryRequest | undefined;
 }
@@ -26,9 +28,11 @@ export function decodeRecoveryRequest(value: Uint8Array | undefined): RecoveryRe
   if (value === undefined) return undefined;
   try {
     const found = JSON.parse(Buffer.from(value).toString("utf8")) as RecoveryRequest & { format: number };
-    const { cluster, replaces, epoch, previous } = found;
+    const { cluster, replaces, epoch, tokenBase, previous } = found;
     const isValid = found.format === format && typeof cluster === "string" && Number.isSafeInteger(epoch);
-    return isValid ? { cluster, replaces, epoch, ...(previous && { previous }) } : undefined;
+    return isValid
+      ? { cluster, replaces, epoch, ...(tokenBase && { tokenBase }), ...(previous && { previous }) }
+      : undefined;
   } catch {
     return undefined;
   }

@@ -11,7 +11,7 @@ export interface Row extends Omit<Assignment, "replicas"> {
 }
 
 /** The partition map. */
-export interface Table extends Omit<PartitionMap, "assignments"> {
+export interface Table extends Omit<PartitionMap, "assignments" | "tokenBase"> {
   /** The assignments, indexed by partition. */
   readonly rows: readonly Row[];
 }
@@ -22,7 +22,7 @@ const releasedAssignments = new WeakMap<Assignment, Row>();
 export function releasedMapOf(map: PartitionMap): Table {
   let released = maps.get(map);
   if (released === undefined) {
-    const { assignments, ...rest } = map;
+    const { assignments, tokenBase: _, ...rest } = map;
     released = { ...rest, rows: assignments.map(releasedAssignmentOf) };
     maps.set(map, released);
   }

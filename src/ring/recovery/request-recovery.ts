@@ -69,6 +69,7 @@ export async function requestRecovery(
     cluster,
     replaces: partitionMap?.history?.id ?? earlier?.replaces ?? "",
     epoch: Math.max(partitionMap?.epoch ?? 0, earlier?.epoch ?? 0),
+    tokenBase: Math.max(partitionMap?.tokenBase ?? 0, earlier?.tokenBase ?? 0) || undefined,
     previous: isPending ? earlier?.previous : earlier && { ...earlier, previous: undefined },
   });
   if (map !== undefined) await put(ring, removedMapKey, map.value, await ring.get(removedMapKey));

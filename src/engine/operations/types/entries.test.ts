@@ -49,6 +49,22 @@ const get = (key = "k"): string | undefined => {
   return found?.buffer.toString("latin1");
 };
 
+test("a version still matches once its text has carried the LSN into the token epoch", () => {
+  space.host = { tokenBase: () => 4e11 };
+  lsn = 12e12;
+  const { since, lsn: written } = put("one");
+  const carried = { since: since + 2, lsn: written - 10e12 };
+  expect(one(Code.guard, { numbers: [carried.lsn, carried.since] })).toBe(1);
+  for (const wrong of [
+    { ...carried, since },
+    { since: since - 1, lsn: written + 5e12 },
+  ]) {
+    expect(one(Code.guard, { numbers: [wrong.lsn, wrong.since] })).toBe(0);
+    expect(put("two", { if: wrong }).stored).toBe(false);
+  }
+  expect(put("two", { if: carried }).stored).toBe(true);
+});
+
 test("string operations keep an entry's tags and see only its value", () => {
   put("one", { tags: [bytes("red"), bytes("blue")], expiry: -5_000 });
   nowMs += 1_000;

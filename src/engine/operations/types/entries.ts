@@ -35,7 +35,7 @@ import type { Execute } from "./strings.ts";
 
 /** Increases with every change of a key, even across data loss and failovers. */
 export interface Version {
-  /** The epoch since which no acknowledged write was lost. */
+  /** The token epoch since which no acknowledged write was lost. See `Keyspace.born`. */
   readonly since: number;
   readonly lsn: number;
   /** Whether the entry is stale. Becoming stale counts as a change of version. */
@@ -175,7 +175,7 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   const condition = flags & conditions;
   if (condition !== 0) {
     const before = condition === PutFlag.ifVersion ? space.find(key) : space.peek(key);
-    if (!holds(before, flags, expected, since === space.born ? lsn : -1))
+    if (!holds(before, flags, expected, lsn + space.carriedLsns(since)))
       return [0, before === undefined ? 0 : space.born, before?.writtenAt ?? 0];
   }
   const endsAtMs = expiryAt(expiry, space.nowMs);

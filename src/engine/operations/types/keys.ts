@@ -171,10 +171,11 @@ export const rollback: Execute = (space, { numbers }) =>
  * skipped.
  */
 export const guard: Execute = (space, { keys, numbers }) => {
-  const since = numbers[keys.length] ?? space.born;
+  const carried = space.carriedLsns(numbers[keys.length] ?? space.born);
   const isSame = (key: Key, i: number): boolean =>
-    numbers[i] === (numbers[i]! < 0 ? watchedVersion(space, key) : (space.peek(key)?.writtenAt ?? 0));
-  return since === space.born && keys.every(isSame) ? 1 : 0;
+    numbers[i]! + carried ===
+    (numbers[i]! < 0 ? watchedVersion(space, key) : (space.peek(key)?.writtenAt ?? 0));
+  return (carried === 0 || keys.length > 0) && keys.every(isSame) ? 1 : 0;
 };
 
 /**

@@ -13,7 +13,7 @@ export const restoreLogKey: Key = keyOf(reservedKey("restored"));
 /** Counted from the last restore. Without the log, a later restore reports conflicts that it could have resolved. */
 const keptMs = 30 * 24 * 3_600_000;
 
-/** `version` is that of the log being replaced, or 0 if there is none. For `born`, see `Partition.born`. */
+/** `version` is that of the log being replaced, or 0 if there is none. For `born`, see `Keyspace.born`. */
 export function logRestoreOf(log: Uint8Array, version: number, born: number): Operation {
   return operation(Code.logRestore, [], { numbers: [version, born], values: [log] });
 }
