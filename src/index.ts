@@ -25,7 +25,6 @@ export {
 export type { Entry, Stored } from "./library/entries.ts";
 export type { ClearOptions, InvalidateOptions } from "./library/invalidating.ts";
 export type { IterationOptions } from "./library/iteration.ts";
-export type { BindOptions } from "./library/lifecycle/process-binding.ts";
 export type { FactoryContext } from "./library/loads/factory-call.ts";
 export type { Factory } from "./library/loads/key-load.ts";
 export type { ManyContext, ManyFactory, Pairs } from "./library/loads/loading-many.ts";
@@ -50,6 +49,7 @@ export type {
   WatchOptions,
 } from "./library/watching.ts";
 export { CacheNode } from "./node/node.ts";
+export type { BindOptions } from "./process/process-binding.ts";
 export type { StatsReport, StatusReport } from "./reports/report.ts";
 export { Embedded } from "./ring/member-options.ts";
 export { type NodeSnapshot, type Rates, ratesBetween } from "./telemetry/metrics/snapshot.ts";

@@ -121,6 +121,7 @@ export const suitesByPath = {
     ...inTests("releases", "pool", "rate-limits", "shared-cache", "threads"),
   ],
   "src/library/thread/": [...packaging, "tests/adapters/next/"],
+  "src/process/": ["src/process/", ...applications],
   "src/net/": [
     ...["src/", ...tls, ".edges.ts"],
     ...inTests("cluster", "limits/descriptors", "limits/overload", "network/slow-readers"),

@@ -7,6 +7,7 @@ import { requireFunction } from "../config/options.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import type { Result } from "../engine/keyspace/result.ts";
 import type { CacheNode } from "../node/node.ts";
+import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import type { StatusReport } from "../reports/report.ts";
 import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
@@ -22,7 +23,6 @@ import {
 } from "./entries.ts";
 import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { type IterationOptions, iterateEntries, iterateKeys } from "./iteration.ts";
-import { type BindOptions, bindToProcess } from "./lifecycle/process-binding.ts";
 import { LimitCounters, limitCountersMethod } from "./limit-counters.ts";
 import type { FactoryContext } from "./loads/factory-call.ts";
 import { getOrSet } from "./loads/get-or-set.ts";
@@ -142,7 +142,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * up to the longer of `readyTimeoutMs` and `recoveryWaitMs`.
    */
   bindToProcess(options: BindOptions = {}): Promise<void> {
-    return this.#keptAlive(bindToProcess(this.#scope.host, options));
+    return this.#keptAlive(bindToProcess(options, () => this.#scope.host.bind()));
   }
 
   /**

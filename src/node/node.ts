@@ -1,5 +1,6 @@
 import { counted } from "../base/counted.ts";
 import { RingcacheError } from "../base/errors.ts";
+import { InFlight } from "../base/in-flight.ts";
 import { keptAlive, type Runtime, settledWithin, type Timer } from "../base/runtime.ts";
 import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts";
 import { Feature, supports } from "../config/features.ts";
@@ -19,6 +20,7 @@ import type {
 import { collectSlowLogs, type SlowLogReport, serveSlowLog } from "../reports/slow-log-report.ts";
 import { slowOperationOf } from "../reports/slow-operations.ts";
 import { statsReport, statusReport } from "../reports/status-report.ts";
+import { Readiness } from "../ring/readiness.ts";
 import type { Ring } from "../ring/ring.ts";
 import { expositionOf } from "../telemetry/metrics/exposition.ts";
 import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
@@ -41,10 +43,8 @@ import { closeParts, type NodeParts } from "./parts.ts";
 import type { Persistence } from "./persistence/persistence.ts";
 import { defaultDiskTimeoutMs, StallGuard } from "./persistence/stall-guard.ts";
 import type { Done } from "./protocol/answers.ts";
-import { Readiness } from "./readiness.ts";
 import { Batch } from "./routing/batch.ts";
 import { ClientAnswer } from "./routing/client-answer.ts";
-import { InFlight } from "./routing/in-flight.ts";
 import { libraryCaller, unordered } from "./routing/key-order.ts";
 import { LocalReads } from "./routing/local-reads.ts";
 import { NearNeighbours } from "./routing/near-neighbours.ts";

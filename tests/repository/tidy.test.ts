@@ -54,7 +54,7 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
  * `.` stands for the folder's own files.
  */
 const layers: Readonly<Record<string, string>> = {
-  src: "register .|cli|adapters query-cache http|dashboard|library redis users node reports engine ring peers|coordination|disk|storage net config input telemetry base",
+  src: "register .|cli|adapters query-cache http|dashboard|library redis users node reports engine ring peers|coordination|disk|storage net|process config input telemetry base",
   "src/adapters": ". next|rate-limit|session shared",
   "src/query-cache": "engine attach statistics install analysis .",
   "src/node":
@@ -283,7 +283,7 @@ test("only machine.ts makes system calls that may fail while a node runs", () =>
   // It handles each setting's failure.
   prepared.push("src/library/thread/shared/network-defaults.ts");
   // They use only a constant of `os`.
-  prepared.push("src/library/lifecycle/fatal-signals.ts", "src/library/lifecycle/shutdown-signals.ts");
+  prepared.push("src/process/fatal-signals.ts", "src/process/shutdown-signals.ts");
   // It uses only the serializer of `v8`.
   prepared.push("src/library/encoding/serializers.ts");
   // A failed adoption is reported and tried again.

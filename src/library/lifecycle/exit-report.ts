@@ -1,7 +1,7 @@
 /** Reports the writes that may not have arrived when the process ends. */
 import { counted } from "../../base/counted.ts";
+import type { ExitHandler } from "../../process/process-exit.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
-import type { ExitHandler } from "./process-exit.ts";
 import type { UnsentRequests } from "./unsent-requests.ts";
 
 interface Writer {

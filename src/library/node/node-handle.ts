@@ -9,6 +9,7 @@ import type { Done } from "../../node/protocol/answers.ts";
 import type { LocalReads } from "../../node/routing/local-reads.ts";
 import type { Filter } from "../../node/watches/change.ts";
 import type { Watcher } from "../../node/watches/watcher.ts";
+import type { HandoverProgress } from "../../process/shutdown-signals.ts";
 import type { StatusReport } from "../../reports/report.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
@@ -47,7 +48,7 @@ export interface ProvisionalRole {
   isSettled(): boolean;
 }
 
-export interface NodeHandle {
+export interface NodeHandle extends HandoverProgress {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly requestDeadlineMs: number;
@@ -62,10 +63,6 @@ export interface NodeHandle {
   readonly ownReads: LocalReads | undefined;
   readonly near: NearCache | undefined;
   readonly spans: Spans | undefined;
-  /** The handover can't continue, because the node has lost the coordination store. */
-  readonly isStalled: boolean;
-  /** Changes whenever the handover advances. Undefined for a node on this thread, whose handover an exit would end. */
-  readonly backgroundProgress?: number | undefined;
 
   /**
    * Like `CacheNode.execute`, but waits for the node to join, and names the node as the holder of a load. `isOptional`

@@ -2,13 +2,13 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime } from "../../base/runtime.ts";
 import { Removal } from "../../node/routing/removal.ts";
+import { type ExitHandler, onProcessExit } from "../../process/process-exit.ts";
+import { ShutdownSignals } from "../../process/shutdown-signals.ts";
 import type { StatusReport } from "../../reports/report.ts";
 import type { Span } from "../../storage/span.ts";
 import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { withLostWriteReport } from "../lifecycle/exit-report.ts";
-import { type ExitHandler, onProcessExit } from "../lifecycle/process-exit.ts";
-import { ShutdownSignals } from "../lifecycle/shutdown-signals.ts";
 import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
@@ -127,6 +127,15 @@ export class Host {
       if (this.#compressing.get(name) === ended) this.#compressing.delete(name);
     });
     this.#compressing.set(name, ended);
+  }
+
+  /** See `Cache.bindToProcess`. */
+  async bind(): Promise<void> {
+    const { handle } = this;
+    this.closeOnSignals();
+    if (handle.provisional !== undefined) await handle.provisional.settle();
+    await handle.joining?.joinedOrStuck();
+    if (handle.joining === undefined) await Promise.race([handle.whenReady(), this.closed]);
   }
 
   /** Hands over the node's partitions on SIGTERM and SIGINT, until the cache closes. */

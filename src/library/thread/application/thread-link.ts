@@ -3,8 +3,8 @@
 import { backoff } from "../../../base/backoff.ts";
 import { messageOf, RingcacheError, stackOf } from "../../../base/errors.ts";
 import { type Runtime, settledWithin, type Timer } from "../../../base/runtime.ts";
+import type { ExitStep } from "../../../process/process-exit.ts";
 import type { Log } from "../../../telemetry/log.ts";
-import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import { Flag, type FromNode, type NodeCalls, type ToNode } from "../shared/messages.ts";
 import { errorOf } from "../shared/sent-error.ts";
 import type { PendingRequests } from "./pending-requests.ts";

@@ -1,5 +1,5 @@
 /** The application's view of a running node's thread. The simulator has its own implementation. */
-import type { ExitStep } from "../../lifecycle/process-exit.ts";
+import type { ExitStep } from "../../../process/process-exit.ts";
 import type { FromNode, ToNode } from "../shared/messages.ts";
 
 export interface Thread {

@@ -1,5 +1,6 @@
 /** Executes the application's operations on the node's thread, and stamps the values that it may cache. */
 import { RingcacheError } from "../../../base/errors.ts";
+import { InFlight } from "../../../base/in-flight.ts";
 import type { Runtime } from "../../../base/runtime.ts";
 import { Code, type Operation, type Request } from "../../../engine/keyspace/operation.ts";
 import type { Result } from "../../../engine/keyspace/result.ts";
@@ -8,7 +9,6 @@ import { withStamp } from "../../../engine/operations/types/entries.ts";
 import { hasReader, withFound, withReader } from "../../../engine/operations/types/loads.ts";
 import type { NearReader, Source } from "../../../node/near/near-reader.ts";
 import type { Done } from "../../../node/protocol/answers.ts";
-import { InFlight } from "../../../node/routing/in-flight.ts";
 import type { DirectNode } from "../../node/direct-node.ts";
 import type { FromNode, Usage } from "../shared/messages.ts";
 import { RequestReader, type SentRequest, writeResult } from "../shared/operations-wire.ts";

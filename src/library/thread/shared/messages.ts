@@ -4,12 +4,12 @@
  */
 
 import type { Change, Filter } from "../../../node/watches/change.ts";
+import type { ExitStep } from "../../../process/process-exit.ts";
 import type { StatusReport } from "../../../reports/report.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { NamespaceReading } from "../../../telemetry/metrics/snapshot.ts";
 import type { Attributes } from "../../../telemetry/tracing.ts";
-import type { ExitStep } from "../../lifecycle/process-exit.ts";
 import type { NodeFacts } from "../../node/node-handle.ts";
 import type { NetworkDefaults } from "./network-defaults.ts";
 import type { SentError } from "./sent-error.ts";

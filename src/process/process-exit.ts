@@ -1,5 +1,5 @@
 /** Finishes the nodes' work synchronously when the process exits without a graceful shutdown. */
-import { systemRuntime } from "../../base/runtime.ts";
+import { systemRuntime } from "../base/runtime.ts";
 
 /** How long one node may block an exit. Shorter than the 10 s after which Docker kills a container. */
 const exitMsMax = 8_000;

@@ -1,6 +1,6 @@
 /** Treats a signal that is about to end the process as an exit, because Node emits no `exit` event for it. */
 import { constants } from "node:os";
-import { microtask } from "../../base/runtime.ts";
+import { microtask } from "../base/runtime.ts";
 import { runExitHandlers } from "./process-exit.ts";
 
 /**

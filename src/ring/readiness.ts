@@ -4,10 +4,10 @@
  */
 import { counted } from "../base/counted.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
-import { countUnready, type Wait } from "../ring/decisions/readiness.ts";
-import { includes, incompletePartitions, livingMembers } from "../ring/partition-map/partition-map.ts";
-import type { Ring } from "../ring/ring.ts";
 import type { Log } from "../telemetry/log.ts";
+import { countUnready, type Wait } from "./decisions/readiness.ts";
+import { includes, incompletePartitions, livingMembers } from "./partition-map/partition-map.ts";
+import type { Ring } from "./ring.ts";
 
 export class Readiness {
   #resolveFirst = (): void => {};

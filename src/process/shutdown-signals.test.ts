@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from "vitest";
-import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { ShutdownSignals } from "./shutdown-signals.ts";
 
 /** The virtual time after which the application's listener gets the signal, during a handover that never ends. */

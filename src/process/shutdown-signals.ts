@@ -6,8 +6,7 @@
  * the handover. All state is in the listener list, which several caches and copies of this module can share.
  */
 import { constants } from "node:os";
-import { keptAlive, microtask, type Runtime } from "../../base/runtime.ts";
-import type { NodeHandle } from "../node/node-handle.ts";
+import { keptAlive, microtask, type Runtime } from "../base/runtime.ts";
 import { interceptRaisedSignals } from "./fatal-signals.ts";
 import { extendExit, runExitHandlers } from "./process-exit.ts";
 
@@ -38,13 +37,20 @@ interface Listener {
   readonly [replaced]?: Listener;
 }
 
+export interface HandoverProgress {
+  /** The handover can't continue, because the node has lost the coordination store. */
+  readonly isStalled: boolean;
+  /** Changes whenever the handover advances. Undefined for a node on this thread, whose handover an exit would end. */
+  readonly backgroundProgress?: number | undefined;
+}
+
 export interface Stoppable {
   readonly runtime: Runtime;
   /** Hands over the node's partitions but keeps executing operations. */
   drain(): Promise<void>;
   close(): Promise<void>;
   readonly closed: Promise<void>;
-  readonly handle: Pick<NodeHandle, "isStalled" | "backgroundProgress">;
+  readonly handle: HandoverProgress;
 }
 
 export class ShutdownSignals {
