@@ -14,6 +14,7 @@ export { Cache, type Inferred } from "./library/cache.ts";
 export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
 export { type CreateCacheOptions, createCache } from "./library/create-cache.ts";
 export type { CodecOptions, CompressOptions } from "./library/encoding/codec.ts";
+export type { Results } from "./library/encoding/results.ts";
 export {
   bytesSerializer,
   jsonSerializer,
@@ -30,13 +31,13 @@ export type { Factory } from "./library/loads/key-load.ts";
 export type { ManyContext, ManyFactory, Pairs } from "./library/loads/loading-many.ts";
 export type { Lease, LockOptions } from "./library/locks.ts";
 export type { NamespaceOptions } from "./library/namespaces.ts";
+export type { CacheHookContext, HookCache } from "./library/node/hook-cache.ts";
 export type { CacheDataOptions, NearOptions, NodeOptions } from "./library/node/node-options.ts";
 export type { CallOptions } from "./library/options/calls.ts";
 export type { Duration } from "./library/options/durations.ts";
 export type { Condition, EntryOptions, SetOptions } from "./library/options/entry-options.ts";
 export type { ErrorContext, ErrorHandler } from "./library/options/hidden-errors.ts";
 export type { DefaultOptions, LoadOptions } from "./library/options/load-options.ts";
-export type { Results } from "./library/requests/many.ts";
 export type { NamespacePolicy } from "./library/requests/scope.ts";
 export { type SharedCache, type SharedCacheOptions, sharedCache } from "./library/shared-cache.ts";
 export type { ValueOptions } from "./library/value-options.ts";

@@ -5,6 +5,7 @@
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
 import { HeldPartitions } from "../../build/ring/ownership/held-partitions.js";
+import { Hooks } from "../../build/ring/ownership/hooks.js";
 import { Ownership } from "../../build/ring/ownership/ownership.js";
 import { MapStore } from "../../build/ring/partition-map/map-store.js";
 import { decodeMap, encodeMap } from "../../build/ring/partition-map/map-wire.js";
@@ -47,8 +48,8 @@ async function withNode(map, use) {
       log,
       mapStore,
       held: new HeldPartitions(partitions),
-      onOwn: [],
-      onRelease: [],
+      hooks: new Hooks({ runtime, log }),
+      drain: { close() {} },
       changed() {},
     },
     ...{ crashDetector: { isDead: no }, isolation: { shouldDrop: no }, membership: { leaseHolds: true } },

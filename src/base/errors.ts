@@ -214,7 +214,24 @@ export const errorTable = {
     status: 500,
     meaning: "The remote node has no handler with that name, or its release doesn't support the request.",
   },
-  HANDLER_FAILED: { status: 500, meaning: "The remote handler threw an error, whose message is passed on." },
+  HANDLER_FAILED: {
+    status: 500,
+    meaning: "The remote handler threw an error. `cause` has its name, message and code.",
+  },
+  CALL_REENTRANT: {
+    status: 500,
+    meaning: "One of `handlers` called `handlers` on its own key, which would never be free.",
+  },
+  HOOK_FAILED: {
+    status: 500,
+    meaning:
+      "The node has closed, but `onRelease` failed or hung until `drainTimeoutMs`. Its error is the `cause`.",
+  },
+  HOOK_RESTRICTED: {
+    status: 500,
+    meaning:
+      "A hook used a key or partition that isn't its own, or wrote entries although it isn't an `onOwn` with reason `empty`.",
+  },
   NODE_UNKNOWN: { status: 404, meaning: "No member of the ring has this id." },
   NODE_ALIVE: {
     status: 409,

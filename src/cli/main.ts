@@ -31,6 +31,7 @@ const { run } = existsSync(chunk)
 const code = await run(process.argv.slice(2), process, undefined, {
   beforeClientCommand: releaseReloadSignals,
   warmedUp: () => cache.save(),
+  importModule: (url) => import(url),
 });
 // All output has been written by now, and no handle that could keep the process alive is still needed.
 process.exit(code);

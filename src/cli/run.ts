@@ -44,6 +44,7 @@ async function load(
   line: CommandLine,
   terminal: Terminal,
   started: () => void,
+  importModule: RunHooks["importModule"],
 ): Promise<() => Promise<number>> {
   const { command, access, operands, flags } = line;
   const values = { ...line.values, watch: line.values.watch || command === "top" };
@@ -69,7 +70,7 @@ async function load(
   const commands: Record<CommandName, () => Promise<() => Promise<number>>> = {
     start: async () => {
       const { start } = await import("./commands/start.ts");
-      return () => start(values, files, systemRuntime, started);
+      return () => start(values, files, systemRuntime, started, { importModule });
     },
     dev: async () => {
       const { dev } = await import("./commands/dev.ts");
@@ -140,13 +141,15 @@ export interface RunHooks {
   beforeClientCommand?(): void;
   /** Called when the code that a start needs has run: once a node serves, or after any other command. */
   warmedUp?(): void;
+  /** Imports the module of `--hooks`. The bundled command is a cached script, which can't use `import()` itself. */
+  readonly importModule?: (url: string) => Promise<unknown>;
 }
 
 export async function run(
   args: readonly string[],
   terminal: Terminal,
   printError: (line: string) => void = writeToStderr,
-  { beforeClientCommand = () => {}, warmedUp = () => {} }: RunHooks = {},
+  { beforeClientCommand = () => {}, warmedUp = () => {}, importModule }: RunHooks = {},
 ): Promise<number> {
   try {
     const { corrections, warnings } = readEnvFiles(terminal.execArgv ?? [], terminal.env);
@@ -164,7 +167,7 @@ export async function run(
       if (request.title !== undefined) process.title = request.title;
       for (const warning of [...checkFlags(request), ...inputWarnings(request.values, terminal.env)])
         printError(`ringcache: warning: ${warning}\n`);
-      const command = await load(request, terminal, warmedUp);
+      const command = await load(request, terminal, warmedUp, importModule);
       const code = await command();
       if (isClientCommand) warmedUp();
       return code;

@@ -89,6 +89,9 @@ const levels = {
   sharedWindows: 8, // Until the cluster has run a nested load, removals share a window that nobody closes.
 
   // Release 0.9.0
+  hookStatus: 9, // A node answers the calls that wait for its hooks or its map, and reports its warnings.
+  keyedCalls: 9, // A call to an owner carries its key and waits there, and a reply can carry an error's code.
+  loadMarkers: 9, // A partition holds a reserved record until `onOwn` has loaded it.
   tokenBases: 9, // The map has a base, by which versions and fencing tokens exceed those of earlier clusters.
 };
 

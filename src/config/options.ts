@@ -110,7 +110,7 @@ export function requireFunction(value: unknown, name: string): void {
  * Excludes Dates, arrays and class instances, whose fields would be mistaken for options. Accepts objects
  * from other realms.
  */
-function isPlainObject(value: unknown): value is object {
+export function isPlainObject(value: unknown): value is object {
   if (typeof value !== "object" || value === null) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;

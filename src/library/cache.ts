@@ -11,6 +11,7 @@ import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import type { StatusReport } from "../reports/report.ts";
 import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
+import type { Results } from "./encoding/results.ts";
 import {
   compareAndSet,
   conditionalResultOf,
@@ -45,7 +46,7 @@ import {
   signalKeyOf,
 } from "./query-backend.ts";
 import type { Host } from "./requests/host.ts";
-import { deleteMany, getMany, type Results, setMany } from "./requests/many.ts";
+import { deleteMany, getMany, setMany } from "./requests/many.ts";
 import { exists, read, readRecord } from "./requests/reading.ts";
 import { Scope, type ScopeOptions } from "./requests/scope.ts";
 import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";

@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { RingcacheError } from "../base/errors.ts";
 import { createCache, Embedded } from "../index.ts";
-import { PeerKind } from "../ring/rpc/calls.ts";
+import { PeerKind } from "../ring/rpc/peer-kinds.ts";
 
 test.each([
   ["plain", {}],

@@ -14,7 +14,7 @@ import { startNode, unstartedNode } from "./node/start-node.ts";
 import { Host } from "./requests/host.ts";
 import { scopeOptionsOf, type ValueOptions, valueOptionNames } from "./value-options.ts";
 
-export interface CreateCacheOptions<V> extends NodeOptions, ValueOptions<V> {
+export interface CreateCacheOptions<V> extends NodeOptions<V>, ValueOptions<V> {
   /**
    * With `"wait"` (the default), `createCache` resolves once the node has joined. With `"background"` it resolves at
    * once and keeps trying to join; meanwhile the cache behaves as in an outage.

@@ -16,14 +16,14 @@ import { type ValueOptions, valueOptionNames } from "./value-options.ts";
 /** Legacy option names, which `createCache` accepts and `sharedCache` doesn't. */
 const aliases = ["nats", "maxMemoryBytes", "advertiseRedis"] as const;
 const hooks = ["onOwn", "onRelease"] as const;
-const excluded: readonly string[] = [...aliases, ...hooks];
+const excluded: readonly string[] = [...aliases, ...hooks, "whenHookFails"];
 export const sharedCacheOptionNames: readonly string[] = [
   ...sharedNodeOptionNames,
   ...valueOptionNames,
 ].filter((name) => !excluded.includes(name));
 
 export interface SharedCacheOptions<V>
-  extends Omit<SharedNodeOptions, (typeof aliases | typeof hooks)[number]>,
+  extends Omit<SharedNodeOptions, (typeof aliases | typeof hooks)[number] | "whenHookFails">,
     ValueOptions<V> {
   /**
    * Where the processes find each other: a `postgres://` URL, a `nats://` URL, or a folder such as `"./.ringcache"` for
@@ -39,6 +39,8 @@ export interface SharedCacheOptions<V>
   readonly onOwn?: never;
   /** Hooks need `createCache`, because the node of `sharedCache` runs on another thread. */
   readonly onRelease?: never;
+  /** Hooks need `createCache`, because the node of `sharedCache` runs on another thread. */
+  readonly whenHookFails?: never;
 }
 
 export interface SharedCache<V = unknown> extends Cache<V> {

@@ -4,6 +4,7 @@ import { type About, thisRelease } from "../config/release.ts";
 import { Ring } from "../ring/ring.ts";
 import { precheckStart } from "../ring/start-gate.ts";
 import { Startup } from "../ring/startup.ts";
+import { withAccess } from "./hook-access.ts";
 import type { CacheNodeOptions } from "./node-options.ts";
 import { Stores } from "./partition/stores.ts";
 import { closeParts, createParts, type NodeParts } from "./parts.ts";
@@ -23,7 +24,11 @@ export async function assemble(options: CacheNodeOptions): Promise<NodeParts> {
     persistence = await openPersistence(options, stores, startup);
     const disk = await persistence?.found();
     const about = advertised(options, stores);
-    const opened = await Ring.open({ ...options, startup, about, ...(disk && { disk }) }, "cache");
+    const { onOwn, onRelease } = withAccess(options, runtime, () => parts!.partitions);
+    const opened = await Ring.open(
+      { ...options, onOwn, onRelease, startup, about, ...(disk && { disk }) },
+      "cache",
+    );
     ring = opened.ring;
     parts = createParts(options, { ring, stores, persistence });
     await opened.start(parts.host);

@@ -6,10 +6,13 @@ import type { LogControl } from "../telemetry/log.ts";
 import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import type { OperationSpans } from "../telemetry/tracing.ts";
 import type { ScriptSetup } from "./cache-service.ts";
+import type { NodeHooks } from "./hook-access.ts";
 import type { DataOptions } from "./persistence/persistence.ts";
 
 /** The ring's options plus the cache's own. The cache supplies the partition host itself. */
-export interface CacheNodeOptions extends Omit<RingOptions, "host" | "closed"> {
+export interface CacheNodeOptions
+  extends Omit<RingOptions, "host" | "closed" | "handlers" | keyof NodeHooks>,
+    NodeHooks {
   /** Whether operations are counted and timed. Default: true. Benchmarks turn it off to measure the overhead. */
   readonly counts?: boolean;
   /** Interval between samples of the node. Default: one second. For the simulator, which doesn't read the samples. */

@@ -8,7 +8,7 @@ import { type About, firstReleases, thisRelease } from "../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
 import { atomicBatchOf, Code, ofKey, operation, setOf } from "../engine/keyspace/operation.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
-import type { PartitionsHook } from "../ring/ownership/ownership.ts";
+import type { PartitionsHook } from "../ring/ownership/hook-types.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { CacheNode } from "./node.ts";
 

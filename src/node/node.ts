@@ -403,9 +403,10 @@ export class CacheNode implements CacheService {
     if (persistence?.isOn === true && this.ring.state === "open") await this.#withdraw(persistence);
     else {
       if (watches.handover.isNeeded) await this.ring.drain().then(() => watches.handover.flush());
-      await this.ring.close();
+      await this.ring.close().finally(() => this.close());
     }
     await this.close();
+    this.ring.requireSaved();
   }
 
   /**

@@ -7,7 +7,7 @@ import { mediumBytesMax } from "../net/admission.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import { RecentMaps } from "../reports/cluster-view.ts";
 import type { Ring } from "../ring/ring.ts";
-import { PeerKind } from "../ring/rpc/calls.ts";
+import { PeerKind } from "../ring/rpc/peer-kinds.ts";
 import { keyOf } from "../storage/span.ts";
 import { warnUnlessLogged } from "../telemetry/default-log.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";

@@ -6,7 +6,7 @@ import type { Ring } from "../ring/ring.ts";
 const relayMethod = "cache.pollClients";
 /** A second member is tried for the clients that the first one did not reach. */
 const relaysMax = 2;
-const answerMsMax = 800;
+export const answerMsMax = 800;
 const relayMsMax = answerMsMax + 400;
 
 export interface Question {

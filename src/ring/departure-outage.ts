@@ -22,7 +22,7 @@ import {
 } from "./partition-map/partition-map.ts";
 import { isOnStandby } from "./partition-map/standby.ts";
 import type { HandBack } from "./recovery/hand-back.ts";
-import { PeerKind } from "./rpc/calls.ts";
+import { PeerKind } from "./rpc/peer-kinds.ts";
 
 /**
  * The share of `drainTimeoutMs` for which the store may be down before a handover is given up. The default of 6 s

@@ -38,6 +38,8 @@ export interface DepartureOptions extends DepartureOutageOptions {
   readonly disk: RingDisk | undefined;
   readonly held: HeldPartitions;
   readonly succession: Succession;
+  /** Finishes the calls and runs `onRelease` for the partitions that weren't handed over. Never rejects. */
+  release(): Promise<void>;
 }
 
 export class Departure {
@@ -145,6 +147,7 @@ export class Departure {
     // A drain that found no other node has handed nothing over. One may have joined since.
     if (this.state === "leaving" && this.#alone?.isConfirmed === true && this.hasOthers())
       await this.#handOver();
+    if (this.state === "leaving") await this.#options.release();
     if (this.state !== "leaving") return false;
     const { config, handBack, mapStore, membership } = this.#options;
     this.state = "left";
@@ -177,6 +180,8 @@ export class Departure {
     };
     await this.#waitFor(isKnown, announceMs, "the partition map").catch(() => undefined);
     await drained();
+    await this.#options.release();
+    if (this.#isClosed) return;
     this.state = "left";
     await saved();
     await this.#resign();
@@ -249,6 +254,10 @@ export class Departure {
     const isHandedOver = ({ owner, incoming, replicas, wanted }: Assignment): boolean =>
       owner !== self.id && incoming !== self.id && (!replicas.includes(self.id) || wanted.includes(self.id));
     return member.leaving && map.assignments.every(isHandedOver);
+  }
+
+  get #isClosed(): boolean {
+    return this.state === "closed";
   }
 
   get #lastPhase(): StandbyPhase | undefined {

@@ -3,36 +3,47 @@
  * calls to a key's owner.
  */
 
+import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, systemRuntime } from "../base/runtime.ts";
-import { requireFunction } from "../config/options.ts";
+import { described, isPlainObject, requireFunction } from "../config/options.ts";
+import type { Handlers, RingWithHandlers } from "./handler-types.ts";
 import { startMembership } from "./join.ts";
-import { type MemberOptions, memberOptionNames, memberOptionsOf } from "./member-options.ts";
+import { checkedHooks, type MemberOptions, memberOptionNames, memberOptionsOf } from "./member-options.ts";
 import { startWithFreeId } from "./node-id.ts";
-import type { PartitionsHook } from "./ownership/ownership.ts";
+import type { Hook, OwnReason, ReleaseReason, WhenHookFails } from "./ownership/hook-types.ts";
+import { keyBytesOf, type RingKey } from "./partition-map/keys.ts";
+import { slotOf as slotOfBytes } from "./partition-map/slots.ts";
 import { Ring } from "./ring.ts";
+import { methodBytesOf } from "./rpc/rpc.ts";
 
 export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "../base/errors.ts";
+export type { BindOptions } from "../process/process-binding.ts";
+export type { HandlerContext, Handlers, RingWithHandlers } from "./handler-types.ts";
 export { Embedded, type MemberOptions } from "./member-options.ts";
-export type { PartitionsHook } from "./ownership/ownership.ts";
+export type { Hook, OwnReason, PartitionsHook, ReleaseReason } from "./ownership/hook-types.ts";
 export type { Member } from "./partition-map/partition-map.ts";
 export type { Row, Table } from "./partition-map/released-map.ts";
-export { partitionOf, slotOf } from "./partition-map/slots.ts";
+export { partitionOf } from "./partition-map/slots.ts";
 export type { Ring } from "./ring.ts";
 export type { RingEvents, RingStats } from "./ring-options.ts";
 export type { BroadcastResult } from "./rpc/calls.ts";
-export type { CallContext, Handler } from "./rpc/rpc.ts";
+export type { CallContext, Handler } from "./rpc/handlers.ts";
 
-export interface JoinRingOptions extends MemberOptions {
+export interface JoinRingOptions<H extends Handlers = Handlers> extends MemberOptions {
+  /** Loads the state of partitions that this process now owns. They are served once it has finished. */
+  readonly onOwn?: Hook<OwnReason, { readonly ring: Ring }>;
   /**
-   * Called with partitions that this process now owns, before `ownsKey` says so. Hooks run one call at a time; one
-   * that throws is logged and counts as finished.
+   * Saves the state of partitions that this process gives up, after their running handlers have ended. The new owner's
+   * `onOwn` starts after it has finished, unless its `reason` is `lost`.
    */
-  readonly onOwn?: PartitionsHook;
+  readonly onRelease?: Hook<ReleaseReason, { readonly ring: Ring }>;
   /**
-   * Called with partitions that this process gives up. The new owner's `onOwn` starts only after it has
-   * finished, unless this node was declared dead: then the new owners are already serving.
+   * With `"retry"`, a failed `onOwn` is repeated and a failed `onRelease` cancels the move. With `"continue"`, a hook that
+   * throws counts as finished. Default: `"retry"` with `handlers`, otherwise `"continue"`.
    */
-  readonly onRelease?: PartitionsHook;
+  readonly whenHookFails?: WhenHookFails;
+  /** The methods of `callOwner`, which are served from the moment of the join. They run one at a time per key. */
+  readonly handlers?: H;
 }
 
 /**
@@ -40,26 +51,44 @@ export interface JoinRingOptions extends MemberOptions {
  * COORDINATION_UNAVAILABLE, COORDINATION_REFUSED, NODE_ID_IN_USE, PARTITIONS_MISMATCH, PORT_UNUSABLE, and
  * DEADLINE_EXCEEDED if it isn't a member after `startTimeoutMs`.
  */
+export function joinRing<H extends Handlers>(
+  options: JoinRingOptions<H> & { readonly handlers: H },
+): Promise<RingWithHandlers<H>>;
+export function joinRing(options?: JoinRingOptions): Promise<Ring>;
 export function joinRing(options: JoinRingOptions = {}): Promise<Ring> {
   return keptAlive(systemRuntime, openRing(options));
 }
 
-async function openRing(options: JoinRingOptions): Promise<Ring> {
-  options = memberOptionsOf(options, memberOptionNames, "joinRing");
-  const { onOwn, onRelease } = options;
-  if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
-  if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
-  return await startWithFreeId(options, startRing);
+/**
+ * The Redis Cluster slot of a key, 0 to 16383, or of its bytes `[from, to)`. If there is text between the first `{` and the
+ * next `}`, only that hash tag is hashed.
+ */
+export function slotOf(key: RingKey, from?: number, to?: number): number {
+  return slotOfBytes(keyBytesOf(key), from, to);
+}
+
+async function openRing(given: JoinRingOptions): Promise<Ring> {
+  const options = checkedHooks(memberOptionsOf(given, [...memberOptionNames, "handlers"], "joinRing"));
+  if (options.handlers === undefined) return await startWithFreeId(options, startRing);
+  checkHandlers(options.handlers);
+  return await startWithFreeId({ ...options, whenHookFails: options.whenHookFails ?? "retry" }, startRing);
+}
+
+function checkHandlers(handlers: Handlers): void {
+  // The methods of a class instance aren't its own properties, so none would be served.
+  if (!isPlainObject(handlers)) {
+    const message = `handlers must be a plain object such as { add(by) {} }, not ${described(handlers)}`;
+    throw new RingcacheError("OPTION_INVALID", message);
+  }
+  for (const [method, handler] of Object.entries(handlers)) {
+    methodBytesOf(method);
+    requireFunction(handler, `handlers.${method}`);
+  }
 }
 
 function startRing(options: JoinRingOptions): Promise<Ring> {
-  const { onOwn, onRelease } = options;
+  const { onOwn, onRelease, whenHookFails, handlers } = options;
   return startMembership(options, (membership) =>
-    Ring.join({
-      ...membership,
-      ...(onOwn && { onOwn }),
-      ...(onRelease && { onRelease }),
-      closed: membership.release,
-    }),
+    Ring.join({ ...membership, onOwn, onRelease, whenHookFails, handlers, closed: membership.release }),
   );
 }

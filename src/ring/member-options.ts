@@ -26,6 +26,7 @@ import { type PeerTls, peerTlsModes } from "../peers/links.ts";
 import { defaultLog } from "../telemetry/default-log.ts";
 import { guarded, type Log, reworded, silentLog } from "../telemetry/log.ts";
 import { generateNodeId } from "./node-id.ts";
+import { type HookSettings, hookFailurePolicies } from "./ownership/hook-types.ts";
 
 /**
  * A cluster without an external store: every node that is given the same instance, all in one process, is a member of
@@ -111,6 +112,7 @@ export const memberOptionNames: readonly string[] = [
   "log",
   "onOwn",
   "onRelease",
+  "whenHookFails",
   "advertiseRedis",
   "maxMemoryBytes",
   "eviction",
@@ -148,6 +150,15 @@ export function memberOptionsOf<T extends MemberOptions>(
   const store = storeOf(options);
   if ("path" in store) options.coordination = pathToFileURL(store.path).href;
   return options as T;
+}
+
+/** Returns the options with `whenHookFails` spelled as the ring expects it. Throws OPTION_INVALID. */
+export function checkedHooks<T extends HookSettings<never>>(options: T): T {
+  const { onOwn, onRelease, whenHookFails } = options;
+  if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
+  if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
+  if (whenHookFails === undefined) return options;
+  return { ...options, whenHookFails: requireChoice(whenHookFails, hookFailurePolicies, "whenHookFails") };
 }
 
 /** Validates the options and fills in the defaults. Throws OPTION_INVALID. */

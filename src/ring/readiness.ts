@@ -4,10 +4,29 @@
  */
 import { counted } from "../base/counted.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
+import type { Peers } from "../peers/peers.ts";
 import type { Log } from "../telemetry/log.ts";
 import { countUnready, type Wait } from "./decisions/readiness.ts";
-import { includes, incompletePartitions, livingMembers } from "./partition-map/partition-map.ts";
-import type { Ring } from "./ring.ts";
+import {
+  includes,
+  incompletePartitions,
+  livingMembers,
+  type PartitionMap,
+} from "./partition-map/partition-map.ts";
+
+/** The part of the ring that {@link Readiness} uses. */
+export interface ReadyRing {
+  readonly config: NodeConfig;
+  readonly nodeId: string;
+  readonly incarnation: string;
+  readonly isClient: boolean;
+  readonly peers: Peers;
+  readonly map: PartitionMap;
+  /** How many of this node's partitions wait for `onOwn`. */
+  readonly loading: number;
+  on(event: "map" | "owned", listener: () => void): unknown;
+}
 
 export class Readiness {
   #resolveFirst = (): void => {};
@@ -15,7 +34,7 @@ export class Readiness {
   readonly first = new Promise<void>((resolve) => {
     this.#resolveFirst = resolve;
   });
-  readonly #ring: Ring;
+  readonly #ring: ReadyRing;
   readonly #runtime: Runtime;
   readonly #log: Log;
   /** The incarnation that is waiting, and the one that became ready. A node that rejoins must wait again. */
@@ -25,18 +44,20 @@ export class Readiness {
   readonly #ended = new Set<Wait>();
   #timers: Timer[] = [];
 
-  constructor(ring: Ring, runtime: Runtime, log: Log) {
+  constructor(ring: ReadyRing, runtime: Runtime, log: Log) {
     [this.#ring, this.#runtime, this.#log] = [ring, runtime, log];
     if (ring.isClient) this.#resolveFirst();
     ring.on("map", () => this.#check());
+    ring.on("owned", () => this.#check());
     ring.peers.onLink((_, event) => event === "up" && this.#check());
     this.#check();
   }
 
   /** Why this node isn't ready, or undefined if it is. */
   get notReadyReason(): string | undefined {
-    const { incarnation, isClient } = this.#ring;
+    const { incarnation, isClient, loading } = this.#ring;
     if (isClient || this.#readyAs === incarnation) return undefined;
+    if (loading > 0) return `This node is waiting for onOwn to load ${counted(loading, "partition")}.`;
     const problem = this.#ended.has("ready")
       ? `${counted(this.#unready, "partition has", "partitions have")} a single copy: stopping another node could lose entries`
       : `${counted(this.#unready, "partition is", "partitions are")} still moving or under-replicated`;
@@ -53,6 +74,7 @@ export class Readiness {
     if (this.#readyAs === incarnation || !includes(map, peers.self)) return;
     if (this.#waitingAs !== incarnation) this.#begin();
     if (ended !== undefined) this.#ended.add(ended);
+    if (this.#ring.loading > 0) return;
     const partitions = incompletePartitions(map).length;
     const unready = this.#unready;
     if (partitions + unready === 0) {

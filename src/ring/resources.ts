@@ -13,7 +13,7 @@ import { isRenewalOf } from "./membership/member-record.ts";
 import { type Member, redisAddressOf } from "./partition-map/partition-map.ts";
 import { agreeOnSettings, readSettings, type Settings } from "./partition-map/settings.ts";
 import type { RingOptions } from "./ring-options.ts";
-import { orderedKinds, transientKinds } from "./rpc/calls.ts";
+import { orderedKinds, transientKinds } from "./rpc/peer-kinds.ts";
 import type { Startup } from "./startup.ts";
 
 export interface RingResources {

@@ -6,25 +6,26 @@ import type { About } from "../config/release.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Transport } from "../peers/transport.ts";
 import type { Log } from "../telemetry/log.ts";
-import type { PartitionsHook } from "./ownership/ownership.ts";
+import type { HookSettings } from "./ownership/hook-types.ts";
 import type { PartitionHost } from "./ownership/partition-host.ts";
 import type { RingDisk } from "./partition-map/disks.ts";
 import type { Member, PartitionMap } from "./partition-map/partition-map.ts";
 import type { Table } from "./partition-map/released-map.ts";
+import type { KeyContext } from "./rpc/handlers.ts";
 import type { Startup } from "./startup.ts";
 import type { JoinHistory } from "./succession/candidacy.ts";
 
 /** `R` is the type of the ring being created. */
-export interface RingOptions<R = never> {
+export interface RingOptions<R = never> extends HookSettings<{ readonly ring: R }> {
   readonly config: NodeConfig;
   readonly coordination: Coordination;
   readonly runtime: Runtime;
   readonly transport: Transport;
   readonly log: Log;
-  /** Called with partitions that this node now owns, before it serves them. */
-  readonly onOwn?: PartitionsHook;
-  /** Called with partitions that this node gives up, before their new owner's onOwn. */
-  readonly onRelease?: PartitionsHook;
+  /** The handlers that run one at a time per key, by method name. */
+  readonly handlers?:
+    | Readonly<Record<string, (payload: never, context: KeyContext & { readonly ring: R }) => unknown>>
+    | undefined;
   /** The startup that the join is a step of. If absent, the join gets all of `startTimeoutMs`. */
   readonly startup?: Startup;
   /** Shared by the attempts of a node that retries its start. */

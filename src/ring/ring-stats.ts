@@ -2,9 +2,10 @@
 
 import type { About } from "../config/release.ts";
 import type { MovesReading } from "../telemetry/metrics/moves.ts";
-import type { OwnedStates } from "../telemetry/metrics/snapshot.ts";
+import type { HooksReading, OwnedStates } from "../telemetry/metrics/snapshot.ts";
 import { describeDifference, sharedSettingNames } from "./membership/shared-settings.ts";
 import type { HeldPartitions } from "./ownership/held-partitions.ts";
+import type { Hooks } from "./ownership/hooks.ts";
 import {
   aboutOf,
   isStable,
@@ -36,6 +37,7 @@ export interface RingDiagnostics {
   readonly owned: OwnedStates;
   /** Counters of ownership changes on this node. */
   readonly moves: MovesReading;
+  readonly hooks: HooksReading;
   /** False if the coordination store is connected but this node's writes fail. */
   readonly isStoring: boolean;
   /** The coordinator's `backups`, which decides the placement. Undefined if that isn't known. */
@@ -55,7 +57,7 @@ export interface RingDiagnostics {
   about(member: Member): About;
 }
 
-export function ringDiagnostics(services: RingServices, held: HeldPartitions): RingDiagnostics {
+export function ringDiagnostics(services: RingServices, held: HeldPartitions, hooks: Hooks): RingDiagnostics {
   const { membership, store, settings, clocks } = services;
   const addresses = services.addressProblems();
   const { leaseAgeMs, isCutOff } = membership;
@@ -75,6 +77,7 @@ export function ringDiagnostics(services: RingServices, held: HeldPartitions): R
     isCutOff,
     owned: held.states(),
     moves: held.counters.read(),
+    hooks: hooks.read(),
     isStoring: problem === "",
     backups: typeof backups === "number" ? backups : undefined,
     differing: Object.fromEntries(
@@ -90,6 +93,7 @@ export function ringDiagnostics(services: RingServices, held: HeldPartitions): R
       ...(services.restoreWaitsFor === "" ? [] : [`${id}: ${services.restoreWaitsFor}`]),
       ...services.replicaCapacity.warnings,
       ...clocks.warnings(id),
+      ...hooks.warnings(id),
     ],
     about(member) {
       const known = [...membership.living(), ...membership.clients()];

@@ -7,9 +7,13 @@ import { counted } from "../base/counted.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
+import { Feature, supports } from "../config/features.ts";
 import type { About, NodeKind } from "../config/release.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Peers } from "../peers/peers.ts";
+import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
+import { warnUnlessLogged } from "../telemetry/default-log.ts";
+import { bindRing } from "./binding.ts";
 import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordinator-calls.ts";
 import { kindMismatchOf, requireCompatible } from "./decisions/compatibility.ts";
 import { mayStartWithoutCache } from "./decisions/readiness.ts";
@@ -18,9 +22,14 @@ import type { Relay } from "./health/relay.ts";
 import { nextIncarnation } from "./membership/incarnation.ts";
 import { requireSameKind } from "./membership/node-kind.ts";
 import { Mesh } from "./mesh/mesh.ts";
+import { CallDrain } from "./ownership/call-drain.ts";
+import { HandoverPacing } from "./ownership/handover-pacing.ts";
 import { HeldPartitions } from "./ownership/held-partitions.ts";
-import { Ownership, type PartitionsHook } from "./ownership/ownership.ts";
+import type { Hook, OwnReason, ReleaseReason } from "./ownership/hook-types.ts";
+import { Hooks } from "./ownership/hooks.ts";
+import { Ownership } from "./ownership/ownership.ts";
 import type { PartitionHost } from "./ownership/partition-host.ts";
+import { keyBytesOf, type RingKey } from "./partition-map/keys.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
 import {
   aboutOf,
@@ -42,13 +51,23 @@ import { RingEmitter } from "./ring-emitter.ts";
 import type { RingOptions, RingStats } from "./ring-options.ts";
 import { type RingDiagnostics, ringDiagnostics, ringStats } from "./ring-stats.ts";
 import { type BroadcastResult, Calls } from "./rpc/calls.ts";
-import type { Handler } from "./rpc/rpc.ts";
+import type { Admission } from "./rpc/dispatcher.ts";
+import type { Handler, KeyContext } from "./rpc/handlers.ts";
 import { RingServices } from "./services.ts";
 import { passStartGate } from "./start-gate.ts";
 import { Startup } from "./startup.ts";
 
 /** How long a start that failed may take to remove what it has written into the store. */
 const abandonMs = 2_000;
+/** The least time for the last `onRelease`, even if the handover has used up `drainTimeoutMs`. */
+const releaseMsMin = 1_000;
+/** Returns once the receiver knows the given epoch. */
+const awaitMapMethod = "ring.await-map";
+const awaitMapMs = 1_000;
+/** Returns the receiver's warnings. */
+export const warningsMethod = "ring.warnings";
+
+type Options = RingOptions<Ring> & { readonly startup: Startup };
 
 export class Ring extends RingEmitter {
   readonly config: NodeConfig;
@@ -58,7 +77,7 @@ export class Ring extends RingEmitter {
   /** Carries Redis pub/sub. Every node relays it, with or without a Redis server. */
   readonly mesh: Mesh;
   readonly coordination: Coordination;
-  readonly #options: RingOptions & { readonly startup: Startup };
+  readonly #options: Options;
   readonly #runtime: Runtime;
   readonly #localData = new LocalData();
   readonly #held: HeldPartitions;
@@ -68,9 +87,19 @@ export class Ring extends RingEmitter {
   readonly #calls: Calls;
   /** The parts that run, in the order in which they stop. */
   readonly #running: { stop(): unknown }[];
-  readonly #onOwnHooks: PartitionsHook[];
-  readonly #onReleaseHooks: PartitionsHook[];
+  readonly #hooks: Hooks;
+  readonly #drain: CallDrain;
+  #ownership: Ownership | undefined;
   #leaving: Promise<void> | undefined;
+  /** When a departure stops waiting for hooks, on the monotonic clock. */
+  #leavesByMs: number | undefined;
+  /** Set if the last `onRelease` hasn't succeeded, with `whenHookFails: "retry"`. */
+  #unsaved: RingcacheError | undefined;
+  #onClosed = (): void => {};
+  readonly #closed = new Promise<void>((resolve) => {
+    this.#onClosed = resolve;
+  });
+  #bound: Promise<void> | undefined;
 
   /**
    * Joins the cluster, and resolves when the map includes this node. Throws NODE_ID_IN_USE,
@@ -93,7 +122,7 @@ export class Ring extends RingEmitter {
    * it, or stops the ring. Without a host, the ring has no data.
    */
   static async open(
-    options: RingOptions,
+    options: RingOptions<Ring>,
     kind: NodeKind,
   ): Promise<{ ring: Ring; start(host?: PartitionHost): Promise<void> }> {
     const { config, runtime, log } = options;
@@ -107,17 +136,18 @@ export class Ring extends RingEmitter {
     }
   }
 
-  private constructor(options: RingOptions & { readonly startup: Startup }, resources: RingResources) {
+  private constructor(options: Options, resources: RingResources) {
     super(options.log);
-    const { config, runtime, log, disk, onOwn, onRelease } = options;
+    const { config, runtime, log, disk, onOwn, onRelease, whenHookFails = "continue" } = options;
     const { peers } = resources;
     this.#options = options;
     this.#runtime = runtime;
     this.config = config;
     this.coordination = options.coordination;
     this.peers = peers;
-    this.#onOwnHooks = onOwn ? [onOwn] : [];
-    this.#onReleaseHooks = onRelease ? [onRelease] : [];
+    this.#hooks = new Hooks({ runtime, log, whenHookFails });
+    if (onOwn) this.onOwn(onOwn);
+    if (onRelease) this.onRelease(onRelease);
 
     this.#held = new HeldPartitions(config.partitions);
     const context = { config, runtime, log, peers, localData: this.#localData, held: this.#held };
@@ -128,17 +158,42 @@ export class Ring extends RingEmitter {
     this.relay = relay;
     this.mesh = new Mesh(this, runtime);
     const handBack = new HandBack({ ...context, mapStore });
-    this.#departure = new Departure({ ...context, ...services, disk, handBack });
-    this.#calls = new Calls(this, runtime);
-    serveCoordinator(this, coordinator);
-    this.#running = [this.mesh, this.#services];
+    this.#departure = new Departure({
+      ...context,
+      ...services,
+      disk,
+      handBack,
+      release: () => this.#release(),
+    });
+    this.#calls = new Calls(this, runtime, {
+      admission: (partition, since) => this.#admission(partition, since),
+      tokenOf: (partition) => this.#held.epochs[partition]!.token,
+    });
+    const { dispatcher } = this.#calls;
+    this.#drain = new CallDrain({ ...config, runtime, log, hooks: this.#hooks, dispatcher });
+    this.#serveMethods();
+    this.#running = [this.mesh, this.#services, this.#calls];
+  }
+
+  #serveMethods(): void {
+    serveCoordinator(this, this.#services.coordinator);
+    this.handle(awaitMapMethod, (epoch: number) => this.waitForEpoch(epoch, awaitMapMs));
+    this.handle(warningsMethod, () => this.inside().warnings);
+    const { handlers = {} } = this.#options;
+    for (const [method, handler] of Object.entries(handlers)) {
+      const run = (payload: unknown, { from, key, partition, token }: KeyContext): unknown =>
+        handler.call(handlers, payload as never, { from, key, partition, token, ring: this });
+      this.#calls.handlers.set(method, { isSerial: true, run });
+    }
   }
 
   async #start(host: PartitionHost | undefined): Promise<void> {
     const { runtime, log, startup } = this.#options;
-    const { mapStore, membership, crashDetector, isolation, takeoverDelay, succession } = this.#services;
+    const { mapStore, membership, crashDetector, isolation, takeoverDelay, succession, fencing } =
+      this.#services;
     const services = { mapStore, membership, crashDetector, isolation, takeoverDelay };
     this.#localData.attach(host);
+    const pacing = new HandoverPacing(this, runtime, this.#hooks, this.#held);
     const ownership = new Ownership({
       ...services,
       runtime,
@@ -147,12 +202,18 @@ export class Ring extends RingEmitter {
       self: membership.self,
       held: this.#held,
       departure: this.#departure,
-      onOwn: this.#onOwnHooks,
-      onRelease: this.#onReleaseHooks,
+      hooks: this.#hooks,
+      drain: this.#drain,
+      mayServe: (partition) => fencing.mayServe(partition),
+      pace: (to) => pacing.wait(to),
       gather: (asked) => this.call(this.coordinator, changeMethod, asked),
-      changed: () => this.notify("owned"),
+      changed: () => {
+        this.#calls.dispatcher.wake();
+        this.notify("owned");
+      },
     });
-    this.#running.push(ownership);
+    this.#ownership = ownership;
+    this.#running.push({ stop: () => settledWithin(runtime, ownership.stop(), this.#leftMs()) });
     this.#connect(ownership);
     try {
       await this.#enter();
@@ -176,6 +237,7 @@ export class Ring extends RingEmitter {
       this.peers.retain(map.members.filter((member) => member.id !== this.nodeId));
       services.mapChanged(map, previous);
       ownership.reconcile(map);
+      this.#calls.dispatcher.wake();
       this.mesh.membershipChanged();
       this.notifyMap(map, previous, this.nodeId);
     });
@@ -185,12 +247,18 @@ export class Ring extends RingEmitter {
     });
     services.on("health", () => ownership.check());
     services.on("lease", () => {
+      this.#calls.dispatcher.wake();
       this.notify("lease");
       ownership.check();
     });
     services.on("fenced", () => void this.#rejoin(ownership));
     services.on("missed", () => {
       if (mayStartWithoutCache(this.map, services.succession.missing.current)) this.notify("unavailable");
+    });
+    services.once("missed", () => {
+      // A cache gives vanished members up by itself, and has `status()`.
+      if (!this.#localData.isAttached)
+        warnUnlessLogged(this.#options.log, services.succession.missing.warning, "RINGCACHE_CLUSTER");
     });
     services.on("removed", () => void this.#departure.drain().then(() => services.membership.isolate()));
   }
@@ -315,6 +383,17 @@ export class Ring extends RingEmitter {
     return this.#held.isActive(partition) && (leased || this.#services.fencing.mayServe(partition));
   }
 
+  #admission(partition: number, since: number): Admission {
+    if (this.state === "left" || this.state === "closed") return "refuse";
+    const admission = this.#held.admission(partition, since, this.map.epoch);
+    return admission === "refuse" || this.serves(partition) ? admission : "wait";
+  }
+
+  /** How many of this node's partitions wait for `onOwn`. */
+  get loading(): number {
+    return this.#hooks.onOwn.length === 0 ? 0 : this.#held.loading;
+  }
+
   /** Called by the partition host when the state of its replicas has changed. */
   backupsChanged(): void {
     this.#services.emit("health");
@@ -374,9 +453,9 @@ export class Ring extends RingEmitter {
     return featureLevelOf(this.map);
   }
 
-  /** @public */
-  partitionFor(key: string | Uint8Array): number {
-    return partitionOf(slotOf(typeof key === "string" ? Buffer.from(key) : key), this.config.partitions);
+  /** A key that is neither a string nor bytes counts as its text. @public */
+  partitionFor(key: RingKey): number {
+    return partitionOf(slotOf(keyBytesOf(key)), this.config.partitions);
   }
 
   /** The id of the partition's owner; empty while it has none. @public */
@@ -384,14 +463,15 @@ export class Ring extends RingEmitter {
     return this.map.assignments[partition]?.owner ?? "";
   }
 
-  /** @public */
-  nodeFor(key: string | Uint8Array): string {
+  /** The id of the key's owner, which may change at any time. Use {@link callOwner} to reach it safely. @public */
+  nodeFor(key: RingKey): string {
     return this.nodeForPartition(this.partitionFor(key));
   }
 
   /** @public */
-  ownsKey(key: string | Uint8Array): boolean {
-    return this.serves(this.partitionFor(key));
+  ownsKey(key: RingKey): boolean {
+    const partition = this.partitionFor(key);
+    return this.serves(partition) && this.#held.isLoaded(partition);
   }
 
   /** @public */
@@ -400,55 +480,47 @@ export class Ring extends RingEmitter {
   }
 
   /** Adds an `onOwn` hook. The hook isn't called for partitions that this node already owns. @public */
-  onOwn(hook: PartitionsHook): void {
-    this.#onOwnHooks.push(hook);
+  onOwn(hook: Hook<OwnReason, { readonly ring: Ring }>): void {
+    this.#hooks.onOwn.push((partitions, change) => hook(partitions, { ...change, ring: this }));
   }
 
   /** @public */
-  onRelease(hook: PartitionsHook): void {
-    this.#onReleaseHooks.push(hook);
+  onRelease(hook: Hook<ReleaseReason, { readonly ring: Ring }>): void {
+    this.#hooks.onRelease.push((partitions, change) => hook(partitions, { ...change, ring: this }));
   }
 
   /** Serves calls of `method`, 1 to 255 bytes of UTF-8; a second handler replaces the first. @public */
   handle<P = unknown, R = unknown>(method: string, handler: Handler<P, R>): void {
-    this.#calls.handle(method, handler as Handler);
+    this.#calls.handlers.set(method, { isSerial: false, run: handler as Handler });
   }
 
   /**
    * Calls a member by id. Throws NODE_UNKNOWN, METHOD_UNKNOWN, HANDLER_FAILED, PEER_*, LINK_LOST, DEADLINE_EXCEEDED,
    * OVERLOADED, VALUE_TOO_LARGE. @public
    */
-  call<R = unknown>(
-    node: string,
-    method: string,
-    payload?: unknown,
-    timeoutMs = this.config.requestDeadlineMs,
-  ): Promise<R> {
+  call<R = unknown>(node: string, method: string, payload?: unknown, timeoutMs?: number): Promise<R> {
     return keptAlive(this.#runtime, this.#calls.call(node, method, payload, timeoutMs)) as Promise<R>;
   }
 
   /**
-   * Calls the owner of `key`. The handler starts only on a node that serves the partition in that tick. During a move
-   * the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome `unknown` the handler may have run. @public
+   * Calls the owner of `key`. The handler starts only on a node that serves the partition in that tick, and one node's
+   * calls on a key start in order. During a move the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome
+   * `unknown` the handler may have run. @public
    */
-  callOwner<R = unknown>(
-    key: string | Uint8Array,
-    method: string,
-    payload?: unknown,
-    timeoutMs = this.config.requestDeadlineMs,
-  ): Promise<R> {
-    return keptAlive(
-      this.#runtime,
-      this.#calls.callOwner(this.partitionFor(key), method, payload, timeoutMs),
-    ) as Promise<R>;
+  callOwner<R = unknown>(key: RingKey, method: string, payload?: unknown, timeoutMs?: number): Promise<R> {
+    const bytes = keyBytesOf(key);
+    return this.#calls.toOwners.call({
+      key: bytes,
+      partition: this.partitionFor(bytes),
+      method,
+      payload,
+      timeoutMs: timeoutMs ?? this.config.requestDeadlineMs,
+      isTimedLocally: timeoutMs !== undefined,
+    }) as Promise<R>;
   }
 
   /** Calls every member, this one included. Returns one result each, in map order. @public */
-  broadcast(
-    method: string,
-    payload?: unknown,
-    timeoutMs = this.config.requestDeadlineMs,
-  ): Promise<BroadcastResult[]> {
+  broadcast(method: string, payload?: unknown, timeoutMs?: number): Promise<BroadcastResult[]> {
     return keptAlive(this.#runtime, this.#calls.broadcast(method, payload, timeoutMs));
   }
 
@@ -465,7 +537,7 @@ export class Ring extends RingEmitter {
 
   /** Local diagnostics that aren't in the partition map. */
   inside(): RingDiagnostics {
-    return ringDiagnostics(this.#services, this.#held);
+    return ringDiagnostics(this.#services, this.#held, this.#hooks);
   }
 
   /** @public */
@@ -496,7 +568,75 @@ export class Ring extends RingEmitter {
    * entries. The node keeps routing calls. @public
    */
   drain(): Promise<void> {
-    return keptAlive(this.#runtime, this.#departure.drain());
+    return keptAlive(
+      this.#runtime,
+      this.#departure.drain().then(() => this.#awaitCallers()),
+    );
+  }
+
+  /** Waits until the other nodes no longer send calls here. A call that is cut off by this node's exit can't be retried. */
+  async #awaitCallers(): Promise<void> {
+    if (this.#localData.isAttached || this.isClient || !this.hasOthers) return;
+    const others = [...livingMembers(this.map), ...this.clients].filter(
+      (node) => node.id !== this.nodeId && supports(aboutOf(node).level, Feature.hookStatus),
+    );
+    await Promise.allSettled(
+      others.map(({ id }) => this.call(id, awaitMapMethod, this.map.epoch, awaitMapMs)),
+    );
+  }
+
+  /**
+   * Ties a ring of `joinRing` to its process. On SIGTERM and SIGINT it hands its partitions over, or releases them, before
+   * the application's own listeners run. Resolves when `onOwn` has loaded this node's share, and reports that to PM2 and
+   * `node:cluster`. @public
+   */
+  bindToProcess(options: BindOptions = {}): Promise<void> {
+    const bind = (): Promise<void> => {
+      if (this.#localData.isAttached)
+        throw new RingcacheError("OPTION_INVALID", "this ring belongs to a cache: use cache.bindToProcess()");
+      this.#bound ??= bindRing(this, this.#closed, this.#runtime, this.#options.log);
+      return this.#bound;
+    };
+    return keptAlive(this.#runtime, bindToProcess(options, bind));
+  }
+
+  /**
+   * Runs the last `onRelease` of a cache on standby, before its application closes what the hook needs. The entries are
+   * still served afterwards.
+   */
+  async releaseOnStandby(): Promise<void> {
+    const timeoutMs = this.config.drainTimeoutMs + releaseMsMin;
+    await keptAlive(this.#runtime, this.#ownership!.releaseAll(timeoutMs, true));
+  }
+
+  /** Lets this node's own calls end, and releases the partitions that it hasn't handed over. */
+  async #release(): Promise<void> {
+    const own = this.#calls.toOwners.earlier();
+    if (own !== undefined)
+      await settledWithin(this.#runtime, own, Math.min(this.#drain.timeoutMs, this.#leftMs()));
+    await this.#awaitCallers();
+    const error = await this.#ownership!.releaseAll(Math.max(this.#leftMs(), releaseMsMin), false);
+    // The ring refuses the calls that are still waiting, once its state has changed.
+    this.#runtime.soon(() => this.#calls.dispatcher.wake());
+    if (error === undefined) return;
+    this.#options.log.error({ event: "release-incomplete", err: error }, error.message);
+    if (this.#hooks.retries) this.#unsaved = error;
+  }
+
+  #startDeadline(): void {
+    this.#leavesByMs ??= this.#runtime.monotonicMs() + this.config.drainTimeoutMs;
+  }
+
+  /** How long a departure may still wait. */
+  #leftMs(): number {
+    return this.#leavesByMs === undefined
+      ? this.config.drainTimeoutMs
+      : this.#leavesByMs - this.#runtime.monotonicMs();
+  }
+
+  /** Throws HOOK_FAILED if this node has left with state that `onRelease` failed to save. */
+  requireSaved(): void {
+    if (this.#unsaved !== undefined) throw this.#unsaved;
   }
 
   /**
@@ -537,18 +677,29 @@ export class Ring extends RingEmitter {
    * `saved` has. Other nodes take over the partitions that they have replicas of; the rest wait for this node's disk.
    */
   async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
+    this.#startDeadline();
     await keptAlive(this.#runtime, this.#departure.withdraw(drained, saved));
   }
 
-  /** Drains, leaves the ring and closes. @public */
+  /**
+   * Drains, releases what is left, and leaves the ring. It waits for hooks until `drainTimeoutMs`. With
+   * `whenHookFails: "retry"`, it then throws HOOK_FAILED if `onRelease` hasn't succeeded. @public
+   */
   close(): Promise<void> {
-    this.#leaving ??= keptAlive(this.#runtime, this.#departure.leave()).then((left) =>
-      left ? this.stop() : undefined,
-    );
+    this.#leaving ??= keptAlive(this.#runtime, this.#leave());
     return this.#leaving;
   }
 
-  /** Closes without handing anything over: to the others this node has died. @public */
+  async #leave(): Promise<void> {
+    this.#startDeadline();
+    if (await this.#departure.leave()) await this.stop();
+    this.requireSaved();
+  }
+
+  /**
+   * Closes without handing anything over: to the others this node has died. Waits for `onRelease`, whose reason is
+   * `lost`, until `drainTimeoutMs`. @public
+   */
   stop(): Promise<void> {
     return keptAlive(this.#runtime, this.#stop());
   }
@@ -561,6 +712,7 @@ export class Ring extends RingEmitter {
     await this.peers.close();
     this.removeAllListeners();
     await this.#options.closed?.();
+    this.#onClosed();
   }
 
   async #rejoin(ownership: Ownership): Promise<void> {

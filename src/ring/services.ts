@@ -103,7 +103,7 @@ export class RingServices extends EventEmitter<ServiceEvents> {
     const { config, coordination, runtime, log, peers, self } = options;
     const { heartbeatMs, leaseMs, partitions, platform: clusterName } = config;
     const isClient = config.role === "client";
-    const shared = sharedSettings(config, coordination.applicationSchema);
+    const shared = sharedSettings(config, coordination.applicationSchema, options.onOwn !== undefined);
     const flags = clusterFlags(clusterName, coordination);
 
     this.store = new StoreHealth(coordination, log);

@@ -665,7 +665,20 @@ export const logEvents = {
   "hook-failed": {
     level: "error",
     fields: { hook: "`onOwn` or `onRelease`", partitions: "partition numbers", error },
-    meaning: "An application hook threw. The ownership change continues.",
+    meaning:
+      'An application hook threw. It is repeated with `whenHookFails: "retry"`; otherwise the ownership change continues.',
+  },
+  "handler-slow": {
+    level: "warn",
+    fields: { partitions: "partition numbers" },
+    meaning:
+      "Handlers were still running when their partitions had to be released. Their changes may not be saved.",
+  },
+  "release-incomplete": {
+    level: "error",
+    fields: { err },
+    meaning:
+      "The node stopped, although `onRelease` had failed or hung until `--drain-timeout`. The state of its partitions is not saved.",
   },
   "listener-failed": {
     level: "error",

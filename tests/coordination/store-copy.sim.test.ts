@@ -4,7 +4,7 @@ import { Peers } from "../../src/peers/peers.ts";
 import { encodeRecord } from "../../src/ring/membership/member-record.ts";
 import { detachStore } from "../../src/ring/recovery/detach.ts";
 import { askIfLeased } from "../../src/ring/recovery/last-map-wire.ts";
-import { PeerKind } from "../../src/ring/rpc/calls.ts";
+import { PeerKind } from "../../src/ring/rpc/peer-kinds.ts";
 import { encodeCall } from "../../src/ring/rpc/rpc.ts";
 import type { SimStore } from "../simulation/fakes/sim-store.ts";
 import { type AppOptions, Fleet } from "../simulation/fleet.ts";

@@ -6,7 +6,7 @@ import { clearOf } from "../../src/engine/operations/databases.ts";
 import { send } from "../../src/library/requests/send.ts";
 import { OwnedPartition } from "../../src/node/partition/owned-partition.ts";
 import { Lane } from "../../src/node/routing/lane.ts";
-import { PeerKind } from "../../src/ring/rpc/calls.ts";
+import { PeerKind } from "../../src/ring/rpc/peer-kinds.ts";
 import { storedKey } from "../../src/storage/databases.ts";
 import { PartitionStore } from "../../src/storage/partition-store.ts";
 import type { ClusterOptions } from "../simulation/cluster.ts";

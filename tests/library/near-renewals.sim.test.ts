@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test, vi } from "vitest";
-import { PeerKind } from "../../src/ring/rpc/calls.ts";
+import { PeerKind } from "../../src/ring/rpc/peer-kinds.ts";
 import { quietCluster } from "../simulation/quiet-cluster.ts";
 
 test("a busy process keeps its near cache while each lease renewal takes 250 ms", async () => {

@@ -437,6 +437,15 @@ export const options = {
       "Redis server address; `dev` uses consecutive ports, one per node. Without users or a password, " +
       "only local clients are served unless --insecure is set.",
   }),
+  hooks: option({
+    kind: file,
+    default: "",
+    env: "RINGCACHE_HOOKS",
+    commands: node,
+    description:
+      "JavaScript module that exports `onOwn` and `onRelease`, which load a partition's entries from your storage and save " +
+      "them. Must match on all members.",
+  }),
   users: option({
     kind: file,
     default: "",

@@ -3,6 +3,7 @@ import type { NodeConfig } from "../../config/config.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
+import type { NodeHooks } from "../../node/hook-access.ts";
 import { CacheNode } from "../../node/node.ts";
 import { NodeSlot } from "../../node/node-slot.ts";
 import type { DataOptions } from "../../node/persistence/persistence.ts";
@@ -19,6 +20,7 @@ import { openTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { dataOf } from "../node/data.ts";
 import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
+import { type ImportModule, loadHooks } from "../node/hooks-module.ts";
 import { exitOnInternalError, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
 import { createLog } from "../node/log.ts";
@@ -55,6 +57,8 @@ export interface Variation {
   waitsFor?(step: string): string;
   /** Printed once the node serves at `url`. */
   serving?(url: string): string;
+  /** See `RunHooks.importModule`. */
+  readonly importModule?: ImportModule | undefined;
 }
 
 /**
@@ -85,7 +89,8 @@ export async function start(
   void stop.requested.then(() => startup.abort());
   let running: Running;
   try {
-    const context = { files, reloads, runtime, log, logControl: root.control };
+    const hooks = await startup.untimed(loadHooks(values.hooks, variation.importModule));
+    const context = { files, reloads, runtime, log, logControl: root.control, hooks };
     running = await startNode(values, context, sink, startup, (by) => stop.request(by));
   } catch (error) {
     if (!startup.isAborted) throw error;
@@ -141,7 +146,7 @@ interface Running {
 /** If a step fails, closes everything that earlier steps opened. */
 async function startNode(
   values: Values,
-  context: FileContext & { readonly logControl: LogControl },
+  context: FileContext & { readonly logControl: LogControl; readonly hooks: NodeHooks },
   sink: LogSink,
   startup: Startup,
   leave: (by: string) => void,
@@ -223,6 +228,7 @@ async function startNode(
       log,
       logControl: context.logControl,
       ...slot.nodeOptions,
+      ...context.hooks,
       spans,
       startup,
       data: dataOf(values, "", log, loading, () => leave(diskFailed)),
@@ -240,8 +246,7 @@ async function startNode(
         // The servers stay open while the node drains, and forward requests to the new owners.
         await (isPermanent ? joined.evacuate() : joined.drain());
         await Promise.all([http.close(), redis?.close()]);
-        await joined.leave();
-        await coordination.close();
+        await joined.leave().finally(() => coordination.close());
         tls.close();
       },
     };

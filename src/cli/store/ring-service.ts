@@ -1,7 +1,11 @@
+import { Feature, supports } from "../../config/features.ts";
 import { ServiceSlot } from "../../node/service-slot.ts";
+import { mergeWarnings } from "../../reports/cluster-warnings.ts";
+import { answerMsMax } from "../../reports/poll.ts";
 import type { OwnerReport, StatusReport } from "../../reports/report.ts";
 import { statusReport } from "../../reports/status-report.ts";
-import type { Ring } from "../../ring/ring.ts";
+import { aboutOf, livingMembers } from "../../ring/partition-map/partition-map.ts";
+import { type Ring, warningsMethod } from "../../ring/ring.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 
 /** The reports of a `joinRing` cluster. It has no entries and no samples, so all other requests fail. */
@@ -28,7 +32,14 @@ export class RingService extends ServiceSlot {
   }
 
   override async clusterWarnings(): Promise<readonly string[]> {
-    return this.#ring.inside().warnings;
+    const ring = this.#ring;
+    const asked = livingMembers(ring.map).filter((one) => supports(aboutOf(one).level, Feature.hookStatus));
+    const answers = asked.map(async ({ id }) => {
+      const silent = (): string[] => [`${id} doesn't answer ${ring.nodeId}`];
+      const warnings = await ring.call<string[]>(id, warningsMethod, undefined, answerMsMax).catch(silent);
+      return [id, { warnings }] as const;
+    });
+    return [...new Set([...ring.inside().warnings, ...mergeWarnings(new Map(await Promise.all(answers)))])];
   }
 
   override owner(key: Buffer): OwnerReport {

@@ -2,9 +2,10 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../../config/options.ts";
+import { Results } from "../encoding/results.ts";
 import { checkLoad, type LoadOptions, loadRulesOf } from "../options/load-options.ts";
 import { inChunks } from "../requests/chunks.ts";
-import { Results, readMany } from "../requests/many.ts";
+import { readMany } from "../requests/many.ts";
 import { type Negative, negative } from "../requests/reading.ts";
 import {
   enclosingFactories,

@@ -182,6 +182,7 @@ export class DirectNode implements NodeHandle {
     if (this.joining !== undefined)
       await this.#stopJoining(new RingcacheError("NOT_READY", "the process is shutting down"));
     await (this.#started?.standBy?.() ?? this.#started?.node.standBy());
+    await this.#started?.node.ring.releaseOnStandby();
   }
 
   /** Gives up the partitions for good, because the application has finished. Operations are still routed. */
@@ -195,8 +196,11 @@ export class DirectNode implements NodeHandle {
       await this.#stopJoining(new RingcacheError("CLOSED", "the cache was closed"));
     const prepared = this.#prepareToLeave();
     if (prepared !== undefined) await prepared;
-    await this.#started?.node.leave();
-    await this.#started?.release();
+    try {
+      await this.#started?.node.leave();
+    } finally {
+      await this.#started?.release();
+    }
   }
 
   #prepareToLeave(): Promise<void> | undefined {

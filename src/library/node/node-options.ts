@@ -12,13 +12,7 @@ import {
   type NodeConfig,
   type Role,
 } from "../../config/config.ts";
-import {
-  described,
-  requireBoolean,
-  requireChoice,
-  requireFunction,
-  requireOptions,
-} from "../../config/options.ts";
+import { described, requireBoolean, requireChoice, requireOptions } from "../../config/options.ts";
 import { type NearConsistency, nearConsistencies } from "../../config/release.ts";
 import { type Fsync, fsyncPolicies } from "../../disk/journal-sync.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
@@ -26,6 +20,7 @@ import { parseChoice } from "../../input/choice.ts";
 import { parseSizeBytes } from "../../input/size.ts";
 import type { DataOptions } from "../../node/persistence/persistence.ts";
 import {
+  checkedHooks,
   configOf,
   Embedded,
   type MemberOptions,
@@ -34,8 +29,9 @@ import {
   storeOf,
 } from "../../ring/member-options.ts";
 import { checkStoreAddress } from "../../ring/open-coordination.ts";
-import type { PartitionsHook } from "../../ring/ownership/ownership.ts";
+import type { OwnReason, ReleaseReason, WhenHookFails } from "../../ring/ownership/hook-types.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
+import type { CacheHookContext } from "./hook-cache.ts";
 
 export interface CacheDataOptions {
   /**
@@ -68,7 +64,7 @@ export interface NearOptions {
 }
 
 /** The options that configure a cache's node. */
-export interface NodeOptions extends MemberOptions {
+export interface NodeOptions<V = unknown> extends MemberOptions {
   /**
    * Memory limit for this node's entries, including replicas: bytes, a size such as `"512mb"`, or a percentage of
    * machine or container memory such as `"10%"`. At least 4 MiB. Default: 10%, at most 256 MiB.
@@ -96,15 +92,20 @@ export interface NodeOptions extends MemberOptions {
   /** Persists entries on disk, so that they survive a restart of this process or the cluster. Default: memory only. */
   readonly data?: CacheDataOptions;
   /**
-   * Called with newly owned partitions before they are served. Operations on them wait for the hook, so awaiting one
-   * inside it deadlocks. If the hook throws, the error is logged and activation continues.
+   * Called with newly owned partitions before they are served. If `reason` is `"empty"`, it can load their entries through
+   * the `cache` of its context.
    */
-  readonly onOwn?: PartitionsHook;
+  onOwn?(partitions: number[], context: CacheHookContext<OwnReason, V>): unknown;
   /**
-   * Called with partitions that this process releases. The new owner's `onOwn` starts after it finishes, unless this
-   * node was declared dead: in that case the new owners are already serving.
+   * Called with partitions that this process gives up, and can read their entries through the `cache` of its context. The
+   * new owner's `onOwn` starts after it has finished, unless its `reason` is `"lost"`.
    */
-  readonly onRelease?: PartitionsHook;
+  onRelease?(partitions: number[], context: CacheHookContext<ReleaseReason, V>): unknown;
+  /**
+   * With `"retry"`, a failed `onOwn` is repeated and a failed `onRelease` cancels the move. With `"continue"` (the default),
+   * a hook that throws counts as finished.
+   */
+  readonly whenHookFails?: WhenHookFails;
 }
 
 export const nodeOptionNames: readonly string[] = [
@@ -233,10 +234,9 @@ export function requireSize(name: string, given: number | string, bytesMin: numb
 }
 
 /** Returns the options with their choices spelled as the node expects them. Throws OPTION_INVALID. */
-export function checkedNodeOptions<T extends NodeOptions>(options: T): T {
-  const { onOwn, onRelease, data, role } = options;
-  if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
-  if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
+export function checkedNodeOptions<T extends NodeOptions>(given: T): T {
+  const options = checkedHooks(given);
+  const { data, role } = options;
   return data === undefined ? options : { ...options, data: checkedData(data, role) };
 }
 

@@ -16,6 +16,7 @@ import { Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
 import type { JoinAttempt } from "./background-join.ts";
 import type { StartedNode, UnstartedNode } from "./direct-node.ts";
+import { nodeHooksOf } from "./hook-cache.ts";
 import {
   checkedConfigOf,
   dataOptionsOf,
@@ -100,7 +101,6 @@ export async function startOn(
   { namespaces, joinHistory, thread, transport }: StartSetup,
   lock?: Lock,
 ): Promise<StartedNode> {
-  const { onOwn, onRelease } = options;
   const near = nearConfigOf(options.near);
   const spans = thread === undefined ? await findSpans(membership.log) : undefined;
   const node = await CacheNode.start({
@@ -110,8 +110,7 @@ export async function startOn(
     data: options.data && { ...dataOptionsOf(options.data, membership.log), lock },
     ...(transport && { transport }),
     ...(namespaces && { namespaces }),
-    ...(onOwn && { onOwn }),
-    ...(onRelease && { onRelease }),
+    ...nodeHooksOf(options),
   });
   return {
     node,

@@ -180,10 +180,13 @@ export class Host {
     // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.
     if (!this.unsent.isEmpty) await this.unsent.sent(this.handle.requestDeadlineMs);
     if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());
-    await this.handle.leave();
-    this.#signals?.close();
-    this.#unfollowExit?.();
-    this.#onClosed();
+    try {
+      await this.handle.leave();
+    } finally {
+      this.#signals?.close();
+      this.#unfollowExit?.();
+      this.#onClosed();
+    }
   }
 }
 

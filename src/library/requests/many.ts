@@ -3,17 +3,13 @@
 import { requireIterable } from "../../config/options.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { removedIn } from "../../node/routing/removal.ts";
+import { Results } from "../encoding/results.ts";
 import { type CallOptions, checkCall, isOne } from "../options/calls.ts";
 import type { SetOptions } from "../options/entry-options.ts";
 import { inChunks } from "./chunks.ts";
 import type { Host } from "./host.ts";
 import { type ReadRules, read } from "./reading.ts";
 import type { Scope } from "./scope.ts";
-
-/** Results by key, in request order. Failed keys are listed in `errors`. */
-export class Results<T> extends Map<string, T> {
-  readonly errors: Map<string, Error> = new Map();
-}
 
 /** See `Cache.getMany`. */
 export async function getMany<V>(

@@ -14,7 +14,7 @@ import { Code, type Operation, ofKey, operation, setOf } from "../../engine/keys
 import type { IncomingRequest, RequestHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { ReplicaStream } from "../partition/followers/replica-stream.ts";

@@ -14,7 +14,7 @@ import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
@@ -383,7 +383,7 @@ function evenBytesOf(held: ReadonlyMap<string, Held>, costBytes: number): number
   return (exemptBytes === 0 ? costBytes : (costBytes * bytes) / (bytes + exemptBytes)) / count;
 }
 
-/** Evictions are writes, so they pause while a partition is sealed or activating, or while its replicas are lagging. */
+/** Evictions are writes, so they pause while a partition is sealed or waits to be activated, or while its replicas are lagging. */
 function mayEvict(owned: OwnedPartition): boolean {
-  return owned.serving && !owned.isCongested && owned.data.store.size > 0;
+  return (owned.serving || owned.isLoading) && !owned.isCongested && owned.data.store.size > 0;
 }

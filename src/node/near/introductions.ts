@@ -12,7 +12,7 @@ import {
   type Member,
   type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { readLeaseMs } from "../protocol/leases.ts";
 import { encodeIntroduction } from "./near-wire.ts";
 

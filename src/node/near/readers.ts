@@ -11,7 +11,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest, PeerAddress } from "../../peers/messages.ts";
 import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { NearReading } from "../../telemetry/metrics/snapshot.ts";
 import type { Hint } from "../protocol/hint-wire.ts";

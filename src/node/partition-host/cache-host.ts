@@ -12,12 +12,13 @@ import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
+import type { OwnReason } from "../../ring/ownership/hook-types.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
 import { type Assignment, type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Position } from "../../ring/partition-map/position.ts";
 import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { memoryWarnings } from "../memory/memory-warnings.ts";
@@ -40,6 +41,7 @@ import { Summaries } from "../replication/summaries.ts";
 import { SyncScheduler } from "../replication/sync-scheduler.ts";
 import { reserve, resume, SyncTraffic, syncReplica, type TransferOptions } from "../replication/transfer.ts";
 import type { Watches } from "../watches/watches.ts";
+import { beginLoad, endLoad, hasLoadMarker } from "./load-marker.ts";
 import { WindowHandover } from "./window-handover.ts";
 
 /** Replica drops that wait for a read lease to expire are rechecked at least this often. */
@@ -329,11 +331,27 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     this.#pressure.check();
   }
 
+  prepare(partition: number): OwnReason {
+    const { partitions, ring } = this.#options;
+    const owned = partitions.get(partition);
+    const { came } = ring.map.assignments[partition]!;
+    const isMarked = supports(ring.featureLevel, Feature.loadMarkers);
+    // Without any write, even the marker is missing: the last owner had no hooks, or died before it began to load.
+    if (came === "empty" || (isMarked && (owned.data.lsn === 0 || hasLoadMarker(owned)))) {
+      if (isMarked) beginLoad(owned);
+      return "empty";
+    }
+    removeUnrestorable(owned);
+    if (owned.data.isRetained === true) return "resumed";
+    return came === "handover" ? "handover" : "failover";
+  }
+
   activate(partition: number): void {
     const owned = this.#options.partitions.get(partition);
-    // Retained data may lack acknowledged invalidations. This write can't come earlier: the disk must already follow the
-    // partition, and a summary must have been compared with the unchanged entries.
-    if (owned.data.isRetained === true) owned.removeTagged(unrestorableTagBytes);
+    removeUnrestorable(owned);
+    endLoad(owned);
+    // A handover may have been tried while `onOwn` was failing.
+    owned.locks.isDraining = false;
     this.#windowHandover.activated(owned);
     owned.serving = true;
     owned.tail = [];
@@ -379,6 +397,7 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   async seal(partition: number): Promise<void> {
     const owned = this.#options.partitions.present(partition);
     owned.serving = false;
+    owned.isLoading = false;
     const sendingWindows = this.#windowHandover.send(partition);
     if (sendingWindows !== undefined) await sendingWindows;
     const { watches } = this.#options;
@@ -524,4 +543,12 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     owned.follow(stream);
     return stream;
   }
+}
+
+/**
+ * Retained data may lack acknowledged invalidations. This write needs a ready partition: the disk must already follow it, and
+ * a summary must have been compared with the unchanged entries.
+ */
+function removeUnrestorable(owned: OwnedPartition): void {
+  if (owned.data.isRetained === true) owned.removeTagged(unrestorableTagBytes);
 }

@@ -8,7 +8,7 @@ import { noBytes } from "../../engine/keyspace/limits.ts";
 import { RemovalWindows, windowGraceMs } from "../../engine/keyspace/removal-windows.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 
 /** As long as a partition may stay sealed. */

@@ -84,6 +84,7 @@ interface Execution {
   readonly lock: SlotLock | undefined;
   /** The reply doesn't wait for replicas, because the transaction hides it until a renewal with `TokenFlag.commit`. */
   readonly commitsLater: boolean;
+  readonly isHook: boolean;
 }
 
 export class OwnedPartition implements StreamOwner {
@@ -104,6 +105,8 @@ export class OwnedPartition implements StreamOwner {
   /** Whether all followers support `EffectKind.patch`. */
   mayPatch = false;
   serving = false;
+  /** `onOwn` may be storing entries, so the partition evicts although it isn't served. */
+  isLoading = false;
   /** Shared by the node's partitions. Undefined if hot keys are not tracked. */
   hotKeys: HotKeys | undefined;
   remoteReads: RemoteReads | undefined;
@@ -275,8 +278,8 @@ export class OwnedPartition implements StreamOwner {
 
   /**
    * The single entry point for requests. Executes the request, and replies once the writes that the result
-   * depends on are committed. May be called only while this node serves the partition and {@link locks} don't
-   * block the request.
+   * depends on are committed. May be called only while this node serves the partition, or for a hook, and while
+   * {@link locks} don't block the request.
    *
    * Fails with OVERLOADED, MEMORY_FULL, DISK_FULL, OPERATION_TOO_LARGE or DEADLINE_EXCEEDED, all with outcome
    * `none`. A reply that is already waiting can fail through {@link expire} or {@link close}.
@@ -284,6 +287,7 @@ export class OwnedPartition implements StreamOwner {
    * @param wallMs This node's wall clock.
    * @param dedupRecord Identifies a write that its router may resend.
    * @param isAdmitted The caller has already checked that there is enough memory.
+   * @param isHook No client sees the result, so it is answered at once, and a read renews no idle timeout.
    * @returns Whether the request was answered synchronously.
    */
   submit(
@@ -293,6 +297,7 @@ export class OwnedPartition implements StreamOwner {
     wallMs: number,
     dedupRecord?: DedupRecord,
     isAdmitted = false,
+    isHook = false,
   ): boolean {
     const { data } = this;
     if (this.sweeps?.isSleeping === true) this.sweeps.wake(this);
@@ -319,7 +324,7 @@ export class OwnedPartition implements StreamOwner {
     if (typeof lock === "number") return answerNow(to, number, [lock]);
     const nowMs = lock?.nowMs ?? wallMs + data.clockOffsetMs;
     const commitsLater = options !== undefined && this.#mayCommitLater(options.flags);
-    return this.#execute(request, to, number, { nowMs, dedupRecord, isAdmitted, lock, commitsLater });
+    return this.#execute(request, to, number, { nowMs, dedupRecord, isAdmitted, lock, commitsLater, isHook });
   }
 
   #mayCommitLater(tokenFlags: number): boolean {
@@ -366,7 +371,7 @@ export class OwnedPartition implements StreamOwner {
   }
 
   #execute(request: Request, to: Listener, number: number, execution: Execution): boolean {
-    const { nowMs, dedupRecord: sent, isAdmitted, lock, commitsLater } = execution;
+    const { nowMs, dedupRecord: sent, isAdmitted, lock, commitsLater, isHook } = execution;
     const { data } = this;
     const adds = mayAdd(request);
     if (adds && this.#host.isDiskFull(this)) return this.#refuse(to, number, "DISK_FULL");
@@ -412,12 +417,13 @@ export class OwnedPartition implements StreamOwner {
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
     this.#lazyFree.addedBytes += addedBytes;
     const { used, completedLoads } = space;
-    const isAnswered = commitsLater
-      ? answerNow(to, number, result)
-      : this.#answer(to, number, result, waits, request);
+    const isAnswered =
+      commitsLater || isHook
+        ? answerNow(to, number, result)
+        : this.#answer(to, number, result, waits, request);
     // Evict only after replying: eviction moves entries, and the result may point into one.
     if (addedBytes > 0) this.#host.written(addedBytes);
-    if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
+    if (used.length > 0 && !this.#closed && !isHook) this.#prolong(used, nowMs);
     this.#end(completedLoads);
     return isAnswered;
   }
@@ -530,6 +536,11 @@ export class OwnedPartition implements StreamOwner {
   /** Removes an entry in any state through an owner-initiated write. */
   remove(key: Key): void {
     this.#write(0, () => this.#space.remove(key), "tidying");
+  }
+
+  /** Executes an operation as an owner-initiated write, which no limit refuses. */
+  apply(operation: Operation): void {
+    this.#write(0, () => execute(this.#space, operation), "tidying");
   }
 
   /** Removes the entries with the tag through an owner-initiated write, if there are any. */

@@ -8,7 +8,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { ReplicaStream } from "../partition/followers/replica-stream.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";

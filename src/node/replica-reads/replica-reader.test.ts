@@ -6,7 +6,7 @@ import { thisRelease } from "../../config/release.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { Assignment } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 
 let cluster: MemoryCluster;
 let cache: Cache;

@@ -7,7 +7,7 @@ import { readCodeOf } from "../../engine/operations/types/loads.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { NearReader } from "../near/near-reader.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";

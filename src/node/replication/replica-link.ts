@@ -13,7 +13,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { transitBuffer } from "../../base/transit-buffer.ts";
 import type { CallHandler, PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { StreamLink, WriteStream } from "../partition/followers/replica-stream.ts";
 import { decodeRefusals, type OneWrite, putWrite, Refusal, writeSizeBytes } from "../protocol/write-wire.ts";
 import { SyncWindow } from "./sync-window.ts";

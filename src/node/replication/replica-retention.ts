@@ -5,7 +5,7 @@ import { noBytes } from "../../engine/keyspace/limits.ts";
 import { aboutOf, type Member, memberOf, namedIn } from "../../ring/partition-map/partition-map.ts";
 import type { Position } from "../../ring/partition-map/position.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { positionOf } from "../partition/partition.ts";
 import { type Replica, retainedReplicaOf } from "./replica.ts";
 import type { Replicas } from "./replicas.ts";

@@ -21,7 +21,7 @@ import { putOf } from "../../engine/operations/types/entries.ts";
 import type { CallHandler, PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { keyOf, spanOf } from "../../storage/span.ts";

@@ -11,7 +11,7 @@ import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
 import { aboutOf } from "../../ring/partition-map/partition-map.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { ReplicaStream } from "../partition/followers/replica-stream.ts";

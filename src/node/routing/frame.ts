@@ -11,7 +11,7 @@ import { isWindowUpdate } from "../../engine/operations/windows.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import * as wire from "../protocol/frame-wire.ts";
 import {
   AnswerCode,

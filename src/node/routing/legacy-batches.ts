@@ -14,7 +14,7 @@ import { batchOperationsMax } from "../../engine/keyspace/limits.ts";
 import { Code, type Operation } from "../../engine/keyspace/operation.ts";
 import { putResult, type Result, resultSizeBytes } from "../../engine/keyspace/result.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { Span } from "../../storage/span.ts";
 import { OperationReader } from "../protocol/frame-wire.ts";
 import { AnswerCode, encodeRefusal } from "../protocol/wire.ts";

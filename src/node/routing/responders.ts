@@ -6,7 +6,7 @@ import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { Request } from "../../engine/keyspace/operation.ts";
 import { type Result, resultSizeBytes } from "../../engine/keyspace/result.ts";
 import type { DirectRequest, IncomingRequest } from "../../peers/messages.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import {
   decodeFrame,
   putFound,

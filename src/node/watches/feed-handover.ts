@@ -2,7 +2,7 @@
 import { keptAlive, type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import { encodeFeed } from "./change.ts";
 import type { WatchFeed } from "./feed.ts";

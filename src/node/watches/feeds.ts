@@ -7,7 +7,7 @@
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
 import type { Relay } from "../../ring/health/relay.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";

@@ -14,7 +14,7 @@ import {
   type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import {
   type Change,
   ChangeKind,

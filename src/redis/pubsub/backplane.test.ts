@@ -11,7 +11,7 @@ import { ServiceSlot } from "../../node/service-slot.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import type { Transport } from "../../peers/transport.ts";
 import { finishUpgradeMethod } from "../../ring/coordinator/coordinator-calls.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import { type RedisServer, startRedis } from "../server/server.ts";

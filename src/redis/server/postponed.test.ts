@@ -1,7 +1,7 @@
 /** A pipelined PUBLISH waits for the requests before it, without holding up those after it. */
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/redis/memory-cluster.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
 
 let cluster: MemoryCluster;
 

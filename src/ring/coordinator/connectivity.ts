@@ -3,7 +3,7 @@ import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import { formatAddress } from "../../net/addresses.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 
 /** Timeout of a two-way check, which covers the connections in both directions. */
 const checkTimeoutMs = 3_000;

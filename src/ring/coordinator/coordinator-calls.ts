@@ -1,7 +1,7 @@
 /** The RPC methods that members call on the coordinator. */
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { ChangeRequest } from "../ownership/gathered-changes.ts";
-import type { Handler } from "../rpc/rpc.ts";
+import type { Handler } from "../rpc/handlers.ts";
 import type { Coordinator } from "./coordinator.ts";
 
 export const planMethod = "ring.plan";

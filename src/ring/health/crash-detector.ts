@@ -35,7 +35,7 @@ import { hasNoAddress } from "../../peers/return-calls.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Links } from "../decisions/partitions.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 
 /** The minimum gap between two probes that prove absence. Lets a store client reconnect after a broken connection. */
 const absenceGapMs = 50;

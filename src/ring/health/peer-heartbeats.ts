@@ -16,7 +16,7 @@ import type { Log } from "../../telemetry/log.ts";
 import { Clocks, clockDriftMax } from "../membership/clocks.ts";
 import type { Reach } from "../membership/member-record.ts";
 import type { Member } from "../partition-map/partition-map.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 
 /** The longest peer lease. A request for more is refused. */
 const peerLeaseMsMax = 600_000;

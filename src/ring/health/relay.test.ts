@@ -5,7 +5,7 @@ import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { Peers } from "../../peers/peers.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 import { Relay } from "./relay.ts";
 
 const kind = 77;

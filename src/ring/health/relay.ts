@@ -10,7 +10,7 @@ import type { CallHandler, IncomingRequest, PeerIdentity, RequestHandler } from 
 import type { Peers } from "../../peers/peers.ts";
 import type { Reach } from "../membership/member-record.ts";
 import { featureLevelOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
 export interface RelayOptions {

@@ -7,7 +7,7 @@ import type { PeerAccess, PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { memberOf } from "../partition-map/partition-map.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 import { isSameProcess } from "./incarnation.ts";
 import { decodeRecord } from "./member-record.ts";
 import type { Membership } from "./membership.ts";

@@ -8,7 +8,7 @@ import type { Log } from "../../telemetry/log.ts";
 /** Values by option name. A member whose release lacks an option omits it, and is left out of that comparison. */
 export type SharedSettings = Readonly<Record<string, string | number>>;
 
-export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone", "schema"] as const;
+export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone", "schema", "hooks"] as const;
 
 /** The maximum number of ids listed for each value of a setting. */
 const idsShownMax = 5;
@@ -17,6 +17,7 @@ const idsShownMax = 5;
 export function sharedSettings(
   { backups, eviction, noEvict = [], zone }: NodeConfig,
   schema?: string,
+  hasOnOwn = false,
 ): SharedSettings {
   const patterns = noEvict.length > 0 && { "no-evict": JSON.stringify(noEvict.toSorted()) };
   // Zone names are expected to differ, so compare only whether a zone is set.
@@ -24,6 +25,7 @@ export function sharedSettings(
     backups,
     eviction,
     zone: zone === "" ? "none" : "named",
+    hooks: hasOnOwn ? "onOwn" : "none",
     ...patterns,
     ...(schema !== undefined && { schema }),
   } satisfies Partial<Record<(typeof sharedSettingNames)[number], string | number>>;
@@ -100,6 +102,7 @@ export class SettingsComparison {
 }
 
 function labelOf(setting: string): string {
+  if (setting === "hooks") return "The use of hooks";
   return setting === "schema" ? "The PostgreSQL schema or search_path" : `--${setting}`;
 }
 
@@ -107,6 +110,8 @@ export function describeDifference({ setting, values }: Difference): string {
   const difference = `${labelOf(setting)} differs: ${values}.`;
   if (setting === "schema")
     return `${difference} These nodes still share one cache. If they are separate environments, give each its own --platform.`;
+  if (setting === "hooks")
+    return `${difference} A member without onOwn serves its partitions unloaded. Give all members the same hooks.`;
   const remedy = setting === "zone" ? "Set it on all nodes or on none" : "Use the same value on all nodes";
   const risk = setting === "no-evict" ? " A node evicts the keys that its own patterns don't match." : "";
   return `${difference}${risk} ${remedy}.`;

@@ -14,7 +14,7 @@ import type { Bucket, Change, Watch, WatchHandlers } from "../../coordination/co
 import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 import { type LogCursor, RecordLog, type RecordUpdates } from "./record-log.ts";
 
 /** How often polls are answered with renewals. Other changes are sent within {@link coalesceMs}. */

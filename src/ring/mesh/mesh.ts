@@ -12,7 +12,7 @@ import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Relay } from "../health/relay.ts";
 import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 import { Routes } from "./routes.ts";
 
 /** How long to keep a participant that hasn't appeared among the members or clients. */

@@ -1,28 +1,37 @@
 /** Activation: the steps between the map naming this node as a partition's owner and the node serving it. */
 import { messageOf } from "../../base/errors.ts";
-import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
+import { type Runtime, settledWithin, sleep, type Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Assignment } from "../partition-map/partition-map.ts";
-import type { Hooks, PartitionsHook } from "./hooks.ts";
+import type { HeldPartitions } from "./held-partitions.ts";
+import type { OwnReason } from "./hook-types.ts";
+import type { Hooks } from "./hooks.ts";
 import type { OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
+import { hookRetryDelayMs } from "./retry-delay.ts";
 
 /** The takeover delay is rechecked at least this often, and at most every millisecond. */
 const waitMsMax = 60_000;
 const retryDelayMs = 100;
+/** How long partitions that arrive together wait for each other's replicas, so that they share one call of `onOwn`. */
+const gatherMsMax = 100;
+
+const reasons = { empty: "empty", handover: "handover", promotion: "failover" } as const;
 
 export interface ActivationsOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly host: PartitionHost | undefined;
   readonly hooks: Hooks;
-  readonly onOwn: readonly PartitionsHook[];
+  readonly held: HeldPartitions;
   waitMs(assignment: Assignment): number;
   view(): View;
   /** Called when `OwnershipEpoch.reconciliation` has an outcome to publish. */
   reconciled(): void;
   /** Called when activation is complete. The partition must be served from this tick on. */
   activated(ownershipEpoch: OwnershipEpoch): void;
+  /** Called when `OwnershipEpoch.isUnloaded` has been set. */
+  unloaded(ownershipEpoch: OwnershipEpoch): void;
 }
 
 export class Activations {
@@ -33,6 +42,9 @@ export class Activations {
    */
   readonly #waiting = new Set<OwnershipEpoch>();
   #timer: Timer | undefined;
+  /** The partitions whose `onOwn` has failed. They share one timer, so that they share the next call. */
+  readonly #failed = new Set<OwnershipEpoch>();
+  #retry: { readonly atMs: number; readonly timer: Timer } | undefined;
 
   constructor(options: ActivationsOptions) {
     this.#options = options;
@@ -45,9 +57,11 @@ export class Activations {
 
   endOwnershipEpoch(ownershipEpoch: OwnershipEpoch): void {
     this.#waiting.delete(ownershipEpoch);
+    this.#failed.delete(ownershipEpoch);
   }
 
   stop(): void {
+    this.#retry?.timer.cancel();
     this.#timer?.cancel();
     this.#waiting.clear();
   }
@@ -69,17 +83,14 @@ export class Activations {
     for (const ownershipEpoch of arrived) this.#waiting.delete(ownershipEpoch);
     if (this.#waiting.size > 0)
       this.#timer = runtime.after(Math.min(Math.max(nextMs, 1), waitMsMax), () => this.review());
-    if (arrived.length > 0) this.#runOnOwn(arrived);
+    if (arrived.length > 0) this.#open(arrived);
   }
 
-  /**
-   * Reactivates a partition whose handover was cancelled after `onRelease`. It stays sealed until `onOwn` has
-   * run again.
-   */
-  reactivate(ownershipEpoch: OwnershipEpoch): void {
+  /** Continues with a partition whose release was attempted. If `onRelease` has succeeded, `onOwn` must run again. */
+  reopen(ownershipEpoch: OwnershipEpoch): void {
     ownershipEpoch.state = "opening";
-    ownershipEpoch.isKeptSealed = true;
-    this.#runOnOwn([ownershipEpoch]);
+    if (ownershipEpoch.hooks === "owned") this.#activate(ownershipEpoch);
+    else this.#open([ownershipEpoch]);
   }
 
   async #reconcile(ownershipEpoch: OwnershipEpoch, summary: string): Promise<void> {
@@ -98,51 +109,105 @@ export class Activations {
   }
 
   /** Runs `onOwn` and then activates the partitions, which no other node serves any more. */
-  #runOnOwn(ownershipEpochs: readonly OwnershipEpoch[]): void {
-    const { hooks, onOwn } = this.#options;
-    for (const ownershipEpoch of ownershipEpochs) ownershipEpoch.hooks = "owned";
-    const open = (): void => {
-      for (const ownershipEpoch of ownershipEpochs)
-        if (ownershipEpoch.state === "opening") this.#activate(ownershipEpoch);
-    };
-    // Without hooks or a host, a partition is served in the same tick in which the map assigns it.
-    if (onOwn.length === 0) open();
-    else {
-      const partitions = ownershipEpochs.map(({ partition }) => partition);
-      void hooks.run("onOwn", onOwn, partitions).then(open);
+  #open(ownershipEpochs: readonly OwnershipEpoch[]): void {
+    const { held, hooks, host, runtime } = this.#options;
+    const hooked: OwnershipEpoch[] = [];
+    for (const ownershipEpoch of ownershipEpochs) {
+      ownershipEpoch.isUnloaded = false;
+      this.#failed.delete(ownershipEpoch);
+      if (hooks.onOwn.length > 0 || held.isClosing || hooks.isPending(ownershipEpoch.partition))
+        hooked.push(ownershipEpoch);
+      else {
+        // Without hooks or a host, a partition is served in the same tick in which the map assigns it.
+        ownershipEpoch.hooks = "owned";
+        this.#activate(ownershipEpoch);
+      }
     }
+    const ready = hooked.map((one) =>
+      host?.prepare && !one.hasServed ? this.#whenReady(one, host) : undefined,
+    );
+    const gathered = ready.some(Boolean)
+      ? settledWithin(runtime, Promise.all(ready), gatherMsMax)
+      : undefined;
+    for (const [i, ownershipEpoch] of hooked.entries())
+      void this.#load(
+        ownershipEpoch,
+        gathered?.then(() => ready[i]),
+      );
+  }
+
+  async #load(ownershipEpoch: OwnershipEpoch, ready: Promise<unknown> | undefined): Promise<void> {
+    const { held, hooks, host, view } = this.#options;
+    const isOpening = (): boolean => ownershipEpoch.state === "opening";
+    if (ready !== undefined) await ready;
+    if (!isOpening()) return;
+    const { partition, hasServed } = ownershipEpoch;
+    const reason: OwnReason = hasServed
+      ? "resumed"
+      : (host?.prepare?.(partition) ?? reasons[view().map.assignments[partition]!.came]);
+    await hooks.own(ownershipEpoch, reason, () => isOpening() && !held.isClosing);
+    if (!isOpening()) return;
+    const lacksLoad = reason === "empty" && hooks.retries && hooks.onOwn.length > 0;
+    const isServedOnStandby = held.isClosing && held.servesReleased && host !== undefined && !lacksLoad;
+    if (ownershipEpoch.hooks === "owned" || isServedOnStandby) this.#activate(ownershipEpoch);
+    else this.#leaveUnloaded(ownershipEpoch);
+  }
+
+  #leaveUnloaded(ownershipEpoch: OwnershipEpoch): void {
+    const { held, hooks, runtime, unloaded } = this.#options;
+    ownershipEpoch.isUnloaded = true;
+    unloaded(ownershipEpoch);
+    if (held.isClosing) return;
+    this.#failed.add(ownershipEpoch);
+    const delayMs = hookRetryDelayMs((hooks.failureOf(ownershipEpoch)?.times ?? 1) - 1);
+    const atMs = runtime.monotonicMs() + delayMs;
+    if (this.#retry !== undefined && this.#retry.atMs <= atMs) return;
+    this.#retry?.timer.cancel();
+    this.#retry = { atMs, timer: runtime.after(delayMs, () => this.#retryFailed()) };
+  }
+
+  #retryFailed(): void {
+    this.#retry = undefined;
+    // A cancelled handover reopens its partition by itself.
+    this.#open([...this.#failed].filter(({ handover }) => handover === undefined));
   }
 
   #activate(ownershipEpoch: OwnershipEpoch): void {
     const { host, activated } = this.#options;
-    if (host === undefined || ownershipEpoch.isKeptSealed) activated(ownershipEpoch);
-    else void this.#activateWhenReady(ownershipEpoch, host);
+    if (host === undefined || ownershipEpoch.hasServed) activated(ownershipEpoch);
+    else void this.#whenReady(ownershipEpoch, host, activated);
   }
 
   /**
    * Waits until the replicas have all of the owner's data. Otherwise a read could return a value that a
-   * failover rolls back.
+   * failover rolls back. Calls `then` in that tick, unless the partition is no longer opening.
    */
-  async #activateWhenReady(ownershipEpoch: OwnershipEpoch, host: PartitionHost): Promise<void> {
-    const { log, activated, runtime } = this.#options;
-    const { partition } = ownershipEpoch;
+  async #whenReady(
+    ownershipEpoch: OwnershipEpoch,
+    host: PartitionHost,
+    then?: (ownershipEpoch: OwnershipEpoch) => void,
+  ): Promise<void> {
+    const { log, runtime } = this.#options;
+    const { partition, hooks } = ownershipEpoch;
+    // A closing node may release the partition meanwhile, and open it again.
+    const isOver = (): boolean => ownershipEpoch.state !== "opening" || ownershipEpoch.hooks !== hooks;
     for (;;) {
       const updates = ownershipEpoch.replicaUpdates;
       try {
         await host.ready(partition);
-        if (ownershipEpoch.state !== "opening") return;
+        if (isOver()) return;
         // Wait again if the set of replicas has changed meanwhile.
         if (ownershipEpoch.replicaUpdates === updates) break;
       } catch (error) {
-        if (ownershipEpoch.state !== "opening") return;
+        if (isOver()) return;
         log.warn(
           { event: "open-retry", partition, error: messageOf(error) },
           `cannot update the replicas of partition ${partition}, retrying`,
         );
         await sleep(runtime, retryDelayMs * (1 + runtime.random()));
-        if (ownershipEpoch.state !== "opening") return;
+        if (isOver()) return;
       }
     }
-    activated(ownershipEpoch);
+    then?.(ownershipEpoch);
   }
 }

@@ -1,10 +1,11 @@
 /**
  * Hands a partition over to its next owner, which is already a replica:
  *
- * 1. The host drains and then seals the partition, so operations queue, and waits until every replica is up
+ * 1. New calls wait, and the running handlers end.
+ * 2. The host drains and then seals the partition, so operations queue, and waits until every replica is up
  *    to date.
- * 2. `onRelease` runs.
- * 3. The map change is published.
+ * 3. `onRelease` runs.
+ * 4. The map change is published.
  *
  * The handover can be cancelled until the change has been sent. After that, the partition stays sealed until
  * a newer map shows which node owns it.
@@ -13,9 +14,10 @@
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
-import type { MoveCounters } from "../../telemetry/metrics/moves.ts";
 import type { Assignment, Member } from "../partition-map/partition-map.ts";
-import type { Hooks, PartitionsHook } from "./hooks.ts";
+import type { CallDrain } from "./call-drain.ts";
+import type { HeldPartitions } from "./held-partitions.ts";
+import type { Hooks } from "./hooks.ts";
 import type { Handover, OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
 import { retryDelayMs } from "./retry-delay.ts";
@@ -23,24 +25,25 @@ import { retryDelayMs } from "./retry-delay.ts";
 /** The maximum number of partitions that are sealed and handed over together. */
 const batchMax = 8;
 /** Timeout of each wait before the change is sent, which bounds how long operations queue. */
-const sealMsMax = 1_000;
+export const sealMsMax = 1_000;
 
 export interface HandoversOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly host: PartitionHost | undefined;
   readonly hooks: Hooks;
-  readonly counters: MoveCounters;
-  readonly onRelease: readonly PartitionsHook[];
+  readonly held: HeldPartitions;
+  readonly drain: CallDrain;
+  readonly membership: { readonly leaseHolds: boolean };
+  /** Waits, within a bound, until no hook of either node would delay a batch. Undefined if there is nothing to wait for. */
+  pace(to: Member): Promise<void> | undefined;
   /** Whether the store is unresponsive. No handover starts then, because its partition would stay sealed. */
   isStuck(): boolean;
-  successorOf(ownershipEpoch: OwnershipEpoch): Member | undefined;
+  view(): View;
   /** Publishes the handovers whose phase is `handing`. */
   publish(): void;
-  /** Resumes serving after a handover was cancelled before `onRelease`. */
-  resumeServing(ownershipEpoch: OwnershipEpoch): void;
-  /** Runs `onOwn` again and then resumes serving, after a handover was cancelled once `onRelease` had run. */
-  reactivate(ownershipEpoch: OwnershipEpoch): void;
+  /** Continues with a partition whose handover was cancelled. */
+  resume(ownershipEpoch: OwnershipEpoch): void;
   /** Re-evaluates the partition's assignment. */
   review(ownershipEpoch: OwnershipEpoch): void;
 }
@@ -80,7 +83,7 @@ export class Handovers {
       this.#cancel(ownershipEpoch);
     }
     const begins =
-      ownershipEpoch.state === "active" &&
+      this.#mayBegin(ownershipEpoch) &&
       ownershipEpoch.pause === undefined &&
       to !== undefined &&
       // The partition would stay sealed until the replicas to be dropped have left the assignment.
@@ -121,14 +124,22 @@ export class Handovers {
     }
   }
 
+  /** A closing node releases its loaded partitions without a handover first. */
+  #mayBegin(ownershipEpoch: OwnershipEpoch): boolean {
+    const { held, view } = this.#options;
+    return view().isMovable(ownershipEpoch) && !(held.isClosing && ownershipEpoch.hooks === "owned");
+  }
+
   /** A batch has a single target, so that an unresponsive target doesn't keep other targets' partitions sealed. */
   #nextBatch(): Step[] {
+    const view = this.#options.view();
     let to: Member | undefined;
     const batch: Step[] = [];
     for (const ownershipEpoch of this.#ready) {
       if (batch.length >= batchMax) break;
-      const successor = this.#options.successorOf(ownershipEpoch);
-      if (successor === undefined || ownershipEpoch.state !== "active") {
+      const assignment = view.assignmentOf(ownershipEpoch);
+      const successor = assignment && view.successorOf(assignment);
+      if (successor === undefined || !this.#mayBegin(ownershipEpoch)) {
         this.#ready.delete(ownershipEpoch);
         continue;
       }
@@ -141,30 +152,14 @@ export class Handovers {
   }
 
   async #handOver(steps: readonly Step[]): Promise<void> {
-    const { hooks, host, onRelease, publish, runtime } = this.#options;
-    const draining = steps.flatMap((step) => {
-      const drained = host?.drain?.(step.ownershipEpoch.partition);
-      return drained === undefined ? [] : [this.#awaitOrFail(step, drained)];
-    });
-    if (draining.length > 0) await Promise.all(draining);
+    const { pace, publish, runtime } = this.#options;
+    const paced = pace(steps[0]!.handover.to);
+    if (paced !== undefined) await Promise.race([paced, Promise.all(steps.map(({ end }) => end))]);
+    await this.#seal(steps);
     if (this.#stopped) return;
-    const batch = steps.filter(isCurrent);
-    for (const { ownershipEpoch } of batch) ownershipEpoch.state = "sealed";
-    await Promise.all(
-      batch.map((step) => host && this.#awaitOrFail(step, host.seal(step.ownershipEpoch.partition))),
-    );
-
-    const released = batch.filter(isCurrent);
-    for (const { ownershipEpoch, handover } of released) {
-      handover.phase = "releasing";
-      if (onRelease.length > 0) ownershipEpoch.hooks = "released";
-    }
-    if (released.length > 0 && onRelease.length > 0) {
-      const partitions = released.map(({ ownershipEpoch }) => ownershipEpoch.partition);
-      await hooks.run("onRelease", onRelease, partitions);
-    }
+    await Promise.all(steps.filter(isCurrent).map((step) => this.#release(step)));
     // Skip the handovers that were cancelled meanwhile, by a new map or by the loss of ownership.
-    const handing = released.filter(isCurrent);
+    const handing = steps.filter(isCurrent);
     if (handing.length === 0 || this.#stopped) return;
     for (const step of handing) {
       step.handover.phase = "handing";
@@ -172,6 +167,36 @@ export class Handovers {
     }
     publish();
     await Promise.all(handing.map(({ end }) => end));
+  }
+
+  async #seal(steps: readonly Step[]): Promise<void> {
+    const { drain, host, runtime } = this.#options;
+    for (const { handover } of steps) handover.sealedAtMs = runtime.monotonicMs();
+    await drain.run(() => steps.filter(isCurrent).map(({ ownershipEpoch }) => ownershipEpoch));
+    const draining = steps.filter(isCurrent).flatMap((step) => {
+      const drained = host?.drain?.(step.ownershipEpoch.partition);
+      return drained === undefined ? [] : [this.#awaitOrFail(step, drained)];
+    });
+    if (draining.length > 0) await Promise.all(draining);
+    if (this.#stopped) return;
+    const batch = steps.filter(isCurrent);
+    for (const { ownershipEpoch } of batch) {
+      ownershipEpoch.state = "sealed";
+      ownershipEpoch.isUnloaded = false;
+    }
+    await Promise.all(
+      batch.map((step) => host && this.#awaitOrFail(step, host.seal(step.ownershipEpoch.partition))),
+    );
+  }
+
+  async #release(step: Step): Promise<void> {
+    const { hooks, membership } = this.#options;
+    const { ownershipEpoch, handover } = step;
+    handover.phase = "releasing";
+    if (hooks.onRelease.length === 0) return;
+    // A node that was paused may have been replaced without knowing it yet, so its hook mustn't be told of a handover.
+    await hooks.release(ownershipEpoch, "handover", () => isCurrent(step) && membership.leaseHolds);
+    if (isCurrent(step) && ownershipEpoch.hooks === "owned") this.#retryLater(ownershipEpoch);
   }
 
   async #awaitOrFail(step: Step, work: Promise<void>): Promise<void> {
@@ -194,10 +219,8 @@ export class Handovers {
     else this.#options.runtime.after(sealMsMax, () => this.#cancelIfUnsent(step));
   }
 
-  #fail(step: Step, error: unknown): void {
-    const { log, review, runtime } = this.#options;
-    const { ownershipEpoch, handover } = step;
-    log.warn(
+  #fail({ ownershipEpoch, handover }: Step, error: unknown): void {
+    this.#options.log.warn(
       {
         event: "handover-retry",
         partition: ownershipEpoch.partition,
@@ -207,6 +230,11 @@ export class Handovers {
       },
       `handing partition ${ownershipEpoch.partition} over to ${handover.to.id} failed, retrying`,
     );
+    this.#retryLater(ownershipEpoch);
+  }
+
+  #retryLater(ownershipEpoch: OwnershipEpoch): void {
+    const { review, runtime } = this.#options;
     const delayMs = retryDelayMs(runtime, ownershipEpoch.failures);
     ownershipEpoch.failures++;
     ownershipEpoch.pause = runtime.after(delayMs, () => {
@@ -221,14 +249,13 @@ export class Handovers {
     const { handover } = ownershipEpoch;
     if (handover !== undefined) this.#count(ownershipEpoch, handover, false);
     ownershipEpoch.handover = undefined;
-    if (ownershipEpoch.hooks === "released") this.#options.reactivate(ownershipEpoch);
-    else this.#options.resumeServing(ownershipEpoch);
+    this.#options.resume(ownershipEpoch);
     handover?.ended();
   }
 
   #count(ownershipEpoch: OwnershipEpoch, { sealedAtMs }: Handover, handed: boolean): void {
-    const { counters, runtime } = this.#options;
-    const nowMs = runtime.monotonicMs();
+    const { counters } = this.#options.held;
+    const nowMs = this.#options.runtime.monotonicMs();
     counters.sealed.add(nowMs - sealedAtMs);
     if (!handed) counters.handoffsCalledOff++;
     else {

@@ -2,12 +2,17 @@
 import { MoveCounters } from "../../telemetry/metrics/moves.ts";
 import type { OwnedStates } from "../../telemetry/metrics/snapshot.ts";
 import type { Member } from "../partition-map/partition-map.ts";
+import type { Admission } from "../rpc/dispatcher.ts";
 import type { OwnershipEpoch } from "./ownership-epoch.ts";
 
 export class HeldPartitions {
   readonly counters = new MoveCounters();
   /** By partition. */
   readonly epochs: (OwnershipEpoch | undefined)[];
+  /** Set once the node has begun its last `onRelease`. No `onOwn` starts afterwards. */
+  isClosing = false;
+  /** Whether a partition host serves partitions after that `onRelease`, as it does on standby. */
+  servesReleased = false;
 
   constructor(partitions: number) {
     this.epochs = new Array<OwnershipEpoch | undefined>(partitions).fill(undefined);
@@ -23,6 +28,29 @@ export class HeldPartitions {
    */
   holds(partition: number): boolean {
     return this.epochs[partition] !== undefined;
+  }
+
+  /** Whether the application has the partition's state, so that it may act as the owner if the partition is served. */
+  isLoaded(partition: number): boolean {
+    return this.epochs[partition]?.hooks === "owned";
+  }
+
+  /** How many partitions wait for their first `onOwn`, or for a step before it. */
+  get loading(): number {
+    return this.isClosing ? 0 : this.all().filter(({ hasServed }) => !hasServed).length;
+  }
+
+  /** Whether a call to the ownership epoch `since` may start, given a lease. `epoch` is that of the latest map. */
+  admission(partition: number, since: number, epoch: number): Admission {
+    const ownershipEpoch = this.epochs[partition];
+    if (ownershipEpoch?.since !== since) return since > epoch ? "wait" : "refuse";
+    const { admission, hooks, state } = ownershipEpoch;
+    if (this.isClosing && (hooks === "none" || hooks === "released")) return "refuse";
+    return state === "active" ? admission : "wait";
+  }
+
+  all(): OwnershipEpoch[] {
+    return this.epochs.filter((ownershipEpoch) => ownershipEpoch !== undefined);
   }
 
   active(): number[] {

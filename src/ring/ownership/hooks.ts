@@ -1,50 +1,264 @@
-/** Runs the application's ownership hooks one at a time, in the order of the ownership changes. */
-import { messageOf } from "../../base/errors.ts";
-import type { Runtime } from "../../base/runtime.ts";
+/**
+ * Runs the application's ownership hooks one call at a time. A partition's hooks run in the order of its ownership changes,
+ * and partitions that wait for the same hook with the same reason share one call.
+ */
+import { counted } from "../../base/counted.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { microtask, type Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
+import type { HooksReading } from "../../telemetry/metrics/snapshot.ts";
+import type { Hook, HookName, OwnReason, ReleaseReason, WhenHookFails } from "./hook-types.ts";
+import type { OwnershipEpoch } from "./ownership-epoch.ts";
 
-export type PartitionsHook = (partitions: number[]) => void | Promise<void>;
-
+/** A hook that has run this long is listed among the node's warnings, because requests begin to time out. */
+const blockingMs = 5_000;
 const slowHookMs = 10_000;
+/** With `"retry"`, a hook's signal aborts after this time, and the hooks of other partitions continue. */
+const timeoutMs = 30_000;
+
+export interface HooksOptions {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly whenHookFails: WhenHookFails;
+}
+
+/** One partition's part in a call. */
+interface Task {
+  readonly name: HookName;
+  readonly reason: OwnReason | ReleaseReason;
+  readonly ownershipEpoch: OwnershipEpoch;
+  /** Checked just before the call, because the partition's state may have changed in the queue. */
+  isNeeded(): boolean;
+  done(): void;
+}
+
+interface Call {
+  readonly name: HookName;
+  readonly tasks: readonly Task[];
+  readonly startedAtMs: number;
+  readonly abort: AbortController;
+  isOverdue: boolean;
+}
 
 export class Hooks {
-  readonly #runtime: Runtime;
-  readonly #log: Log;
-  #last: Promise<void> = Promise.resolve();
+  /** Hooks may be added to both lists at any time. */
+  readonly onOwn: Hook<OwnReason>[] = [];
+  readonly onRelease: Hook<ReleaseReason>[] = [];
+  /** Whether a failed hook holds its ownership change back. */
+  readonly retries: boolean;
+  readonly #options: HooksOptions;
+  #queue: Task[] = [];
+  /** At most one of these isn't overdue. */
+  readonly #calls = new Set<Call>();
+  readonly #failures = { onOwn: 0, onRelease: 0 };
+  /** The partitions whose latest hook has failed and will be repeated. */
+  readonly #failing = new Map<OwnershipEpoch, { name: HookName; error: unknown; times: number }>();
+  /** Limits a call for partitions that keep failing. Halving it isolates one whose data makes the hook throw. */
+  #retriedMax = Number.POSITIVE_INFINITY;
+  readonly #idleListeners: (() => void)[] = [];
 
-  constructor(runtime: Runtime, log: Log) {
-    this.#runtime = runtime;
-    this.#log = log;
+  constructor(options: HooksOptions) {
+    this.#options = options;
+    this.retries = options.whenHookFails === "retry";
   }
 
-  /** Resolves when all hooks queued so far have finished. */
-  get idle(): Promise<void> {
-    return this.#last;
+  /** Whether no hook is running or queued. */
+  get isIdle(): boolean {
+    return this.#queue.length + this.#calls.size === 0;
   }
 
-  /** Resolves when the hooks, one after the other, have finished for `partitions`; it never rejects. */
-  run(name: "onOwn" | "onRelease", hooks: readonly PartitionsHook[], partitions: number[]): Promise<void> {
-    if (hooks.length > 0) this.#last = this.#last.then(() => this.#run(name, hooks, partitions));
-    return this.#last;
+  idle(): Promise<void> {
+    return this.isIdle ? Promise.resolve() : new Promise((resolve) => this.#idleListeners.push(resolve));
   }
 
-  async #run(name: string, hooks: readonly PartitionsHook[], partitions: number[]): Promise<void> {
-    const slow = this.#runtime.after(slowHookMs, () =>
-      this.#log.warn(
-        { event: "hook-slow", hook: name, partitions },
+  /** Whether a hook is running or queued for the partition, in any ownership epoch. */
+  isPending(partition: number): boolean {
+    const tasks = [...this.#queue, ...[...this.#calls].flatMap((call) => call.tasks)];
+    return tasks.some(({ ownershipEpoch }) => ownershipEpoch.partition === partition);
+  }
+
+  /** The partition's consecutive failed hooks, and the last error. */
+  failureOf(ownershipEpoch: OwnershipEpoch): { readonly error: unknown; readonly times: number } | undefined {
+    return this.#failing.get(ownershipEpoch);
+  }
+
+  /** Runs `onOwn`, unless the partition is loaded by then. `OwnershipEpoch.hooks` shows the outcome. Never rejects. */
+  own(ownershipEpoch: OwnershipEpoch, reason: OwnReason, isWanted: () => boolean): Promise<void> {
+    return this.#enqueue(
+      "onOwn",
+      reason,
+      ownershipEpoch,
+      () => ownershipEpoch.hooks !== "owned" && isWanted(),
+    );
+  }
+
+  /** Runs `onRelease`, if the partition is loaded by then. Otherwise like {@link own}. */
+  release(ownershipEpoch: OwnershipEpoch, reason: ReleaseReason, isWanted: () => boolean): Promise<void> {
+    if (this.onRelease.length === 0) return Promise.resolve();
+    return this.#enqueue(
+      "onRelease",
+      reason,
+      ownershipEpoch,
+      () => ownershipEpoch.hooks === "owned" && isWanted(),
+    );
+  }
+
+  /** Aborts the hook that runs for an ended ownership epoch, and releases what is still loaded as `lost`. */
+  endOwnershipEpoch(ownershipEpoch: OwnershipEpoch): void {
+    this.#failing.delete(ownershipEpoch);
+    for (const { tasks, abort } of this.#calls)
+      if (tasks.some((task) => task.ownershipEpoch === ownershipEpoch)) abort.abort(lostError());
+    if (ownershipEpoch.hooks !== "none" && ownershipEpoch.hooks !== "released")
+      void this.release(ownershipEpoch, "lost", () => true);
+  }
+
+  read(): HooksReading {
+    const runningMs = { onOwn: 0, onRelease: 0 };
+    for (const call of this.#calls) runningMs[call.name] ||= this.#runningMsOf(call);
+    return { runningMs, failures: { ...this.#failures } };
+  }
+
+  /** One sentence for each hook that blocks partitions or keeps failing. */
+  warnings(node: string): string[] {
+    const slow = [...this.#calls]
+      .filter((call) => this.#runningMsOf(call) >= blockingMs)
+      .map(
+        (call) =>
+          `${call.name} of ${node} has been running for ${Math.floor(this.#runningMsOf(call) / 1_000)} s, and blocks ${counted(call.tasks.length, "partition")}`,
+      );
+    const failing = (["onOwn", "onRelease"] as const).flatMap((name) => {
+      const all = [...this.#failing.values()].filter((one) => one.name === name);
+      if (all.length === 0) return [];
+      return `${name} of ${node} fails for ${counted(all.length, "partition")}, and is retried: ${messageOf(all.at(-1)!.error)}`;
+    });
+    return [...slow, ...failing];
+  }
+
+  #runningMsOf({ startedAtMs }: Call): number {
+    return this.#options.runtime.monotonicMs() - startedAtMs;
+  }
+
+  #enqueue(
+    name: HookName,
+    reason: Task["reason"],
+    ownershipEpoch: OwnershipEpoch,
+    isNeeded: () => boolean,
+  ): Promise<void> {
+    return new Promise((done) => {
+      this.#queue.push({ name, reason, ownershipEpoch, isNeeded, done });
+      microtask(() => this.#next());
+    });
+  }
+
+  #next(): void {
+    if ([...this.#calls].some(({ isOverdue }) => !isOverdue)) return;
+    const tasks = this.#takeTasks();
+    if (tasks.length > 0) void this.#call(tasks);
+    else if (this.isIdle) for (const resolve of this.#idleListeners.splice(0)) resolve();
+  }
+
+  /** Takes the tasks of the next call from the queue, and drops those that are no longer needed. */
+  #takeTasks(): Task[] {
+    // An overdue hook may still change its partitions' state, so no other hook may run for them.
+    const busy = new Set([...this.#calls].flatMap(({ tasks }) => tasks.map(partitionOf)));
+    const taken: Task[] = [];
+    this.#queue = this.#queue.filter((task) => {
+      if (busy.has(partitionOf(task))) return true;
+      if (!task.isNeeded()) {
+        task.done();
+        return false;
+      }
+      busy.add(partitionOf(task));
+      if (!this.#mayJoin(taken, task)) return true;
+      taken.push(task);
+      return false;
+    });
+    return taken;
+  }
+
+  #mayJoin(taken: readonly Task[], task: Task): boolean {
+    const [first] = taken;
+    if (first === undefined) return true;
+    if (first.name !== task.name || first.reason !== task.reason) return false;
+    if (this.#keepsFailing(first) !== this.#keepsFailing(task)) return false;
+    return !this.#keepsFailing(task) || taken.length < this.#retriedMax;
+  }
+
+  #keepsFailing({ ownershipEpoch }: Task): boolean {
+    return (this.#failing.get(ownershipEpoch)?.times ?? 0) > 1;
+  }
+
+  async #call(tasks: readonly Task[]): Promise<void> {
+    const { log, runtime } = this.#options;
+    const { name, reason } = tasks[0]!;
+    const abort = new AbortController();
+    const call: Call = { name, tasks, abort, startedAtMs: runtime.monotonicMs(), isOverdue: false };
+    if (reason === "lost") abort.abort(lostError());
+    for (const { ownershipEpoch } of tasks) ownershipEpoch.hooks = name === "onOwn" ? "loading" : "releasing";
+    this.#calls.add(call);
+    const slow = runtime.after(slowHookMs, () =>
+      log.warn(
+        { event: "hook-slow", hook: name, partitions: tasks.map(partitionOf) },
         `${name} has been running for ${slowHookMs} ms; its partitions are blocked`,
       ),
     );
-    for (const hook of hooks) {
+    const timeout = this.retries ? runtime.after(timeoutMs, () => this.#timedOut(call)) : undefined;
+    const failure = await this.#invoke(call);
+    slow.cancel();
+    timeout?.cancel();
+    this.#calls.delete(call);
+    this.#retriedMax = failure === undefined ? 2 * this.#retriedMax : Math.ceil(tasks.length / 2);
+    for (const task of tasks) this.#finish(task, failure);
+    // The partitions' next steps come first, because they may queue further hooks.
+    microtask(() => this.#next());
+  }
+
+  #timedOut(call: Call): void {
+    call.isOverdue = true;
+    call.abort.abort(new RingcacheError("DEADLINE_EXCEEDED", `${call.name} timed out after ${timeoutMs} ms`));
+    this.#next();
+  }
+
+  /** Calls the hooks one after the other. Returns the error that holds the ownership change back, if any. */
+  async #invoke({ name, tasks, abort }: Call): Promise<{ error: unknown } | undefined> {
+    const { log } = this.#options;
+    const { reason } = tasks[0]!;
+    const tokens = new Map(tasks.map((task) => [partitionOf(task), task.ownershipEpoch.token]));
+    const token = (partition: number): string => {
+      if (tokens.has(partition)) return tokens.get(partition)!;
+      throw new RingcacheError("HOOK_RESTRICTED", `partition ${partition} isn't among those of this ${name}`);
+    };
+    for (const hook of this[name] as Hook<Task["reason"]>[]) {
       try {
-        await hook(partitions);
+        await hook([...tokens.keys()], { reason, token, signal: abort.signal });
       } catch (error) {
-        this.#log.error(
-          { event: "hook-failed", hook: name, partitions, error: messageOf(error) },
-          `${name} threw; the ownership change continues`,
+        const isRepeated =
+          this.retries && tasks.some(({ ownershipEpoch }) => ownershipEpoch.state !== "over");
+        this.#failures[name]++;
+        log.error(
+          { event: "hook-failed", hook: name, partitions: [...tokens.keys()], error: messageOf(error) },
+          `${name} threw; ${isRepeated ? "it will be retried" : "the ownership change continues"}`,
         );
+        if (isRepeated) return { error };
       }
     }
-    slow.cancel();
+    return undefined;
   }
+
+  #finish({ name, ownershipEpoch, done }: Task, failure: { error: unknown } | undefined): void {
+    const times = (this.#failing.get(ownershipEpoch)?.times ?? 0) + 1;
+    if (failure === undefined || ownershipEpoch.state === "over") this.#failing.delete(ownershipEpoch);
+    else this.#failing.set(ownershipEpoch, { name, error: failure.error, times });
+    if (name === "onOwn") ownershipEpoch.hooks = failure === undefined ? "owned" : "none";
+    else ownershipEpoch.hooks = failure === undefined ? "released" : "owned";
+    done();
+  }
+}
+
+function partitionOf({ ownershipEpoch }: Task): number {
+  return ownershipEpoch.partition;
+}
+
+function lostError(): RingcacheError {
+  return new RingcacheError("CLOSED", "this node no longer owns the hook's partitions");
 }

@@ -4,11 +4,19 @@
  */
 
 import type { Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { CrashDetector } from "../health/crash-detector.ts";
 import type { Isolation } from "../health/isolation.ts";
 import { isStopping } from "../partition-map/disks.ts";
-import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import {
+  type Assignment,
+  featureLevelOf,
+  type Member,
+  memberOf,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
+import type { Admission } from "../rpc/dispatcher.ts";
 import type { PartitionHost } from "./partition-host.ts";
 
 /**
@@ -41,7 +49,7 @@ export interface ReplicaSync {
 export interface Handover {
   readonly to: Member;
   /** Since when operations have been waiting, on the monotonic clock. */
-  readonly sealedAtMs: number;
+  sealedAtMs: number;
   phase: "sealing" | "releasing" | "handing";
   /**
    * Like {@link ReplicaSync.sentOnEpoch}. While it is set the partition stays sealed, because another node may
@@ -57,6 +65,8 @@ export interface OwnershipEpoch {
   readonly partition: number;
   /** The assignment's `since`. A map with a different value ends this ownership epoch. */
   readonly since: number;
+  /** The fencing token that hooks and handlers get. */
+  readonly token: string;
   state: "opening" | "active" | "sealed" | "over";
   /** `running` while the data is compared with the assignment's summary, and then the kind of change to publish. */
   reconciliation?: "running" | "resume" | "restart";
@@ -64,13 +74,17 @@ export interface OwnershipEpoch {
   term: number;
   replicas: readonly Member[];
   replicaUpdates: number;
-  /** `owned`: `onOwn` is running or has run. `released`: `onRelease` is running or has run. */
-  hooks: "none" | "owned" | "released";
+  /** `loading` and `releasing`: `onOwn` or `onRelease` is running. `owned` and `released`: it has succeeded. */
+  hooks: "none" | "loading" | "owned" | "releasing" | "released";
+  /** Which calls may start while the partition is active. */
+  admission: Admission;
+  /** The partition is opening, but no hook loads it: `onOwn` has failed and awaits its retry, or the node is closing. */
+  isUnloaded: boolean;
   /** The replica syncs in progress, by the target's ID. */
   readonly syncs: Map<string, ReplicaSync>;
   handover: Handover | undefined;
-  /** The handover was cancelled, but the host stays sealed until `onOwn` has run again. */
-  isKeptSealed: boolean;
+  /** Whether the host has activated the partition. If it is opening again, the host is sealed. */
+  hasServed: boolean;
   /** Since when the map has named an incoming owner, on the monotonic clock. */
   movesSinceMs: number | undefined;
   /** Consecutive failed handovers, and the back-off after the last one. */
@@ -84,18 +98,21 @@ export interface OwnershipEpoch {
   dropsSentOnEpoch: number;
 }
 
-export function newOwnershipEpoch(partition: number, since: number): OwnershipEpoch {
+export function newOwnershipEpoch(partition: number, since: number, token: string): OwnershipEpoch {
   return {
     partition,
     since,
+    token,
     state: "opening",
     term: -1,
     replicas: [],
     replicaUpdates: 0,
     hooks: "none",
+    admission: "start",
+    isUnloaded: false,
     syncs: new Map(),
     handover: undefined,
-    isKeptSealed: false,
+    hasServed: false,
     movesSinceMs: undefined,
     failures: 0,
     pause: undefined,
@@ -184,9 +201,17 @@ export class View {
     return current?.incarnation === member.incarnation && this.#isUsable(current);
   }
 
+  /**
+   * Whether the partition may be synced and handed over. An unloaded one may, so that it isn't tied to a node whose hook
+   * keeps failing. Its next owner can tell only from the load marker.
+   */
+  isMovable({ state, isUnloaded }: OwnershipEpoch): boolean {
+    return state === "active" || (isUnloaded && supports(featureLevelOf(this.map), Feature.loadMarkers));
+  }
+
   /** The members that need a replica sync, the incoming owner first. */
   membersToSync(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
-    if (ownershipEpoch.state !== "active") return [];
+    if (!this.isMovable(ownershipEpoch)) return [];
     // Leave the remaining syncs to the next owner, unless the handover is failing.
     if (this.successorOf(assignment) !== undefined && ownershipEpoch.failures === 0) return [];
     return [...new Set([assignment.incoming, ...assignment.wanted])].flatMap((id) => {

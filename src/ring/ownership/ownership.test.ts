@@ -45,7 +45,7 @@ describe("a newly assigned partition", () => {
       "replicas 0 -",
       "keep 1 handover",
       "replicas 1 -",
-      "own 0,1",
+      "own 0",
     ]);
     expect(node.held.isActive(0)).toBe(false);
     expect(node.held.holds(0)).toBe(true);
@@ -56,7 +56,9 @@ describe("a newly assigned partition", () => {
     finish();
     await node.runtime.settle();
     expect(node.takeEvents()).toEqual([
-      ...["own 0,1 done", "second 0,1", "ready 0", "ready 1", "activate 0", "sync 0 b", "activate 1"],
+      // The two partitions have different reasons, so each has its own call.
+      ...["own 0 done", "second 0", "ready 0", "own 1", "activate 0", "sync 0 b"],
+      ...["own 1 done", "second 1", "ready 1", "activate 1"],
     ]);
   });
 

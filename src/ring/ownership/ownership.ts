@@ -4,30 +4,32 @@
  * - Acquire: the map names this node as owner → the previous owner can no longer serve → `onOwn` → every
  *   replica matches this node → the host serves the partition.
  * - Maintain: wanted members are synced and become replicas. Dead and surplus replicas are dropped.
- * - Hand over: the map names a replica as incoming → the host seals → `onRelease` → the map names the replica
- *   as owner.
+ * - Hand over: the map names a replica as incoming → running handlers end → the host seals → `onRelease` → the
+ *   map names the replica as owner. A closing node releases its last partitions in the same order.
  *
  * Everything is re-evaluated with each new map, and only this node changes the owner and replicas of its
  * partitions. The outcome of a change is learned only from the next map, never from the store's reply.
  */
 
+import type { RingcacheError } from "../../base/errors.ts";
 import { microtask, type Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { TakeoverDelay } from "../health/takeover-delay.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { type Assignment, holds, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
+import { ownershipTokenOf } from "../partition-map/tokens.ts";
 import { Activations } from "./activations.ts";
+import type { CallDrain } from "./call-drain.ts";
+import { Closing } from "./closing.ts";
 import type { ChangeRequest } from "./gathered-changes.ts";
 import { Handovers } from "./handovers.ts";
 import type { HeldPartitions } from "./held-partitions.ts";
-import { Hooks, type PartitionsHook } from "./hooks.ts";
+import type { Hooks } from "./hooks.ts";
 import { OwnerChanges } from "./owner-changes.ts";
 import { type Health, newOwnershipEpoch, type OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
 import type { Change } from "./reconfigure.ts";
 import { ReplicaSyncs } from "./replica-syncs.ts";
-
-export type { PartitionsHook } from "./hooks.ts";
 
 export interface OwnershipOptions extends Health {
   readonly runtime: Runtime;
@@ -37,15 +39,18 @@ export interface OwnershipOptions extends Health {
   readonly held: HeldPartitions;
   /** Undefined in a ring without data, where every step of a sync or handover succeeds at once. */
   readonly host: PartitionHost | undefined;
-  /** Hooks may be added to both lists at any time. */
-  readonly onOwn: readonly PartitionsHook[];
-  readonly onRelease: readonly PartitionsHook[];
+  readonly hooks: Hooks;
+  readonly drain: CallDrain;
   /**
    * A node that has `left` ignores new assignments: its data is gone, and it would sync that empty state to the intact
    * replicas.
    */
   readonly departure: { readonly state: string };
   readonly takeoverDelay: Pick<TakeoverDelay, "leftMs">;
+  /** See `Fencing.mayServe`. */
+  mayServe(partition: number): boolean;
+  /** See `HandoverPacing.wait`. */
+  pace(to: Member): Promise<void> | undefined;
   /** Called when the set of partitions that this node serves has changed. */
   changed(): void;
   /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
@@ -55,10 +60,10 @@ export interface OwnershipOptions extends Health {
 export class Ownership {
   readonly #options: OwnershipOptions;
   readonly #ownershipEpochs: (OwnershipEpoch | undefined)[];
-  readonly #hooks: Hooks;
   readonly #activations: Activations;
   readonly #syncs: ReplicaSyncs;
   readonly #handovers: Handovers;
+  readonly #closing: Closing;
   readonly #changes: OwnerChanges;
   #self: Member;
   #view: View;
@@ -66,13 +71,12 @@ export class Ownership {
   #stopped = false;
 
   constructor(options: OwnershipOptions) {
-    const { host, log, runtime, mapStore, self, onOwn, onRelease } = options;
+    const { host, log, runtime, mapStore, self } = options;
     const { counters, epochs } = options.held;
     this.#options = options;
     this.#self = self;
     this.#ownershipEpochs = epochs;
     this.#view = new View(mapStore.map, self, options);
-    this.#hooks = new Hooks(runtime, log);
     this.#changes = new OwnerChanges({
       runtime,
       log,
@@ -83,38 +87,34 @@ export class Ownership {
       sent: (map, base) => this.#noteSent(map, base),
       decided: () => this.check(),
     });
+    const shared = { ...options, view: () => this.#view };
+    const resume = (ownershipEpoch: OwnershipEpoch): void => this.#resume(ownershipEpoch);
+    const review = (ownershipEpoch: OwnershipEpoch): void => {
+      this.#review(ownershipEpoch);
+      this.#startWork();
+    };
     this.#activations = new Activations({
-      runtime,
-      log,
-      host,
-      hooks: this.#hooks,
-      onOwn,
+      ...shared,
       waitMs: (assignment) => options.takeoverDelay.leftMs(assignment),
-      view: () => this.#view,
       reconciled: () => this.#changes.wake(),
-      activated: (ownershipEpoch) => this.#activated(ownershipEpoch),
+      activated: (ownershipEpoch) => {
+        this.#serve(ownershipEpoch);
+        review(ownershipEpoch);
+      },
+      unloaded: (ownershipEpoch) => {
+        this.#notifyChanged();
+        review(ownershipEpoch);
+      },
     });
     this.#syncs = new ReplicaSyncs({ runtime, log, host, counters, synced: () => this.#changes.wake() });
     this.#handovers = new Handovers({
-      runtime,
-      log,
-      host,
-      hooks: this.#hooks,
-      counters,
-      onRelease,
+      ...shared,
       isStuck: () => this.#changes.isStuck,
-      successorOf: (ownershipEpoch) => {
-        const assignment = this.#view.assignmentOf(ownershipEpoch);
-        return assignment === undefined ? undefined : this.#view.successorOf(assignment);
-      },
       publish: () => this.#changes.wake(),
-      resumeServing: (ownershipEpoch) => this.#resumeServing(ownershipEpoch),
-      reactivate: (ownershipEpoch) => this.#activations.reactivate(ownershipEpoch),
-      review: (ownershipEpoch) => {
-        this.#review(ownershipEpoch);
-        this.#startWork();
-      },
+      resume,
+      review,
     });
+    this.#closing = new Closing({ ...options, resume });
   }
 
   get movesInProgress(): number {
@@ -162,23 +162,27 @@ export class Ownership {
     this.#notifyChanged();
   }
 
-  /** Stops, and runs `onRelease` for the partitions that this node still owns, after any hooks in progress. */
+  /** See {@link Closing.run}. */
+  releaseAll(timeoutMs: number, keepsServing: boolean): Promise<RingcacheError | undefined> {
+    return this.#closing.run(timeoutMs, keepsServing);
+  }
+
+  /** Stops. The partitions that are still loaded are released as `lost`, after any hooks in progress. */
   async stop(): Promise<void> {
+    const { drain, held, hooks } = this.#options;
     this.#stopped = true;
     this.#activations.stop();
     this.#changes.stop();
     this.#syncs.stop();
     this.#handovers.stop();
-    const owned: number[] = [];
-    for (const ownershipEpoch of this.#ownershipEpochs) {
-      if (ownershipEpoch === undefined) continue;
-      if (ownershipEpoch.hooks === "owned") owned.push(ownershipEpoch.partition);
+    for (const ownershipEpoch of held.all()) {
       ownershipEpoch.state = "over";
       this.#handovers.endOwnershipEpoch(ownershipEpoch, false);
+      drain.close(ownershipEpoch);
+      hooks.endOwnershipEpoch(ownershipEpoch);
     }
     this.#ownershipEpochs.fill(undefined);
-    if (owned.length > 0) void this.#hooks.run("onRelease", this.#options.onRelease, owned);
-    await this.#hooks.idle;
+    await hooks.idle();
   }
 
   #current(): { ownershipEpoch: OwnershipEpoch; assignment: Assignment }[] {
@@ -189,7 +193,8 @@ export class Ownership {
   }
 
   #begin(partition: number, assignment: Assignment): OwnershipEpoch {
-    const ownershipEpoch = newOwnershipEpoch(partition, assignment.since);
+    const token = ownershipTokenOf(this.#view.map, assignment.since);
+    const ownershipEpoch = newOwnershipEpoch(partition, assignment.since, token);
     if (assignment.came === "promotion") this.#options.held.counters.failovers++;
     this.#ownershipEpochs[partition] = ownershipEpoch;
     this.#options.host?.own(partition, assignment);
@@ -219,22 +224,21 @@ export class Ownership {
     this.#handovers.start();
   }
 
-  #activated(ownershipEpoch: OwnershipEpoch): void {
-    if (ownershipEpoch.isKeptSealed) this.#resumeServing(ownershipEpoch);
-    else {
-      ownershipEpoch.state = "active";
-      this.#options.host?.activate(ownershipEpoch.partition);
-      this.#notifyChanged();
-    }
-    this.#review(ownershipEpoch);
-    this.#startWork();
+  #serve(ownershipEpoch: OwnershipEpoch): void {
+    const { partition, hasServed } = ownershipEpoch;
+    ownershipEpoch.state = "active";
+    ownershipEpoch.admission = "start";
+    ownershipEpoch.hasServed = true;
+    if (hasServed) this.#options.host?.unseal(partition);
+    else this.#options.host?.activate(partition);
+    this.#notifyChanged();
   }
 
-  #resumeServing(ownershipEpoch: OwnershipEpoch): void {
-    ownershipEpoch.state = "active";
-    ownershipEpoch.isKeptSealed = false;
-    this.#options.host?.unseal(ownershipEpoch.partition);
-    this.#notifyChanged();
+  /** Continues with a partition that wasn't given up after all. */
+  #resume(ownershipEpoch: OwnershipEpoch): void {
+    const { hasServed, hooks, state } = ownershipEpoch;
+    if (state === "active" || (hasServed && hooks === "owned")) this.#serve(ownershipEpoch);
+    else this.#activations.reopen(ownershipEpoch);
   }
 
   /**
@@ -251,14 +255,14 @@ export class Ownership {
     this.#handovers.endOwnershipEpoch(ownershipEpoch, handed);
     this.#syncs.endOwnershipEpoch(ownershipEpoch, map);
     this.#options.host?.release(partition, handed ? "handed" : isMember ? "taken" : "fenced");
+    this.#options.drain.close(ownershipEpoch);
+    this.#options.hooks.endOwnershipEpoch(ownershipEpoch);
     this.#notifyChanged();
     if (!handed) {
       this.#options.log.debug(
         { event: "partition-taken", partition, state },
         `partition ${partition} was taken from this node`,
       );
-      if (ownershipEpoch.hooks === "owned")
-        void this.#hooks.run("onRelease", this.#options.onRelease, [partition]);
     }
   }
 

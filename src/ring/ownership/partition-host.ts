@@ -2,6 +2,7 @@
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Assignment, Member } from "../partition-map/partition-map.ts";
 import type { DataSource } from "../recovery/local-data.ts";
+import type { OwnReason } from "./hook-types.ts";
 
 /**
  * Why ownership ended.
@@ -28,6 +29,11 @@ export interface PartitionHost extends DataSource {
   setReplicas(partition: number, term: number, replicas: readonly Member[]): void;
   /** Resolves when all current replicas are up to date. Waits indefinitely for one that doesn't answer. */
   ready(partition: number): Promise<void>;
+  /**
+   * Called after {@link ready} and before `onOwn`, again for each retry. Makes the data fit for the hook, and says where it
+   * comes from.
+   */
+  prepare?(partition: number): OwnReason;
   /** Starts executing operations, from this tick on. */
   activate(partition: number): void;
   /**

@@ -76,7 +76,7 @@ export class ReplicaSyncs {
       for (const sync of queue) {
         if (this.#running.size >= concurrentSyncsMax) return;
         // The sync of a sealed partition waits until it is active again.
-        if (sync.ownershipEpoch.state !== "active") continue;
+        if (sync.ownershipEpoch.state !== "active" && !sync.ownershipEpoch.isUnloaded) continue;
         queue.delete(sync);
         this.#running.add(sync);
         sync.state = "running";

@@ -11,7 +11,7 @@ import type { IncomingRequest } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 
 const epochBytes = 6;
 const revisionBytes = 6;

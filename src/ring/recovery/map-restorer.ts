@@ -23,7 +23,7 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import { encodeMap } from "../partition-map/map-wire.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { followSettings, restoreSettings, type Settings } from "../partition-map/settings.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 import { MapAnswer, showsLease } from "./last-map-wire.ts";
 import { StrayMembers } from "./stray-members.ts";
 

@@ -20,7 +20,7 @@ import { watchRenewals } from "../membership/renewals.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
 import { unavailableIn } from "../partition-map/unavailable.ts";
-import { PeerKind } from "../rpc/calls.ts";
+import { PeerKind } from "../rpc/peer-kinds.ts";
 import { askIfLeased } from "./last-map-wire.ts";
 
 const pollMs = 100;

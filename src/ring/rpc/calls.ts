@@ -1,53 +1,24 @@
 /** RPC between nodes: to a node by id, to a key's owner, or to all members. */
 import { RingcacheError } from "../../base/errors.ts";
-import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
+import type { DirectRequest } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
-import { decodeAnswer, encodeCall, type Handler, Handlers } from "./rpc.ts";
-
-/** The kinds of peer requests; each belongs to one layer. */
-export const PeerKind = {
-  rpc: 1,
-  command: 2,
-  handoff: 3,
-  peerLease: 4,
-  replica: 5,
-  lastMap: 6,
-  pressure: 7,
-  newerMap: 8,
-  /** Sent only by releases before 0.4.0, as is `writes`. */
-  reads: 9,
-  presence: 10,
-  dialBack: 11,
-  meet: 12,
-  /** A request to a relay, and the request that the relay forwards. */
-  relay: 13,
-  relayed: 14,
-  near: 15,
-  watch: 16,
-  records: 17,
-  writes: 20,
-  operations: 21,
-  readLease: 22,
-  /** The next two kinds are notices, which get no reply. */
-  watermarks: 23,
-  readHints: 24,
-  meshGreeting: 25,
-  meshRequest: 26,
-  /** An empty request. Its reply shows that the receiver knows the sender from its own store. */
-  recognize: 27,
-  removalWindows: 28,
-  /** An empty request, by which a member without the store says that it is leaving. */
-  leaving: 29,
-} as const;
-
-/** Replica syncs and replicated writes must arrive in the order in which they were sent. */
-export const orderedKinds: readonly number[] = [PeerKind.handoff, PeerKind.replica];
-/** These payloads are copied into storage immediately, so their receive buffer can be reused. */
-export const transientKinds: readonly number[] = [PeerKind.handoff, PeerKind.replica];
-
-/** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
-const retryMs = 10;
+import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { Dispatcher, type DispatcherOptions, keyMissingError } from "./dispatcher.ts";
+import type { Registered } from "./handlers.ts";
+import { LocalOutcomes } from "./local-outcomes.ts";
+import { OwnerCalls } from "./owner-calls.ts";
+import { PeerKind } from "./peer-kinds.ts";
+import { RemoteReply, type Reply } from "./replies.ts";
+import {
+  attemptOf,
+  decodeAnswer,
+  decodeCall,
+  encodeCall,
+  methodUnknownError,
+  splitKeyedCall,
+} from "./rpc.ts";
 
 export type BroadcastResult =
   | { readonly node: string; readonly ok: true; readonly payload: unknown }
@@ -56,56 +27,65 @@ export type BroadcastResult =
 /** The part of the ring that {@link Calls} uses. */
 export interface CallRing {
   readonly nodeId: string;
+  readonly config: { readonly requestDeadlineMs: number };
   readonly peers: Peers;
   readonly map: PartitionMap;
   readonly clients: readonly Member[];
-  nodeForPartition(partition: number): string;
-  serves(partition: number): boolean;
 }
 
 export class Calls {
+  /** By method. */
+  readonly handlers: Map<string, Registered> = new Map();
+  readonly dispatcher: Dispatcher;
+  readonly toOwners: OwnerCalls;
   readonly #ring: CallRing;
-  readonly #runtime: Runtime;
-  readonly #handlers = new Handlers();
+  readonly #local: LocalOutcomes;
 
-  constructor(ring: CallRing, runtime: Runtime) {
+  constructor(ring: CallRing, runtime: Runtime, owner: Pick<DispatcherOptions, "admission" | "tokenOf">) {
+    const { nodeId, peers } = ring;
     this.#ring = ring;
-    this.#runtime = runtime;
-    ring.peers.handle(PeerKind.rpc, (request) => {
-      this.#handlers.serve(request, (partition) => ring.serves(partition));
-    });
+    this.#local = new LocalOutcomes(runtime);
+    this.dispatcher = new Dispatcher({ runtime, nodeId, handlers: this.handlers, ...owner });
+    this.toOwners = new OwnerCalls({ ring, runtime, dispatcher: this.dispatcher, local: this.#local });
+    // A malformed request throws synchronously, which closes the link.
+    peers.handleInParts(PeerKind.rpc, (request) => this.#serve(request));
+    peers.handleInParts(PeerKind.keyedCall, (request) => this.#serveKeyed(request));
   }
 
-  handle(method: string, handler: Handler): void {
-    this.#handlers.set(method, handler);
-  }
-
-  async call(node: string, method: string, payload: unknown, timeoutMs: number): Promise<unknown> {
-    const { clients, nodeId, peers, map } = this.#ring;
-    if (node === nodeId) return this.#handlers.run(method, payload, node, node);
-    const member = memberOf(map, node) ?? clients.find(({ id }) => id === node);
+  /** Without `timeoutMs`, the request deadline limits a remote call, and nothing a local one. */
+  async call(
+    node: string,
+    method: string,
+    payload: unknown,
+    timeoutMs: number | undefined,
+  ): Promise<unknown> {
+    const { config, nodeId, peers } = this.#ring;
+    if (node === nodeId) {
+      return new Promise((resolve, reject) => {
+        const outcome = this.#local.of(method, timeoutMs, { resolve, reject });
+        const reply = { result: outcome.resolve, thrown: outcome.reject, failed: outcome.reject };
+        void this.#run(method, payload, node, reply);
+      });
+    }
+    const member = this.#nodeOf(node);
     if (member === undefined) {
       throw new RingcacheError("NODE_UNKNOWN", `there is no member "${node}" in the ring`);
     }
-    const frame = await peers.requestPromise(member, PeerKind.rpc, encodeCall(method, payload), timeoutMs);
-    return decodeAnswer(frame, method, node).payload;
+    const frame = encodeCall(method, payload);
+    const answer = await peers.requestPromise(
+      member,
+      PeerKind.rpc,
+      frame,
+      timeoutMs ?? config.requestDeadlineMs,
+    );
+    return decodeAnswer(answer, method, node).payload;
   }
 
-  async callOwner(partition: number, method: string, payload: unknown, timeoutMs: number): Promise<unknown> {
-    const frame = encodeCall(method, payload, partition);
-    const endMs = this.#runtime.monotonicMs() + timeoutMs;
-    for (;;) {
-      const leftMs = endMs - this.#runtime.monotonicMs();
-      if (leftMs <= 0) {
-        throw new RingcacheError("DEADLINE_EXCEEDED", `no node served partition ${partition} in time`);
-      }
-      const answer = await this.#askOwner(partition, method, payload, frame, leftMs);
-      if (answer !== undefined && !answer.notOwner) return answer.payload;
-      await sleep(this.#runtime, Math.min(retryMs, leftMs));
-    }
-  }
-
-  async broadcast(method: string, payload: unknown, timeoutMs: number): Promise<BroadcastResult[]> {
+  async broadcast(
+    method: string,
+    payload: unknown,
+    timeoutMs: number | undefined,
+  ): Promise<BroadcastResult[]> {
     const nodes = this.#ring.map.members.map((member) => member.id);
     const calls = nodes.map((node) => this.call(node, method, payload, timeoutMs));
     const results = await Promise.allSettled(calls);
@@ -116,32 +96,67 @@ export class Calls {
     );
   }
 
-  /** Returns undefined if no owner could be called right now, in which case nothing was executed. */
-  async #askOwner(
-    partition: number,
+  /** Call it after the dispatcher's admissions have become final. */
+  stop(): void {
+    this.toOwners.stop();
+    this.dispatcher.wake();
+  }
+
+  #nodeOf(node: string): Member | undefined {
+    return memberOf(this.#ring.map, node) ?? this.#ring.clients.find(({ id }) => id === node);
+  }
+
+  #serve(request: DirectRequest): void {
+    const { method, partition, payload } = decodeCall(request.payload);
+    const { id: from, incarnation } = request.from;
+    const caller = this.#nodeOf(from);
+    const isKeyed =
+      caller?.incarnation === incarnation && supports(aboutOf(caller).level, Feature.keyedCalls);
+    const reply = new RemoteReply(request, isKeyed);
+    if (partition === undefined) void this.#run(method, payload, from, reply);
+    else {
+      // Releases before 0.9.0 name only the partition, and retry by themselves while it isn't served.
+      const attempt = {
+        since: this.#ring.map.assignments[partition]?.since ?? 0,
+        waitMs: 0,
+        isNested: false,
+      };
+      const keyless = { key: undefined, parent: undefined, sizeBytes: 0 };
+      this.dispatcher.submit({ method, partition, payload, attempt, from, reply, ...keyless });
+    }
+  }
+
+  #serveKeyed(request: DirectRequest): void {
+    const frame = request.payload;
+    const [key, rest] = splitKeyedCall(frame);
+    const { method, partition = 0, payload } = decodeCall(rest);
+    this.dispatcher.submit({
+      method,
+      partition,
+      payload,
+      key,
+      attempt: attemptOf(frame),
+      from: request.from.id,
+      parent: undefined,
+      sizeBytes: frame.length,
+      reply: new RemoteReply(request, true),
+    });
+  }
+
+  /** Runs a call that is addressed to this node, and not to a key. */
+  async #run(
     method: string,
     payload: unknown,
-    frame: Buffer,
-    timeoutMs: number,
-  ): Promise<{ notOwner: boolean; payload: unknown } | undefined> {
-    const { nodeId, peers, map } = this.#ring;
-    const owner = memberOf(map, this.#ring.nodeForPartition(partition));
-    if (owner === undefined) return undefined;
-    if (owner.id === nodeId) {
-      if (!this.#ring.serves(partition)) return undefined;
-      return { notOwner: false, payload: await this.#handlers.run(method, payload, nodeId, nodeId) };
-    }
+    from: string,
+    reply: Pick<Reply, "result" | "thrown" | "failed">,
+  ): Promise<void> {
+    const handler = this.handlers.get(method);
+    if (handler === undefined) return reply.failed(methodUnknownError(method, this.#ring.nodeId));
+    if (handler.isSerial) return reply.failed(keyMissingError(method));
     try {
-      return decodeAnswer(
-        await peers.requestPromise(owner, PeerKind.rpc, frame, timeoutMs),
-        method,
-        owner.id,
-      );
+      reply.result(await handler.run(payload, { from }));
     } catch (error) {
-      const retry =
-        error instanceof RingcacheError && error.code.startsWith("PEER_") && error.outcome === "none";
-      if (retry) return undefined;
-      throw error;
+      reply.thrown(error);
     }
   }
 }

@@ -1,17 +1,42 @@
 import { expect, test } from "vitest";
-import type { IncomingRequest } from "../../peers/messages.ts";
-import { decodeAnswer, encodeCall, Handlers, rpcPayloadSizeBytesMax } from "./rpc.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import type { DirectRequest, RequestHandler } from "../../peers/messages.ts";
+import { emptyMap } from "../partition-map/partition-map.ts";
+import { Calls } from "./calls.ts";
+import type { Handler } from "./handlers.ts";
+import { PeerKind } from "./peer-kinds.ts";
+import { decodeAnswer, encodeCall, rpcPayloadSizeBytesMax } from "./rpc.ts";
+
+/** A node's calls, as a caller of a release before 0.9.0 reaches them. */
+class Handlers {
+  readonly #served = new Map<number, RequestHandler<DirectRequest>>();
+  readonly #calls: Calls;
+  #owns = (_partition: number): boolean => true;
+
+  constructor() {
+    const peers = { handleInParts: this.#served.set.bind(this.#served) } as never;
+    const ring = { nodeId: "b", config: { requestDeadlineMs: 1 }, peers, map: emptyMap(16), clients: [] };
+    this.#calls = new Calls(ring, systemRuntime, {
+      admission: (partition) => (this.#owns(partition) ? "start" : "wait"),
+      tokenOf: String,
+    });
+  }
+
+  set(method: string, run: Handler): void {
+    this.#calls.handlers.set(method, { isSerial: false, run });
+  }
+
+  serve(request: Omit<DirectRequest, "replyPartly">, owns: () => boolean): void {
+    this.#owns = owns;
+    this.#served.get(PeerKind.rpc)!(request as DirectRequest);
+  }
+}
 
 function ask(handlers: Handlers, payload: Buffer, owns = (): boolean => true): Promise<Buffer> {
   return new Promise((resolve, reject) => {
-    const request: IncomingRequest = {
-      from: { id: "caller", incarnation: "1" },
-      payload,
-      hasRoom: () => true,
-      reply: (bytes) => resolve(Buffer.from(bytes)),
-    };
+    const reply = (bytes: Uint8Array): void => resolve(Buffer.from(bytes));
     try {
-      handlers.serve(request, owns);
+      handlers.serve({ from: { id: "caller", incarnation: "1" }, payload, hasRoom: () => true, reply }, owns);
     } catch (error) {
       reject(error);
     }

@@ -15,6 +15,24 @@ export const partitionMetrics: readonly Metric[] = [
     ],
   },
   {
+    name: "ringcache_hook_running_seconds",
+    type: "gauge",
+    help: "How long the current call of `onOwn` or `onRelease` has been running; 0 if there is none.",
+    labels: ["hook"],
+    advice:
+      "Requests for the hook's partitions time out once this exceeds the request deadline. Check what the hook waits for.",
+    read: ({ hooks }) =>
+      Object.entries(hooks.runningMs).map(([hook, ms]) => ({ labels: { hook }, value: ms / 1_000 })),
+  },
+  {
+    name: "ringcache_hook_failures_total",
+    type: "counter",
+    help: "Calls of `onOwn` or `onRelease` that threw.",
+    labels: ["hook"],
+    advice: "The log event `hook-failed` has the error.",
+    read: ({ hooks }) => Object.entries(hooks.failures).map(([hook, value]) => ({ labels: { hook }, value })),
+  },
+  {
     name: "ringcache_partitions_lost_total",
     type: "counter",
     help: "Partitions that restarted empty on this node because no replica survived.",

@@ -92,6 +92,7 @@ export interface NodeSnapshot {
   readonly ownedStates: OwnedStates;
   readonly copyStates: ReplicaStates;
   readonly moves: MovesReading;
+  readonly hooks: HooksReading;
   /** Bytes sent for replica syncs. */
   readonly copyBytesSent: number;
   /** Bytes received for replica syncs. */
@@ -127,6 +128,12 @@ export interface Holdings {
 }
 
 /** A node's owned partitions by state: activating, serving, or sealed for a handover. */
+export interface HooksReading {
+  /** How long each hook's oldest call has been running; 0 if none is. */
+  readonly runningMs: { readonly onOwn: number; readonly onRelease: number };
+  readonly failures: { readonly onOwn: number; readonly onRelease: number };
+}
+
 export interface OwnedStates {
   readonly opening: number;
   readonly active: number;

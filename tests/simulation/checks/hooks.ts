@@ -4,7 +4,7 @@
  */
 
 import { sleep } from "../../../src/base/runtime.ts";
-import type { PartitionsHook } from "../../../src/ring/ownership/ownership.ts";
+import type { PartitionsHook } from "../../../src/ring/ownership/hook-types.ts";
 import type { ClusterNode } from "../cluster.ts";
 import type { SimNode } from "../fakes/sim-runtime.ts";
 import type { Random } from "../random.ts";

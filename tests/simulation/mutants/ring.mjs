@@ -11,7 +11,7 @@ export const ring = {
       file: "ring/ownership/ownership.ts",
       code: "ownershipEpoch.handover.sentOnEpoch = base.epoch;",
       becomes: `$& this.#options.runtime.after(300, () => {
-          if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#resumeServing(ownershipEpoch);
+          if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#serve(ownershipEpoch);
         });`,
     },
   ],
@@ -32,8 +32,9 @@ export const ring = {
   ownBeforeRelease: [
     {
       file: "ring/ownership/handovers.ts",
-      code: 'await hooks.run("onRelease", onRelease, partitions)',
-      becomes: 'hooks.run("onRelease", onRelease, partitions)',
+      code: "await Promise.all(steps.filter(isCurrent).map((step) => this.#release(step)))",
+      becomes:
+        "await Promise.race([Promise.all(steps.filter(isCurrent).map((step) => this.#release(step))), new Promise((next) => runtime.after(1, next))])",
     },
   ],
   /** A member record that has expired is taken as proof of death. */

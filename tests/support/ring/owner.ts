@@ -4,9 +4,11 @@
  */
 import { MemoryCoordination, MemoryStore } from "../../../src/coordination/memory.ts";
 import type { PeerIdentity } from "../../../src/peers/messages.ts";
+import { CallDrain } from "../../../src/ring/ownership/call-drain.ts";
 import type { ChangeRequest } from "../../../src/ring/ownership/gathered-changes.ts";
 import { HeldPartitions } from "../../../src/ring/ownership/held-partitions.ts";
-import type { PartitionsHook } from "../../../src/ring/ownership/hooks.ts";
+import type { WhenHookFails } from "../../../src/ring/ownership/hook-types.ts";
+import { Hooks } from "../../../src/ring/ownership/hooks.ts";
 import { Ownership } from "../../../src/ring/ownership/ownership.ts";
 import type { PartitionHost, Release } from "../../../src/ring/ownership/partition-host.ts";
 import { MapStore } from "../../../src/ring/partition-map/map-store.ts";
@@ -124,9 +126,9 @@ export class Owner {
   readonly runtime: ManualRuntime;
   readonly events: string[] = [];
   readonly host = new FakeHost(this.events);
-  /** The hooks. */
-  readonly own: PartitionsHook[] = [];
-  readonly release: PartitionsHook[] = [];
+  readonly hooks: Hooks;
+  readonly own: Hooks["onOwn"];
+  readonly release: Hooks["onRelease"];
   /** Incarnations that this node knows to be dead, or can't reach. */
   readonly dead = new Set<string>();
   readonly unreachable = new Set<string>();
@@ -143,11 +145,15 @@ export class Owner {
   readonly ownership: Ownership;
 
   /** Starts the harness as node `a`. */
-  static async start({ keeps = true, partitions = 4 } = {}): Promise<Owner> {
+  static async start({
+    keeps = true,
+    partitions = 4,
+    whenHookFails = "continue" as WhenHookFails,
+  } = {}): Promise<Owner> {
     const runtime = new ManualRuntime();
     const store = new MemoryStore(runtime);
     const open = async () => new FaultyBucket(await new MemoryCoordination(store).openBucket("ring"));
-    const owner = new Owner(runtime, await open(), await open(), keeps, partitions);
+    const owner = new Owner(runtime, await open(), await open(), keeps, partitions, whenHookFails);
     await Promise.all([owner.mapStore.start(), owner.planner.start()]);
     return owner;
   }
@@ -158,6 +164,7 @@ export class Owner {
     planners: FaultyBucket,
     keeps: boolean,
     partitions: number,
+    whenHookFails: WhenHookFails,
   ) {
     this.runtime = runtime;
     this.bucket = bucket;
@@ -165,6 +172,9 @@ export class Owner {
     this.mapStore = new MapStore({ ...options, bucket, writer: "a" });
     this.planner = new MapStore({ ...options, bucket: planners, writer: "planner" });
     this.held = new HeldPartitions(partitions);
+    const hooks = new Hooks({ runtime, log: silentLog, whenHookFails });
+    [this.hooks, this.own, this.release] = [hooks, hooks.onOwn, hooks.onRelease];
+    const dispatcher = { isRunning: () => false, nextEnd: async () => {}, abandon: () => {} };
     this.ownership = new Ownership({
       self: a,
       runtime,
@@ -172,8 +182,10 @@ export class Owner {
       mapStore: this.mapStore,
       held: this.held,
       host: keeps ? this.host : undefined,
-      onOwn: this.own,
-      onRelease: this.release,
+      hooks,
+      drain: new CallDrain({ runtime, log: silentLog, hooks, dispatcher, requestDeadlineMs: 5_000 }),
+      mayServe: () => this.membership.leaseHolds,
+      pace: () => undefined,
       changed: () => {},
       crashDetector: { isDead: ({ incarnation }) => this.dead.has(incarnation) },
       isolation: { shouldDrop: ({ incarnation }: PeerIdentity) => this.unreachable.has(incarnation) },

@@ -3,7 +3,7 @@ import { MemoryCluster } from "../../../../tests/support/redis/memory-cluster.ts
 import { systemRuntime } from "../../../base/runtime.ts";
 import { setOf } from "../../../engine/keyspace/operation.ts";
 import { createCache, Embedded } from "../../../index.ts";
-import { PeerKind } from "../../../ring/rpc/calls.ts";
+import { PeerKind } from "../../../ring/rpc/peer-kinds.ts";
 import { Via } from "../../../telemetry/metrics/operations.ts";
 
 type Entry = [id: number, at: number, micros: number, words: string[], client: string, name: string];

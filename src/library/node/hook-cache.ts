@@ -1,0 +1,179 @@
+/** The `cache` that a hook gets: the entries of its partitions, while other callers wait. */
+import { isUtf8 } from "node:buffer";
+import { RingcacheError } from "../../base/errors.ts";
+import { type Runtime, systemRuntime } from "../../base/runtime.ts";
+import { described, requireIterable, requireOptions } from "../../config/options.ts";
+import { atomicBatchOf, Code, ofKey } from "../../engine/keyspace/operation.ts";
+import { isFailure } from "../../engine/keyspace/result.ts";
+import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
+import { scanOf } from "../../engine/operations/databases.ts";
+import { type Found, foundOf, isNegative, putOf } from "../../engine/operations/types/entries.ts";
+import type { HookAccess, NodeHooks } from "../../node/hook-access.ts";
+import { type HookSettings, type OwnershipChange, wrapHooks } from "../../ring/ownership/hook-types.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { Flag, Type, typeOf } from "../../storage/extension.ts";
+import { cursorEnd } from "../../storage/key-index.ts";
+import type { Span } from "../../storage/span.ts";
+import { Codec, type CodecOptions } from "../encoding/codec.ts";
+import { keyBytes, requireKey } from "../encoding/keys.ts";
+import { Results } from "../encoding/results.ts";
+import { type EntryOptions, putWith } from "../options/entry-options.ts";
+
+/** The event loop runs after this many entries. */
+const chunkEntries = 256;
+
+/** The context of a cache's hook. */
+export interface CacheHookContext<Reason, V = unknown> extends OwnershipChange<Reason> {
+  readonly ring: Ring;
+  /** The entries of the hook's partitions. The cache's own methods would wait for the hook. */
+  readonly cache: HookCache<V>;
+}
+
+/**
+ * Keys of other partitions are listed in `errors`. Any other failure rejects the call, so that a partial load or save can't
+ * pass for complete. Every method throws CLOSED once the hook has ended, or if its partitions are lost.
+ */
+export interface HookCache<V = unknown> {
+  /** Missing keys are omitted. Renews no idle timeout. */
+  getMany(keys: Iterable<string>): Promise<Results<V>>;
+  /** Throws HOOK_RESTRICTED unless the hook is `onOwn` with reason `"empty"`. */
+  setMany(entries: Iterable<readonly [string, V]>, options?: EntryOptions): Promise<Results<true>>;
+  /** Yields the entries whose keys have the prefix, except locks, collections and cached query results. */
+  entries(options?: { readonly prefix?: string }): AsyncGenerator<[string, V], void>;
+}
+
+export interface CacheHooks<V>
+  extends HookSettings<Pick<CacheHookContext<never, V>, "ring" | "cache">>,
+    CodecOptions<V> {
+  readonly defaults?: EntryOptions | undefined;
+}
+
+/** Adapts an application's hooks to the node. Throws OPTION_INVALID. */
+export function nodeHooksOf<V>(options: CacheHooks<V>): NodeHooks {
+  const codec = new Codec(options);
+  return wrapHooks(options, (hook) => (partitions, { access, ...context }) => {
+    const cache = new PartitionEntries(access, codec, options.defaults, systemRuntime);
+    return cache.during(() => hook(partitions, { ...context, cache }));
+  });
+}
+
+class PartitionEntries<V> implements HookCache<V> {
+  readonly #access: HookAccess;
+  readonly #codec: Codec<V>;
+  readonly #defaults: EntryOptions | undefined;
+  readonly #runtime: Runtime;
+  readonly #writes = new Set<Promise<unknown>>();
+
+  constructor(access: HookAccess, codec: Codec<V>, defaults: EntryOptions | undefined, runtime: Runtime) {
+    this.#access = access;
+    this.#codec = codec;
+    this.#defaults = defaults;
+    this.#runtime = runtime;
+  }
+
+  /** Runs the hook, and then waits for the writes that it hasn't awaited. */
+  async during(hook: () => unknown): Promise<void> {
+    await hook();
+    await Promise.all(this.#writes);
+  }
+
+  async getMany(keys: Iterable<string>): Promise<Results<V>> {
+    requireIterable(keys, "getMany", '["user:1"]');
+    this.#access.requireReadable();
+    const results = new Results<V>();
+    let count = 0;
+    for (const name of keys) {
+      const { key, partition } = this.#locate(name, results);
+      if (partition === undefined) continue;
+      if (++count % chunkEntries === 0 || this.#access.isCongested(partition))
+        await this.#access.pause(partition);
+      const found = this.#find(partition, key);
+      if (found !== undefined) results.set(name, await this.#codec.decodeResult(found, name));
+    }
+    return results;
+  }
+
+  setMany(entries: Iterable<readonly [string, V]>, options?: EntryOptions): Promise<Results<true>> {
+    const written: Promise<Results<true>> = this.#setMany(entries, options).finally(() =>
+      this.#writes.delete(written),
+    );
+    this.#writes.add(written);
+    return written;
+  }
+
+  async *entries(options: { readonly prefix?: string } = {}): AsyncGenerator<[string, V], void> {
+    requireOptions(options, ["prefix"], "entries", '{ prefix: "user:" }');
+    const { prefix = "" } = options;
+    if (typeof prefix !== "string")
+      throw new RingcacheError("OPTION_INVALID", `prefix must be a string, not ${described(prefix)}`);
+    for (const partition of this.#access.partitions) {
+      for await (const key of this.#keysOf(partition)) {
+        const name = key.toString("utf8");
+        const found = name.startsWith(prefix) ? this.#find(partition, key) : undefined;
+        if (found !== undefined && isSaveable(found))
+          yield [name, await this.#codec.decodeResult(found, name)];
+      }
+    }
+  }
+
+  async #setMany(
+    entries: Iterable<readonly [string, V]>,
+    options: EntryOptions | undefined,
+  ): Promise<Results<true>> {
+    const example = '[["user:1", value]]';
+    requireIterable(entries, "setMany", example);
+    this.#access.requireWritable();
+    const results = new Results<true>();
+    let count = 0;
+    for (const entry of entries) {
+      requireIterable(entry, "setMany", example);
+      const [name, value] = entry;
+      const { key, partition } = this.#locate(name, results);
+      if (partition === undefined) continue;
+      const { bytes, flags, plainBytes } = await this.#codec.encodeForStorage(value);
+      if (++count % chunkEntries === 0 || this.#access.isCongested(partition))
+        await this.#access.pause(partition);
+      const put = putWith(options, this.#defaults, "setMany", this.#runtime);
+      const result = this.#access.execute(partition, putOf(key, bytes, { ...put, flags, plainBytes }));
+      if (isFailure(result)) throw new RingcacheError("FIELD_INVALID", result.failure);
+      results.set(name, true);
+    }
+    return results;
+  }
+
+  /** The partition is undefined if it isn't one of the hook's, which is then listed in `results`. */
+  #locate(name: string, results: Results<unknown>): { key: Buffer; partition: number | undefined } {
+    const key = keyBytes(requireKey(name));
+    const partition = this.#access.partitionOf(key);
+    if (partition === undefined) {
+      const message = `the key ${described(name)} isn't in one of the hook's partitions`;
+      results.errors.set(name, new RingcacheError("HOOK_RESTRICTED", message));
+    }
+    return { key, partition };
+  }
+
+  /** The result is valid until the next request. */
+  #find(partition: number, key: Buffer): Found | undefined {
+    const found = foundOf(this.#access.execute(partition, ofKey(Code.find, key)));
+    return found === undefined || found.isStale || isNegative(found) ? undefined : found;
+  }
+
+  async *#keysOf(partition: number): AsyncGenerator<Buffer, void> {
+    for (let cursor = 0; cursor < cursorEnd; ) {
+      await this.#access.pause(partition);
+      const page = this.#access.execute(
+        partition,
+        atomicBatchOf([scanOf(0, cursor, chunkEntries)], partition),
+      );
+      const [[next, found]] = page as unknown as [[number, Span[]]];
+      cursor = next;
+      // A key stored through the Redis or HTTP API may be empty or not UTF-8.
+      yield* found.map(({ buffer }) => Buffer.from(buffer)).filter((key) => key.length > 0 && isUtf8(key));
+    }
+  }
+}
+
+function isSaveable({ flags, tags }: Found): boolean {
+  const isLock = (flags & Flag.pinned) !== 0;
+  return !isLock && typeOf(flags) === Type.string && !tags.some((tag) => tag.equals(unrestorableTagBytes));
+}

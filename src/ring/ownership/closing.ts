@@ -1,0 +1,101 @@
+/**
+ * Releases the partitions that a stopping node hasn't handed over, in the same order as a handover: calls drain, the host
+ * seals, and `onRelease` runs. No `onOwn` runs on this node afterwards.
+ */
+import { counted } from "../../base/counted.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
+import type { CallDrain } from "./call-drain.ts";
+import { sealMsMax } from "./handovers.ts";
+import type { HeldPartitions } from "./held-partitions.ts";
+import type { Hooks } from "./hooks.ts";
+import type { OwnershipEpoch } from "./ownership-epoch.ts";
+import type { PartitionHost } from "./partition-host.ts";
+import { hookRetryDelayMs } from "./retry-delay.ts";
+
+/** How often the partitions are checked whose handover or `onOwn` is in progress. */
+const pollMs = 20;
+
+export interface ClosingOptions {
+  readonly runtime: Runtime;
+  readonly host: PartitionHost | undefined;
+  readonly held: HeldPartitions;
+  readonly hooks: Hooks;
+  readonly drain: CallDrain;
+  /** Whether it is certain that no other node serves the partition. */
+  mayServe(partition: number): boolean;
+  /** Continues with a partition after an attempt to release it. */
+  resume(ownershipEpoch: OwnershipEpoch): void;
+}
+
+export class Closing {
+  readonly #options: ClosingOptions;
+  #releasing: Promise<void> | undefined;
+
+  constructor(options: ClosingOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Returns HOOK_FAILED if some partitions aren't released within `timeoutMs`. With `keepsServing`, a partition host
+   * continues to serve the released ones.
+   */
+  async run(timeoutMs: number, keepsServing: boolean): Promise<RingcacheError | undefined> {
+    const { drain, held, hooks, runtime } = this.#options;
+    held.servesReleased = keepsServing;
+    if (hooks.onRelease.length === 0) {
+      if (!keepsServing) await drain.run(() => held.all());
+      return undefined;
+    }
+    held.isClosing = true;
+    this.#releasing ??= this.#releaseAll();
+    await settledWithin(runtime, this.#releasing, timeoutMs);
+    const left = this.#unreleased();
+    if (left.length === 0) return undefined;
+    const cause = left.map((one) => hooks.failureOf(one)).find(Boolean)?.error;
+    const why = cause === undefined ? "a hook did not end in time" : messageOf(cause);
+    const message = `onRelease has not saved ${counted(left.length, "partition")}: ${why}`;
+    return new RingcacheError("HOOK_FAILED", message, { cause, outcome: "unknown" });
+  }
+
+  /** A partition that has never been served has no state to lose. */
+  #unreleased(): OwnershipEpoch[] {
+    return this.#options.held.all().filter((one) => isLoaded(one) && one.hasServed);
+  }
+
+  async #releaseAll(): Promise<void> {
+    const { held, runtime } = this.#options;
+    const pending = (): OwnershipEpoch[] =>
+      held.all().filter((one) => isLoaded(one) || one.hooks === "loading");
+    for (let retries = 0; pending().length > 0; ) {
+      const ready = pending().filter(({ hooks, handover }) => hooks === "owned" && handover === undefined);
+      if (ready.length === 0) await sleep(runtime, pollMs);
+      else if (!(await this.#release(ready))) await sleep(runtime, hookRetryDelayMs(retries++));
+    }
+  }
+
+  /** Returns whether `onRelease` has succeeded for all. */
+  async #release(ready: readonly OwnershipEpoch[]): Promise<boolean> {
+    const { drain, hooks, host, mayServe, resume, runtime } = this.#options;
+    const current = (): OwnershipEpoch[] => ready.filter(({ state }) => state !== "over");
+    const onHost = (step: (partition: number) => Promise<void> | undefined): Promise<void> =>
+      settledWithin(runtime, Promise.all(current().map(({ partition }) => step(partition))), sealMsMax);
+    await drain.run(current);
+    await onHost((partition) => host?.drain?.(partition));
+    // Peer leases count only while a partition is active.
+    const leased = new Set(current().filter(({ partition }) => mayServe(partition)));
+    for (const ownershipEpoch of current()) ownershipEpoch.state = "sealed";
+    await onHost((partition) => host?.seal(partition));
+    await Promise.all(
+      current().map((one) =>
+        hooks.release(one, leased.has(one) ? "closing" : "lost", () => one.state !== "over"),
+      ),
+    );
+    for (const ownershipEpoch of current()) resume(ownershipEpoch);
+    return !current().some(isLoaded);
+  }
+}
+
+function isLoaded({ hooks }: OwnershipEpoch): boolean {
+  return hooks === "owned" || hooks === "releasing";
+}

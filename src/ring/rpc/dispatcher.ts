@@ -1,0 +1,245 @@
+/**
+ * Starts the calls to this node's partitions, in the order of their arrival for each key. A call waits here while its
+ * partition is activating or moving, or while a serial handler has its key.
+ *
+ * A call starts only in the ownership epoch to which it is addressed. So once one is refused, all later calls to that
+ * epoch are too, and the caller can resend them in order.
+ */
+import { isUtf8 } from "node:buffer";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { type Registered, type Turn, turns } from "./handlers.ts";
+import type { Reply } from "./replies.ts";
+import { type Attempt, methodUnknownError } from "./rpc.ts";
+
+/** Limits on the calls that wait, at their owner or at their caller. */
+export const waitingCallsMax = 65_536;
+export const waitingBytesMax: number = 256 * 1024 * 1024;
+
+/**
+ * Whether a call may start now. `nested`: only if a running handler has made it, because the partition is draining and
+ * may be waiting for that handler. `refuse` is final for the ownership epoch.
+ */
+export type Admission = "start" | "nested" | "wait" | "refuse";
+
+export interface OwnerCall {
+  readonly method: string;
+  readonly partition: number;
+  readonly payload: unknown;
+  /** Valid only during {@link Dispatcher.submit}. Undefined if the caller lacks `Feature.keyedCalls`; the call then never waits. */
+  readonly key: Buffer | undefined;
+  readonly attempt: Attempt;
+  readonly from: string;
+  readonly parent: Turn | undefined;
+  readonly sizeBytes: number;
+  readonly reply: Reply;
+}
+
+export interface DispatcherOptions {
+  readonly runtime: Runtime;
+  readonly nodeId: string;
+  readonly handlers: ReadonlyMap<string, Registered>;
+  admission(partition: number, since: number): Admission;
+  tokenOf(partition: number): string;
+}
+
+interface Lane {
+  readonly id: string;
+  /** In the order of arrival, each with the timer that expires it. */
+  readonly waiting: Map<OwnerCall, Timer>;
+  /** The serial handler that has the key. */
+  turn: Turn | undefined;
+}
+
+/** Begins the ID of a lane whose key isn't UTF-8. No decoded key contains a lone surrogate. */
+const binaryMark = "\ud800";
+
+export class Dispatcher {
+  readonly #options: DispatcherOptions;
+  /** The keys that have a turn or waiting calls. */
+  readonly #lanes = new Map<string, Lane>();
+  /** By partition, the unanswered calls whose handlers are running, and whether each is serial. */
+  readonly #running: (Map<OwnerCall, boolean> | undefined)[] = [];
+  #waitingCount = 0;
+  #waitingBytes = 0;
+  readonly #endListeners: (() => void)[] = [];
+
+  constructor(options: DispatcherOptions) {
+    this.#options = options;
+  }
+
+  submit(call: OwnerCall): void {
+    if (call.key === undefined) {
+      if (this.#admissionOf(call) === "start") this.#start(call, "");
+      else call.reply.refused();
+      return;
+    }
+    const id = laneIdOf(call.key);
+    const lane = this.#lanes.get(id);
+    if (lane?.turn !== undefined && isWithin(call.parent, lane.turn)) this.#reenter(call, id);
+    else if (lane === undefined && this.#admissionOf(call) === "start") this.#start(call, id);
+    else this.#enqueue(call, id);
+  }
+
+  /** Starts or refuses the waiting calls that can be. Must be called whenever an admission may have changed. */
+  wake(): void {
+    if (this.#waitingCount > 0) for (const lane of [...this.#lanes.values()]) this.#advance(lane);
+  }
+
+  /** Whether a handler is running for the partition. Those of `handle()` count only `withConcurrent`. */
+  isRunning(partition: number, withConcurrent: boolean): boolean {
+    for (const isSerial of this.#running[partition]?.values() ?? [])
+      if (isSerial || withConcurrent) return true;
+    return false;
+  }
+
+  /** Resolves when the next running handler ends. */
+  nextEnd(): Promise<void> {
+    return new Promise((resolve) => this.#endListeners.push(resolve));
+  }
+
+  /**
+   * Stops waiting for the partition's running handlers. Their changes may not be saved, so their calls fail. Those of
+   * `handle()` fail only `withConcurrent`, and otherwise still get their results.
+   */
+  abandon(partition: number, withConcurrent: boolean): void {
+    const running = this.#running[partition];
+    for (const [call, isSerial] of running ?? []) {
+      if (isSerial || withConcurrent) {
+        running!.delete(call);
+        const message = `"${call.method}" was still running when ${this.#options.nodeId} gave up partition ${partition}`;
+        call.reply.failed(new RingcacheError("DEADLINE_EXCEEDED", message, { outcome: "unknown" }));
+      } else if (call.key !== undefined) call.reply.started();
+    }
+  }
+
+  #admissionOf({ partition, attempt }: OwnerCall): Admission {
+    const admission = this.#options.admission(partition, attempt.since);
+    return admission === "nested" && attempt.isNested ? "start" : admission;
+  }
+
+  #isSerial({ method }: OwnerCall): boolean {
+    return this.#options.handlers.get(method)?.isSerial === true;
+  }
+
+  /** Handles a call that a handler makes on its own key. Waiting for the key would be a deadlock. */
+  #reenter(call: OwnerCall, id: string): void {
+    if (this.#isSerial(call)) {
+      const message = `a handler can't call "${call.method}" on its own key, because calls to a key take turns`;
+      call.reply.failed(new RingcacheError("CALL_REENTRANT", message));
+    } else if (this.#admissionOf(call) === "start") this.#start(call, id);
+    else this.#enqueue(call, id);
+  }
+
+  #enqueue(call: OwnerCall, id: string): void {
+    const { nodeId, runtime } = this.#options;
+    if (this.#waitingCount >= waitingCallsMax || this.#waitingBytes + call.sizeBytes > waitingBytesMax) {
+      call.reply.failed(new RingcacheError("OVERLOADED", `too many calls are waiting on ${nodeId}`));
+      return;
+    }
+    const lane = this.#laneOf(id);
+    const expire = (): void => {
+      this.#remove(lane, call);
+      const why =
+        lane.turn === undefined ? `no node served partition ${call.partition}` : "the key wasn't free";
+      call.reply.failed(new RingcacheError("DEADLINE_EXCEEDED", `${why} in time`));
+      this.#advance(lane);
+    };
+    lane.waiting.set(call, runtime.after(call.attempt.waitMs, expire));
+    this.#waitingCount++;
+    this.#waitingBytes += call.sizeBytes;
+    if (lane.waiting.size === 1 || call.attempt.isNested || this.#admissionOf(call) === "refuse")
+      this.#advance(lane);
+  }
+
+  #remove(lane: Lane, call: OwnerCall): void {
+    lane.waiting.get(call)!.cancel();
+    lane.waiting.delete(call);
+    this.#waitingCount--;
+    this.#waitingBytes -= call.sizeBytes;
+  }
+
+  #laneOf(id: string): Lane {
+    let lane = this.#lanes.get(id);
+    if (lane === undefined) {
+      lane = { id, waiting: new Map(), turn: undefined };
+      this.#lanes.set(id, lane);
+    }
+    return lane;
+  }
+
+  #advance(lane: Lane): void {
+    for (const call of lane.waiting.keys()) {
+      const admission = this.#admissionOf(call);
+      // Only a nested call may overtake this one.
+      if (admission === "nested") continue;
+      const isBlocked = admission === "start" && lane.turn !== undefined && this.#isSerial(call);
+      if (admission === "wait" || isBlocked) break;
+      this.#remove(lane, call);
+      if (admission === "refuse") call.reply.refused();
+      else this.#start(call, lane.id);
+    }
+    const isUnused = lane.turn === undefined && lane.waiting.size === 0;
+    if (isUnused && this.#lanes.get(lane.id) === lane) this.#lanes.delete(lane.id);
+  }
+
+  #start(call: OwnerCall, key: string): void {
+    const { handlers, nodeId, tokenOf } = this.#options;
+    const { method, partition, payload, from, reply } = call;
+    const handler = handlers.get(method);
+    if (handler === undefined) reply.failed(methodUnknownError(method, nodeId));
+    else if (!handler.isSerial) void this.#run(call, undefined, () => handler.run(payload, { from }));
+    else if (call.key === undefined) reply.failed(keyMissingError(method));
+    else if (key.startsWith(binaryMark))
+      reply.failed(new RingcacheError("KEY_INVALID", `the key of a call to "${method}" must be valid UTF-8`));
+    else {
+      const lane = this.#laneOf(key);
+      const turn: Turn = { parent: call.parent, isOver: false };
+      const context = { from, key, partition, token: tokenOf(partition) };
+      lane.turn = turn;
+      void this.#run(call, lane, () => turns.run(turn, handler.run, payload, context));
+    }
+  }
+
+  /** `lane` is given if the call has its turn. */
+  async #run(call: OwnerCall, lane: Lane | undefined, handle: () => unknown): Promise<void> {
+    this.#running[call.partition] ??= new Map();
+    const running = this.#running[call.partition]!.set(call, lane !== undefined);
+    try {
+      const value = await settled(handle);
+      if (running.delete(call)) call.reply.result(value);
+    } catch (error) {
+      if (running.delete(call)) call.reply.thrown(error);
+    }
+    if (lane !== undefined) {
+      lane.turn!.isOver = true;
+      lane.turn!.parent = undefined;
+      lane.turn = undefined;
+      this.#advance(lane);
+    }
+    while (this.#endListeners.length > 0) this.#endListeners.pop()!();
+  }
+}
+
+export function keyMissingError(method: string): RingcacheError {
+  const message = `"${method}" is one of the handlers, so it needs callOwner, from release 0.9.0 or later`;
+  return new RingcacheError("KEY_MISSING", message);
+}
+
+/** Turns an exception into a rejection, so that a lane's failing calls don't recurse into each other. */
+function settled(handle: () => unknown): unknown {
+  try {
+    return handle();
+  } catch (error) {
+    return Promise.reject(error);
+  }
+}
+
+function laneIdOf(key: Buffer): string {
+  const text = key.toString("utf8");
+  return text.includes("\ufffd") && !isUtf8(key) ? binaryMark + key.toString("latin1") : text;
+}
+
+function isWithin(turn: Turn | undefined, ancestor: Turn): boolean {
+  return turn !== undefined && (turn === ancestor || isWithin(turn.parent, ancestor));
+}

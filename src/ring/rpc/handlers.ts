@@ -1,0 +1,40 @@
+/** The application's handlers, and the async context in which they run. */
+import { AsyncLocalStorage } from "node:async_hooks";
+
+export interface CallContext {
+  /** The id of the calling node. */
+  readonly from: string;
+}
+
+/** The caller and the handler agree on the types; the ring only carries the values. */
+export type Handler<P = unknown, R = unknown> = (payload: P, context: CallContext) => R | Promise<R>;
+
+/** The context of a call to one of `handlers`. */
+export interface KeyContext extends CallContext {
+  /** The key that was passed to `callOwner`, as text. */
+  readonly key: string;
+  readonly partition: number;
+  /** The partition's ownership token, as the hooks get it. */
+  readonly token: string;
+}
+
+/** A `serial` handler is one of `handlers`: it needs a key, and has that key to itself while it runs. */
+export type Registered =
+  | { readonly isSerial: false; readonly run: Handler }
+  | { readonly isSerial: true; readonly run: (payload: unknown, context: KeyContext) => unknown };
+
+/** One execution of a serial handler. */
+export interface Turn {
+  /** The turn whose handler made the call, if that is in this process. */
+  parent: Turn | undefined;
+  /** A handler's async context can outlive it, for example in a timer that it started. */
+  isOver: boolean;
+}
+
+export const turns: AsyncLocalStorage<Turn> = new AsyncLocalStorage();
+
+/** The turn of the running handler that encloses the current code. */
+export function currentTurn(): Turn | undefined {
+  const turn = turns.getStore();
+  return turn?.isOver === false ? turn : undefined;
+}

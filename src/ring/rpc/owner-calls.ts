@@ -1,0 +1,256 @@
+/**
+ * Sends calls to the owners of their keys, in order. An owner may refuse a call, which must then reach the next owner
+ * before any later one. So after a change of owner, a partition's calls are held until every call to the old owner has
+ * started or come back.
+ */
+import { RingcacheError } from "../../base/errors.ts";
+import { InFlight } from "../../base/in-flight.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
+import type { CallHandler } from "../../peers/messages.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
+import { type Dispatcher, waitingBytesMax, waitingCallsMax } from "./dispatcher.ts";
+import { currentTurn, type Turn } from "./handlers.ts";
+import type { LocalOutcomes } from "./local-outcomes.ts";
+import { PeerKind } from "./peer-kinds.ts";
+import type { Reply } from "./replies.ts";
+import { type Attempt, decodeAnswer, encodeKeyedCall, setAttempt, splitKeyedCall } from "./rpc.ts";
+
+/** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
+const retryMs = 10;
+/** An owner drops a waiting call this long before its deadline, so that the caller learns that it never started. */
+const replyMsMax = 100;
+
+export interface OwnerCallsOptions {
+  readonly ring: { readonly nodeId: string; readonly peers: Peers; readonly map: PartitionMap };
+  readonly runtime: Runtime;
+  readonly dispatcher: Dispatcher;
+  readonly local: LocalOutcomes;
+}
+
+export interface OwnerRequest {
+  readonly key: Uint8Array;
+  readonly partition: number;
+  readonly method: string;
+  readonly payload: unknown;
+  readonly timeoutMs: number;
+  /** Whether `timeoutMs` also limits a handler on this node. */
+  readonly isTimedLocally: boolean;
+}
+
+interface Call {
+  readonly request: OwnerRequest;
+  readonly frame: Buffer;
+  readonly number: number;
+  readonly endMs: number;
+  readonly parent: Turn | undefined;
+  resolve(value: unknown): void;
+  reject(error: unknown): void;
+}
+
+/** The calls to one partition. */
+interface Route {
+  /** The ownership epoch to which the unconfirmed calls were sent. */
+  since: number;
+  /** The number of calls that were sent and may still come back. */
+  unconfirmed: number;
+  readonly held: Call[];
+}
+
+export class OwnerCalls {
+  readonly #options: OwnerCallsOptions;
+  readonly #routes = new Map<number, Route>();
+  #numbers = 0;
+  #heldCount = 0;
+  #heldBytes = 0;
+  #retry: Timer | undefined;
+  #inFlight = new InFlight();
+  #isClosed = false;
+
+  constructor(options: OwnerCallsOptions) {
+    this.#options = options;
+  }
+
+  call(request: OwnerRequest): Promise<unknown> {
+    const inFlight = this.#inFlight;
+    inFlight.count++;
+    const outcome = new Promise((resolve, reject) => {
+      const { key, method, payload, partition, timeoutMs } = request;
+      const frame = encodeKeyedCall(key, method, payload, partition);
+      const endMs = this.#options.runtime.monotonicMs() + timeoutMs;
+      const call = { request, frame, number: this.#numbers++, endMs, parent: currentTurn(), resolve, reject };
+      if (this.#heldCount >= waitingCallsMax || this.#heldBytes > waitingBytesMax)
+        throw new RingcacheError("OVERLOADED", "too many calls are waiting for their owners");
+      this.#send(call, timeoutMs);
+    });
+    const release = this.#options.runtime.keepAlive?.();
+    return outcome.finally(() => {
+      release?.();
+      inFlight.ended();
+    });
+  }
+
+  /** Resolves when the calls made so far have ended. Undefined if they have. */
+  earlier(): Promise<void> | undefined {
+    const earlier = this.#inFlight;
+    this.#inFlight = new InFlight();
+    return earlier.count === 0 ? undefined : earlier.idle();
+  }
+
+  /** Fails the held calls and all later ones. */
+  stop(): void {
+    this.#isClosed = true;
+    this.#resend();
+  }
+
+  #send(call: Call, leftMs: number): void {
+    const { map, nodeId } = this.#options.ring;
+    const { partition } = call.request;
+    const route = this.#routeOf(partition);
+    const { owner: id, since } = map.assignments[partition]!;
+    const owner = memberOf(map, id);
+    const wouldOvertake = route.held.length > 0 || (route.unconfirmed > 0 && route.since !== since);
+    if (this.#isClosed) call.reject(new RingcacheError("CLOSED", "the ring was closed"));
+    else if (!(leftMs > 0))
+      call.reject(new RingcacheError("DEADLINE_EXCEEDED", `no node served partition ${partition} in time`));
+    else if (owner === undefined || wouldOvertake) this.#hold(route, call);
+    else {
+      const waitMs = Math.ceil(leftMs - Math.min(replyMsMax, leftMs / 10));
+      const attempt = { since, waitMs, isNested: call.parent !== undefined };
+      const sent = new SentCall(call, route, id, () => this.#hold(route, call));
+      route.since = since;
+      if (id === nodeId) this.#sendLocally(call, sent, attempt, leftMs);
+      else this.#sendTo(owner, call, sent, attempt, leftMs);
+    }
+  }
+
+  #sendLocally(call: Call, sent: SentCall, attempt: Attempt, leftMs: number): void {
+    const { dispatcher, local, ring } = this.#options;
+    const { method, partition, payload, isTimedLocally } = call.request;
+    const outcome = local.of(method, isTimedLocally ? leftMs : undefined, call);
+    const reply: Reply = {
+      result(value) {
+        sent.confirm();
+        outcome.resolve(value);
+      },
+      thrown(error) {
+        sent.confirm();
+        outcome.reject(error);
+      },
+      failed: (error) => reply.thrown(error),
+      refused() {
+        outcome.cancelTimeout();
+        sent.comeBack();
+      },
+      started: () => sent.confirm(),
+    };
+    const [key] = splitKeyedCall(call.frame);
+    const { parent, frame } = call;
+    const from = ring.nodeId;
+    dispatcher.submit({
+      method,
+      partition,
+      payload,
+      key,
+      attempt,
+      from,
+      parent,
+      sizeBytes: frame.length,
+      reply,
+    });
+  }
+
+  #sendTo(owner: Member, { frame }: Call, sent: SentCall, attempt: Attempt, leftMs: number): void {
+    const { peers } = this.#options.ring;
+    if (supports(aboutOf(owner).level, Feature.keyedCalls)) {
+      setAttempt(frame, attempt);
+      peers.call(owner, PeerKind.keyedCall, frame, leftMs, sent);
+    } else {
+      // Releases before 0.9.0 keep no order, and don't report that a long call has started.
+      sent.confirm();
+      peers.call(owner, PeerKind.rpc, splitKeyedCall(frame)[1], leftMs, sent);
+    }
+  }
+
+  #routeOf(partition: number): Route {
+    let route = this.#routes.get(partition);
+    if (route === undefined) {
+      route = { since: 0, unconfirmed: 0, held: [] };
+      this.#routes.set(partition, route);
+    }
+    return route;
+  }
+
+  #hold(route: Route, call: Call): void {
+    route.held.push(call);
+    this.#heldCount++;
+    this.#heldBytes += call.frame.length;
+    this.#retry ??= this.#options.runtime.after(retryMs, () => this.#resend());
+  }
+
+  /** Sends the held calls that can be sent, and fails those whose deadline has passed. */
+  #resend(): void {
+    const nowMs = this.#options.runtime.monotonicMs();
+    this.#retry?.cancel();
+    this.#retry = undefined;
+    for (const route of this.#routes.values()) {
+      const isBlocked = route.unconfirmed > 0 && !this.#isClosed;
+      for (const call of route.held.splice(0).sort((a, b) => a.number - b.number)) {
+        this.#heldCount--;
+        this.#heldBytes -= call.frame.length;
+        if (isBlocked && call.endMs > nowMs) this.#hold(route, call);
+        else this.#send(call, call.endMs - nowMs);
+      }
+    }
+  }
+}
+
+/** One attempt of a call, which counts as unconfirmed until it has started, ended or come back. */
+class SentCall implements CallHandler {
+  readonly #call: Call;
+  readonly #owner: string;
+  readonly #hold: () => void;
+  #route: Route | undefined;
+
+  constructor(call: Call, route: Route, owner: string, hold: () => void) {
+    this.#call = call;
+    this.#owner = owner;
+    this.#hold = hold;
+    this.#route = route;
+    route.unconfirmed++;
+  }
+
+  confirm(): void {
+    if (this.#route !== undefined) this.#route.unconfirmed--;
+    this.#route = undefined;
+  }
+
+  comeBack(): void {
+    this.confirm();
+    this.#hold();
+  }
+
+  partial(): void {
+    this.confirm();
+  }
+
+  reply(frame: Buffer): void {
+    this.confirm();
+    try {
+      const { notOwner, payload } = decodeAnswer(frame, this.#call.request.method, this.#owner);
+      if (notOwner) this.#hold();
+      else this.#call.resolve(payload);
+    } catch (error) {
+      this.#call.reject(error);
+    }
+  }
+
+  failed(error: RingcacheError): void {
+    this.confirm();
+    const isUnsent =
+      error.outcome === "none" && (error.code.startsWith("PEER_") || error.code === "LINK_LOST");
+    if (isUnsent) this.#hold();
+    else this.#call.reject(error);
+  }
+}

@@ -1,0 +1,57 @@
+/** How the outcome of a call reaches its caller. */
+import { messageOf, type RingcacheError } from "../../base/errors.ts";
+import type { DirectRequest } from "../../peers/messages.ts";
+import { encodeAnswer, encodeFailure, encodeThrown, RpcStatus } from "./rpc.ts";
+
+/** Exactly one of the methods other than `started` is called, once. */
+export interface Reply {
+  result(value: unknown): void;
+  /** The handler has thrown. */
+  thrown(error: unknown): void;
+  /** The ring has ended the call. */
+  failed(error: RingcacheError): void;
+  /** The call hasn't started, and must be sent to the partition's next owner. */
+  refused(): void;
+  /** The handler is still running while its partition moves, so later calls needn't wait for its outcome. */
+  started(): void;
+}
+
+export class RemoteReply implements Reply {
+  readonly #request: DirectRequest;
+  readonly #isKeyed: boolean;
+
+  /** `isKeyed`: whether the caller has `Feature.keyedCalls`. */
+  constructor(request: DirectRequest, isKeyed: boolean) {
+    this.#request = request;
+    this.#isKeyed = isKeyed;
+  }
+
+  result(value: unknown): void {
+    try {
+      this.#request.reply(encodeAnswer(RpcStatus.ok, value));
+    } catch (error) {
+      this.thrown(error);
+    }
+  }
+
+  thrown(error: unknown): void {
+    const answer = this.#isKeyed
+      ? encodeThrown(error)
+      : encodeAnswer(RpcStatus.handlerFailed, messageOf(error));
+    this.#request.reply(answer);
+  }
+
+  failed(error: RingcacheError): void {
+    if (this.#isKeyed) this.#request.reply(encodeFailure(error));
+    else if (error.code === "METHOD_UNKNOWN") this.#request.reply(encodeAnswer(RpcStatus.methodUnknown));
+    else this.thrown(error);
+  }
+
+  refused(): void {
+    this.#request.reply(encodeAnswer(RpcStatus.notOwner));
+  }
+
+  started(): void {
+    if (this.#isKeyed) this.#request.replyPartly(encodeAnswer(RpcStatus.ok));
+  }
+}
