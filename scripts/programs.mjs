@@ -74,6 +74,7 @@ export const programs = {
     unpackDependencies: /^lib(?!.*perl)/,
     brew: ["pgbouncer"],
   },
+  nginx: { variable: "NGINX", unpack: ["nginx"], brew: ["nginx"] },
   prometheus: { variable: "PROMETHEUS", unpack: ["prometheus"], brew: ["prometheus"] },
   // Before Debian 13 it is part of the prometheus package.
   promtool: { variable: "PROMTOOL", unpack: ["promtool"], brew: ["prometheus"] },

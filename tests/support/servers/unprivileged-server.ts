@@ -1,4 +1,4 @@
-/** Runs PostgreSQL's programs in a temporary folder. They refuse to run as root, so root runs them as `nobody`. */
+/** Runs a server's programs in a temporary folder. Root runs them as `nobody`, because PostgreSQL's refuse to run as root. */
 import { type ChildProcess, execFileSync, type SpawnOptions, spawn } from "node:child_process";
 import {
   chownSync,
