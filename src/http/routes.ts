@@ -103,6 +103,18 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
   ["/forget", of("POST", "admin", forget)],
 ]);
 
+/** Probes, scrapes and administration report a joining node at once, and the API's description needs no node. */
+const immediatePaths: ReadonlySet<string> = new Set<DescribedPath>([
+  ...(["/health", "/ready", "/metrics", "/stats", "/status", "/openapi.json"] as const),
+  ...(["/drain", "/rebalance", "/upgrade", "/forget"] as const),
+]);
+
+/** Whether the request waits while the node is joining. */
+export function waitsForJoin({ url }: IncomingMessage): boolean {
+  const [path = ""] = withoutOrigin(url!).split("?", 1);
+  return path.startsWith(entriesPath) || (routes.has(path as DescribedPath) && !immediatePaths.has(path));
+}
+
 function of(method: Route["method"], role: Route["role"], run: Route["run"]): Route {
   return { method, role, run };
 }

@@ -25,7 +25,10 @@ import type { NodeControl } from "./handlers/control.ts";
 import { EventStreams } from "./handlers/event-streams.ts";
 import { noPages, type Pages } from "./handlers/pages.ts";
 import { Reports } from "./handlers/reports.ts";
-import { handleRequest, type RouteContext, sendThrown } from "./routes.ts";
+import { handleRequest, type RouteContext, sendThrown, waitsForJoin } from "./routes.ts";
+
+/** How much Node buffers of a body that nobody reads: its high-water mark and one more read of the socket. */
+const unreadBytesMax = 128 * 1024;
 
 export interface HttpOptions {
   readonly host: string;
@@ -157,7 +160,11 @@ class HttpServer {
       },
       fail: (res, thrown) => sendThrown(log, res, thrown),
     };
-    const receive = (req: IncomingMessage, res: HttpResponse): void => connectionOf(req.socket).receive(res);
+    const receive = (req: IncomingMessage, res: HttpResponse): void => {
+      if (service.joinWait !== undefined && waitsForJoin(req))
+        res.joinDeadlineAtMs = service.joinWait.nextDeadlineAtMs();
+      connectionOf(req.socket).receive(res);
+    };
     server.on("request", receive);
     server.on("checkContinue", (req, res) => {
       // The client waits for `100 Continue` before it sends the body.
@@ -176,7 +183,7 @@ class HttpServer {
       else this.#refuseConnection(socket as Socket, errorOfConnection(error));
     });
     server.on(options.tls === undefined ? "connection" : "secureConnection", (socket: Socket) => {
-      new HttpConnection(runtime, socket, budget, (res) => this.#handle(res.req, res));
+      new HttpConnection(runtime, socket, budget, (res) => this.#begin(res.req, res));
       socket.on("close", () => this.#listener.left(socket));
       this.#listener.enter(socket);
     });
@@ -193,6 +200,24 @@ class HttpServer {
       this.#stalls.stop();
       throw error;
     }
+  }
+
+  #begin(req: IncomingMessage, res: HttpResponse): void {
+    if (res.joinDeadlineAtMs === undefined || !this.#holdForJoin(req, res, res.joinDeadlineAtMs))
+      this.#handle(req, res);
+  }
+
+  /** Returns false if the request must be handled now. Its body stays unread while it waits. */
+  #holdForJoin(req: IncomingMessage, res: HttpResponse, deadlineAtMs: number): boolean {
+    // Also after the join, because a read would overtake an earlier write whose body is still unread.
+    connectionOf(req.socket).holdLaterRequests(res);
+    const { "content-length": length = 0, "transfer-encoding": coding } = req.headers;
+    const bodyBytes = coding === undefined ? Math.min(Number(length), unreadBytesMax) : unreadBytesMax;
+    const sizeBytes = req.url!.length + req.rawHeaders.join("").length + bodyBytes;
+    const resume = (): void => {
+      if (!req.socket.destroyed) this.#handle(req, res);
+    };
+    return this.#options.service.joinWait?.enter(deadlineAtMs, sizeBytes, resume) ?? false;
   }
 
   #handle(req: IncomingMessage, res: HttpResponse): void {
@@ -227,6 +252,7 @@ class HttpServer {
   drain(): Promise<void> {
     this.#stalls.stop();
     this.#context.streams.close();
+    this.#options.service.joinWait?.end();
     return this.#listener.drain();
   }
 }

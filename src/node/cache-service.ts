@@ -19,6 +19,7 @@ import type { SlowLogReport } from "../reports/slow-log-report.ts";
 import type { Ring } from "../ring/ring.ts";
 import type { Via } from "../telemetry/metrics/operations.ts";
 import type { SlowLog } from "../telemetry/slow-log.ts";
+import type { JoinWait } from "./join-wait.ts";
 import type { StorageState } from "./measurements/storage-state.ts";
 import type { Done } from "./protocol/answers.ts";
 import type { Batch } from "./routing/batch.ts";
@@ -34,6 +35,8 @@ export interface CacheService {
   readonly partitionCount: number;
   /** The default deadline of {@link execute}. */
   readonly requestDeadlineMs: number;
+  /** Where servers hold data requests while the node is joining. Undefined afterwards, or if they don't wait. */
+  readonly joinWait?: JoinWait | undefined;
   /** For `Removal`. */
   readonly sharesWindow: boolean;
   /** Undefined until the node has joined. */

@@ -3,6 +3,7 @@ import type { NodeConfig } from "../config/config.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import type { Log } from "../telemetry/log.ts";
 import { Via } from "../telemetry/metrics/operations.ts";
+import { JoinWait } from "./join-wait.ts";
 import type { CacheNode } from "./node.ts";
 import type { CacheNodeOptions } from "./node-options.ts";
 import { ServiceSlot } from "./service-slot.ts";
@@ -12,6 +13,8 @@ export interface NodeSlotOptions extends Pick<NodeConfig, "node" | "maxBuffersBy
   readonly log: Log;
   /** See `Startup.awaited`. */
   readonly awaited?: () => string;
+  /** How long a data request waits for the node to join. Default: it fails at once. */
+  readonly joinWaitMs?: number;
 }
 
 /**
@@ -24,11 +27,14 @@ export class NodeSlot {
   readonly redis: ServiceSlot;
   #node: CacheNode | undefined;
 
-  constructor({ node, maxBuffersBytes, maxMemoryBytes, runtime, log, awaited }: NodeSlotOptions) {
+  constructor({ node, maxBuffersBytes, maxMemoryBytes, runtime, log, awaited, joinWaitMs }: NodeSlotOptions) {
     const sizeBytesMax = buffersBytesOf(maxBuffersBytes, maxMemoryBytes);
     this.budget = new BufferBudget({ sizeBytesMax, runtime, log });
     this.http = new ServiceSlot(node, Via.http, awaited);
     this.redis = new ServiceSlot(node, Via.redis, awaited);
+    if (joinWaitMs === undefined) return;
+    this.http.joinWait = new JoinWait(runtime, joinWaitMs, sizeBytesMax / 2);
+    this.redis.joinWait = this.http.joinWait;
   }
 
   /** Undefined until it is attached. */
@@ -48,8 +54,10 @@ export class NodeSlot {
   }
 
   attach(node: CacheNode): void {
+    const { joinWait } = this.http;
     this.#node = node;
     this.http.attach(node);
     this.redis.attach(node);
+    joinWait?.end();
   }
 }

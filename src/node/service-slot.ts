@@ -11,6 +11,7 @@ import type {
 import type { SlowLogReport } from "../reports/slow-log-report.ts";
 import type { Via } from "../telemetry/metrics/operations.ts";
 import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
+import type { JoinWait } from "./join-wait.ts";
 import type { StorageState } from "./measurements/storage-state.ts";
 import type { Done } from "./protocol/answers.ts";
 import type { Batch } from "./routing/batch.ts";
@@ -20,7 +21,8 @@ import type { Watcher } from "./watches/watcher.ts";
 /**
  * A placeholder service for an HTTP or Redis server that starts before its node. Ports are bound first, so
  * that an unusable port fails the start before the node disturbs the cluster by joining. Requests fail with
- * NOT_READY until {@link attach} is called. Operations are attributed to `via`.
+ * NOT_READY until {@link attach} is called, so the servers hold them in {@link joinWait} first. Operations are
+ * attributed to `via`.
  */
 export class ServiceSlot implements CacheService {
   readonly nodeId: string;
@@ -28,6 +30,7 @@ export class ServiceSlot implements CacheService {
   redisPort: number | undefined;
   /** For `CacheNodeOptions.scripts`. Undefined unless a Redis server with scripting uses this slot. */
   scripts: ScriptSetup | undefined;
+  joinWait: JoinWait | undefined;
   readonly #via: Via;
   #service: CacheService | undefined;
   /** Describes the node's current startup step. Returns undefined if no long step is running. */
@@ -43,6 +46,7 @@ export class ServiceSlot implements CacheService {
 
   attach(service: CacheService): void {
     this.#service = service;
+    this.joinWait = undefined;
   }
 
   /** Sets the source of the startup description that NOT_READY errors give until {@link attach} is called. */

@@ -111,9 +111,10 @@ async function startNodes(
     maxMemoryBytes: Math.max(Math.floor(values["max-memory"] / values.nodes), maxMemoryBytesMin),
     maxBuffersBytes: values["max-buffers"],
   };
+  const joinWaitMs = values["request-deadline"];
   // Bind all ports first, so that no node starts if one of them is in use.
   for (let i = 0; i < values.nodes; i++) {
-    const slot = new NodeSlot({ node: `node-${i + 1}`, ...memoryLimits, runtime, log });
+    const slot = new NodeSlot({ node: `node-${i + 1}`, ...memoryLimits, runtime, log, joinWaitMs });
     const { host, port } = values.http;
     const endpointsOfNode: Endpoints = { slot, port: 0, redis: undefined, closers: [] };
     const http = await startHttp({

@@ -171,7 +171,15 @@ async function startNode(
     coordination.onStatus(() => void url?.reload());
     opened.push(() => coordination.close());
     const awaited = (): string => startup.awaited;
-    const slot = new NodeSlot({ node: values.node, ...memoryLimits(values), runtime, log, awaited });
+    const joinWaitMs = values["request-deadline"];
+    const slot = new NodeSlot({
+      node: values.node,
+      ...memoryLimits(values),
+      runtime,
+      log,
+      awaited,
+      joinWaitMs,
+    });
     const clientsMax = clientsPerPort(values.redis === undefined ? 1 : 2);
     const open: (HttpApi | RedisServer)[] = [];
     const processMetrics = new ProcessExposition(runtime, { log: sink, servers: open });

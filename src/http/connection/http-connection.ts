@@ -26,6 +26,8 @@ const requestBytes = 4 * 1024;
 /** A response that notifies its connection when it buffers much unsent data. */
 export class HttpResponse<R extends IncomingMessage = IncomingMessage> extends ServerResponse<R> {
   caller: Caller = unrestrictedCaller;
+  /** Set if the request arrived while the node was joining: when it stops waiting, on the monotonic clock. */
+  joinDeadlineAtMs: number | undefined;
   /** The size of a value that is being sent in chunks. */
   #valueBytes = 0;
 

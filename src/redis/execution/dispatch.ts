@@ -58,6 +58,14 @@ export function isAdmitted(session: Session, parser: RequestParser): boolean {
   return admissionError(session, spec, args) === undefined;
 }
 
+/** Whether the request would read or write data now, so that it has to wait while the node is joining. */
+export function needsData(session: Session, args: readonly Buffer[]): boolean {
+  const spec = commandOf(session.context.commands, args);
+  if (typeof spec === "string" || !session.authenticated) return false;
+  if (session.transaction !== undefined) return spec.name === "exec";
+  return spec.hasKeys || spec.coversKeyspace || spec.group === "scripting";
+}
+
 /** Whether later requests may execute before this one. A client that gets push messages would see them out of place. */
 export function mayPostpone({ subscriptions, tracking }: Session, { order }: CommandSpec): boolean {
   return order === "after" && subscriptions === 0 && tracking === undefined;

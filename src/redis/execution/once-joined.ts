@@ -12,7 +12,8 @@ export function onceJoined(handler: Handler): Handler {
   const attempt = (call: Call, leftMs: number): void => {
     const error = whyNotJoined(call.context);
     if (error === undefined) handler(call);
-    else if (leftMs <= 0 || call.session.isClosed) call.fail(error);
+    else if (leftMs <= 0 || call.session.isClosed || call.context.service.joinWait?.hasEnded === true)
+      call.fail(error);
     else call.context.runtime.after(joinPollMs, () => call.work(() => attempt(call, leftMs - joinPollMs)));
   };
   return (call) => attempt(call, joinWaitMs);

@@ -18,6 +18,7 @@ import {
   isAdmitted,
   isUnrestricted,
   mayPostpone,
+  needsData,
   refusal,
 } from "../execution/dispatch.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
@@ -81,6 +82,10 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
   #held: (Queued & { readonly sent: readonly Buffer[] }) | undefined;
   /** Whether all earlier requests had been answered and sent when this tick began. */
   #wasIdle = false;
+  /** The next request waits for the node to join. */
+  #awaitsJoin = false;
+  /** Shared by all requests of a pipeline, which would otherwise wait one deadline each. */
+  #joinDeadlineAtMs: number | undefined;
   #processing = false;
   #paused = false;
   /** Read-ahead input has been passed to the parser, for the next tick. */
@@ -324,7 +329,7 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
   /** Whether another request may execute. Flushes the output if it has reached its limit. */
   #mayExecute(): boolean {
     const { limits } = this.context;
-    if (!this.#hasRoom()) return false;
+    if (this.#awaitsJoin || !this.#hasRoom()) return false;
     if (this.unsentBytes < limits.unsentBytesMax) return true;
     this.flush();
     // Continue in the next tick, or a client that reads as fast as this node writes would starve the others.
@@ -370,6 +375,7 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
 
   #request(): void {
     const { args } = this.intake;
+    if (this.#holdForJoin(args)) return;
     this.context.statistics.commands++;
     if (closeIfHttp(this, args[0]!)) return;
     const spec = commandOf(this.context.commands, args, this.context.counts);
@@ -377,6 +383,19 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     if (typeof spec !== "string") noteSelection(this, spec, args, refused !== undefined);
     if (refused !== undefined) this.#refuse(refused);
     else if (typeof spec !== "string") this.#admit(spec, args);
+  }
+
+  /** Comes before the admission checks, which depend on the partition map. Returns false if the request goes ahead. */
+  #holdForJoin(args: readonly Buffer[]): boolean {
+    const { joinWait } = this.context.service;
+    if (joinWait === undefined || !needsData(this, args)) return false;
+    this.#joinDeadlineAtMs ??= joinWait.nextDeadlineAtMs();
+    this.#awaitsJoin = joinWait.enter(this.#joinDeadlineAtMs, this.intake.requestBytes, () => {
+      this.#awaitsJoin = false;
+      this.#pace.schedule();
+    });
+    if (this.#awaitsJoin) this.intake.putBack();
+    return this.#awaitsJoin;
   }
 
   #admit(spec: CommandSpec, sent: readonly Buffer[]): void {
@@ -499,6 +518,7 @@ export class RedisConnection extends Session implements Requester, Caller, TickT
     this.#throttle.settle();
     if (this.#paused) this.#readAhead();
     if (this.unanswered > 0 || this.#hasUnprocessed()) return;
+    if (!this.#paused && !this.#hasNewInput) this.#joinDeadlineAtMs = undefined;
     if (this.intake.isEmpty) this.intake.releaseBuffers();
     if (this.#ending || (this.#inputEnded && !this.#paused && !this.#hasNewInput)) this.#end();
   }

@@ -192,6 +192,11 @@ export class RequestIntake {
     return found;
   }
 
+  /** Makes {@link next} find the parser's current request again. Call {@link pause} before more input arrives. */
+  putBack(): void {
+    this.#found = Parsed.request;
+  }
+
   /** Creates the next chunk of argument buffers. Returns true once all are in {@link args}. */
   #makeArguments(): boolean {
     const { argc } = this.#parser;

@@ -295,6 +295,7 @@ class ServerContext implements RedisContext {
   }
 
   async drain(): Promise<void> {
+    this.service.joinWait?.end();
     await this.#listener.drain();
     await hubOf(this).flush();
     await scriptingOf(this)?.close();
