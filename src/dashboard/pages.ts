@@ -50,16 +50,17 @@ function readPages(folder: string): ReadonlyMap<string, Page> {
 }
 
 /**
- * The Content Security Policy. It allows only same-origin assets and the inline import map, which is
- * identified by its hash. Connections to other origins are allowed, because the page fails over to another
+ * The Content Security Policy. It allows only same-origin assets and the inline scripts, which are
+ * identified by their hashes. Connections to other origins are allowed, because the page fails over to another
  * node's HTTP API when its own node dies.
  */
 function documentHeaders(document: Buffer): Record<string, string> {
-  const inline = /<script type="importmap">([\s\S]*?)<\/script>/.exec(document.toString("utf8"))?.[1] ?? "";
-  const hash = createHash("sha256").update(inline).digest("base64");
+  const hashes = [...document.toString("utf8").matchAll(/<script[^>]*>([^<]+)<\/script>/g)].map(
+    ([, inline]) => `'sha256-${createHash("sha256").update(inline!).digest("base64")}'`,
+  );
   const policy = [
     "default-src 'none'",
-    `script-src 'self' 'sha256-${hash}'`,
+    `script-src 'self' ${hashes.join(" ")}`,
     "style-src 'self'",
     "img-src 'self' data:",
     "connect-src 'self' http: https:",

@@ -172,7 +172,8 @@ function answer(context: RouteContext, req: IncomingMessage, res: HttpResponse, 
 }
 
 function dispatch(context: RouteContext, req: IncomingMessage, res: HttpResponse, target: string): void {
-  if (req.method !== "GET" && req.method !== "HEAD") refuseCrossOrigin(context.service, req);
+  if (req.method !== "GET" && req.method !== "HEAD")
+    refuseCrossOrigin(context.service, req, context.authenticator.acceptsHost);
   const mark = target.indexOf("?");
   const path = mark === -1 ? target : target.slice(0, mark);
   const query = mark === -1 ? "" : target.slice(mark + 1);

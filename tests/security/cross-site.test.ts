@@ -75,6 +75,9 @@ describe("a page of another site", () => {
     { "sec-fetch-site": "cross-site" },
     { "sec-fetch-site": "same-site" },
     { origin: "http://evil.example", "content-type": "text/plain", "sec-fetch-site": "cross-site" },
+    // The dashboard's header, after a proxy has granted the preflight, or from a page that hides its origin.
+    { origin: "http://localhost:1", "sec-fetch-site": "same-site", "x-requested-with": "ringcache" },
+    { origin: "null", "x-requested-with": "ringcache" },
   ])("can't change anything: %j", async (headers) => {
     expect(writes.length).toBeGreaterThan(10);
     const token = (await ask(closed, "POST", "/login", {}, '{"user":"ann","password":"ann"}')).headers[
@@ -134,6 +137,13 @@ test.each(["localhost:8081", "127.0.0.1", "[::1]:8081", "node-1:8080", "app.loca
     expect((await ask(open, "GET", "/get?key=k", { host })).status).toBe(200);
   },
 );
+
+test("behind a proxy that terminates TLS and replaces Host, a page can sign in and gets a secure cookie", async () => {
+  const page = { origin: "https://cache.example", "sec-fetch-site": "same-origin" };
+  expect((await ask(open, "POST", "/set", page)).status).toBe(200);
+  const { headers } = await ask(closed, "POST", "/login", page, '{"user":"ann","password":"ann"}');
+  expect(headers["set-cookie"]).toEqual([expect.stringMatching(/; Secure$/)]);
+});
 
 test("every response has nosniff, and values are served as application/octet-stream", async () => {
   for (const node of [open, closed]) {

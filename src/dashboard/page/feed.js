@@ -63,7 +63,7 @@ export class Feed {
   /** Fetches the current user from the node that served the page. */
   async #identify() {
     try {
-      this.viewer = await (await fetch("/whoami")).json();
+      this.viewer = await (await fetch("./whoami")).json();
       const isOut = this.viewer?.role === null || this.viewer?.all_keys === false;
       this.status = isOut ? "signed-out" : "connecting";
     } catch {
@@ -77,9 +77,9 @@ export class Feed {
     else this.#open(this.origin);
   };
 
-  /** The URL of `path` on the connected node. @param {string} path */
+  /** The URL of `path` on the connected node, relative if that node served the page. @param {string} path */
   url(path) {
-    return this.origin + path;
+    return (this.origin || ".") + path;
   }
 
   /** @param {string} origin */
@@ -87,7 +87,7 @@ export class Feed {
     this.#close();
     this.origin = origin;
     // Send the session cookie, which is shared by nodes on the same host.
-    const source = new EventSource(`${origin}/events`, { withCredentials: true });
+    const source = new EventSource(this.url("/events"), { withCredentials: true });
     this.#source = source;
     this.#armTimeout(connectMs);
     /** @param {string} name @param {(data: any) => void} apply */

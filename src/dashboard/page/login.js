@@ -1,6 +1,7 @@
 // @ts-check
 /** The sign-in form, shown if the node has users configured. */
 import { Component } from "preact";
+import { ownPageHeaders } from "./api.js";
 import { html } from "./html.js";
 
 /** @typedef {{ feed: import("./feed.js").Feed }} Props */
@@ -13,7 +14,7 @@ export class LoginForm extends Component {
     const form = /** @type {HTMLFormElement} */ (event.currentTarget);
     const { user, password } = Object.fromEntries(new FormData(form));
     this.setState({ isBusy: true, error: undefined });
-    const error = await post("/login", { user, password });
+    const error = await post("./login", { user, password });
     this.setState({ isBusy: false, error });
     if (error === undefined) this.props.feed.start();
   };
@@ -41,14 +42,18 @@ export class LoginForm extends Component {
  */
 export async function signOut(feed) {
   feed.stop();
-  await post("/logout", {});
+  await post("./logout", {});
   location.reload();
 }
 
 /** @param {string} path @param {object} body @returns {Promise<string | undefined>} an error message */
 async function post(path, body) {
   try {
-    const response = await fetch(path, { method: "POST", body: JSON.stringify(body) });
+    const response = await fetch(path, {
+      method: "POST",
+      headers: ownPageHeaders,
+      body: JSON.stringify(body),
+    });
     if (response.ok) return undefined;
     const { error } = await response.json();
     return error.message;

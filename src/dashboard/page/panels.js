@@ -26,7 +26,7 @@ export function Swatch({ id }) {
 export function Bar({ model, feed, theme }) {
   const health = healthOf(model);
   return html`
-    <h1><img src="/dashboard/icon.svg" alt="" width="28" height="28" /><span>ringcache</span></h1>
+    <h1><img src="./dashboard/icon.svg" alt="" width="28" height="28" /><span>ringcache</span></h1>
     <p class="platform">${model.clusterName}</p>
     ${feed.status !== "signed-out" && html`<p class=${`chip ${health.level}`} id="health"><span class="mark" aria-hidden="true"></span>${health.text}</p>`}
     <${Connection} model=${model} feed=${feed} />

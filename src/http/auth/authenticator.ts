@@ -52,6 +52,9 @@ export class Authenticator {
     return this.#options.users !== undefined;
   }
 
+  /** With users, any name will do, because a page under a rebound name has no credentials. */
+  readonly acceptsHost = (host: string): boolean => this.hasUsers || this.#options.hosts.has(host);
+
   /**
    * Returns a promise only if the password has not been verified before. Failed authentication yields a
    * caller without rights instead of a rejection.

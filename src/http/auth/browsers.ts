@@ -14,17 +14,28 @@ const samePage = new Set(["same-origin", "none"]);
 
 /**
  * Throws FORBIDDEN for a cross-origin request, unless it comes from a member's dashboard. Call it for every
- * request that changes state.
+ * request that changes state. `acceptsHost` tells whether a page with that host name is safe from DNS rebinding.
  */
-export function refuseCrossOrigin(service: CacheService, req: IncomingMessage): void {
+export function refuseCrossOrigin(
+  service: CacheService,
+  req: IncomingMessage,
+  acceptsHost: (host: string) => boolean,
+): void {
   const { origin, host, "sec-fetch-site": site } = req.headers;
   const header = origin !== undefined ? "origin" : site !== undefined ? "sec-fetch-site" : undefined;
   if (header === undefined) return;
-  const isOwn =
-    origin === undefined
-      ? samePage.has(String(site))
-      : origin.replace(/^https?:\/\//, "") === host || isMemberOrigin(service, req);
-  if (isOwn) return;
+  if (origin === undefined ? samePage.has(String(site)) : site === "same-origin") return;
+  const pageHost = /^https?:\/\/(.+)/.exec(origin ?? "")?.[1];
+  if (pageHost !== undefined) {
+    if (pageHost === host) return;
+    // A proxy may have replaced `Host`, and browsers send `Sec-Fetch-Site` only to HTTPS and localhost. A custom header
+    // also proves the same origin, because other origins need a preflight, which no route grants.
+    if (site === undefined && req.headers["x-requested-with"] === "ringcache") {
+      if (acceptsHost(pageHost)) return;
+      throw new RingcacheError("FORBIDDEN", "The page's host name is not allowed; add the name to --host.");
+    }
+    if (isMemberOrigin(service, req)) return;
+  }
   throw new RingcacheError(
     "FORBIDDEN",
     `Cross-origin writes are not allowed; the request has the header "${header}".`,

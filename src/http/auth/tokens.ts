@@ -58,8 +58,11 @@ export function tokenOf({ authorization = "", cookie = "" }: IncomingHttpHeaders
   return bearer ?? new RegExp(`(?:^|; *)${cookieName}=([^;]*)`).exec(cookie)?.[1];
 }
 
-/** A `Set-Cookie` value that is hidden from scripts and not sent cross-site. An empty token deletes the cookie. */
+/**
+ * A `Set-Cookie` value that is hidden from scripts and not sent cross-site. An empty token deletes the cookie.
+ * Without `Path`, it applies to the folder of `/login` as the browser sees it, which includes a proxy's prefix.
+ */
 export function setCookie(token: string, isSecure: boolean): string {
   const seconds = token === "" ? 0 : tokenSeconds;
-  return `${cookieName}=${token}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${isSecure ? "; Secure" : ""}`;
+  return `${cookieName}=${token}; Max-Age=${seconds}; HttpOnly; SameSite=Strict${isSecure ? "; Secure" : ""}`;
 }

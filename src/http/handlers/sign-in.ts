@@ -57,7 +57,8 @@ export function whoAmI(res: HttpResponse): void {
 }
 
 function answer(res: ServerResponse, body: object, token: string): void {
-  const isSecure = "encrypted" in res.req.socket;
+  // A proxy may have terminated TLS.
+  const isSecure = "encrypted" in res.req.socket || /^https:/.test(res.req.headers.origin ?? "");
   sendReport(res, JSON.stringify(body), { "Set-Cookie": setCookie(token, isSecure) });
 }
 

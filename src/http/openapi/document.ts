@@ -40,6 +40,8 @@ export function openApiDocument(routes: ReadonlyMap<DescribedPath, Access>, hasU
   return {
     openapi: "3.1.0",
     info: { title: "ringcache", version: thisRelease.release },
+    // The root comes first, because tools such as Schemathesis don't resolve a URL relative to the document.
+    servers: [{ url: "/" }, { url: ".", description: "Below the path of a proxy" }],
     paths,
     components: {
       securitySchemes: {

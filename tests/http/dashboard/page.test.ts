@@ -108,7 +108,7 @@ test("the content security policy allows only the dashboard's own files, which r
   expect(policy).toContain("default-src 'none'; script-src 'self' 'sha256-");
   expect(policy).not.toMatch(/unsafe|script-src[^;]*https?:/);
   const text = await page.text();
-  const files = [...text.matchAll(/(?:src|href)="(\/dashboard\/[^"]+)"|: "(\/dashboard\/[^"]+)"/g)].map(
+  const files = [...text.matchAll(/(?:src|href)="(\.\/dashboard\/[^"]+)"|: "(\.\/dashboard\/[^"]+)"/g)].map(
     (m) => m[1] ?? m[2]!,
   );
   expect(files.length).toBeGreaterThan(6);

@@ -10,9 +10,9 @@ import { programPath } from "../../../scripts/programs.mjs";
 
 const artefacts = fileURLToPath(new URL("../../../.artefacts/browser/", import.meta.url));
 
-export function launchBrowser(): Promise<Browser> {
+export function launchBrowser(moreArgs: readonly string[] = []): Promise<Browser> {
   // Chromium throttles hidden pages on a busy machine.
-  const args = ["--disable-renderer-backgrounding"];
+  const args = ["--disable-renderer-backgrounding", ...moreArgs];
   // Loading Chromium from disk may be slow.
   return chromium.launch({ executablePath: programPath("chromium"), args, timeout: 60_000 });
 }
