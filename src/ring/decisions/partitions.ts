@@ -4,11 +4,14 @@ import type { Presence } from "../../coordination/coordination.ts";
 import type { IdentifyResult } from "../../peers/peers.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { aboutOf, type Member } from "../partition-map/partition-map.ts";
+import { isOnStandby } from "../partition-map/standby.ts";
 
 /** How long a member must be missing before it is given up, although nothing proves that it has stopped. */
 export const vanishedMs = 120_000;
 /** Replaces {@link vanishedMs} for a member whose connections were closed, as they are when a process ends. */
 const vanishedAfterCloseMs = 10_000;
+/** Replaces it for a member that seems to have stopped after a shutdown signal, as when its application exits without `close()`. */
+const vanishedAfterSignalMs = 2_000;
 
 /**
  * What a probe suggests about a member whose lease has expired.
@@ -62,12 +65,16 @@ export interface HolderFacts {
 /** Classifies a dead holder. `lost`: assumed never to return. `paused`: may return with its memory, so is awaited. */
 export function decideHolder(facts: HolderFacts): "lost" | "paused" | "unknown" {
   const { absence, hasWaited, isRejoining, member } = facts;
-  const hasVanished =
-    (absence?.missingMs ?? 0) >= (absence?.sign === "closed" ? vanishedAfterCloseMs : vanishedMs);
+  const hasVanished = (absence?.missingMs ?? 0) >= vanishedAfterMs(member, absence);
   const isOverdue = hasDisk(member) ? facts.isHandedBack && hasWaited : hasVanished && facts.mayGiveUp;
   if (isOverdue && !isRejoining) return "lost";
   const mayRun = isRejoining || (member.dead === "silent" && !seemsStopped(absence));
   return mayRun && facts.mayResume && !hasWaited ? "paused" : "unknown";
+}
+
+function vanishedAfterMs(member: Member, absence: Absence | undefined): number {
+  if (isOnStandby(member) && seemsStopped(absence)) return vanishedAfterSignalMs;
+  return absence?.sign === "closed" ? vanishedAfterCloseMs : vanishedMs;
 }
 
 /** The incarnations that {@link decideHolder} has classified as lost or paused. */

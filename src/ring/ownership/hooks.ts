@@ -239,7 +239,7 @@ export class Hooks {
           { event: "hook-failed", hook: name, partitions: [...tokens.keys()], error: messageOf(error) },
           `${name} threw; ${isRepeated ? "it will be retried" : "the ownership change continues"}`,
         );
-        if (isRepeated) return { error };
+        if (this.retries) return { error };
       }
     }
     return undefined;

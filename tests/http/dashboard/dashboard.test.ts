@@ -152,6 +152,17 @@ test("shows another node's warning in place of the healthy state", async () => {
   await whenHolds(page, shows.healthy);
 });
 
+test("names a hook that hangs", async () => {
+  let resume = (): void => {};
+  const resumed = new Promise<void>((resolve) => (resume = resolve));
+  const hung = await createCache({ coordination: nats.url, node: "hung", onOwn: () => resumed });
+  await page.locator("#nodes .warnings", { hasText: /onOwn of hung has been running for \d+ s/ }).waitFor();
+  resume();
+  await hung.close();
+  await settled(serving());
+  await whenHolds(page, shows.healthy);
+});
+
 test("the ring diagram and the events show a killed node, and then the recovery", async () => {
   const gone = whenHolds(page, `!(${shows.badge("node-2")}) && ${shows.event("node-2 died")}`);
   const promoted = whenHolds(page, shows.event("over from node-2"));

@@ -1,0 +1,294 @@
+/** Calls to a key's owner: their order, their turns and their errors. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { describe, expect, expectTypeOf, test } from "vitest";
+import { type JoinRingOptions, joinRing, type Ring, slotOf } from "../../../src/ring/index.ts";
+import { balanced, gate, join, keys, newCluster, useNats } from "./counters.ts";
+
+useNats();
+
+async function pair(
+  options: JoinRingOptions = {},
+): Promise<{ a: Ring; b: Ring; here: string; there: string }> {
+  const cluster = newCluster();
+  const a = await join({ ...cluster, ...options, node: "a" });
+  const b = await join({ ...cluster, ...options, node: "b" });
+  await balanced(a, b);
+  await a.waitForPartitions();
+  return { a, b, here: keys.find((key) => a.ownsKey(key))!, there: keys.find((key) => b.ownsKey(key))! };
+}
+
+test("handlers are served from the moment of the join", async () => {
+  const options = {
+    ...newCluster(),
+    handlers: { node: (_: undefined, { ring }: { ring: Ring }) => ring.nodeId },
+  };
+  const first = await join({ ...options, node: "a" });
+  const joining = join({ ...options, node: "b" });
+  const nodes = new Set<unknown>();
+  while (nodes.size < 2)
+    for (const node of await Promise.all(keys.map((key) => first.callOwner(key, "node")))) nodes.add(node);
+  await joining;
+});
+
+test.each(["handle", "handlers"])(
+  "unawaited calls of %s start in order per key while partitions move",
+  async (api) => {
+    const cluster = newCluster();
+    const started = new Map<string, number[]>();
+    const note = ({ id, number }: { id: string; number: number }) => {
+      started
+        .set(id, started.get(id) ?? [])
+        .get(id)!
+        .push(number);
+      return number % 7 === 0 ? sleep(1) : undefined;
+    };
+    const member = async () => {
+      const hooks = { onOwn: () => sleep(20), onRelease: () => sleep(20) };
+      const ring = await join({ ...cluster, ...hooks, ...(api === "handlers" && { handlers: { note } }) });
+      if (api === "handle") ring.handle("note", note);
+      return ring;
+    };
+    const first = await member();
+    const client = await join({ ...cluster, role: "client" });
+    const calls: Promise<unknown>[] = [];
+    let rounds = 0;
+    const timer = setInterval(() => {
+      // A large payload travels in parts, which small ones mustn't overtake.
+      const padding = rounds % 50 === 0 ? "x".repeat(200_000) : "";
+      for (const ring of [first, client])
+        for (const key of keys.slice(0, 20))
+          calls.push(ring.callOwner(key, "note", { id: `${ring.nodeId} ${key}`, number: rounds, padding }));
+      rounds++;
+    }, 5);
+    try {
+      const [second, third] = [await member(), await member()];
+      await balanced(first, second, third);
+      await second.close();
+      await third.close();
+    } finally {
+      clearInterval(timer);
+    }
+    await Promise.all(calls);
+    expect(started.size).toBe(40);
+    for (const numbers of started.values())
+      expect(numbers).toEqual(Array.from({ length: rounds }, (_, i) => i));
+  },
+);
+
+test("handlers take turns per key, while other keys and handle() run concurrently", async () => {
+  const running = new Map<string, number>();
+  const most = new Map<string, number>();
+  const work = async (...names: string[]) => {
+    for (const name of names) running.set(name, (running.get(name) ?? 0) + 1);
+    for (const name of names) most.set(name, Math.max(most.get(name) ?? 0, running.get(name)!));
+    await sleep(50);
+    for (const name of names) running.set(name, running.get(name)! - 1);
+  };
+  const { a, b, here, there } = await pair({
+    handlers: { work: (_: undefined, { key }) => work(key, "all") },
+  });
+  a.handle("free", () => work("free"));
+  await Promise.all([a, b, a, b].flatMap((ring) => [here, there].map((key) => ring.callOwner(key, "work"))));
+  await Promise.all([1, 2, 3].map(() => a.callOwner(here, "free")));
+  expect(Object.fromEntries(most)).toEqual({ [here]: 1, [there]: 1, all: 2, free: 3 });
+});
+
+test("a call that expires while it waits for its key never starts", async () => {
+  const busy = gate();
+  const started: number[] = [];
+  const { a, here, there } = await pair({
+    handlers: { work: (n: number) => started.push(n) && busy.opened },
+  });
+  const first = [here, there].map((key) => a.callOwner(key, "work", 1, 60_000));
+  for (const key of [here, there])
+    await expect(a.callOwner(key, "work", 2, 1_000)).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
+  await sleep(200);
+  busy.open();
+  await Promise.all([...first, a.callOwner(here, "work", 3), a.callOwner(there, "work", 3)]);
+  expect(started.toSorted()).toEqual([1, 1, 3, 3]);
+});
+
+test("the calls that wait for one key are limited", async () => {
+  const busy = gate();
+  const ring = await join({ ...newCluster(), handlers: { work: () => busy.opened } });
+  const calls = Array.from({ length: 65_537 }, () => ring.callOwner("hot", "work", 0, 120_000));
+  await expect(ring.callOwner("hot", "work")).rejects.toMatchObject({ code: "OVERLOADED", outcome: "none" });
+  busy.open();
+  await Promise.all(calls);
+});
+
+describe("a handler that calls the ring", () => {
+  test("is refused on its own key, also through another key, but not once it has ended", async () => {
+    let later: Promise<unknown> | undefined;
+    const ring = await join({
+      ...newCluster(),
+      handlers: {
+        async visit([next, ...rest]: string[], { ring }) {
+          await sleep(1);
+          return next === undefined ? "end" : ring.callOwner(next, "visit", rest);
+        },
+        schedule(_: undefined, { ring, key }) {
+          later = sleep(10).then(() => ring.callOwner(key, "visit", []));
+        },
+      },
+    });
+    expect(await ring.callOwner("a", "visit", ["b", "c"])).toBe("end");
+    for (const path of [["a"], ["b", "a"]])
+      await expect(ring.callOwner("a", "visit", path)).rejects.toMatchObject({ code: "CALL_REENTRANT" });
+    await ring.callOwner("a", "schedule");
+    expect(await later).toBe("end");
+  });
+
+  test("reaches a partition that is draining, so that a move fails no call", async () => {
+    const options: JoinRingOptions = {
+      ...newCluster(),
+      onRelease() {},
+      handlers: {
+        outer: (next: string, { ring }) => sleep(20).then(() => ring.callOwner(next, "inner")),
+        inner: () => sleep(5),
+      },
+    };
+    const first = await join(options);
+    let isRunning = true;
+    const loops = keys.slice(0, 64).map(async (key) => {
+      while (isRunning) await first.callOwner(key, "outer", `${key} inner`);
+    });
+    const second = await join(options);
+    await balanced(first, second);
+    await second.close();
+    isRunning = false;
+    await Promise.all(loops);
+  });
+
+  test("may await close()", async () => {
+    const handlers = { quit: (_: undefined, { ring }: { ring: Ring }) => ring.close() };
+    const ring = await join({ ...newCluster(), requestDeadlineMs: 500, onRelease() {}, handlers });
+    await expect(ring.callOwner("key", "quit")).rejects.toMatchObject({ outcome: "unknown" });
+    await ring.close();
+    expect(ring.state).toBe("closed");
+  });
+});
+
+test("a long poll doesn't hold a move or later calls back: handle() still answers it, and handlers fail it", async () => {
+  const polled = gate();
+  let polls = 0;
+  const poll = async () => {
+    polls++;
+    await polled.opened;
+    return "answered";
+  };
+  const options = {
+    requestDeadlineMs: 2_000,
+    partitions: 2,
+    whenHookFails: "continue",
+    onRelease() {},
+  } as const;
+  const { a, b, there } = await pair({ ...options, handlers: { poll, ping: () => "pong" } });
+  b.handle("watch", poll);
+  const watching = a.callOwner(there, "watch", undefined, 60_000);
+  const polling = a.callOwner(there, "poll", undefined, 60_000).catch((error) => error);
+  await expect.poll(() => polls).toBe(2);
+  await b.drain();
+  expect(await polling).toMatchObject({ code: "DEADLINE_EXCEEDED", outcome: "unknown" });
+  expect(await a.callOwner(there, "ping")).toBe("pong");
+  polled.open();
+  expect(await watching).toBe("answered");
+});
+
+test("a remote error is HANDLER_FAILED with its code in the cause, and a local one is unchanged", async () => {
+  const error = Object.assign(new RangeError("the room is full"), { code: "ROOM_FULL" });
+  const fail = () => Promise.reject(error);
+  const { a, b, here, there } = await pair({ handlers: { fail } });
+  b.handle("free", fail);
+  await expect(a.callOwner(here, "fail")).rejects.toBe(error);
+  for (const call of [
+    () => a.callOwner(there, "fail"),
+    () => a.callOwner(there, "free"),
+    () => a.call("b", "free"),
+  ]) {
+    await expect(call()).rejects.toMatchObject({
+      ...{ code: "HANDLER_FAILED", outcome: "unknown", message: "the room is full" },
+      cause: { code: "ROOM_FULL", name: "RangeError", message: "the room is full" },
+    });
+  }
+  for (const node of ["a", "b"])
+    await expect(a.call(node, "fail")).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(a.callOwner(Buffer.of(0xff), "fail")).rejects.toMatchObject({ code: "KEY_INVALID" });
+});
+
+test("an explicit timeout also applies locally, and the default doesn't", async () => {
+  const { a, b, here, there } = await pair({ requestDeadlineMs: 300 });
+  const never = gate();
+  for (const ring of [a, b]) ring.handle("wait", (ms?: number) => (ms ? sleep(ms, "done") : never.opened));
+  const timedOut = { code: "DEADLINE_EXCEEDED", outcome: "unknown" };
+  for (const key of [here, there])
+    await expect(a.callOwner(key, "wait", 0, 50)).rejects.toMatchObject(timedOut);
+  for (const node of ["a", "b"]) await expect(a.call(node, "wait", 0, 50)).rejects.toMatchObject(timedOut);
+  expect(await a.broadcast("wait", 0, 50)).toMatchObject([{ error: timedOut }, { error: timedOut }]);
+  expect(await Promise.all([a.callOwner(here, "wait", 600), a.call("a", "wait", 600)])).toEqual([
+    "done",
+    "done",
+  ]);
+});
+
+test.each(["callOwner", "call"] as const)(
+  "16 loops that await %s on their own node let other nodes' calls through",
+  async (method) => {
+    const { a, b, here } = await pair();
+    a.handle("ping", () => "pong");
+    let isAnswered = false;
+    let left = 2_000_000;
+    const loops = Array.from({ length: 16 }, async () => {
+      while (!isAnswered && left-- > 0) await a[method](method === "call" ? "a" : here, "ping");
+    });
+    await b.callOwner(here, "ping").then(() => (isAnswered = true));
+    await Promise.all(loops);
+    expect(left).toBeGreaterThan(0);
+  },
+);
+
+test("a key that is neither a string nor bytes counts as its text", async () => {
+  const { a } = await pair({ handlers: { key: (_: undefined, { key, partition }) => [key, partition] } });
+  for (const key of [42, 42n, "42", Buffer.from("42"), { toString: () => "42" } as never]) {
+    expect([a.partitionFor(key), slotOf(key)]).toEqual([31, 8000]);
+    expect([a.nodeFor(key), a.ownsKey(key)]).toEqual([a.nodeForPartition(31), a.serves(31)]);
+    expect(await a.callOwner(key, "key")).toEqual(["42", 31]);
+  }
+  expect(() => a.partitionFor(undefined as never)).toThrow("a key can't be undefined");
+});
+
+test("callOwner is typed from handlers", async () => {
+  const ring = await joinRing({
+    ...newCluster(),
+    handlers: { add: async (by: number) => by + 1, read: () => "text" },
+  });
+  ring.handle("other", () => true);
+  expectTypeOf(await ring.callOwner("key", "add", 1)).toEqualTypeOf<number>();
+  expectTypeOf(await ring.callOwner("key", "read")).toEqualTypeOf<string>();
+  expectTypeOf(await ring.callOwner<boolean>("key", "other")).toEqualTypeOf<boolean>();
+  expectTypeOf(ring).toExtend<Ring>();
+  expectTypeOf(ring.callOwner).not.toExtend<
+    (key: string, method: "add", payload: string) => Promise<number>
+  >();
+  await ring.close();
+  await expect(ring.callOwner("key", "read")).rejects.toMatchObject({ code: "CLOSED" });
+});
+
+test.each([
+  [{ handlers: () => {} }, "handlers must be a plain object such as { add(by) {} }, not a function"],
+  [
+    {
+      handlers: new (class {
+        add() {}
+      })(),
+    },
+    "handlers must be a plain object",
+  ],
+  [{ handlers: { add: 1 } }, "handlers.add must be a function, not 1"],
+  [{ whenHookFails: "abort" }, 'whenHookFails must be one of continue, retry, not "abort"'],
+])("joinRing rejects %o", async (options, message) => {
+  await expect(joinRing(options as never)).rejects.toMatchObject({
+    code: "OPTION_INVALID",
+    message: expect.stringContaining(message),
+  });
+});
