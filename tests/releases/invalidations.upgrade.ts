@@ -1,5 +1,6 @@
 /** Owners and near caches of an earlier release and of this one invalidate each other's entries. */
 import { expect, onTestFinished, test } from "vitest";
+import { Feature, supports } from "../../src/config/features.ts";
 import { Cluster } from "../support/processes/node-process.ts";
 import { startNatsServer } from "../support/servers/nats.ts";
 import { SharedProcess } from "../support/shared-process.ts";
@@ -22,7 +23,7 @@ const withThreads = releases.filter(({ level }) => level >= 5);
 
 test.each(withThreads)(
   "invalidations reach every near cache beside $version, and entries taken over from it",
-  async ({ commit }) => {
+  async ({ commit, level }) => {
     const nats = await startNatsServer();
     const cluster = new Cluster(nats.url, []);
     onTestFinished(async () => {
@@ -47,10 +48,16 @@ test.each(withThreads)(
         expect(await Promise.all(all.map(count)), call).toEqual(all.map(() => left));
       }
     }
-    await news[0]!.run(
-      `await Promise.all(${list}.map((key) => cache.getOrSet(key, () => cache.has("inner"))))`,
-    );
-    expect(await count(olds[0]!), "nested loads").toBe(keys.length);
+    const loadNested = async () => {
+      await news[0]!.run(
+        `await Promise.all(${list}.map((key) => cache.getOrSet(key, () => cache.has("inner"))))`,
+      );
+      return count(olds[0]!);
+    };
+    // A cluster's first nested loads aren't stored until the shared window of the last removal has expired.
+    if (supports(level, Feature.sharedWindows))
+      await expect.poll(loadNested, { interval: 500 }).toBe(keys.length);
+    else expect(await loadNested(), "nested loads").toBe(keys.length);
     await fill();
     for (const old of olds) await old.run("await cache.close()");
     await news[0]!.run(`await cache.invalidateTag(${list}.slice(1))`);
