@@ -25,7 +25,7 @@ export interface ReadyRing {
   readonly map: PartitionMap;
   /** How many of this node's partitions wait for `onOwn`. */
   readonly loading: number;
-  on(event: "map" | "owned", listener: () => void): unknown;
+  on(name: "map" | "owned", listener: () => void): unknown;
 }
 
 export class Readiness {

@@ -7,7 +7,6 @@ import { counted } from "../base/counted.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
-import { Feature, supports } from "../config/features.ts";
 import type { About, NodeKind } from "../config/release.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -19,6 +18,7 @@ import { kindMismatchOf, requireCompatible } from "./decisions/compatibility.ts"
 import { mayStartWithoutCache } from "./decisions/readiness.ts";
 import { Departure } from "./departure.ts";
 import type { Relay } from "./health/relay.ts";
+import { LastRelease } from "./last-release.ts";
 import { nextIncarnation } from "./membership/incarnation.ts";
 import { requireSameKind } from "./membership/node-kind.ts";
 import { Mesh } from "./mesh/mesh.ts";
@@ -59,11 +59,6 @@ import { Startup } from "./startup.ts";
 
 /** How long a start that failed may take to remove what it has written into the store. */
 const abandonMs = 2_000;
-/** The least time for the last `onRelease`, even if the handover has used up `drainTimeoutMs`. */
-const releaseMsMin = 1_000;
-/** Returns once the receiver knows the given epoch. */
-const awaitMapMethod = "ring.await-map";
-const awaitMapMs = 1_000;
 /** Returns the receiver's warnings. */
 export const warningsMethod = "ring.warnings";
 
@@ -89,12 +84,9 @@ export class Ring extends RingEmitter {
   readonly #running: { stop(): unknown }[];
   readonly #hooks: Hooks;
   readonly #drain: CallDrain;
+  readonly #lastRelease: LastRelease;
   #ownership: Ownership | undefined;
   #leaving: Promise<void> | undefined;
-  /** When a departure stops waiting for hooks, on the monotonic clock. */
-  #leavesByMs: number | undefined;
-  /** Set if the last `onRelease` hasn't succeeded, with `whenHookFails: "retry"`. */
-  #unsaved: RingcacheError | undefined;
   #onClosed = (): void => {};
   readonly #closed = new Promise<void>((resolve) => {
     this.#onClosed = resolve;
@@ -163,7 +155,7 @@ export class Ring extends RingEmitter {
       ...services,
       disk,
       handBack,
-      release: () => this.#release(),
+      release: () => this.#lastRelease.run(),
     });
     this.#calls = new Calls(this, runtime, {
       admission: (partition, since) => this.#admission(partition, since),
@@ -171,13 +163,21 @@ export class Ring extends RingEmitter {
     });
     const { dispatcher } = this.#calls;
     this.#drain = new CallDrain({ ...config, runtime, log, hooks: this.#hooks, dispatcher });
+    this.#lastRelease = new LastRelease({
+      ...context,
+      ring: this,
+      drainTimeoutMs: config.drainTimeoutMs,
+      calls: this.#calls,
+      hooks: this.#hooks,
+      drain: this.#drain,
+      ownership: () => this.#ownership!,
+    });
     this.#serveMethods();
     this.#running = [this.mesh, this.#services, this.#calls];
   }
 
   #serveMethods(): void {
     serveCoordinator(this, this.#services.coordinator);
-    this.handle(awaitMapMethod, (epoch: number) => this.waitForEpoch(epoch, awaitMapMs));
     this.handle(warningsMethod, () => this.inside().warnings);
     const { handlers = {} } = this.#options;
     for (const [method, handler] of Object.entries(handlers)) {
@@ -213,7 +213,7 @@ export class Ring extends RingEmitter {
       },
     });
     this.#ownership = ownership;
-    this.#running.push({ stop: () => settledWithin(runtime, ownership.stop(), this.#leftMs()) });
+    this.#running.push({ stop: () => settledWithin(runtime, ownership.stop(), this.#lastRelease.leftMs) });
     this.#connect(ownership);
     try {
       await this.#enter();
@@ -570,18 +570,7 @@ export class Ring extends RingEmitter {
   drain(): Promise<void> {
     return keptAlive(
       this.#runtime,
-      this.#departure.drain().then(() => this.#awaitCallers()),
-    );
-  }
-
-  /** Waits until the other nodes no longer send calls here. A call that is cut off by this node's exit can't be retried. */
-  async #awaitCallers(): Promise<void> {
-    if (this.#localData.isAttached || this.isClient || !this.hasOthers) return;
-    const others = [...livingMembers(this.map), ...this.clients].filter(
-      (node) => node.id !== this.nodeId && supports(aboutOf(node).level, Feature.hookStatus),
-    );
-    await Promise.allSettled(
-      others.map(({ id }) => this.call(id, awaitMapMethod, this.map.epoch, awaitMapMs)),
+      this.#departure.drain().then(() => this.#lastRelease.awaitCallers()),
     );
   }
 
@@ -604,39 +593,13 @@ export class Ring extends RingEmitter {
    * Runs the last `onRelease` of a cache on standby, before its application closes what the hook needs. The entries are
    * still served afterwards.
    */
-  async releaseOnStandby(): Promise<void> {
-    const timeoutMs = this.config.drainTimeoutMs + releaseMsMin;
-    await keptAlive(this.#runtime, this.#ownership!.releaseAll(timeoutMs, true));
-  }
-
-  /** Lets this node's own calls end, and releases the partitions that it hasn't handed over. */
-  async #release(): Promise<void> {
-    const own = this.#calls.toOwners.earlier();
-    if (own !== undefined)
-      await settledWithin(this.#runtime, own, Math.min(this.#drain.timeoutMs, this.#leftMs()));
-    await this.#awaitCallers();
-    const error = await this.#ownership!.releaseAll(Math.max(this.#leftMs(), releaseMsMin), false);
-    // The ring refuses the calls that are still waiting, once its state has changed.
-    this.#runtime.soon(() => this.#calls.dispatcher.wake());
-    if (error === undefined) return;
-    this.#options.log.error({ event: "release-incomplete", err: error }, error.message);
-    if (this.#hooks.retries) this.#unsaved = error;
-  }
-
-  #startDeadline(): void {
-    this.#leavesByMs ??= this.#runtime.monotonicMs() + this.config.drainTimeoutMs;
-  }
-
-  /** How long a departure may still wait. */
-  #leftMs(): number {
-    return this.#leavesByMs === undefined
-      ? this.config.drainTimeoutMs
-      : this.#leavesByMs - this.#runtime.monotonicMs();
+  releaseOnStandby(): Promise<void> {
+    return keptAlive(this.#runtime, this.#lastRelease.runOnStandby());
   }
 
   /** Throws HOOK_FAILED if this node has left with state that `onRelease` failed to save. */
   requireSaved(): void {
-    if (this.#unsaved !== undefined) throw this.#unsaved;
+    this.#lastRelease.requireSaved();
   }
 
   /**
@@ -677,7 +640,7 @@ export class Ring extends RingEmitter {
    * `saved` has. Other nodes take over the partitions that they have replicas of; the rest wait for this node's disk.
    */
   async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
-    this.#startDeadline();
+    this.#lastRelease.startDeadline();
     await keptAlive(this.#runtime, this.#departure.withdraw(drained, saved));
   }
 
@@ -691,7 +654,7 @@ export class Ring extends RingEmitter {
   }
 
   async #leave(): Promise<void> {
-    this.#startDeadline();
+    this.#lastRelease.startDeadline();
     if (await this.#departure.leave()) await this.stop();
     this.requireSaved();
   }

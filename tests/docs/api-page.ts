@@ -222,6 +222,8 @@ const leading = [
   "SharedCache",
   "CacheDataOptions",
   "NearOptions",
+  "CacheHookContext",
+  "HookCache",
   "Cache",
   "CallOptions",
   "EntryOptions",

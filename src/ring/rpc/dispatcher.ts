@@ -8,7 +8,7 @@
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { type Registered, type Turn, turns } from "./handlers.ts";
+import { type Execution, executions, type Registered } from "./handlers.ts";
 import type { Reply } from "./replies.ts";
 import { type Attempt, methodUnknownError } from "./rpc.ts";
 
@@ -30,7 +30,7 @@ export interface OwnerCall {
   readonly key: Buffer | undefined;
   readonly attempt: Attempt;
   readonly from: string;
-  readonly parent: Turn | undefined;
+  readonly parent: Execution | undefined;
   readonly sizeBytes: number;
   readonly reply: Reply;
 }
@@ -43,21 +43,21 @@ export interface DispatcherOptions {
   tokenOf(partition: number): string;
 }
 
-interface Lane {
+interface KeyQueue {
   readonly id: string;
   /** In the order of arrival, each with the timer that expires it. */
   readonly waiting: Map<OwnerCall, Timer>;
   /** The serial handler that has the key. */
-  turn: Turn | undefined;
+  execution: Execution | undefined;
 }
 
-/** Begins the ID of a lane whose key isn't UTF-8. No decoded key contains a lone surrogate. */
+/** Begins the ID of a queue whose key isn't UTF-8. No decoded key contains a lone surrogate. */
 const binaryMark = "\ud800";
 
 export class Dispatcher {
   readonly #options: DispatcherOptions;
-  /** The keys that have a turn or waiting calls. */
-  readonly #lanes = new Map<string, Lane>();
+  /** The keys that have a running handler or waiting calls. */
+  readonly #queues = new Map<string, KeyQueue>();
   /** By partition, the unanswered calls whose handlers are running, and whether each is serial. */
   readonly #running: (Map<OwnerCall, boolean> | undefined)[] = [];
   #waitingCount = 0;
@@ -74,16 +74,16 @@ export class Dispatcher {
       else call.reply.refused();
       return;
     }
-    const id = laneIdOf(call.key);
-    const lane = this.#lanes.get(id);
-    if (lane?.turn !== undefined && isWithin(call.parent, lane.turn)) this.#reenter(call, id);
-    else if (lane === undefined && this.#admissionOf(call) === "start") this.#start(call, id);
+    const id = queueIdOf(call.key);
+    const queue = this.#queues.get(id);
+    if (queue?.execution !== undefined && isWithin(call.parent, queue.execution)) this.#reenter(call, id);
+    else if (queue === undefined && this.#admissionOf(call) === "start") this.#start(call, id);
     else this.#enqueue(call, id);
   }
 
   /** Starts or refuses the waiting calls that can be. Must be called whenever an admission may have changed. */
   wake(): void {
-    if (this.#waitingCount > 0) for (const lane of [...this.#lanes.values()]) this.#advance(lane);
+    if (this.#waitingCount > 0) for (const queue of [...this.#queues.values()]) this.#advance(queue);
   }
 
   /** Whether a handler is running for the partition. Those of `handle()` count only `withConcurrent`. */
@@ -125,7 +125,7 @@ export class Dispatcher {
   /** Handles a call that a handler makes on its own key. Waiting for the key would be a deadlock. */
   #reenter(call: OwnerCall, id: string): void {
     if (this.#isSerial(call)) {
-      const message = `a handler can't call "${call.method}" on its own key, because calls to a key take turns`;
+      const message = `a handler can't call "${call.method}" on its own key, because calls to a key run one at a time`;
       call.reply.failed(new RingcacheError("CALL_REENTRANT", message));
     } else if (this.#admissionOf(call) === "start") this.#start(call, id);
     else this.#enqueue(call, id);
@@ -137,50 +137,50 @@ export class Dispatcher {
       call.reply.failed(new RingcacheError("OVERLOADED", `too many calls are waiting on ${nodeId}`));
       return;
     }
-    const lane = this.#laneOf(id);
+    const queue = this.#queueOf(id);
     const expire = (): void => {
-      this.#remove(lane, call);
+      this.#remove(queue, call);
       const why =
-        lane.turn === undefined ? `no node served partition ${call.partition}` : "the key wasn't free";
+        queue.execution === undefined ? `no node served partition ${call.partition}` : "the key wasn't free";
       call.reply.failed(new RingcacheError("DEADLINE_EXCEEDED", `${why} in time`));
-      this.#advance(lane);
+      this.#advance(queue);
     };
-    lane.waiting.set(call, runtime.after(call.attempt.waitMs, expire));
+    queue.waiting.set(call, runtime.after(call.attempt.waitMs, expire));
     this.#waitingCount++;
     this.#waitingBytes += call.sizeBytes;
-    if (lane.waiting.size === 1 || call.attempt.isNested || this.#admissionOf(call) === "refuse")
-      this.#advance(lane);
+    if (queue.waiting.size === 1 || call.attempt.isNested || this.#admissionOf(call) === "refuse")
+      this.#advance(queue);
   }
 
-  #remove(lane: Lane, call: OwnerCall): void {
-    lane.waiting.get(call)!.cancel();
-    lane.waiting.delete(call);
+  #remove(queue: KeyQueue, call: OwnerCall): void {
+    queue.waiting.get(call)!.cancel();
+    queue.waiting.delete(call);
     this.#waitingCount--;
     this.#waitingBytes -= call.sizeBytes;
   }
 
-  #laneOf(id: string): Lane {
-    let lane = this.#lanes.get(id);
-    if (lane === undefined) {
-      lane = { id, waiting: new Map(), turn: undefined };
-      this.#lanes.set(id, lane);
+  #queueOf(id: string): KeyQueue {
+    let queue = this.#queues.get(id);
+    if (queue === undefined) {
+      queue = { id, waiting: new Map(), execution: undefined };
+      this.#queues.set(id, queue);
     }
-    return lane;
+    return queue;
   }
 
-  #advance(lane: Lane): void {
-    for (const call of lane.waiting.keys()) {
+  #advance(queue: KeyQueue): void {
+    for (const call of queue.waiting.keys()) {
       const admission = this.#admissionOf(call);
       // Only a nested call may overtake this one.
       if (admission === "nested") continue;
-      const isBlocked = admission === "start" && lane.turn !== undefined && this.#isSerial(call);
+      const isBlocked = admission === "start" && queue.execution !== undefined && this.#isSerial(call);
       if (admission === "wait" || isBlocked) break;
-      this.#remove(lane, call);
+      this.#remove(queue, call);
       if (admission === "refuse") call.reply.refused();
-      else this.#start(call, lane.id);
+      else this.#start(call, queue.id);
     }
-    const isUnused = lane.turn === undefined && lane.waiting.size === 0;
-    if (isUnused && this.#lanes.get(lane.id) === lane) this.#lanes.delete(lane.id);
+    const isUnused = queue.execution === undefined && queue.waiting.size === 0;
+    if (isUnused && this.#queues.get(queue.id) === queue) this.#queues.delete(queue.id);
   }
 
   #start(call: OwnerCall, key: string): void {
@@ -193,29 +193,29 @@ export class Dispatcher {
     else if (key.startsWith(binaryMark))
       reply.failed(new RingcacheError("KEY_INVALID", `the key of a call to "${method}" must be valid UTF-8`));
     else {
-      const lane = this.#laneOf(key);
-      const turn: Turn = { parent: call.parent, isOver: false };
+      const queue = this.#queueOf(key);
+      const execution: Execution = { parent: call.parent, isOver: false };
       const context = { from, key, partition, token: tokenOf(partition) };
-      lane.turn = turn;
-      void this.#run(call, lane, () => turns.run(turn, handler.run, payload, context));
+      queue.execution = execution;
+      void this.#run(call, queue, () => executions.run(execution, handler.run, payload, context));
     }
   }
 
-  /** `lane` is given if the call has its turn. */
-  async #run(call: OwnerCall, lane: Lane | undefined, handle: () => unknown): Promise<void> {
+  /** `queue` is given if the call has its key to itself. */
+  async #run(call: OwnerCall, queue: KeyQueue | undefined, handle: () => unknown): Promise<void> {
     this.#running[call.partition] ??= new Map();
-    const running = this.#running[call.partition]!.set(call, lane !== undefined);
+    const running = this.#running[call.partition]!.set(call, queue !== undefined);
     try {
-      const value = await settled(handle);
+      const value = await rejectingOnThrow(handle);
       if (running.delete(call)) call.reply.result(value);
     } catch (error) {
       if (running.delete(call)) call.reply.thrown(error);
     }
-    if (lane !== undefined) {
-      lane.turn!.isOver = true;
-      lane.turn!.parent = undefined;
-      lane.turn = undefined;
-      this.#advance(lane);
+    if (queue !== undefined) {
+      queue.execution!.isOver = true;
+      queue.execution!.parent = undefined;
+      queue.execution = undefined;
+      this.#advance(queue);
     }
     while (this.#endListeners.length > 0) this.#endListeners.pop()!();
   }
@@ -226,8 +226,8 @@ export function keyMissingError(method: string): RingcacheError {
   return new RingcacheError("KEY_MISSING", message);
 }
 
-/** Turns an exception into a rejection, so that a lane's failing calls don't recurse into each other. */
-function settled(handle: () => unknown): unknown {
+/** Converts an exception into a rejection, so that a queue's failing calls don't recurse into each other. */
+function rejectingOnThrow(handle: () => unknown): unknown {
   try {
     return handle();
   } catch (error) {
@@ -235,11 +235,11 @@ function settled(handle: () => unknown): unknown {
   }
 }
 
-function laneIdOf(key: Buffer): string {
+function queueIdOf(key: Buffer): string {
   const text = key.toString("utf8");
   return text.includes("\ufffd") && !isUtf8(key) ? binaryMark + key.toString("latin1") : text;
 }
 
-function isWithin(turn: Turn | undefined, ancestor: Turn): boolean {
-  return turn !== undefined && (turn === ancestor || isWithin(turn.parent, ancestor));
+function isWithin(execution: Execution | undefined, ancestor: Execution): boolean {
+  return execution !== undefined && (execution === ancestor || isWithin(execution.parent, ancestor));
 }

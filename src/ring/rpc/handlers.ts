@@ -24,17 +24,17 @@ export type Registered =
   | { readonly isSerial: true; readonly run: (payload: unknown, context: KeyContext) => unknown };
 
 /** One execution of a serial handler. */
-export interface Turn {
-  /** The turn whose handler made the call, if that is in this process. */
-  parent: Turn | undefined;
+export interface Execution {
+  /** The execution whose handler made the call, if that is in this process. */
+  parent: Execution | undefined;
   /** A handler's async context can outlive it, for example in a timer that it started. */
   isOver: boolean;
 }
 
-export const turns: AsyncLocalStorage<Turn> = new AsyncLocalStorage();
+export const executions: AsyncLocalStorage<Execution> = new AsyncLocalStorage();
 
-/** The turn of the running handler that encloses the current code. */
-export function currentTurn(): Turn | undefined {
-  const turn = turns.getStore();
-  return turn?.isOver === false ? turn : undefined;
+/** The execution of the running handler that encloses the current code. */
+export function currentExecution(): Execution | undefined {
+  const execution = executions.getStore();
+  return execution?.isOver === false ? execution : undefined;
 }

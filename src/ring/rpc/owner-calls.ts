@@ -11,7 +11,7 @@ import type { CallHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type Dispatcher, waitingBytesMax, waitingCallsMax } from "./dispatcher.ts";
-import { currentTurn, type Turn } from "./handlers.ts";
+import { currentExecution, type Execution } from "./handlers.ts";
 import type { LocalOutcomes } from "./local-outcomes.ts";
 import { PeerKind } from "./peer-kinds.ts";
 import type { Reply } from "./replies.ts";
@@ -44,7 +44,7 @@ interface Call {
   readonly frame: Buffer;
   readonly number: number;
   readonly endMs: number;
-  readonly parent: Turn | undefined;
+  readonly parent: Execution | undefined;
   resolve(value: unknown): void;
   reject(error: unknown): void;
 }
@@ -79,7 +79,15 @@ export class OwnerCalls {
       const { key, method, payload, partition, timeoutMs } = request;
       const frame = encodeKeyedCall(key, method, payload, partition);
       const endMs = this.#options.runtime.monotonicMs() + timeoutMs;
-      const call = { request, frame, number: this.#numbers++, endMs, parent: currentTurn(), resolve, reject };
+      const call = {
+        request,
+        frame,
+        number: this.#numbers++,
+        endMs,
+        parent: currentExecution(),
+        resolve,
+        reject,
+      };
       if (this.#heldCount >= waitingCallsMax || this.#heldBytes > waitingBytesMax)
         throw new RingcacheError("OVERLOADED", "too many calls are waiting for their owners");
       this.#send(call, timeoutMs);

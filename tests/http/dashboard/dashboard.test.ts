@@ -155,7 +155,12 @@ test("shows another node's warning in place of the healthy state", async () => {
 test("names a hook that hangs", async () => {
   let resume = (): void => {};
   const resumed = new Promise<void>((resolve) => (resume = resolve));
-  const hung = await createCache({ coordination: nats.url, node: "hung", onOwn: () => resumed });
+  const hung = await createCache({
+    coordination: nats.url,
+    node: "hung",
+    maxMemory: "50%",
+    onOwn: () => resumed,
+  });
   await page.locator("#nodes .warnings", { hasText: /onOwn of hung has been running for \d+ s/ }).waitFor();
   resume();
   await hung.close();
