@@ -18,6 +18,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "sessions",
     "rate-limits",
     "locks",
+    "owned-state",
     "express-and-fastify",
     "nestjs",
     "nextjs",

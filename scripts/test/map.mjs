@@ -44,6 +44,7 @@ const deployments = "tests/library/lifecycle/deployments";
 const deployedExamples = inTests("operations/deploy", "application", "postgres-example");
 const queryRecipes = inTests("docs/recipes", "query-recipes", "recipe-coverage");
 const queryCache = ["tests/query-cache/", "tests/releases/query-cache", ...queryRecipes, ...deployedExamples];
+const ownedState = inTests("docs", "counters", "recipes/owned-state");
 const runner = ["tests/repository/test-"];
 
 /** @type {Record<string, string[]>} */
@@ -85,6 +86,7 @@ export const suitesByPath = {
     ...["tests/http/semantics", "tests/library/library", "tests/redis/migration", "tests/repository/bench"],
     ...inTests("package", "bundlers", "start"),
   ],
+  "src/cli/node/hooks-module": ["tests/docs/recipes/owned-state"],
   "src/config/": everything,
   "src/coordination/": [
     ...["src/coordination/", "src/ring/", "tests/releases/coordination", "tests/cli/store-commands"],
@@ -122,7 +124,7 @@ export const suitesByPath = {
     ...inTests("releases", "pool", "rate-limits", "shared-cache", "threads"),
   ],
   "src/library/thread/": [...packaging, "tests/adapters/next/"],
-  "src/process/": ["src/process/", ...applications],
+  "src/process/": ["src/process/", ...applications, ...ownedState],
   "src/net/": [
     ...["src/", ...tls, ".edges.ts"],
     ...inTests("cluster", "limits/descriptors", "limits/overload", "network/slow-readers"),
@@ -152,6 +154,7 @@ export const suitesByPath = {
     ...inTests("coordination", "move-store", "new-store", "store-loss", "store-shutdown", "tokens"),
     ...inTests("library/lifecycle", "blocked-reload", "job-process", "lifecycle", "stopping", "worker-pool"),
     "tests/library/lifecycle/threads",
+    ...ownedState,
   ],
   "src/storage/": [
     "src/storage/",
@@ -197,6 +200,7 @@ export const suitesByPath = {
   "site/": pages,
   "bench/results.json": ["tests/docs/benchmark-page"],
   "examples/": [...pages, ...tutorial, ...deployedExamples],
+  "examples/counters/": ["tests/docs/counters"],
   "deploy/": [...inTests("operations", "deploy/", "monitoring/metrics"), deployments],
   "bench/": ["tests/repository/bench"],
 

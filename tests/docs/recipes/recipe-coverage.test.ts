@@ -9,6 +9,7 @@ test("every code block of the recipes is used by an application test", () => {
     "library/lifecycle/deployments",
     "docs/recipes/file-watchers",
     "docs/recipes/nestjs",
+    "docs/recipes/owned-state",
     "docs/recipes/query-recipes",
     "docs/recipes/test-runners",
     "docs/recipes/third-party-recipes",
