@@ -28,6 +28,7 @@ const published = {
     "--only",
     "(nodes?|client): (GET|SET EX|ZADD)|sessions|latency",
   ],
+  handlers: ["--rounds", "7", "--seconds", "3"],
   coordination: ["--rounds", "3", "--seconds", "1"],
   storage: ["--rounds", "3", "--seconds", "0.5", "--entries", "1000000"],
 };

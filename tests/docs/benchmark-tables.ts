@@ -128,6 +128,17 @@ function failoverTable(): string {
 
 const againstRedis = ["ringcache", "Redis"];
 
+function handlersTable(): string {
+  if (runs.handlers === undefined) return "`npm run bench -- handlers` prints the figures.";
+  return [
+    comparison("handlers", ["Calls a second", "ringcache, without a replica", "Redis"], {
+      "`handlers`": "handlers, against Redis",
+      "`handle()`": "handle(), against Redis",
+    }),
+    `\`handlers\` reach ${ratioOf("handlers", "handlers, against handle()").toFixed(2)} of the throughput of \`handle()\`.`,
+  ].join("\n\n");
+}
+
 /** By the name in a page's `<!-- results: NAME -->` comment. */
 export const blocks: Labels = {
   machine: [
@@ -188,6 +199,7 @@ export const blocks: Labels = {
       "Mean read, 8 processes, 10% writes": "sharedCache, 8 processes, 10% writes: mean read, busy",
     }),
   ].join("\n\n"),
+  handlers: handlersTable(),
   "Redis libraries": comparison("libraries", ["Call", ...againstRedis], {
     "Rate limiter: CPU time": "rate limiter, 50 a second: CPU per call",
     "Rate limiter: p50 latency": "rate limiter, 50 a second: p50",

@@ -64,6 +64,17 @@ test("query-cache measures each of its targets", async (context) => {
   expect(lines.flatMap(({ target }) => target ?? [])).toEqual([1.3, 1.3, 1.3, 0.95, 0.7]);
 });
 
+test("handlers verifies its totals, and compares with Redis and handle()", async (context) => {
+  needsPrograms(context, "redis-server");
+  const { code, stdout, stderr } = await bench("handlers", "--json", "--rounds", "1", "--seconds", "0.1");
+  expect(code, stderr).toBe(0);
+  expect(comparisonsIn(stdout, "handlers").map((line) => [line.case, line.target])).toEqual([
+    ["handlers, against Redis", null],
+    ["handle(), against Redis", null],
+    ["handlers, against handle()", 0.8],
+  ]);
+});
+
 test("bench lists the benchmarks when none is named, and rejects an unknown one", async () => {
   const listed = await bench();
   expect(listed.code).toBe(0);
