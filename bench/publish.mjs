@@ -2,7 +2,7 @@
  *     npm run bench:publish [-- NAME...]
  *
  * Runs the benchmarks that the manual quotes, which takes over an hour, and stores their results in `results.json`.
- * Each case there is `[value, baseline, ratio, unit]`.
+ * Each case there is `[value, baseline, ratio, unit]`. A benchmark that is rerun alone on another machine records that.
  * `npx vitest run benchmark-page -u` then regenerates the tables and the chart.
  */
 import { execFileSync } from "node:child_process";
@@ -54,8 +54,7 @@ if (unknown !== undefined) fail(`"${unknown}" is not one of ${Object.keys(publis
 
 const results =
   names.length > 0 && existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { machine, runs: {} };
-if (!isDeepStrictEqual(results.machine, machine))
-  fail("the stored results are from another machine or other versions, so run all benchmarks.");
+const isOtherMachine = !isDeepStrictEqual(results.machine, machine);
 
 for (const name of names.length > 0 ? names : Object.keys(published)) {
   const args = published[name];
@@ -68,7 +67,7 @@ for (const name of names.length > 0 ? names : Object.keys(published)) {
     .split("\n")
     .map((line) => JSON.parse(line))
     .map(({ case: title, value, baseline, ratio, unit }) => [title, [value, baseline, ratio, unit]]);
-  results.runs[name] = { args, cases: Object.fromEntries(cases) };
+  results.runs[name] = { args, ...(isOtherMachine && { machine }), cases: Object.fromEntries(cases) };
   writeFileSync(file, `${JSON.stringify(results, null, 2)}\n`);
   // The formatter can't follow in the npm script, because npm passes the names to the script's last command.
   execFileSync(join(root, "node_modules", ".bin", "biome"), ["format", "--write", file], { cwd: root });

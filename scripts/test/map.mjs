@@ -44,7 +44,7 @@ const deployments = "tests/library/lifecycle/deployments";
 const deployedExamples = inTests("operations/deploy", "application", "postgres-example");
 const queryRecipes = inTests("docs/recipes", "query-recipes", "recipe-coverage");
 const queryCache = ["tests/query-cache/", "tests/releases/query-cache", ...queryRecipes, ...deployedExamples];
-const ownedState = inTests("docs", "counters", "recipes/owned-state");
+const ownedState = [...inTests("docs", "counters", "recipes/owned-state"), "tests/cluster/state/"];
 const runner = ["tests/repository/test-"];
 
 /** @type {Record<string, string[]>} */
@@ -64,14 +64,16 @@ export const suitesByPath = {
   "src/node/": node,
   "src/node/backup/": persistence,
   "src/node/join-wait": ["tests/http/joining"],
+  "src/node/hook-access": ownedState,
   "src/node/memory/": memory,
+  "src/node/partition-host/": ownedState,
   "src/engine/keyspace/": ["tests/redis/"],
   "src/node/near/": inTests("library", "near", "shared-cache"),
   "src/engine/operations/": ["tests/redis/", ...inTests("library", "loads", "nested-loads")],
   "src/node/partition/": memory,
   "src/node/persistence/": persistence,
   "src/node/measurements/": reports,
-  "src/node/readiness": reports,
+  "src/ring/readiness": reports,
   "src/node/partition-host/": memory,
   "src/node/routing/": [
     ...inTests("cluster", "network/broken-links", "limits/overload"),

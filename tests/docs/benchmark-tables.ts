@@ -139,11 +139,17 @@ function handlersTable(): string {
   ].join("\n\n");
 }
 
+function describe({ cores, cpu, node, redis, nats, postgres }: typeof machine): string {
+  return `${cores} cores (${cpu.replaceAll("(R)", "")}), Node.js ${node},\nRedis ${redis}, NATS ${nats} and PostgreSQL ${postgres}`;
+}
+
 /** By the name in a page's `<!-- results: NAME -->` comment. */
 export const blocks: Labels = {
   machine: [
-    `All figures are from one idle machine with ${machine.cores} cores (${machine.cpu.replaceAll("(R)", "")}), Node.js ${machine.node},`,
-    `Redis ${machine.redis}, NATS ${machine.nats} and PostgreSQL ${machine.postgres}.`,
+    `The figures are from an idle machine with ${describe(machine)}.`,
+    ...Object.keys(runs)
+      .filter((name) => runs[name].machine !== undefined)
+      .map((name) => `Those of the benchmark \`${name}\` are from one with ${describe(runs[name].machine)}.`),
   ].join("\n"),
   headline: [
     webGrid("Traffic", headlineRows, withMemory, (name) => ratioText(ratioOf("web", name))),

@@ -79,7 +79,16 @@ const warnings: readonly Rule[] = [
     why: "without --data",
   },
   {
-    flags: ["partitions", "peer-port", "zone", "machine", "recovery-wait", "members-lost", "ready-timeout"],
+    flags: [
+      "partitions",
+      "peer-port",
+      "zone",
+      "machine",
+      "recovery-wait",
+      "members-lost",
+      "ready-timeout",
+      "hooks",
+    ],
     when: ({ values }) => values.role === "client",
     why: "with --role client",
   },

@@ -185,7 +185,7 @@ export class View {
         !replicas.some(({ incarnation }) => incarnation === member.incarnation),
     );
     if (gone.length > 0) return gone;
-    if (ownershipEpoch.state !== "active" || assignment.incoming !== "") return [];
+    if (!this.isMovable(ownershipEpoch) || assignment.incoming !== "") return [];
     // Drop a surplus replica only once all wanted replicas are in place.
     if (!assignment.wanted.every((id) => assignment.replicas.includes(id))) return [];
     // Keep surplus replicas while this node has no lease: if none are wanted, the previous owner is the only other

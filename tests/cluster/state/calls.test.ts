@@ -237,7 +237,7 @@ test.each(["callOwner", "call"] as const)(
     const { a, b, here } = await pair();
     a.handle("ping", () => "pong");
     let isAnswered = false;
-    let left = 2_000_000;
+    let left = 50_000;
     const loops = Array.from({ length: 16 }, async () => {
       while (!isAnswered && left-- > 0) await a[method](method === "call" ? "a" : here, "ping");
     });

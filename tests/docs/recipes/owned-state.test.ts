@@ -86,7 +86,11 @@ test("the counters that write through survive kill -9", async (context) => {
 });
 
 function cacheProject(): string {
-  const project = projectOf(recipe("A cache that loads and saves its entries", 1));
+  const project = projectOf(`
+    import { createCache } from "ringcache";
+    import { onOwn, onRelease } from "./hooks.mjs";
+    const cache = await createCache({ coordination: process.env.DATABASE_URL, onOwn, onRelease, whenHookFails: "retry" });
+    await cache.bindToProcess();`);
   writeFileSync(join(project, "hooks.mjs"), recipe("A cache that loads and saves its entries"));
   return project;
 }
@@ -110,7 +114,7 @@ test("a cache with the hooks starts with the entries that it had when its proces
 test("a server with --hooks starts with the entries that it had when it stopped", async (context) => {
   const { url } = await startDatabase(context);
   const launcher = ["env", `DATABASE_URL=${url}`, "sh", "-c", 'cd "$0" && exec "$@"', cacheProject()];
-  const command = recipe("A cache that loads and saves its entries", 2);
+  const command = recipe("A cache that loads and saves its entries", 1);
   const [, nats, ...args] = /^npx ringcache start --coordination (\S+) (\S+) (\S+)\n$/.exec(command)!;
   const serve = (): Promise<NodeProcess> => {
     const node = new NodeProcess({
