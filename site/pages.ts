@@ -77,6 +77,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "docs/contributing/architecture.md",
     ...pagesIn("contributing/internals", [
       "ring",
+      "hooks",
       "folder",
       "postgres",
       "query-cache",

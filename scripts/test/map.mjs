@@ -66,7 +66,6 @@ export const suitesByPath = {
   "src/node/join-wait": ["tests/http/joining"],
   "src/node/hook-access": ownedState,
   "src/node/memory/": memory,
-  "src/node/partition-host/": ownedState,
   "src/engine/keyspace/": ["tests/redis/"],
   "src/node/near/": inTests("library", "near", "shared-cache"),
   "src/engine/operations/": ["tests/redis/", ...inTests("library", "loads", "nested-loads")],
@@ -74,7 +73,7 @@ export const suitesByPath = {
   "src/node/persistence/": persistence,
   "src/node/measurements/": reports,
   "src/ring/readiness": reports,
-  "src/node/partition-host/": memory,
+  "src/node/partition-host/": [...memory, ...ownedState],
   "src/node/routing/": [
     ...inTests("cluster", "network/broken-links", "limits/overload"),
     "tests/redis/routed-reads",

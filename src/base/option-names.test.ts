@@ -72,7 +72,9 @@ test("every flag in a message that the library may show has an option of the lib
     .filter(({ path }) => !path.startsWith("redis/"))
     .flatMap(({ path, text }) =>
       text === "--x" && path.endsWith("shared-settings.ts")
-        ? sharedSettingNames.filter((name) => name !== "schema").map((name) => `--${name}`)
+        ? sharedSettingNames
+            .filter((name) => name !== "schema" && name !== "hooks")
+            .map((name) => `--${name}`)
         : text,
     );
   expect(texts.map(reword).filter((text) => /--[a-z]/.test(text))).toEqual([]);

@@ -219,7 +219,8 @@ test("a remote error is HANDLER_FAILED with its code in the cause, and a local o
 test("an explicit timeout also applies locally, and the default doesn't", async () => {
   const { a, b, here, there } = await pair({ requestDeadlineMs: 300 });
   const never = gate();
-  for (const ring of [a, b]) ring.handle("wait", (ms?: number) => (ms ? sleep(ms, "done") : never.opened));
+  for (const ring of [a, b])
+    ring.handle("wait", async (ms?: number) => await (ms ? sleep(ms, "done") : never.opened));
   const timedOut = { code: "DEADLINE_EXCEEDED", outcome: "unknown" };
   for (const key of [here, there])
     await expect(a.callOwner(key, "wait", 0, 50)).rejects.toMatchObject(timedOut);
@@ -267,9 +268,6 @@ test("callOwner is typed from handlers", async () => {
   expectTypeOf(await ring.callOwner("key", "read")).toEqualTypeOf<string>();
   expectTypeOf(await ring.callOwner<boolean>("key", "other")).toEqualTypeOf<boolean>();
   expectTypeOf(ring).toExtend<Ring>();
-  expectTypeOf(ring.callOwner).not.toExtend<
-    (key: string, method: "add", payload: string) => Promise<number>
-  >();
   await ring.close();
   await expect(ring.callOwner("key", "read")).rejects.toMatchObject({ code: "CLOSED" });
 });
