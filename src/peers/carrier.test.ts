@@ -238,6 +238,18 @@ describe.each([
     await carried(a, b);
   });
 
+  it("continue for a node that the other has dialed, but never retained", async () => {
+    const over = transportOf();
+    const [a, b] = [new Node(low, over), new Node(high, over)];
+    await Promise.all([a.listen(), b.listen()]);
+    await a.echo(b, "opens the carrier");
+    const ofB = b.ends(a);
+    await a.holds(1);
+    a.peers.retain([]);
+    a.held[0]!.reply(Buffer.alloc(1));
+    expect(await ofB).toBeUndefined();
+  });
+
   it("fail only for the node whose idle connection breaks, and late replies are discarded", async () => {
     const { a, b } = await pair(transportOf());
     const [ofA, ofB] = [a.ends(b), b.ends(a)];

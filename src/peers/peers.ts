@@ -268,7 +268,7 @@ export class Peers implements IncomingOwner {
   /**
    * Keeps a link open to each of these peers, except this node itself, and closes the other previously
    * retained links. Their pending calls fail with LINK_LOST, or with PEER_UNREACHABLE if the link wasn't
-   * open. A link that was never retained is kept if it has pending calls.
+   * open. A link that was never retained is kept if it has pending calls, or may carry the peer's.
    */
   retain(peers: readonly PeerAddress[]): void {
     if (this.#closing !== undefined) return;
@@ -278,7 +278,9 @@ export class Peers implements IncomingOwner {
     for (const [key, link] of [...this.#outgoing]) {
       // Don't interrupt a call to a node that isn't a peer yet.
       const hasPendingCalls = !link.retained && link.inFlight > 0;
-      if (wanted.has(key) || hasPendingCalls) continue;
+      // Nor its own calls, which may be on their way over this connection.
+      const mayCarry = !link.retained && link.up && usesPeerConnection(link.peer, this.#context.self);
+      if (wanted.has(key) || hasPendingCalls || mayCarry) continue;
       this.#forget(link);
       link.destroy("LINK_LOST", `the link to ${link.peer.id} is no longer needed`);
     }
