@@ -22,6 +22,7 @@ export interface ClosingOptions {
   readonly held: HeldPartitions;
   readonly hooks: Hooks;
   readonly drain: CallDrain;
+  readonly departure: { readonly state: string };
   /** Whether it is certain that no other node serves the partition. */
   mayServe(partition: number): boolean;
   /** Continues with a partition after an attempt to release it. */
@@ -76,7 +77,7 @@ export class Closing {
 
   /** Returns whether `onRelease` has succeeded for all. */
   async #release(ready: readonly OwnershipEpoch[]): Promise<boolean> {
-    const { drain, hooks, host, mayServe, resume, runtime } = this.#options;
+    const { departure, drain, hooks, host, mayServe, resume, runtime } = this.#options;
     const current = (): OwnershipEpoch[] => ready.filter(({ state }) => state !== "over");
     const onHost = (step: (partition: number) => Promise<void> | undefined): Promise<void> =>
       settledWithin(runtime, Promise.all(current().map(({ partition }) => step(partition))), sealMsMax);
@@ -86,10 +87,10 @@ export class Closing {
     const leased = new Set(current().filter(({ partition }) => mayServe(partition)));
     for (const ownershipEpoch of current()) ownershipEpoch.state = "sealed";
     await onHost((partition) => host?.seal(partition));
+    // Once this node has left, others take over despite its lease. What remains is released as `lost` when it stops.
+    const isWanted = (one: OwnershipEpoch): boolean => one.state !== "over" && departure.state !== "left";
     await Promise.all(
-      current().map((one) =>
-        hooks.release(one, leased.has(one) ? "closing" : "lost", () => one.state !== "over"),
-      ),
+      current().map((one) => hooks.release(one, leased.has(one) ? "closing" : "lost", () => isWanted(one))),
     );
     for (const ownershipEpoch of current()) resume(ownershipEpoch);
     return !current().some(isLoaded);

@@ -35,6 +35,7 @@ export interface HandoversOptions {
   readonly held: HeldPartitions;
   readonly drain: CallDrain;
   readonly membership: { readonly leaseHolds: boolean };
+  readonly departure: { readonly state: string };
   /** Waits, within a bound, until no hook of either node would delay a batch. Undefined if there is nothing to wait for. */
   pace(to: Member): Promise<void> | undefined;
   /** Whether the store is unresponsive. No handover starts then, because its partition would stay sealed. */
@@ -190,12 +191,13 @@ export class Handovers {
   }
 
   async #release(step: Step): Promise<void> {
-    const { hooks, membership } = this.#options;
+    const { departure, hooks, membership } = this.#options;
     const { ownershipEpoch, handover } = step;
     handover.phase = "releasing";
     if (hooks.onRelease.length === 0) return;
-    // A node that was paused may have been replaced without knowing it yet, so its hook mustn't be told of a handover.
-    await hooks.release(ownershipEpoch, "handover", () => isCurrent(step) && membership.leaseHolds);
+    // A node that was paused or has left may have been replaced already, so its hook mustn't be told of a handover.
+    const isWanted = (): boolean => isCurrent(step) && membership.leaseHolds && departure.state !== "left";
+    await hooks.release(ownershipEpoch, "handover", isWanted);
     if (isCurrent(step) && ownershipEpoch.hooks === "owned") this.#retryLater(ownershipEpoch);
   }
 
