@@ -8,6 +8,7 @@
  *   itself.
  * - `--applications`, `--nested`, `--order`, `--watchers`, `--operator` and `--transactions` simulate library applications,
  *   nested loads, the order of invalidations, watchers, operator mistakes or cross-slot Redis commands instead.
+ * - `--state` simulates applications whose hooks load and save state.
  * - `--deployments` enumerates the ways of replacing an application's instances; seeds 1 to 4,608 cover them all.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -26,6 +27,7 @@ import { NestedWorld } from "./worlds/nested-world.ts";
 import { OperatorWorld } from "./worlds/operator-world.ts";
 import { OrderWorld } from "./worlds/order-world.ts";
 import { type Report, runScenario, type ScenarioOptions } from "./worlds/scenario.ts";
+import { StateWorld } from "./worlds/state-world.ts";
 import { TransactionWorld } from "./worlds/transaction-world.ts";
 import { WatchWorld } from "./worlds/watch-world.ts";
 
@@ -52,6 +54,7 @@ const { values } = parseArgs({
     watchers: { type: "boolean", default: false },
     operator: { type: "boolean", default: false },
     transactions: { type: "boolean", default: false },
+    state: { type: "boolean", default: false },
     deployments: { type: "boolean", default: false },
     worker: { type: "boolean", default: false },
   },
@@ -176,6 +179,7 @@ if (values.worker) {
     (values.deployments && DeploymentWorld) ||
     (values.nested && NestedWorld) ||
     (values.order && OrderWorld) ||
+    (values.state && StateWorld) ||
     (values.watchers && WatchWorld) ||
     (values.transactions && TransactionWorld) ||
     (values.operator && OperatorWorld);

@@ -16,6 +16,7 @@ export { OperatorWorld } from "./worlds/operator-world.ts";
 export { OrderWorld } from "./worlds/order-world.ts";
 export { slowJournalCleanup, unreportedDiskFailure } from "./worlds/races.ts";
 export { runScenario } from "./worlds/scenario.ts";
+export { StateWorld } from "./worlds/state-world.ts";
 export { tagRaces } from "./worlds/tag-races.ts";
 export { TransactionWorld } from "./worlds/transaction-world.ts";
 export { WatchWorld } from "./worlds/watch-world.ts";

@@ -4,7 +4,16 @@ import { persistence } from "./persistence.mjs";
 import { readers } from "./readers.mjs";
 import { replication } from "./replication.mjs";
 import { ring } from "./ring.mjs";
+import { state } from "./state.mjs";
 import { transactions } from "./transactions.mjs";
 
 /** Every deliberate bug that the simulator must find, with the edits of `src` that introduce it. */
-export const mutants = { ...ring, ...replication, ...loads, ...readers, ...persistence, ...transactions };
+export const mutants = {
+  ...ring,
+  ...state,
+  ...replication,
+  ...loads,
+  ...readers,
+  ...persistence,
+  ...transactions,
+};

@@ -23,6 +23,7 @@ import {
   type ProfileName,
   profiles,
   runScenario,
+  StateWorld,
   slowJournalCleanup,
   TransactionWorld,
   tagRaces,
@@ -38,6 +39,7 @@ type World =
   | "applications"
   | "nested"
   | "order"
+  | "state"
   | "watchers"
   | "deployments"
   | "operator"
@@ -127,6 +129,23 @@ const bugs: Record<Bug, Found> = {
   sentIsHeard: { profile: "watchers", seeds: 10, first: 6 },
   dropWithoutGap: { profile: "watchers", seeds: 20, first: 4 },
   ownBeforeRelease: { profile: "handovers", seeds: 10 },
+  admitWhileDraining: { profile: "state", seeds: 100, first: 2 },
+  releaseWhileRunning: { profile: "state", seeds: 60 },
+  ackAbandonedCall: { profile: "state", seeds: 100, first: 4 },
+  handWithoutRelease: { profile: "state", seeds: 60 },
+  closeBeforeRelease: { profile: "state", seeds: 60 },
+  withdrawBeforeRelease: { profile: "state", seeds: 60, first: 6 },
+  serveBeforeOwn: { profile: "state", seeds: 60 },
+  serveAfterFailedOwn: { profile: "state", seeds: 60, first: 2 },
+  releaseAfterFailedOwn: { profile: "state", seeds: 150, first: 2 },
+  pinUnloaded: { profile: "state", seeds: 60, first: 2 },
+  pinPreviousOwner: { profile: "state", seeds: 150, first: 6 },
+  handAfterFailedRelease: { profile: "state", seeds: 60, first: 7 },
+  ownAfterFailedRelease: { profile: "state", seeds: 60, first: 7 },
+  overlapHandlers: { profile: "state", seeds: 60 },
+  overtakeResentCall: { profile: "state", seeds: 60 },
+  loadWithoutMarker: { profile: "state", seeds: 150, first: 3 },
+  keepLoadMarker: { profile: "state", seeds: 60, first: 12 },
   promoteStaleDisk: { profile: "disks", seeds: 200, first: 72 },
   keepReplicationId: { profile: "operator", seeds: 200, first: 6 },
   removeBeforeFolderSync: { profile: "one disk", seeds: 10, first: 4 },
@@ -171,6 +190,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
   if (profile === "applications") return (await new AppWorld(seed).run()).length > 0;
   if (profile === "nested") return (await new NestedWorld(seed).run()).length > 0;
   if (profile === "order") return (await new OrderWorld(seed).run()).length > 0;
+  if (profile === "state") return (await new StateWorld(seed).run()).length > 0;
   if (profile === "deployments") return (await new DeploymentWorld(seed).run()).length > 0;
   if (profile === "operator") return (await new OperatorWorld(seed).run()).length > 0;
   if (profile === "transactions") return (await new TransactionWorld(seed).run()).length > 0;
