@@ -4,6 +4,7 @@ import { type Runtime, settledWithin } from "../base/runtime.ts";
 import { Feature, supports } from "../config/features.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { CallDrain } from "./ownership/call-drain.ts";
+import { unsavedError } from "./ownership/closing.ts";
 import type { Hooks } from "./ownership/hooks.ts";
 import type { Ownership } from "./ownership/ownership.ts";
 import { aboutOf, livingMembers } from "./partition-map/partition-map.ts";
@@ -90,6 +91,9 @@ export class LastRelease {
 
   /** Throws HOOK_FAILED if `onRelease` has left state unsaved, with `whenHookFails: "retry"`. */
   requireSaved(): void {
+    const { hooks } = this.#options;
     if (this.#unsaved !== undefined) throw this.#unsaved;
+    // Partitions that were lost meanwhile aren't part of the last release.
+    if (hooks.retries && hooks.releasing > 0) throw unsavedError(hooks.releasing);
   }
 }

@@ -53,10 +53,7 @@ export class Closing {
     await settledWithin(runtime, this.#releasing, timeoutMs);
     const left = this.#unreleased();
     if (left.length === 0) return undefined;
-    const cause = left.map((one) => hooks.failureOf(one)).find(Boolean)?.error;
-    const why = cause === undefined ? "a hook did not end in time" : messageOf(cause);
-    const message = `onRelease has not saved ${counted(left.length, "partition")}: ${why}`;
-    return new RingcacheError("HOOK_FAILED", message, { cause, outcome: "unknown" });
+    return unsavedError(left.length, left.map((one) => hooks.failureOf(one)).find(Boolean)?.error);
   }
 
   /** A partition that has never been served has no state to lose. */
@@ -95,6 +92,13 @@ export class Closing {
     for (const ownershipEpoch of current()) resume(ownershipEpoch);
     return !current().some(isLoaded);
   }
+}
+
+/** `cause` is the hook's last error, if it has thrown. */
+export function unsavedError(partitions: number, cause?: unknown): RingcacheError {
+  const why = cause === undefined ? "a hook did not end in time" : messageOf(cause);
+  const message = `onRelease has not saved ${counted(partitions, "partition")}: ${why}`;
+  return new RingcacheError("HOOK_FAILED", message, { cause, outcome: "unknown" });
 }
 
 function isLoaded({ hooks }: OwnershipEpoch): boolean {

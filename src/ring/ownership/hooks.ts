@@ -73,8 +73,19 @@ export class Hooks {
 
   /** Whether a hook is running or queued for the partition, in any ownership epoch. */
   isPending(partition: number): boolean {
-    const tasks = [...this.#queue, ...[...this.#calls].flatMap((call) => call.tasks)];
-    return tasks.some(({ ownershipEpoch }) => ownershipEpoch.partition === partition);
+    return this.#tasks.some((task) => partitionOf(task) === partition);
+  }
+
+  /** How many partitions that were served have an `onRelease` running or queued. */
+  get releasing(): number {
+    const tasks = this.#tasks.filter(
+      ({ name, ownershipEpoch }) => name === "onRelease" && ownershipEpoch.hasServed,
+    );
+    return new Set(tasks.map(partitionOf)).size;
+  }
+
+  get #tasks(): Task[] {
+    return [...this.#queue, ...[...this.#calls].flatMap((call) => call.tasks)];
   }
 
   /** The partition's consecutive failed hooks, and the last error. */

@@ -220,6 +220,14 @@ describe("a hook that hangs", () => {
     expect(ring.state).toBe("closed");
   });
 
+  test("makes close() reject, even if its partitions have been lost meanwhile", async () => {
+    const onRelease = () => new Promise<void>(() => {});
+    const ring = await join({ ...newCluster(), whenHookFails: "retry", drainTimeoutMs: 200, onRelease });
+    const stopped = ring.stop();
+    await expect(ring.close()).rejects.toMatchObject({ code: "HOOK_FAILED" });
+    await stopped;
+  });
+
   test("delays stop() only until drainTimeoutMs, although stop() waits for an onRelease that ends", async () => {
     let hasEnded = false;
     const slow = await join({ ...newCluster(), onRelease: async () => (hasEnded = await sleep(200, true)) });
