@@ -14,7 +14,7 @@ import type { Hook, OwnReason, ReleaseReason, WhenHookFails } from "./ownership/
 import { keyBytesOf, type RingKey } from "./partition-map/keys.ts";
 import { slotOf as slotOfBytes } from "./partition-map/slots.ts";
 import { Ring } from "./ring.ts";
-import { methodBytesOf } from "./rpc/rpc.ts";
+import { methodSizeOf } from "./rpc/rpc.ts";
 
 export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "../base/errors.ts";
 export type { BindOptions } from "../process/process-binding.ts";
@@ -81,7 +81,7 @@ function checkHandlers(handlers: Handlers): void {
     throw new RingcacheError("OPTION_INVALID", message);
   }
   for (const [method, handler] of Object.entries(handlers)) {
-    methodBytesOf(method);
+    methodSizeOf(method);
     requireFunction(handler, `handlers.${method}`);
   }
 }

@@ -129,7 +129,6 @@ function failoverTable(): string {
 const againstRedis = ["ringcache", "Redis"];
 
 function handlersTable(): string {
-  if (runs.handlers === undefined) return "`npm run bench -- handlers` prints the figures.";
   return [
     comparison("handlers", ["Calls a second", "ringcache, without a replica", "Redis"], {
       "`handlers`": "handlers, against Redis",

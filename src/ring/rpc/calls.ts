@@ -16,8 +16,9 @@ import {
   decodeAnswer,
   decodeCall,
   encodeCall,
+  keyEndOf,
+  keyTextOf,
   methodUnknownError,
-  splitKeyedCall,
 } from "./rpc.ts";
 
 export type BroadcastResult =
@@ -128,13 +129,12 @@ export class Calls {
 
   #serveKeyed(request: DirectRequest): void {
     const frame = request.payload;
-    const [key, rest] = splitKeyedCall(frame);
-    const { method, partition = 0, payload } = decodeCall(rest);
+    const { method, partition = 0, payload } = decodeCall(frame, keyEndOf(frame));
     this.dispatcher.submit({
       method,
       partition,
       payload,
-      key,
+      key: keyTextOf(frame),
       attempt: attemptOf(frame),
       from: request.from.id,
       parent: undefined,

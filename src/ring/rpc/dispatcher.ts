@@ -5,12 +5,11 @@
  * A call starts only in the ownership epoch to which it is addressed. So once one is refused, all later calls to that
  * epoch are too, and the caller can resend them in order.
  */
-import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { type Execution, executions, type Registered } from "./handlers.ts";
 import type { Reply } from "./replies.ts";
-import { type Attempt, methodUnknownError } from "./rpc.ts";
+import { type Attempt, binaryKeyMark, methodUnknownError } from "./rpc.ts";
 
 /** Limits on the calls that wait, at their owner or at their caller. */
 export const waitingCallsMax = 65_536;
@@ -26,8 +25,8 @@ export interface OwnerCall {
   readonly method: string;
   readonly partition: number;
   readonly payload: unknown;
-  /** Valid only during {@link Dispatcher.submit}. Undefined if the caller lacks `Feature.keyedCalls`; the call then never waits. */
-  readonly key: Buffer | undefined;
+  /** See `keyTextOf`. Undefined if the caller lacks `Feature.keyedCalls`; the call then never waits. */
+  readonly key: string | undefined;
   readonly attempt: Attempt;
   readonly from: string;
   readonly parent: Execution | undefined;
@@ -49,10 +48,8 @@ interface KeyQueue {
   readonly waiting: Map<OwnerCall, Timer>;
   /** The serial handler that has the key. */
   execution: Execution | undefined;
+  isAdvancing: boolean;
 }
-
-/** Begins the ID of a queue whose key isn't UTF-8. No decoded key contains a lone surrogate. */
-const binaryMark = "\ud800";
 
 export class Dispatcher {
   readonly #options: DispatcherOptions;
@@ -74,7 +71,7 @@ export class Dispatcher {
       else call.reply.refused();
       return;
     }
-    const id = queueIdOf(call.key);
+    const id = call.key;
     const queue = this.#queues.get(id);
     if (queue?.execution !== undefined && isWithin(call.parent, queue.execution)) this.#reenter(call, id);
     else if (queue === undefined && this.#admissionOf(call) === "start") this.#start(call, id);
@@ -162,13 +159,16 @@ export class Dispatcher {
   #queueOf(id: string): KeyQueue {
     let queue = this.#queues.get(id);
     if (queue === undefined) {
-      queue = { id, waiting: new Map(), execution: undefined };
+      queue = { id, waiting: new Map(), execution: undefined, isAdvancing: false };
       this.#queues.set(id, queue);
     }
     return queue;
   }
 
   #advance(queue: KeyQueue): void {
+    // A synchronous handler ends inside the loop below, which then continues by itself.
+    if (queue.isAdvancing) return;
+    queue.isAdvancing = true;
     for (const call of queue.waiting.keys()) {
       const admission = this.#admissionOf(call);
       // Only a nested call may overtake this one.
@@ -179,6 +179,7 @@ export class Dispatcher {
       if (admission === "refuse") call.reply.refused();
       else this.#start(call, queue.id);
     }
+    queue.isAdvancing = false;
     const isUnused = queue.execution === undefined && queue.waiting.size === 0;
     if (isUnused && this.#queues.get(queue.id) === queue) this.#queues.delete(queue.id);
   }
@@ -188,36 +189,50 @@ export class Dispatcher {
     const { method, partition, payload, from, reply } = call;
     const handler = handlers.get(method);
     if (handler === undefined) reply.failed(methodUnknownError(method, nodeId));
-    else if (!handler.isSerial) void this.#run(call, undefined, () => handler.run(payload, { from }));
+    else if (!handler.isSerial) this.#run(call, undefined, () => handler.run(payload, { from }));
     else if (call.key === undefined) reply.failed(keyMissingError(method));
-    else if (key.startsWith(binaryMark))
+    else if (key.startsWith(binaryKeyMark))
       reply.failed(new RingcacheError("KEY_INVALID", `the key of a call to "${method}" must be valid UTF-8`));
     else {
       const queue = this.#queueOf(key);
       const execution: Execution = { parent: call.parent, isOver: false };
       const context = { from, key, partition, token: tokenOf(partition) };
       queue.execution = execution;
-      void this.#run(call, queue, () => executions.run(execution, handler.run, payload, context));
+      this.#run(call, queue, () => executions.run(execution, handler.run, payload, context));
     }
   }
 
   /** `queue` is given if the call has its key to itself. */
-  async #run(call: OwnerCall, queue: KeyQueue | undefined, handle: () => unknown): Promise<void> {
+  #run(call: OwnerCall, queue: KeyQueue | undefined, handle: () => unknown): void {
+    try {
+      const value = handle();
+      if (isThenable(value)) return void this.#await(call, queue, value);
+      call.reply.result(value);
+    } catch (error) {
+      call.reply.thrown(error);
+    }
+    this.#free(queue);
+  }
+
+  async #await(call: OwnerCall, queue: KeyQueue | undefined, outcome: PromiseLike<unknown>): Promise<void> {
     this.#running[call.partition] ??= new Map();
     const running = this.#running[call.partition]!.set(call, queue !== undefined);
     try {
-      const value = await rejectingOnThrow(handle);
+      const value = await outcome;
       if (running.delete(call)) call.reply.result(value);
     } catch (error) {
       if (running.delete(call)) call.reply.thrown(error);
     }
-    if (queue !== undefined) {
-      queue.execution!.isOver = true;
-      queue.execution!.parent = undefined;
-      queue.execution = undefined;
-      this.#advance(queue);
-    }
+    this.#free(queue);
     while (this.#endListeners.length > 0) this.#endListeners.pop()!();
+  }
+
+  #free(queue: KeyQueue | undefined): void {
+    if (queue === undefined) return;
+    queue.execution!.isOver = true;
+    queue.execution!.parent = undefined;
+    queue.execution = undefined;
+    this.#advance(queue);
   }
 }
 
@@ -226,18 +241,8 @@ export function keyMissingError(method: string): RingcacheError {
   return new RingcacheError("KEY_MISSING", message);
 }
 
-/** Converts an exception into a rejection, so that a queue's failing calls don't recurse into each other. */
-function rejectingOnThrow(handle: () => unknown): unknown {
-  try {
-    return handle();
-  } catch (error) {
-    return Promise.reject(error);
-  }
-}
-
-function queueIdOf(key: Buffer): string {
-  const text = key.toString("utf8");
-  return text.includes("\ufffd") && !isUtf8(key) ? binaryMark + key.toString("latin1") : text;
+function isThenable(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as PromiseLike<unknown> | null | undefined)?.then === "function";
 }
 
 function isWithin(execution: Execution | undefined, ancestor: Execution): boolean {

@@ -11,11 +11,11 @@ import type { CallHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { aboutOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type Dispatcher, waitingBytesMax, waitingCallsMax } from "./dispatcher.ts";
-import { currentExecution, type Execution } from "./handlers.ts";
-import type { LocalOutcomes } from "./local-outcomes.ts";
+import { currentExecution } from "./handlers.ts";
+import type { LocalOutcomes, Resolvers } from "./local-outcomes.ts";
 import { PeerKind } from "./peer-kinds.ts";
 import type { Reply } from "./replies.ts";
-import { type Attempt, decodeAnswer, encodeKeyedCall, setAttempt, splitKeyedCall } from "./rpc.ts";
+import { type Attempt, decodeAnswer, encodeKeyedCall, keyEndOf, keyTextOf, setAttempt } from "./rpc.ts";
 
 /** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
 const retryMs = 10;
@@ -39,14 +39,51 @@ export interface OwnerRequest {
   readonly isTimedLocally: boolean;
 }
 
-interface Call {
+/** A call from its start to its first outcome, during which it keeps the process alive. */
+class Call implements Resolvers {
   readonly request: OwnerRequest;
   readonly frame: Buffer;
   readonly number: number;
   readonly endMs: number;
-  readonly parent: Execution | undefined;
-  resolve(value: unknown): void;
-  reject(error: unknown): void;
+  readonly parent = currentExecution();
+  readonly #inFlight: InFlight;
+  readonly #release: (() => void) | undefined;
+  #resolvers: Resolvers | undefined;
+
+  constructor(
+    request: OwnerRequest,
+    frame: Buffer,
+    number: number,
+    runtime: Runtime,
+    inFlight: InFlight,
+    resolvers: Resolvers,
+  ) {
+    this.request = request;
+    this.frame = frame;
+    this.number = number;
+    this.endMs = runtime.monotonicMs() + request.timeoutMs;
+    this.#inFlight = inFlight;
+    this.#release = runtime.keepAlive?.();
+    this.#resolvers = resolvers;
+    inFlight.count++;
+  }
+
+  resolve(value: unknown): void {
+    this.#end()?.resolve(value);
+  }
+
+  reject(error: unknown): void {
+    this.#end()?.reject(error);
+  }
+
+  #end(): Resolvers | undefined {
+    const resolvers = this.#resolvers;
+    if (resolvers === undefined) return undefined;
+    this.#resolvers = undefined;
+    this.#release?.();
+    this.#inFlight.ended();
+    return resolvers;
+  }
 }
 
 /** The calls to one partition. */
@@ -73,29 +110,14 @@ export class OwnerCalls {
   }
 
   call(request: OwnerRequest): Promise<unknown> {
-    const inFlight = this.#inFlight;
-    inFlight.count++;
-    const outcome = new Promise((resolve, reject) => {
+    return new Promise((resolve, reject) => {
+      const { runtime } = this.#options;
       const { key, method, payload, partition, timeoutMs } = request;
       const frame = encodeKeyedCall(key, method, payload, partition);
-      const endMs = this.#options.runtime.monotonicMs() + timeoutMs;
-      const call = {
-        request,
-        frame,
-        number: this.#numbers++,
-        endMs,
-        parent: currentExecution(),
-        resolve,
-        reject,
-      };
       if (this.#heldCount >= waitingCallsMax || this.#heldBytes > waitingBytesMax)
         throw new RingcacheError("OVERLOADED", "too many calls are waiting for their owners");
+      const call = new Call(request, frame, this.#numbers++, runtime, this.#inFlight, { resolve, reject });
       this.#send(call, timeoutMs);
-    });
-    const release = this.#options.runtime.keepAlive?.();
-    return outcome.finally(() => {
-      release?.();
-      inFlight.ended();
     });
   }
 
@@ -153,7 +175,7 @@ export class OwnerCalls {
       },
       started: () => sent.confirm(),
     };
-    const [key] = splitKeyedCall(call.frame);
+    const key = keyTextOf(call.frame);
     const { parent, frame } = call;
     const from = ring.nodeId;
     dispatcher.submit({
@@ -177,7 +199,7 @@ export class OwnerCalls {
     } else {
       // Releases before 0.9.0 keep no order, and don't report that a long call has started.
       sent.confirm();
-      peers.call(owner, PeerKind.rpc, splitKeyedCall(frame)[1], leftMs, sent);
+      peers.call(owner, PeerKind.rpc, frame.subarray(keyEndOf(frame)), leftMs, sent);
     }
   }
 

@@ -2,6 +2,7 @@
  * Encodes the calls between the members of a ring, and their replies. A payload is raw bytes or any JSON value. A call to a
  * key's owner includes the partition, so that a former owner refuses it and the caller retries with the new one.
  */
+import { isUtf8 } from "node:buffer";
 import { type ErrorCode, messageOf, type Outcome, RingcacheError } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
 
@@ -24,20 +25,27 @@ const callHeaderBytes = 6;
 const keyHeaderBytes = 21;
 /** The maximum payload of a call or reply, so that it fits in a peer message together with its header. */
 export const rpcPayloadSizeBytesMax: number = payloadSizeBytesMax - callHeaderBytes - methodSizeBytesMax;
-const noBytes = Buffer.alloc(0);
 
-/** Encodes a payload as its kind and its bytes. Throws VALUE_TOO_LARGE before any copy is made. */
-function encodePayload(payload: unknown): [kind: number, bytes: Uint8Array] {
-  if (payload === undefined) return [Kind.none, noBytes];
-  if (payload instanceof Uint8Array) {
-    checkSize(payload.length);
-    return [Kind.bytes, payload];
-  }
+/** A payload that is ready to be written: nothing, its bytes, or its JSON text. */
+type Serialized = Uint8Array | string | undefined;
+
+/** Throws FIELD_INVALID. */
+function serialize(payload: unknown): Serialized {
+  if (payload === undefined || payload instanceof Uint8Array) return payload;
   const text = JSON.stringify(payload);
-  if (text === undefined)
-    throw new RingcacheError("FIELD_INVALID", "a payload must be bytes or a JSON value");
-  checkSize(Buffer.byteLength(text));
-  return [Kind.json, Buffer.from(text)];
+  if (text !== undefined) return text;
+  throw new RingcacheError("FIELD_INVALID", "a payload must be bytes or a JSON value");
+}
+
+/** Allocates a frame whose payload begins at `at`, and has its kind at `kindAt`. Throws VALUE_TOO_LARGE before any copy is made. */
+function frameOf(payload: Serialized, kindAt: number, at: number): Buffer {
+  const sizeBytes = payload === undefined ? 0 : Buffer.byteLength(payload);
+  checkSize(sizeBytes);
+  const frame = Buffer.allocUnsafe(at + sizeBytes);
+  if (typeof payload === "string") frame.write(payload, at);
+  else if (payload !== undefined) frame.set(payload, at);
+  frame[kindAt] = payload === undefined ? Kind.none : typeof payload === "string" ? Kind.json : Kind.bytes;
+  return frame;
 }
 
 function checkSize(sizeBytes: number): void {
@@ -46,15 +54,15 @@ function checkSize(sizeBytes: number): void {
   throw new RingcacheError("VALUE_TOO_LARGE", message);
 }
 
-function decodePayload(kind: number, bytes: Buffer): unknown {
-  if (kind === Kind.bytes) return Buffer.from(bytes);
-  return kind === Kind.json ? JSON.parse(bytes.toString("utf8")) : undefined;
+function decodePayload(kind: number | undefined, frame: Buffer, at: number): unknown {
+  if (kind === Kind.bytes) return Buffer.from(frame.subarray(at));
+  return kind === Kind.json ? JSON.parse(frame.toString("utf8", at)) : undefined;
 }
 
 /** Throws FIELD_INVALID. */
-export function methodBytesOf(method: string): Buffer {
-  const name = Buffer.from(method);
-  if (name.length > 0 && name.length <= methodSizeBytesMax) return name;
+export function methodSizeOf(method: string): number {
+  const sizeBytes = Buffer.byteLength(method);
+  if (sizeBytes > 0 && sizeBytes <= methodSizeBytesMax) return sizeBytes;
   throw new RingcacheError("FIELD_INVALID", `a method name must be 1 to ${methodSizeBytesMax} bytes`);
 }
 
@@ -65,14 +73,11 @@ export function encodeCall(
   partition: number = noPartition,
   at = 0,
 ): Buffer {
-  const name = methodBytesOf(method);
-  const [kind, bytes] = encodePayload(payload);
-  const frame = Buffer.allocUnsafe(at + callHeaderBytes + name.length + bytes.length);
-  frame.writeUInt8(kind, at);
+  const nameBytes = methodSizeOf(method);
+  const frame = frameOf(serialize(payload), at, at + callHeaderBytes + nameBytes);
   frame.writeUInt32BE(partition, at + 1);
-  frame.writeUInt8(name.length, at + 5);
-  frame.set(name, at + callHeaderBytes);
-  frame.set(bytes, at + callHeaderBytes + name.length);
+  frame.writeUInt8(nameBytes, at + 5);
+  frame.write(method, at + callHeaderBytes);
   return frame;
 }
 
@@ -84,13 +89,13 @@ export interface DecodedCall {
 }
 
 /** Throws if the frame is malformed. */
-export function decodeCall(frame: Buffer): DecodedCall {
-  const partition = frame.readUInt32BE(1);
-  const nameEnd = callHeaderBytes + frame.readUInt8(5);
+export function decodeCall(frame: Buffer, at = 0): DecodedCall {
+  const partition = frame.readUInt32BE(at + 1);
+  const nameEnd = at + callHeaderBytes + frame.readUInt8(at + 5);
   return {
-    method: frame.toString("utf8", callHeaderBytes, nameEnd),
+    method: frame.toString("utf8", at + callHeaderBytes, nameEnd),
     partition: partition === noPartition ? undefined : partition,
-    payload: decodePayload(frame[0]!, frame.subarray(nameEnd)),
+    payload: decodePayload(frame[at], frame, nameEnd),
   };
 }
 
@@ -130,18 +135,26 @@ export function attemptOf(frame: Buffer): Attempt {
   return { isNested: frame[0] === 1, since: frame.readDoubleBE(1), waitMs: frame.readDoubleBE(9) };
 }
 
-/** The key of a keyed call, and the rest of it. Both are views. */
-export function splitKeyedCall(frame: Buffer): [key: Buffer, call: Buffer] {
-  const keyEnd = keyHeaderBytes + frame.readUInt32BE(17);
-  return [frame.subarray(keyHeaderBytes, keyEnd), frame.subarray(keyEnd)];
+/** Where a keyed call's key ends, and the call begins. */
+export function keyEndOf(frame: Buffer): number {
+  return keyHeaderBytes + frame.readUInt32BE(17);
 }
 
+/** Begins the text of a key that isn't UTF-8. No decoded key contains a lone surrogate. */
+export const binaryKeyMark = "\ud800";
+
+/** The key of a keyed call, as a text that differs from that of any other key. */
+export function keyTextOf(frame: Buffer): string {
+  const end = keyEndOf(frame);
+  const text = frame.toString("utf8", keyHeaderBytes, end);
+  if (!text.includes("\ufffd") || isUtf8(frame.subarray(keyHeaderBytes, end))) return text;
+  return binaryKeyMark + frame.toString("latin1", keyHeaderBytes, end);
+}
+
+/** Format: u8 status, u8 payload kind, payload. */
 export function encodeAnswer(status: number, payload?: unknown): Buffer {
-  const [kind, bytes] = encodePayload(payload);
-  const frame = Buffer.allocUnsafe(2 + bytes.length);
-  frame.writeUInt8(status, 0);
-  frame.writeUInt8(kind, 1);
-  frame.set(bytes, 2);
+  const frame = frameOf(serialize(payload), 1, 2);
+  frame[0] = status;
   return frame;
 }
 
@@ -181,7 +194,7 @@ export function decodeAnswer(
   node: string,
 ): { notOwner: boolean; payload: unknown } {
   const status = frame[0];
-  const payload = decodePayload(frame[1] ?? Kind.none, frame.subarray(2));
+  const payload = decodePayload(frame[1], frame, 2);
   if (status === RpcStatus.ok || status === RpcStatus.notOwner)
     return { notOwner: status === RpcStatus.notOwner, payload };
   if (status === RpcStatus.methodUnknown) throw methodUnknownError(method, node);

@@ -110,8 +110,8 @@ test("a call that expires while it waits for its key never starts", async () => 
 
 test("the calls that wait for one key are limited", async () => {
   const busy = gate();
-  const ring = await join({ ...newCluster(), handlers: { work: () => busy.opened } });
-  const calls = Array.from({ length: 65_537 }, () => ring.callOwner("hot", "work", 0, 120_000));
+  const ring = await join({ ...newCluster(), handlers: { work: (i: number) => i === 0 && busy.opened } });
+  const calls = Array.from({ length: 65_537 }, (_, i) => ring.callOwner("hot", "work", i, 120_000));
   await expect(ring.callOwner("hot", "work")).rejects.toMatchObject({ code: "OVERLOADED", outcome: "none" });
   busy.open();
   await Promise.all(calls);

@@ -51,7 +51,11 @@ export const state = {
   ],
   /** A hook that fails after ownership has ended counts as finished, so `onRelease` follows a failed `onOwn`. */
   releaseAfterFailedOwn: [
-    { file: "ring/ownership/hooks.ts", code: 'this.retries && reason !== "lost"', becomes: "false" },
+    {
+      file: "ring/ownership/hooks.ts",
+      code: "if (this.retries) return { error };",
+      becomes: "if (isRepeated) return { error };",
+    },
   ],
   /** A partition whose `onOwn` keeps failing can't be handed over. */
   pinUnloaded: [
@@ -86,7 +90,7 @@ export const state = {
   overlapHandlers: [
     {
       file: "ring/rpc/dispatcher.ts",
-      code: "turns.run(turn, handler.run, payload, context)",
+      code: "executions.run(execution, handler.run, payload, context)",
       becomes: "void $&",
     },
   ],
