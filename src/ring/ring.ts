@@ -255,11 +255,13 @@ export class Ring extends RingEmitter {
     services.on("missed", () => {
       if (mayStartWithoutCache(this.map, services.succession.missing.current)) this.notify("unavailable");
     });
-    services.once("missed", () => {
-      // A cache gives vanished members up by itself, and has `status()`.
-      if (!this.#localData.isAttached)
-        warnUnlessLogged(this.#options.log, services.succession.missing.warning, "RINGCACHE_CLUSTER");
-    });
+    const warnOfMissing = (): void => {
+      // A cache gives vanished members up by itself. The warning's remedy needs a running member.
+      if (this.#localData.isAttached || !this.isMember) return;
+      services.off("missed", warnOfMissing);
+      warnUnlessLogged(this.#options.log, services.succession.missing.warning, "RINGCACHE_CLUSTER");
+    };
+    services.on("missed", warnOfMissing);
     services.on("removed", () => void this.#departure.drain().then(() => services.membership.isolate()));
   }
 
