@@ -40,7 +40,7 @@ export interface OwnerRequest {
 }
 
 /** A call from its start to its first outcome, during which it keeps the process alive. */
-class Call implements Resolvers {
+class PendingOwnerCall implements Resolvers {
   readonly request: OwnerRequest;
   readonly frame: Buffer;
   readonly number: number;
@@ -92,7 +92,7 @@ interface Route {
   since: number;
   /** The number of calls that were sent and may still come back. */
   unconfirmed: number;
-  readonly held: Call[];
+  readonly held: PendingOwnerCall[];
 }
 
 export class OwnerCalls {
@@ -116,7 +116,10 @@ export class OwnerCalls {
       const frame = encodeKeyedCall(key, method, payload, partition);
       if (this.#heldCount >= waitingCallsMax || this.#heldBytes > waitingBytesMax)
         throw new RingcacheError("OVERLOADED", "too many calls are waiting for their owners");
-      const call = new Call(request, frame, this.#numbers++, runtime, this.#inFlight, { resolve, reject });
+      const call = new PendingOwnerCall(request, frame, this.#numbers++, runtime, this.#inFlight, {
+        resolve,
+        reject,
+      });
       this.#send(call, timeoutMs);
     });
   }
@@ -134,7 +137,7 @@ export class OwnerCalls {
     this.#resend();
   }
 
-  #send(call: Call, leftMs: number): void {
+  #send(call: PendingOwnerCall, leftMs: number): void {
     const { map, nodeId } = this.#options.ring;
     const { partition } = call.request;
     const route = this.#routeOf(partition);
@@ -155,7 +158,7 @@ export class OwnerCalls {
     }
   }
 
-  #sendLocally(call: Call, sent: SentCall, attempt: Attempt, leftMs: number): void {
+  #sendLocally(call: PendingOwnerCall, sent: SentCall, attempt: Attempt, leftMs: number): void {
     const { dispatcher, local, ring } = this.#options;
     const { method, partition, payload, isTimedLocally } = call.request;
     const outcome = local.of(method, isTimedLocally ? leftMs : undefined, call);
@@ -191,7 +194,13 @@ export class OwnerCalls {
     });
   }
 
-  #sendTo(owner: Member, { frame }: Call, sent: SentCall, attempt: Attempt, leftMs: number): void {
+  #sendTo(
+    owner: Member,
+    { frame }: PendingOwnerCall,
+    sent: SentCall,
+    attempt: Attempt,
+    leftMs: number,
+  ): void {
     const { peers } = this.#options.ring;
     if (supports(aboutOf(owner).level, Feature.keyedCalls)) {
       setAttempt(frame, attempt);
@@ -212,7 +221,7 @@ export class OwnerCalls {
     return route;
   }
 
-  #hold(route: Route, call: Call): void {
+  #hold(route: Route, call: PendingOwnerCall): void {
     route.held.push(call);
     this.#heldCount++;
     this.#heldBytes += call.frame.length;
@@ -238,12 +247,12 @@ export class OwnerCalls {
 
 /** One attempt of a call, which counts as unconfirmed until it has started, ended or come back. */
 class SentCall implements CallHandler {
-  readonly #call: Call;
+  readonly #call: PendingOwnerCall;
   readonly #owner: string;
   readonly #hold: () => void;
   #route: Route | undefined;
 
-  constructor(call: Call, route: Route, owner: string, hold: () => void) {
+  constructor(call: PendingOwnerCall, route: Route, owner: string, hold: () => void) {
     this.#call = call;
     this.#owner = owner;
     this.#hold = hold;
