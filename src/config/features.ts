@@ -94,6 +94,7 @@ const levels = {
   loadMarkers: 9, // A partition holds a reserved record until `onOwn` has loaded it.
   tokenBases: 9, // The map has a base, by which versions and fencing tokens exceed those of earlier clusters.
   triggerChecks: 9, // Every reading of the change log also notices a table that has lost its triggers.
+  turns: 9, // A key's owner grants turns to the updates that contend for it.
 };
 
 /** A feature's value is its level. The brand exists only in the type, so that no other number passes for a feature. */

@@ -20,7 +20,6 @@ import {
   pull,
   readEntry,
   type Stored,
-  update,
 } from "./entries.ts";
 import { type ClearOptions, clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { type IterationOptions, iterateEntries, iterateKeys } from "./iteration.ts";
@@ -50,6 +49,7 @@ import { deleteMany, getMany, setMany } from "./requests/many.ts";
 import { exists, read, readRecord } from "./requests/reading.ts";
 import { Scope, type ScopeOptions } from "./requests/scope.ts";
 import { SessionBackend, sessionBackendMethod } from "./session-backend.ts";
+import { Updates } from "./updates/updates.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
 /** The result type of a load: `V` for a typed cache, and the factory's result type `T` for an untyped one. */
@@ -62,6 +62,7 @@ export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
   /** Called by `close` instead of closing the host, if other caches share the host. */
   readonly #release: (() => Promise<void>) | undefined;
+  #updates: Pick<Updates<V>, "update"> | undefined;
 
   static {
     // The session store of 0.6.0 calls this method in an application that has both releases installed.
@@ -293,16 +294,18 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Calls `next` with the current value (undefined on a miss), then stores and returns its result. Retries if the
-   * entry changes concurrently, and throws VERSION_CHANGED after 50 attempts. If `next` returns undefined, nothing is
-   * changed. Expiry and tags are kept unless `options` overrides them.
+   * Calls `next` with the current value (undefined on a miss), then stores and returns its result. If `next` returns
+   * undefined, nothing is changed. Expiry and tags are kept unless `options` overrides them. Concurrent updates take
+   * turns, and `next` may run more than once. Throws VERSION_CHANGED after 50 attempts, if `next` is slow or other
+   * writes keep changing the entry.
    */
   update(
     key: string,
     next: (value: V | undefined) => V | undefined | Promise<V | undefined>,
     options?: SetOptions,
   ): Promise<V | undefined> {
-    return this.#keptAlive(update(this.#scope, key, next, options));
+    this.#updates ??= new Updates(this.#scope);
+    return this.#keptAlive(this.#updates.update(key, next, options));
   }
 
   /**

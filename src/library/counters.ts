@@ -11,12 +11,19 @@ import { deltaOf } from "../engine/operations/types/strings.ts";
 import { opaqueFlags } from "../storage/extension.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
-import { find, preservedOptionsOf, tooManyConflicts, updateAttemptsMax } from "./entries.ts";
+import { find } from "./entries.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./options/calls.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
-import { exactly, putFrom, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
+import {
+  exactly,
+  preservedOptionsOf,
+  putFrom,
+  type SetOptions,
+  setOptionNamesOf,
+} from "./options/entry-options.ts";
 import type { CountedCall, LocalCounter } from "./rate-limits/local-counter.ts";
 import type { Scope } from "./requests/scope.ts";
+import { tooManyConflicts, updateAttemptsMax } from "./updates/updates.ts";
 
 export interface RateLimitOptions extends CallOptions {
   /** Separates this limit from others with the same key and window, such as `"login"`. Default: none. */

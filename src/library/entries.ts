@@ -1,10 +1,7 @@
-/** Reads of an entry with its metadata, and conditional writes: `entry`, `compareAndSet`, `pull` and `update`. */
+/** Reads of an entry with its metadata, and conditional writes: `entry`, `compareAndSet` and `pull`. */
 
-import { backoff } from "../base/backoff.ts";
 import { RingcacheError } from "../base/errors.ts";
-import { sleep } from "../base/runtime.ts";
-import { described, requireFunction } from "../config/options.ts";
-import { fromNow } from "../engine/keyspace/expiry.ts";
+import { described } from "../config/options.ts";
 import { valueSizeBytesMax } from "../engine/keyspace/limits.ts";
 import { atomicBatchOf, Code, ofKey, operation } from "../engine/keyspace/operation.ts";
 import { isFailure, type Result, wrongTypeError } from "../engine/keyspace/result.ts";
@@ -41,10 +38,6 @@ export interface Stored {
   /** Version of the current entry, if there is one. */
   readonly version?: string;
 }
-
-export const updateAttemptsMax = 50;
-/** The longest pause after a conflict. The actual pause is random, so that callers rarely collide again. */
-export const conflictPauseMsMax = backoff({ firstMs: 1, maxMs: 250 });
 
 /** Reads the raw entry, even if it is stale. Its bytes are copied, so the caller may keep them. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {
@@ -136,55 +129,4 @@ export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions)
     return scope.counts.read(value === null ? undefined : scope.codec.decode(value as Span, name));
   };
   return await scope.execute(request, decoded, call);
-}
-
-/** See `Cache.update`. */
-export async function update<V>(
-  scope: Scope<V>,
-  name: string,
-  next: (value: V | undefined) => V | undefined | Promise<V | undefined>,
-  options: SetOptions | undefined,
-): Promise<V | undefined> {
-  requireFunction(next, "the second argument of update");
-  const key = scope.key(name);
-  const put = scope.put(options, "update");
-  const { runtime } = scope.host;
-  for (let round = 1; round <= updateAttemptsMax; round++) {
-    const found = await find(scope, key, options);
-    const exists = found !== undefined && !found.isStale;
-    const value = await next(exists ? await scope.codec.decodeFound(found, name) : undefined);
-    if (value === undefined) return undefined;
-    const encoded = scope.codec.encode(value);
-    const condition = { if: found === undefined ? ("absent" as const) : found.version };
-    const kept: Put = exists
-      ? { ...preservedOptionsOf(found, put, options), ...condition }
-      : { ...put, ...condition };
-    if (await scope.store(key, encoded, kept, (result) => storedOf(result).stored, options)) return value;
-    await sleep(runtime, runtime.random() * conflictPauseMsMax(round));
-  }
-  throw tooManyConflicts();
-}
-
-export function tooManyConflicts(): RingcacheError {
-  return new RingcacheError(
-    "VERSION_CHANGED",
-    `the entry was changed concurrently ${updateAttemptsMax} times in a row`,
-  );
-}
-
-/** Carries over the entry's expiry settings and tags, unless `options` overrides them. */
-export function preservedOptionsOf(
-  { lifeMs, idleMs, staleMs, tags, isExempt, isCounter }: Found,
-  put: Put,
-  options: SetOptions = {},
-): Put {
-  return {
-    ...put,
-    ...(isExempt && { isExempt }),
-    ...(isCounter && { isCounter }),
-    ...(options.ttl === undefined && { expiry: lifeMs === 0 ? 0 : fromNow(lifeMs) }),
-    ...(options.idle === undefined && { idleMs }),
-    ...(options.stale === undefined && { staleMs }),
-    ...(options.tags === undefined && { tags }),
-  };
 }

@@ -18,6 +18,8 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
   [Code.entry, "get"],
   [Code.put, "set"],
   [Code.load, "getOrSet"],
+  [Code.takeTurn, "update"],
+  [Code.putInTurn, "update"],
   [Code.add, "increment"],
   [Code.countCalls, "rateLimit"],
   [Code.exists, "has"],

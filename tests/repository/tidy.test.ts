@@ -68,7 +68,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
   "src/peers": ". framing",
-  "src/library": ". loads requests|thread lifecycle|pool|rate-limits node near options|encoding",
+  "src/library": ". loads|updates requests|thread lifecycle|pool|rate-limits node near options|encoding",
   "src/library/thread": ". application|node shared",
   "src/net": "tls .",
   "src/redis": "server commands pubsub scripting lua|execution cluster registry resp",

@@ -8,13 +8,13 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, sleep, systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
-import { conflictPauseMsMax, tooManyConflicts, updateAttemptsMax } from "../../library/entries.ts";
 import { type Condition, type EntryOptions, exactly } from "../../library/options/entry-options.ts";
 import {
   type HasSessionBackend,
   type SessionBackend,
   sessionBackendMethod,
 } from "../../library/session-backend.ts";
+import { conflictPauseMsMax, tooManyConflicts, updateAttemptsMax } from "../../library/updates/updates.ts";
 import { PendingWrites } from "../shared/pending-writes.ts";
 import {
   generationOf,

@@ -38,6 +38,7 @@ import type { Result } from "./result.ts";
 import { ScriptClock } from "./script-clock.ts";
 import { type Load, SingleFlight, type Waiter } from "./single-flight.ts";
 import { withKeyExpiry } from "./timed-hash.ts";
+import { type TurnRequest, Turns } from "./turns.ts";
 import type { UndoLog } from "./undo-log.ts";
 
 /** The waiters of a load that a request has completed, and the result to send them. */
@@ -70,6 +71,7 @@ export class Keyspace {
   /** Tracks the readers that hold near-cache entries: see `PartitionReaders`. */
   readonly readers: { register(session: number, key: Key): number } | undefined;
   readonly loads = new SingleFlight();
+  readonly turns = new Turns();
   readonly absent = new AbsentKeys();
   readonly scriptClock = new ScriptClock();
   /** The owning node. */
@@ -83,8 +85,8 @@ export class Keyspace {
   scriptReplyBytes = 0;
   /** Where the current request saves entries before it changes them. */
   undo: UndoLog | undefined;
-  /** What the current request must wait for, and the timeout: a load in progress, or the removal of the named key. */
-  awaited: { readonly what: Load | string; readonly waitMs: number } | undefined;
+  /** What the current request must wait for, and the timeout: a load in progress, a turn, or the removal of the named key. */
+  awaited: { readonly what: Load | TurnRequest | string; readonly waitMs: number } | undefined;
   /** The loads that the current request has completed, whose waiters must be notified. */
   completedLoads: readonly CompletedLoad[] = noCompletedLoads;
   /** Cumulative lookup counters. */

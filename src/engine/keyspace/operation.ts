@@ -141,6 +141,10 @@ export const Code = {
   /** See `engine/operations/windows.ts`. */
   openWindow: 131,
   closeWindow: 132,
+  /** See `engine/operations/turns.ts`. */
+  takeTurn: 134,
+  putInTurn: 135,
+  endTurn: 136,
   /** See `engine/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,

@@ -10,6 +10,7 @@ import * as sketches from "./hyperloglog/sketches.ts";
 import { invalidate, invalidateTags } from "./invalidate.ts";
 import { randomKey } from "./legacy-random-key.ts";
 import { evaluate, script } from "./scripts/scripts.ts";
+import * as turns from "./turns.ts";
 import * as collections from "./types/collections.ts";
 import * as combining from "./types/combining.ts";
 import { describe } from "./types/describe.ts";
@@ -79,6 +80,7 @@ function rowNeeding(feature: Feature): typeof row {
   return (...args) => ({ ...row(...args), feature });
 }
 
+const ofTurn = rowNeeding(Feature.turns);
 const ofBitmap = rowNeeding(Feature.bitmaps);
 const ofHyperLogLog = rowNeeding(Feature.hyperLogLogs);
 const ofFieldAccess = rowNeeding(Feature.hashFieldAccess);
@@ -137,6 +139,9 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   closeWindow: { ...row("read", "n", closeWindow), feature: Feature.removalWindows },
   load: { ...row("read", "fnnnnnv", loads.load, cost.ofFind, Kind.get), feature: Feature.singleFlightLoads },
   abandon: { ...row("read", "fnnnv", loads.abandon), feature: Feature.singleFlightLoads },
+  takeTurn: ofTurn("read", "n", turns.takeTurn, cost.ofFind, Kind.get),
+  putInTurn: ofTurn("add", "fnnnnnnnnv", turns.putInTurn, cost.ofPut, Kind.set),
+  endTurn: ofTurn("read", "n", turns.endTurn),
   outdate: { ...row("free", "", entries.outdate, cost.ofKeys), feature: Feature.entryMetadata },
   nearFind: { ...row("read", "no", entries.nearFind, cost.ofFind, Kind.get), feature: Feature.nearCache },
   dump: ofCollection("read", "", dumps.dump),
@@ -222,6 +227,9 @@ const libraryCodes: readonly number[] = [
   Code.inPartitions,
   Code.openWindow,
   Code.closeWindow,
+  Code.takeTurn,
+  Code.putInTurn,
+  Code.endTurn,
 ];
 
 /** A cluster with this feature has the operations of all Redis commands. */

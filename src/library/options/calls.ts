@@ -47,7 +47,7 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal.aborted) throw abortedError(signal, "none");
 }
 
-function abortedError(signal: AbortSignal, outcome: Outcome): RingcacheError {
+export function abortedError(signal: AbortSignal, outcome: Outcome): RingcacheError {
   return new RingcacheError("ABORTED", "the operation was aborted by the caller's signal", {
     cause: signal.reason,
     outcome,

@@ -5,7 +5,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { described, requireOptions, withDefaults } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
 import { expiresAtMsMax } from "../../engine/keyspace/limits.ts";
-import type { Put } from "../../engine/operations/types/entries.ts";
+import type { Found, Put } from "../../engine/operations/types/entries.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { type CallOptions, callOptionNames } from "./calls.ts";
 import { type Duration, durationMs, requireDuration } from "./durations.ts";
@@ -106,4 +106,19 @@ export function tagBytes(tag: string): Buffer {
     "OPTION_INVALID",
     `a tag must be a string of 1 to ${tagBytesMax} bytes, not ${described(tag)}`,
   );
+}
+
+/** Carries over the entry's expiry settings and tags, unless `options` overrides them. Returns a new object. */
+export function preservedOptionsOf(found: Found, put: Put, options: SetOptions = {}): Put {
+  const { expiry = 0, idleMs = 0, staleMs = 0, tags = [] } = put;
+  const keptExpiry = found.lifeMs === 0 ? 0 : fromNow(found.lifeMs);
+  // Spreading objects would take a quarter of a local update's time.
+  return {
+    expiry: options.ttl === undefined ? keptExpiry : expiry,
+    idleMs: options.idle === undefined ? found.idleMs : idleMs,
+    staleMs: options.stale === undefined ? found.staleMs : staleMs,
+    tags: options.tags === undefined ? found.tags : tags,
+    isExempt: found.isExempt === true || put.isExempt === true,
+    isCounter: found.isCounter === true,
+  };
 }

@@ -213,5 +213,6 @@ function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, pu
       return operation(Code.compareAndSet, [key], { values, numbers: [expiry] });
     }
   }
+  if (flags === 0) return putOf(key, bytes, put);
   return putOf(key, bytes, { ...put, flags: flags | (put.flags ?? 0), plainBytes });
 }

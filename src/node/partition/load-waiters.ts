@@ -1,4 +1,4 @@
-/** A partition's requests that wait for another caller's load: see `engine/keyspace/single-flight.ts`. */
+/** A partition's requests that wait for another caller's load or turn: see `single-flight.ts` and `turns.ts` in `engine/keyspace/`. */
 
 import type { CompletedLoad, Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { atomicBatchCode, type Request } from "../../engine/keyspace/operation.ts";
@@ -20,15 +20,21 @@ export class LoadWaiters {
   /** Parks the current request until the load or key that it waits for changes. */
   wait(request: Request, to: Listener, number: number): void {
     const { what, waitMs } = this.#space.awaited!;
-    const { loads } = this.#space;
+    const { loads, turns } = this.#space;
     const waiter = {
-      isLate: typeof what === "object" && what.isLate,
+      isLate: typeof what === "object" && "isLate" in what && what.isLate,
       untilMs: Math.min(beginWait(to, number, []), loads.nowMs + waitMs),
       notify: (result: Result) =>
         this.#answer(to, number, request.code === atomicBatchCode ? [result] : result),
     };
     if (typeof what === "string") loads.watch(what, waiter);
+    else if ("ticket" in what) turns.wait({ ...waiter, request: what });
     else loads.wait(what, waiter);
+  }
+
+  /** Answers the waiters whose turn has come. They read the entry only now, because a request may be rolled back. */
+  grantTurns(): void {
+    for (const { request, notify } of this.#space.turns.takeGranted()) notify(request.resultOf(true));
   }
 
   /** Wakes the waiters and makes them retry. */
@@ -38,6 +44,7 @@ export class LoadWaiters {
 
   close(): void {
     this.free(this.#space.loads.close());
+    this.free(this.#space.turns.close());
   }
 
   complete({ waiters, result }: CompletedLoad): void {
@@ -47,6 +54,10 @@ export class LoadWaiters {
   /** `nowMs`: on the monotonic clock. */
   expire(nowMs: number): void {
     this.free(this.#space.loads.expire(nowMs));
+    const { turns } = this.#space;
+    if (turns.isEmpty) return;
+    for (const { request, notify } of turns.expire(nowMs)) notify(request.resultOf(false));
+    this.grantTurns();
   }
 
   /** Cancels the loads of callers that have left the cluster. */

@@ -466,6 +466,7 @@ export class OwnedPartition implements StreamOwner {
     space.end();
     const { freed } = space.loads;
     if (freed.length > 0) this.#loadWaiters.free(freed);
+    if (!space.turns.isEmpty) this.#loadWaiters.grantTurns();
   }
 
   /**
@@ -508,8 +509,9 @@ export class OwnedPartition implements StreamOwner {
    * unknown. Deadlines of replies count only if they are before the monotonic time `horizonMs`.
    */
   dueAtMs(horizonMs: number): number {
-    if (this.#uncommitted.mayExpireBefore(horizonMs) || !this.#space.loads.isEmpty || !this.locks.isEmpty)
-      return 0;
+    const { loads, turns } = this.#space;
+    if (!loads.isEmpty || !turns.isEmpty || !this.locks.isEmpty) return 0;
+    if (this.#uncommitted.mayExpireBefore(horizonMs)) return 0;
     return Math.min(this.data.store.dueAtMs, this.#lazyFree.dueAtMs) - this.data.clockOffsetMs;
   }
 

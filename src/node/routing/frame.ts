@@ -7,6 +7,7 @@ import { atomicBatchOf, Code, everyPartition } from "../../engine/keyspace/opera
 import type { Result } from "../../engine/keyspace/result.ts";
 import { sizeOf } from "../../engine/operations/databases.ts";
 import { invalidationIn } from "../../engine/operations/invalidate.ts";
+import { mayBlock } from "../../engine/operations/types/loads.ts";
 import { isWindowUpdate } from "../../engine/operations/windows.ts";
 import type { CallHandler } from "../../peers/messages.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
@@ -80,10 +81,12 @@ export class Frame implements CallHandler, wire.FrameResults, Pending {
     context.deadlines.add(this);
   }
 
-  /** Whether it has at most one operation that a caller waits for, and that is a write. */
+  /** Whether it has at most one operation whose answer is due soon, and that is a write. */
   get isLoneWrite(): boolean {
     let writes = 0;
-    return this.#operations.every((one) => (one!.isWrite ? ++writes === 1 : isWindowUpdate(one!.request)));
+    return (this.#operations as Sendable[]).every(({ isWrite, request }) =>
+      isWrite ? ++writes === 1 : isWindowUpdate(request) || mayBlock(request),
+    );
   }
 
   hasRoom(recordBytes: number): boolean {

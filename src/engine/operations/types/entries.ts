@@ -67,6 +67,8 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly isExempt?: boolean;
   /** The entry is a rate-limit counter, which overrides `isExempt`. Ignored without `Feature.counterEntries`. */
   readonly isCounter?: boolean;
+  /** For an update: the ticket of its turn, or 0 without one. See `engine/operations/turns.ts`. */
+  readonly turn?: number | undefined;
 }
 
 /** Whether the options need {@link put} rather than a plain set. */
@@ -88,6 +90,8 @@ export const PutFlag = {
 } as const;
 /** The index of the entry's flags among a put's numbers. */
 export const givenAt = 4;
+/** The index of {@link Put.turn}, which follows the numbers of a plain put. */
+export const turnAt = 7;
 /** {@link PutFlag} is full, so {@link Put.isCounter} travels in the entry's flags, outside `givenFlags`. */
 export const givenCounter = 1;
 /** {@link Put.basis} takes the next two bits. */
@@ -106,15 +110,17 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
   const expected = typeof put.if === "object" && "value" in put.if ? put.if.value : undefined;
   const given =
     (put.isCounter === true ? flags | givenCounter : flags) + ((put.basis ?? Basis.source) << basisShift);
-  return operation(Code.put, [key], {
+  const numbers = [expiry, staleMs, idleMs, plainBytes, given, since, number];
+  if (put.turn !== undefined) numbers.push(put.turn);
+  return operation(put.turn === undefined ? Code.put : Code.putInTurn, [key], {
     values: expected === undefined ? [value, ...tags] : [value, expected, ...tags],
-    numbers: [expiry, staleMs, idleMs, plainBytes, given, since, number],
+    numbers,
     flags: putFlags(put) | (put.isExempt === true ? PutFlag.exempt : 0),
   });
 }
 
 export function isExemptPut({ code, flags }: Operation): boolean {
-  return code === Code.put && (flags & PutFlag.exempt) !== 0;
+  return (code === Code.put || code === Code.putInTurn) && (flags & PutFlag.exempt) !== 0;
 }
 
 /** The options that store an entry with these flags again. */
@@ -137,13 +143,21 @@ function putFlags({ if: condition, token, isDated }: Put): number {
   return (condition === "absent" ? PutFlag.ifAbsent : PutFlag.ifPresent) | dated;
 }
 
+export interface PutResult extends Version {
+  readonly stored: boolean;
+  /** Other updates are waiting for the key's turn. */
+  readonly isContended?: boolean;
+}
+
 /**
  * Decodes the result of {@link put}: whether the value was stored, and the key's version afterwards (zeros if
  * it is missing).
  */
-export function storedOf(result: Result): Version & { readonly stored: boolean } {
-  const [stored, since, lsn] = result as readonly [number, number, number];
-  return { stored: stored === 1, since, lsn };
+export function storedOf(result: Result): PutResult {
+  const [stored, since, lsn, isContended] = result as readonly [number, number, number, number?];
+  return isContended === 1
+    ? { stored: stored === 1, since, lsn, isContended: true }
+    : { stored: stored === 1, since, lsn };
 }
 
 /** Executes an operation built by {@link putOf}. See {@link Put} for the options. */

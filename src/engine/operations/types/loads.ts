@@ -169,7 +169,7 @@ export function mayBlock(request: Request): boolean {
 
 /** How long the request may wait at the owner. */
 export function blockingMsOf(request: Request): number {
-  return request.code === Code.load ? request.numbers[2]! : 0;
+  return request.code === Code.load || request.code === Code.takeTurn ? request.numbers[2]! : 0;
 }
 
 /** {@link loadOf} builds the operation, and {@link loadedOf} decodes its result. */

@@ -1,0 +1,75 @@
+/**
+ * The operations of a contended `update`. {@link takeTurn} waits for the key's turn and reads the entry. The caller ends
+ * its turn with {@link putInTurn}, or with {@link endTurn} if it has nothing to write.
+ */
+import { keyOf } from "../../storage/span.ts";
+import { nameOf } from "../keyspace/key-name.ts";
+import { Code, type Operation, operation } from "../keyspace/operation.ts";
+import type { Result } from "../keyspace/result.ts";
+import { put, resultOf, turnAt, type Version } from "./types/entries.ts";
+import { Status } from "./types/load-completion.ts";
+import type { Execute } from "./types/strings.ts";
+
+export interface TurnTerms {
+  /** That of an earlier request which has timed out, or 0. */
+  readonly ticket: number;
+  readonly lifeMs: number;
+  readonly waitMs: number;
+}
+
+/** `loadedOf` decodes the result, whose token has the ticket. Without `Status.granted`, the caller must ask again. */
+export function takeTurnOf(key: Uint8Array, { ticket, lifeMs, waitMs }: TurnTerms): Operation {
+  return operation(Code.takeTurn, [key], { numbers: [ticket, lifeMs, waitMs] });
+}
+
+export const takeTurn: Execute = (space, { keys, numbers }) => {
+  const [earlier, lifeMs, waitMs] = numbers as readonly [number, number, number];
+  const { turns } = space;
+  if (turns.isFull) return [Status.full, 0, 0, null];
+  const key = keyOf(Buffer.from(keys[0]!.buffer));
+  const ticket = turns.ticket(earlier);
+  const request = {
+    name: nameOf(key),
+    ticket,
+    lifeMs,
+    resultOf(isGranted: boolean): Result {
+      const entry = isGranted ? space.peekAny(key) : undefined;
+      return [isGranted ? Status.granted : Status.again, 0, ticket, entry ? resultOf(space, entry) : null];
+    },
+  };
+  if (turns.take(request)) return request.resultOf(true);
+  space.awaited = { what: request, waitMs };
+  return null;
+};
+
+/**
+ * Executes a conditional write unless another caller has the key's turn, and then passes the turn on. The result of a
+ * `put` gets a fourth number, which is 1 if other callers are waiting.
+ */
+export function inTurn(write: Execute): Execute {
+  return (space, request) => {
+    const { turns } = space;
+    const name = turns.isEmpty ? "" : nameOf(request.keys[0]!);
+    const holder = turns.holderOf(name);
+    if (holder === 0) return write(space, request);
+    if (holder !== request.numbers[turnAt]) return [0, 0, 0, 1];
+    const result = write(space, request);
+    turns.pass(name);
+    return Array.isArray(result) && turns.holderOf(name) !== 0 ? [...result, 1] : result;
+  };
+}
+
+export const putInTurn: Execute = inTurn(put);
+
+/** The result is 1 if the entry still has the version, or is still missing. */
+export function endTurnOf(key: Uint8Array, ticket: number, version: Version | undefined): Operation {
+  return operation(Code.endTurn, [key], { numbers: [ticket, version?.since ?? 0, version?.lsn ?? 0] });
+}
+
+export const endTurn: Execute = (space, { keys, numbers }) => {
+  const [ticket, since, lsn] = numbers as readonly [number, number, number];
+  const name = nameOf(keys[0]!);
+  if (space.turns.holderOf(name) === ticket) space.turns.pass(name);
+  const entry = space.peekAny(keys[0]!);
+  return Number(entry === undefined ? lsn === 0 : entry.writtenAt === lsn && since === space.born);
+};

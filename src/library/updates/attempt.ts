@@ -1,0 +1,225 @@
+/** One attempt to update a key: a read, the callbacks of a batch of calls, and one conditional write. */
+import { backoff } from "../../base/backoff.ts";
+import { sleep, type Timer } from "../../base/runtime.ts";
+import { Feature, supports } from "../../config/features.ts";
+import { Code, ofKey } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import { endTurnOf, takeTurnOf } from "../../engine/operations/turns.ts";
+import {
+  copyOfFound,
+  type Found,
+  foundOf,
+  isNegative,
+  type Put,
+  type PutResult,
+  storedOf,
+} from "../../engine/operations/types/entries.ts";
+import { Status } from "../../engine/operations/types/load-completion.ts";
+import { loadedOf } from "../../engine/operations/types/loads.ts";
+import { type Encoded, isPacked } from "../encoding/codec.ts";
+import { type CallOptions, isOne, timeoutMsOf } from "../options/calls.ts";
+import { preservedOptionsOf } from "../options/entry-options.ts";
+import type { Scope } from "../requests/scope.ts";
+import type { UpdateCall } from "./update-call.ts";
+
+/** A turn ends by itself after this long. It grows with the attempts, so that a busy process succeeds eventually. */
+const turnMs = backoff({ firstMs: 100, maxMs: 3_200 });
+/** A callback's promise may keep the turn for this long. */
+const promiseMsMax = 50;
+/** A request for a turn is repeated after this long, so that a long queue doesn't use up its deadline. */
+const waitMs = 250;
+/** A batch takes no further calls beyond these limits. */
+const batchCallsMax = 1_024;
+const batchMsMax = 10;
+
+/** What a backed cache does differently. */
+export interface Backing {
+  /** Loads a missing entry into the cache. */
+  load(name: string, call: CallOptions | undefined): Promise<void>;
+  store(name: string, encoded: Encoded, put: Put, call: CallOptions | undefined): Promise<PutResult>;
+}
+
+type CallOutcome<V> = { readonly value: V | undefined } | { readonly error: unknown };
+
+export class Attempt<V> {
+  /** The calls that it has taken from the queue. Those that it doesn't end need another attempt. */
+  readonly calls: UpdateCall<V>[] = [];
+  /** Other callers were waiting for the key, or have changed it. */
+  isContended = false;
+  /** Identifies its turn. 0 if it has had none. */
+  ticket = 0;
+  readonly #scope: Scope<V>;
+  readonly #backing: Backing | undefined;
+  readonly #queue: UpdateCall<V>[];
+  /** Supplies the key and the options, which all calls of the queue share. */
+  readonly #first: UpdateCall<V>;
+  readonly #outcomes = new Map<UpdateCall<V>, CallOutcome<V>>();
+  #found: Found | undefined;
+  /** The serialized value for the next callback. */
+  #plain: Buffer | undefined;
+  #written: Encoded | undefined;
+
+  constructor(scope: Scope<V>, backing: Backing | undefined, queue: UpdateCall<V>[]) {
+    this.#scope = scope;
+    this.#backing = backing;
+    this.#queue = queue;
+    this.#first = queue[0]!;
+  }
+
+  /**
+   * Rejects if a request fails, without ending its calls. `onSlow` is called when a callback's promise has lost the turn,
+   * so that the queue can continue.
+   */
+  async run(takesTurn: boolean, onSlow: () => void): Promise<void> {
+    const { codec } = this.#scope;
+    const { name, key, limit } = this.#first;
+    // A call that arrives after an optimistic read may follow a `set` that the read has missed.
+    const count = takesTurn ? batchCallsMax : Math.min(this.#queue.length, batchCallsMax);
+    try {
+      const read = takesTurn ? this.#takeTurn() : this.#scope.execute(ofKey(Code.find, key), ownFound, limit);
+      this.#found = await read;
+    } finally {
+      this.calls.push(...this.#queue.splice(0, count));
+    }
+    const found = this.#found;
+    if (this.#backing !== undefined && (found === undefined || found.isStale)) {
+      this.releaseTurn();
+      return await this.#backing.load(name, limit);
+    }
+    if (found !== undefined && !found.isStale && !isNegative(found))
+      this.#plain = isPacked(found) ? await codec.unpack(found) : found.value;
+    const pending = this.#apply();
+    if (pending !== undefined) await this.#await(pending, onSlow);
+    if (!(await this.#commit())) return;
+    for (const [call, outcome] of this.#outcomes) {
+      if ("error" in outcome) call.fail(outcome.error);
+      else call.succeed(outcome.value);
+    }
+  }
+
+  /** Does nothing if the turn has already ended. */
+  releaseTurn(): void {
+    if (this.ticket !== 0) this.#endTurn().catch(ignored);
+  }
+
+  async #takeTurn(): Promise<Found | undefined> {
+    const { key, limit } = this.#first;
+    const lifeMs = turnMs(this.#queue.reduce((max, { attempts }) => Math.max(max, attempts), 1));
+    // The wait doesn't count against the caller's timeout.
+    const timeoutMs = limit && Math.min(timeoutMsOf(limit.timeout!) + 2 * waitMs, 600_000);
+    const call = timeoutMs === undefined ? undefined : { timeout: timeoutMs / 1_000 };
+    for (let ticket = 0; ; ) {
+      const request = takeTurnOf(key, { ticket, lifeMs, waitMs });
+      const { status, token, found } = await this.#scope.execute(request, ownLoaded, call);
+      ticket = token.id;
+      if (status === Status.full) await sleep(this.#scope.host.runtime, waitMs);
+      if (status !== Status.granted) continue;
+      this.ticket = ticket;
+      return found;
+    }
+  }
+
+  /** Runs the callbacks. Returns the promise of a call that is alone in its batch. */
+  #apply(): PromiseLike<V | undefined> | undefined {
+    const { calls } = this;
+    const { codec, host } = this.#scope;
+    const untilMs = calls.length > 1 ? host.runtime.monotonicMs() + batchMsMax : 0;
+    for (const [i, call] of calls.entries()) {
+      if (call.isEnded) continue;
+      if (i > 0 && (call.isAsync || host.runtime.monotonicMs() > untilMs)) {
+        this.#queue.unshift(...calls.splice(i));
+        break;
+      }
+      try {
+        const before = this.#plain && codec.decodeRetained(this.#plain, call.name);
+        const result = call.context.runInAsyncScope(call.next, undefined, before);
+        if (!isPromise(result)) this.#accept(call, result);
+        else if (call.isAsync || calls.length === 1) {
+          call.isAsync = true;
+          this.#queue.unshift(...calls.splice(1));
+          return result;
+        } else call.discard(result);
+      } catch (error) {
+        this.#outcomes.set(call, { error });
+      }
+    }
+    return undefined;
+  }
+
+  #accept(call: UpdateCall<V>, value: V | undefined): void {
+    if (call.isEnded) return;
+    if (value !== undefined) {
+      this.#written = this.#scope.codec.encode(value);
+      this.#plain = this.#written.bytes;
+      call.isWriting = true;
+    }
+    this.#outcomes.set(call, { value });
+  }
+
+  async #await(pending: PromiseLike<V | undefined>, onSlow: () => void): Promise<void> {
+    const call = this.calls[0]!;
+    call.isSlow = false;
+    const timer: Timer = this.#scope.host.runtime.after(promiseMsMax, () => {
+      call.isSlow = true;
+      this.releaseTurn();
+      onSlow();
+    });
+    try {
+      this.#accept(call, await pending);
+    } catch (error) {
+      this.#outcomes.set(call, { error });
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  /** Returns whether the callbacks have seen the current value, and their result is stored. */
+  async #commit(): Promise<boolean> {
+    const written = this.#written;
+    // A turn's read isn't ordered with the caller's earlier writes, so it must be confirmed.
+    if (written === undefined) return this.ticket === 0 || (await this.#endTurn());
+    const { name, key, limit } = this.#first;
+    const put = this.#put();
+    const { stored, isContended } = await (this.#backing?.store(name, written, put, limit) ??
+      this.#scope.store(key, written, put, storedOf, limit));
+    this.isContended = isContended === true || !stored;
+    return stored;
+  }
+
+  #put(): Put {
+    const { put, options } = this.#first;
+    const found = this.#found;
+    // Only a backed cache has a version for a missing value.
+    const isMissing = found === undefined || (isNegative(found) && this.#backing === undefined);
+    const isKept = !isMissing && !found.isStale && this.#backing === undefined;
+    return Object.assign(isKept ? preservedOptionsOf(found, put, options) : { ...put }, {
+      if: isMissing ? ("absent" as const) : found.version,
+      turn: hasTurns(this.#scope) ? this.ticket : undefined,
+    });
+  }
+
+  #endTurn(): Promise<boolean> {
+    const { key, limit } = this.#first;
+    return this.#scope.execute(endTurnOf(key, this.ticket, this.#found?.version), isOne, limit);
+  }
+}
+
+export function hasTurns({ host }: Scope<unknown>): boolean {
+  return supports(host.handle.facts.featureLevel, Feature.turns);
+}
+
+function ownFound(result: Result): Found | undefined {
+  const found = foundOf(result);
+  return found && copyOfFound(found);
+}
+
+function ownLoaded(result: Result): ReturnType<typeof loadedOf> {
+  const loaded = loadedOf(result);
+  return { ...loaded, found: loaded.found && copyOfFound(loaded.found) };
+}
+
+function isPromise<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {
+  return typeof (value as PromiseLike<T> | undefined)?.then === "function";
+}
+
+function ignored(): void {}

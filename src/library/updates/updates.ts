@@ -1,0 +1,117 @@
+/**
+ * The `update` calls of a cache or namespace. Those of one key wait in a queue, from which each attempt takes a batch. The
+ * first attempt is optimistic. Once the key is contended, attempts take turns with the other processes.
+ */
+import { backoff } from "../../base/backoff.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { sleep } from "../../base/runtime.ts";
+import { requireFunction } from "../../config/options.ts";
+import { throwIfAborted, timeoutMsOf } from "../options/calls.ts";
+import type { SetOptions } from "../options/entry-options.ts";
+import { recordRead } from "../requests/running-factories.ts";
+import type { Scope } from "../requests/scope.ts";
+import { Attempt, type Backing, hasTurns } from "./attempt.ts";
+import { type Next, UpdateCall } from "./update-call.ts";
+
+export const updateAttemptsMax = 50;
+/** The longest pause after a conflict. The actual pause is random, so that callers rarely collide again. */
+export const conflictPauseMsMax = backoff({ firstMs: 1, maxMs: 250 });
+/** A key counts as contended for at most this long after a conflict. */
+const contendedMs = 1_000;
+
+export function tooManyConflicts(): RingcacheError {
+  return new RingcacheError(
+    "VERSION_CHANGED",
+    `the entry was changed concurrently ${updateAttemptsMax} times in a row`,
+  );
+}
+
+export class Updates<V> {
+  readonly #scope: Scope<V>;
+  readonly #backing: Backing | undefined;
+  /** By {@link UpdateCall.queueId}. A queue exists while it is being served. */
+  readonly #queues = new Map<string, UpdateCall<V>[]>();
+  /** The keys whose first attempts take a turn too, because they would probably conflict. */
+  readonly #contended = new Set<string>();
+
+  constructor(scope: Scope<V>, backing?: Backing) {
+    this.#scope = scope;
+    this.#backing = backing;
+  }
+
+  /** See `Cache.update`. */
+  update(name: string, next: Next<V>, options: SetOptions | undefined): Promise<V | undefined> {
+    try {
+      requireFunction(next, "the second argument of update");
+      const key = this.#scope.key(name);
+      const put = this.#scope.put(options, "update");
+      if (options?.timeout !== undefined) timeoutMsOf(options.timeout);
+      throwIfAborted(options?.signal);
+      recordRead();
+      const call = new UpdateCall(name, key, next, put, options);
+      this.#enqueue(call);
+      return call.result;
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  #enqueue(call: UpdateCall<V>): void {
+    // Without turns, a process with full batches would starve the others. A promise gets a turn once it has proven fast.
+    if (!hasTurns(this.#scope) || call.isSlow || (call.isAsync && call.attempts === 0)) {
+      void this.#attempt([call], false);
+      return;
+    }
+    const id = call.queueId;
+    if (this.#queues.get(id)?.push(call) !== undefined) return;
+    const queue = [call];
+    this.#queues.set(id, queue);
+    void this.#serve(id, queue);
+  }
+
+  async #serve(id: string, queue: UpdateCall<V>[]): Promise<void> {
+    while (queue.length > 0) {
+      const { name, attempts, context } = queue[0]!;
+      await context.runInAsyncScope(() => this.#attempt(queue, attempts > 0 || this.#contended.has(name)));
+    }
+    this.#queues.delete(id);
+  }
+
+  /** Resolves as soon as the queue's next attempt may begin. */
+  #attempt(queue: UpdateCall<V>[], takesTurn: boolean): Promise<void> {
+    const { name } = queue[0]!;
+    const attempt = new Attempt(this.#scope, this.#backing, queue);
+    return new Promise((resolve) => {
+      const ended = (): void => {
+        if (attempt.isContended) this.#noteContention(name);
+        for (const call of attempt.calls) if (!call.isEnded) void this.#retry(call, attempt);
+        resolve();
+      };
+      const failed = (error: unknown): void => {
+        attempt.releaseTurn();
+        for (const call of attempt.calls) call.fail(error);
+        // In an outage, each further attempt of the queue would add another timeout to the wait of its last call.
+        for (const call of queue.splice(0)) void this.#attempt([call], false);
+        resolve();
+      };
+      attempt.run(takesTurn, resolve).then(ended, failed);
+    });
+  }
+
+  #noteContention(name: string): void {
+    if (this.#contended.size === 0)
+      this.#scope.host.runtime.after(contendedMs, () => this.#contended.clear());
+    this.#contended.add(name);
+  }
+
+  async #retry(call: UpdateCall<V>, { ticket, isContended }: Attempt<V>): Promise<void> {
+    const { runtime } = this.#scope.host;
+    call.isWriting = false;
+    if (++call.attempts === updateAttemptsMax) return call.fail(tooManyConflicts());
+    if (call.discarded !== undefined) await call.discarded;
+    // A turn helps only against other updates, and only if the callback is fast.
+    if (isContended && (ticket !== 0 || call.isSlow || !hasTurns(this.#scope)))
+      await sleep(runtime, runtime.random() * conflictPauseMsMax(call.attempts));
+    if (!call.isEnded) call.context.runInAsyncScope(() => this.#enqueue(call));
+  }
+}
