@@ -65,6 +65,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} is full"
           description: "Writes that add data fail with DISK_FULL until space is freed. Reads and deletes continue."
 
+      - alert: RingcacheEntriesUnsaved
+        expr: ringcache_unsaved_age_seconds > 300
+        labels:
+          severity: critical
+        annotations:
+          summary: "A write of a backed cache on {{ $labels.instance }} has been unsaved for over five minutes"
+          description: "Saves are failing, or no process defines the backed cache. ringcache status shows the last error."
+
       - alert: RingcacheDiskFailed
         expr: ringcache_disk_failed == 1
         labels:

@@ -88,7 +88,7 @@ export const errorTable = {
   MEMORY_FULL: {
     status: 507,
     meaning:
-      "The memory of a node is full and `--eviction` is `none`, or entries that are exempt from eviction have filled their share; the write was not executed.",
+      "The memory of a node is full and `--eviction` is `none`, or unsaved entries or others that are exempt from eviction have filled their share; the write was not executed.",
   },
   DISK_FULL: {
     status: 507,
@@ -121,11 +121,16 @@ export const errorTable = {
   },
   FACTORY_FAILED: {
     status: 500,
-    meaning: "The factory threw an error, which is available as `cause`.",
+    meaning: "The factory or a backed cache's `load` threw an error, which is available as `cause`.",
   },
   FACTORY_TIMEOUT: {
     status: 504,
-    meaning: "The factory took longer than `hardTimeout`.",
+    meaning: "The factory took longer than `hardTimeout`, or a backed cache's `load` longer than 10 s.",
+  },
+  SAVE_FAILED: {
+    status: 503,
+    meaning:
+      "A backed cache's `save` threw the error in `cause`, or timed out. The entries stay in the cache and are retried.",
   },
   DATABASE_UNAVAILABLE: {
     status: 503,

@@ -106,6 +106,8 @@ export type EvictionPolicy = (typeof evictionPolicies)[number];
 
 /** The share of a node's memory that entries which are exempt from eviction may fill, replicas included. */
 export const exemptShare = 0.5;
+/** The share that the unsaved entries of backed caches may fill. They are exempt, and must leave room for sessions. */
+export const unsavedShare = 0.25;
 
 /** 4 MiB. */
 export const maxMemoryBytesMin = 4 * 1024 * 1024;

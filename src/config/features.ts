@@ -89,6 +89,7 @@ const levels = {
   sharedWindows: 8, // Until the cluster has run a nested load, removals share a window that nobody closes.
 
   // Release 0.9.0
+  backedCaches: 9, // A hidden database holds the entries of backed caches, which are marked until they are saved.
   hookStatus: 9, // A node answers the calls that wait for its hooks or its map, and reports its warnings.
   keyedCalls: 9, // A call to an owner carries its key and waits there, and a reply can carry an error's code.
   loadMarkers: 9, // A partition holds a reserved record until `onOwn` has loaded it.

@@ -9,6 +9,8 @@ import type { Result } from "../engine/keyspace/result.ts";
 import type { CacheNode } from "../node/node.ts";
 import { type BindOptions, bindToProcess } from "../process/process-binding.ts";
 import type { StatusReport } from "../reports/report.ts";
+import { BackedCache, backedCacheMethod } from "./backed/backed-cache.ts";
+import type { BackedCacheOptions } from "./backed/options.ts";
 import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import type { Results } from "./encoding/results.ts";
@@ -74,6 +76,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
     Object.defineProperty(Cache.prototype, sessionBackendMethod, {
       value(this: Cache): SessionBackend {
         return new SessionBackend(this.#scope);
+      },
+    });
+    Object.defineProperty(Cache.prototype, backedCacheMethod, {
+      value(this: Cache, name: string, options: BackedCacheOptions<unknown>): BackedCache {
+        return new BackedCache(this.#scope, name, options);
       },
     });
     Object.defineProperty(Cache.prototype, limitCountersMethod, {

@@ -20,6 +20,7 @@ import type {
 import { collectSlowLogs, type SlowLogReport, serveSlowLog } from "../reports/slow-log-report.ts";
 import { slowOperationOf } from "../reports/slow-operations.ts";
 import { statsReport, statusReport } from "../reports/status-report.ts";
+import { serveUnsaved } from "../reports/unsaved-report.ts";
 import { Readiness } from "../ring/readiness.ts";
 import type { Ring } from "../ring/ring.ts";
 import { expositionOf } from "../telemetry/metrics/exposition.ts";
@@ -97,6 +98,7 @@ export class CacheNode implements CacheService {
     this.slowLog = new SlowLog(runtime, config.slowLogThresholdMs ?? defaultSlowLogThresholdMs);
     serveSlowLog(ring, this.slowLog);
     servePolls(ring);
+    serveUnsaved(ring, parts.unsaved);
     this.runtimeConfig = new RuntimeConfig({
       ring,
       runtime,

@@ -6,6 +6,7 @@ import { Feature, supports } from "../config/features.ts";
 import { mediumBytesMax } from "../net/admission.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import { RecentMaps } from "../reports/cluster-view.ts";
+import type { UnsavedReport } from "../reports/unsaved-report.ts";
 import type { Ring } from "../ring/ring.ts";
 import { PeerKind } from "../ring/rpc/peer-kinds.ts";
 import { keyOf } from "../storage/span.ts";
@@ -14,6 +15,7 @@ import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
 import { CertificateWatch } from "./measurements/certificate-watch.ts";
 import type { CountedParts } from "./measurements/snapshot.ts";
+import { unsavedOf } from "./measurements/unsaved.ts";
 import { NearReader } from "./near/near-reader.ts";
 import { Readers, type ReadersOptions } from "./near/readers.ts";
 import type { CacheNodeOptions } from "./node-options.ts";
@@ -65,7 +67,9 @@ export function createParts(
   const maps = new RecentMaps(ring);
   const certificates = certificateWatchOf(options);
   const { fileWarnings = () => [], namespaces = new Namespaces() } = options;
-  const reported = { budget, counters, namespaces, maps, certificates, fileWarnings };
+  const unsaved = (): readonly UnsavedReport[] =>
+    stores.memory.unsavedBytes === 0 ? [] : unsavedOf(partitions, runtime.wallMs());
+  const reported = { budget, counters, namespaces, maps, certificates, fileWarnings, unsaved };
   const parts = { ...base, ...reported, near, partitions, readers, watches, host, router };
   connect(parts, options);
   limitBuffers(parts);

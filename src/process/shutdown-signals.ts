@@ -51,6 +51,8 @@ export interface Stoppable {
   close(): Promise<void>;
   readonly closed: Promise<void>;
   readonly handle: HandoverProgress;
+  /** Unsaved entries are being written to the application's database, which its listeners may close. */
+  readonly isSaving?: boolean;
 }
 
 export class ShutdownSignals {
@@ -113,7 +115,8 @@ export class ShutdownSignals {
       const waitedMs = runtime.monotonicMs() - this.#signalledAtMs;
       const progress = handle.backgroundProgress;
       if (progress === undefined || progress !== last.progress) last = { progress, atMs: waitedMs };
-      if (handle.isStalled && waitedMs >= stalledAfterMs) passOn();
+      if (this.#target.isSaving === true && waitedMs < delayMsMax) runtime.after(checkEveryMs, check);
+      else if (handle.isStalled && waitedMs >= stalledAfterMs) passOn();
       else if (hasOwnShutdown && (waitedMs >= delayMsMax || waitedMs - last.atMs >= idleMsMax)) passOn();
       else runtime.after(checkEveryMs, check);
     };

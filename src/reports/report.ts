@@ -40,6 +40,22 @@ export interface NodeSample {
   readonly hot_keys?: readonly HotKeySample[];
   /** Absent if the node doesn't persist data. */
   readonly disk?: DiskSample;
+  /** The backed caches with unsaved entries in the node's owned partitions. Absent if there are none. */
+  readonly backed_caches?: readonly BackedCacheStatus[];
+}
+
+/** The entries of a backed cache (`ringcache/store`) that its database may not have yet. */
+export interface BackedCacheStatus {
+  readonly name: string;
+  readonly unsaved_entries: number;
+  /** Their memory on their owners. */
+  readonly unsaved_bytes: number;
+  /** The unsaved entries that `save` has rejected on their own. In an outage, only some are tried on their own. */
+  readonly failing_entries: number;
+  /** The age of the oldest unsaved write, or 0. */
+  readonly oldest_unsaved_seconds: number;
+  /** The latest error among the failing entries, with the first 200 characters of the key. */
+  readonly last_error?: { readonly key: string; readonly message: string; readonly at_ms: number };
 }
 
 /** Covers roughly the last 30 seconds. */
@@ -284,6 +300,8 @@ export interface StatusReport {
   readonly warnings: readonly string[];
   /** The process's own query caches. Only `Cache.status` reports them, and only if there are any. */
   readonly query_caches?: readonly QueryCacheStatus[];
+  /** The process's backed caches, summed over the members that answer. Only `Cache.status` reports them, and only if there are any. */
+  readonly backed_caches?: readonly BackedCacheStatus[];
   /** The feature level that all members support and use. Absent from reports of the first releases. */
   readonly feature_level?: number;
   /** This node's Redis port; absent if it has none. */

@@ -11,7 +11,7 @@ import {
   ratesBetween,
 } from "../telemetry/metrics/snapshot.ts";
 import { NamespaceRates, type NamespaceUsage } from "./namespace-rates.ts";
-import type { DiskSample, HotKeySample, NodeSample, SampleHistory } from "./report.ts";
+import type { BackedCacheStatus, DiskSample, HotKeySample, NodeSample, SampleHistory } from "./report.ts";
 
 export const sampleEveryMs = 1_000;
 /** Short, so that watchers see a new node quickly. */
@@ -44,6 +44,7 @@ export interface Measures extends Counted {
   readonly warnings: readonly string[];
   /** Undefined if the node doesn't persist data. */
   readonly disk: DiskReading | undefined;
+  readonly backedCaches?: readonly BackedCacheStatus[];
 }
 
 export interface SamplerOptions {
@@ -144,6 +145,7 @@ export class Sampler {
       ...(namespaces.length > 0 && { namespaces }),
       ...(now.hotKeys.length > 0 && { hot_keys: now.hotKeys.map(hotKeySample) }),
       ...(now.disk?.hasFailed === false && { disk: diskSample(now.disk) }),
+      ...(now.backedCaches?.length && { backed_caches: now.backedCaches }),
     };
     this.#before = now;
     this.#beforeMs = nowMs;

@@ -2,7 +2,7 @@
 
 import { atomicBatchCode, Code, type Request } from "../engine/keyspace/operation.ts";
 import { withoutWindow } from "../engine/operations/windows.ts";
-import { clientKey, databaseOf } from "../storage/databases.ts";
+import { clearingDatabaseOf, shownKey } from "../storage/databases.ts";
 import type { Span } from "../storage/span.ts";
 import { apis, type Via } from "../telemetry/metrics/operations.ts";
 import type { SlowOperation } from "../telemetry/slow-log.ts";
@@ -20,6 +20,7 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
   [Code.load, "getOrSet"],
   [Code.takeTurn, "update"],
   [Code.putInTurn, "update"],
+  [Code.putUnsaved, "set"],
   [Code.add, "increment"],
   [Code.countCalls, "rateLimit"],
   [Code.exists, "has"],
@@ -39,5 +40,5 @@ export function slowOperationOf(given: Request, via: Via): SlowOperation {
 export function slowKeyOf(stored: Span | undefined): { key: Buffer | undefined; database?: number } {
   if (stored === undefined) return { key: undefined };
   const bytes = Buffer.from(stored.bytes.buffer, stored.bytes.byteOffset + stored.from, stored.length);
-  return { key: clientKey(bytes), database: databaseOf(bytes) };
+  return { key: shownKey(bytes), database: clearingDatabaseOf(bytes) };
 }

@@ -328,7 +328,7 @@ export class Access {
       if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
       // The exempt size of a large collection depends on its head's value.
       if (flags !== 0) {
-        exemptions.subtract(ref);
+        exemptions.subtract(ref, flags);
         tags.count(ref, hash, -1);
       }
       writeHeader(bytes, at, marks | frequency, key.length, value.length, version, expiresAtMs, flags);
@@ -343,7 +343,7 @@ export class Access {
     const queue = this.#evictor.queueAfter(place, before & Mark.frequency, key, flags);
     const moved = segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
     index.replace(moved);
-    exemptions.subtract(ref);
+    exemptions.subtract(ref, flags);
     if (queue === Queue.exempt) exemptions.add(moved);
     tags.count(ref, hash, -1);
     tags.count(moved, hash, 1);

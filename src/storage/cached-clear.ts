@@ -4,7 +4,7 @@
  * patterns.
  */
 import { globOf } from "../input/glob.ts";
-import { clientKey, databaseOf } from "./databases.ts";
+import { clearingDatabaseOf, clientKey } from "./databases.ts";
 import { Flag, isKept } from "./extension.ts";
 
 export function cachedClearName(prefix: Buffer, patterns: readonly string[]): Buffer {
@@ -26,7 +26,7 @@ export class CachedValues {
 
   /** Whether the invalidation with this name covers the entry. Fragments are removed with their head. */
   covers(name: string, key: Buffer, flags: number): boolean {
-    if (isKept(flags) || (flags & Flag.exempt) !== 0 || databaseOf(key) !== 0) return false;
+    if (isKept(flags) || (flags & Flag.exempt) !== 0 || clearingDatabaseOf(key) !== 0) return false;
     for (let i = name.charCodeAt(0); i > 0; i--) if (key[i - 1] !== name.charCodeAt(i)) return false;
     const text = sparedPatternsOf(name);
     let globs = this.#globs.get(text);

@@ -2,9 +2,14 @@
  * Redis's numbered databases share one store. Keys of database 0 are stored as they are. The others get a prefix: FF,
  * "rcdb", the number, and the CRC16 of those six bytes. Its own CRC is zero and it has no brace, so keys keep their slots.
  * A stored key is never empty, so the empty key has a prefix in database 0 too.
+ *
+ * Backed caches have a hidden database. Its keys are the prefix of database 0, FE, the cache's name, FE and the key. That
+ * byte never occurs in UTF-8.
  */
 export const databaseCount = 16;
 export const prefixBytes = 8;
+export const backedDatabase = 16;
+const backedMark = 0xfe;
 
 const marker = Buffer.from("\xffrcdb", "latin1");
 const checksums = [
@@ -28,7 +33,37 @@ export function hasPrefix(bytes: Uint8Array, from = 0, to: number = bytes.length
 
 /** The database of the stored key `bytes[from..to)`. */
 export function databaseOf(bytes: Uint8Array, from = 0, to: number = bytes.length): number {
-  return hasPrefix(bytes, from, to) ? bytes[from + marker.length]! : 0;
+  if (!hasPrefix(bytes, from, to)) return 0;
+  const isBacked = to - from > prefixBytes && bytes[from + prefixBytes] === backedMark;
+  return bytes[from + marker.length] || (isBacked ? backedDatabase : 0);
+}
+
+/** The database whose clear removes the key. Saved entries of backed caches go with database 0. */
+export function clearingDatabaseOf(key: Buffer): number {
+  return databaseOf(key) % databaseCount;
+}
+
+export function isBackedKey({ bytes, from, to }: { bytes: Uint8Array; from: number; to: number }): boolean {
+  return bytes[from] === 0xff && databaseOf(bytes, from, to) === backedDatabase;
+}
+
+export function backedPrefixOf(name: string): Buffer {
+  return Buffer.concat([prefixOf(0), Buffer.of(backedMark), Buffer.from(name), Buffer.of(backedMark)]);
+}
+
+/** This and the next function return a view of a part of a backed cache's stored key. */
+export function backedNameOf(stored: Buffer): Buffer {
+  return stored.subarray(prefixBytes + 1, stored.indexOf(backedMark, prefixBytes + 1));
+}
+
+export function backedKeyOf(stored: Buffer): Buffer {
+  return stored.subarray(stored.indexOf(backedMark, prefixBytes + 1) + 1);
+}
+
+/** The key as reports show it: `name:key` for a backed cache, and otherwise without its database. */
+export function shownKey(stored: Buffer): Buffer {
+  if (databaseOf(stored) !== backedDatabase) return clientKey(stored);
+  return Buffer.concat([backedNameOf(stored), Buffer.from(":"), backedKeyOf(stored)]);
 }
 
 export function storedKey(database: number, key: Buffer): Buffer {

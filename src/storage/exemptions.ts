@@ -2,7 +2,9 @@
  * Which entries of a store are exempt from eviction, and how much memory they take. They have a queue of their own, so the
  * evictor never visits them, and a record's queue tells whether it is exempt.
  */
-import { Flag, isKept, isLarge, typeOf } from "./extension.ts";
+import { UnsavedIndex } from "./backed/unsaved-index.ts";
+import { backedDatabase, backedNameOf, databaseOf, isBackedKey } from "./databases.ts";
+import { decodeExtension, Flag, isKept, isLarge, typeOf } from "./extension.ts";
 import type { StoreMemory } from "./memory.ts";
 import { flagsAt, keyLengthAt, Mark, recordBytesAt, valueLengthAt } from "./record.ts";
 import { Queue, type Segments } from "./segments.ts";
@@ -26,6 +28,8 @@ export class Exemptions {
   /** Includes entries that have expired but weren't removed yet. */
   sizeBytes = 0;
   count = 0;
+  /** The exempt entries of backed caches. */
+  readonly unsaved: UnsavedIndex;
   readonly #memory: StoreMemory;
   readonly #segments: Segments;
 
@@ -33,11 +37,14 @@ export class Exemptions {
     this.#memory = memory;
     this.#segments = segments;
     this.keys = keys;
+    this.unsaved = new UnsavedIndex(memory);
   }
 
   /** Whether an entry with this key and these flags is exempt. Locks aren't, so they work when the share is full. */
   covers(key: Span, flags: number): boolean {
-    return ((flags & Flag.exempt) !== 0 || this.keys?.has(key) === true) && !isKept(flags);
+    return (
+      ((flags & Flag.exempt) !== 0 || (this.keys?.has(key) === true && !isBackedKey(key))) && !isKept(flags)
+    );
   }
 
   /** Whether the record is exempt. */
@@ -47,12 +54,30 @@ export class Exemptions {
 
   /** Counts a record that was just written, if it is exempt. */
   add(ref: number): void {
-    if (this.holds(ref)) this.#change(1, this.#sizeBytesOf(ref));
+    if (!this.holds(ref)) return;
+    const sizeBytes = this.#sizeBytesOf(ref);
+    this.#change(1, sizeBytes);
+    const key = this.#segments.keyOf(ref);
+    if (databaseOf(key) !== backedDatabase) return;
+    const flags = flagsAt(this.#segments.bytesOf(ref), this.#segments.placeOf(ref));
+    const { storedAtMs } = decodeExtension(this.#segments.valueOf(ref, flags & Flag.length));
+    this.unsaved.add(backedNameOf(key).toString("latin1"), key.toString("latin1"), sizeBytes, storedAtMs);
   }
 
-  /** Call it before a record is killed or overwritten. */
-  subtract(ref: number): void {
-    if (this.count > 0 && this.holds(ref)) this.#change(-1, -this.#sizeBytesOf(ref));
+  /** Call it before a record is killed, or overwritten by one with `nextFlags`. */
+  subtract(ref: number, nextFlags = 0): void {
+    if (this.count === 0 || !this.holds(ref)) return;
+    const sizeBytes = this.#sizeBytesOf(ref);
+    this.#change(-1, -sizeBytes);
+    const key = this.unsaved.lists.size === 0 ? undefined : this.#segments.keyOf(ref);
+    if (key === undefined || databaseOf(key) !== backedDatabase) return;
+    const staysListed = (nextFlags & Flag.exempt) !== 0;
+    this.unsaved.subtract(
+      backedNameOf(key).toString("latin1"),
+      key.toString("latin1"),
+      sizeBytes,
+      staysListed,
+    );
   }
 
   /** The bytes counted for the record; 0 if it isn't exempt. */
@@ -67,6 +92,7 @@ export class Exemptions {
 
   clear(): void {
     this.#change(-this.count, -this.sizeBytes);
+    this.unsaved.clear();
   }
 
   #change(count: number, sizeBytes: number): void {

@@ -8,6 +8,7 @@
  * - u48 `idleMs`, u48 `endsAtMs` and u48 `writtenAt`
  * - u32 `plainBytes`
  * - u8 tag count, then each tag's u8 length and bytes
+ * - u48 `writtenSince` and u48 `writtenAt`, with `Feature.backedCaches`
  *
  * Fields added by later releases follow, and are skipped.
  */
@@ -117,7 +118,7 @@ export function compressionOf(flags: number): number {
   return (flags & Flag.compression) >>> 24;
 }
 
-const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16 } as const;
+const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16, written: 32 } as const;
 
 /** All times in milliseconds; 0: none. */
 export interface Extension {
@@ -128,8 +129,10 @@ export interface Extension {
   /** Sliding expiry: the entry expires after this long without an access, and at `endsAtMs` at the latest. */
   readonly idleMs: number;
   readonly endsAtMs: number;
-  /** The LSN of the write that stored an entry with `idleMs`. Needed because renewals raise the record's version. */
+  /** The LSN of the write that stored an entry with `idleMs` or `writtenSince`. Renewals and saves raise the record's version. */
   readonly writtenAt: number;
+  /** In a backed cache, the token epoch of that write. */
+  readonly writtenSince: number;
   /** The value's size before compression. */
   readonly plainBytes: number;
   readonly tags: readonly Buffer[];
@@ -141,6 +144,7 @@ export const noExtension: Extension = {
   idleMs: 0,
   endsAtMs: 0,
   writtenAt: 0,
+  writtenSince: 0,
   plainBytes: 0,
   tags: [],
 };
@@ -153,16 +157,17 @@ export const timeBytes = 6;
 
 /** Returns an empty buffer if no field is set. */
 export function encodeExtension(extension: Extension): Buffer {
-  const { staleMs, storedAtMs, idleMs, endsAtMs, writtenAt, plainBytes, tags } = extension;
+  const { staleMs, storedAtMs, idleMs, endsAtMs, writtenAt, writtenSince, plainBytes, tags } = extension;
   const has =
     (staleMs === 0 ? 0 : Has.stale) |
     (storedAtMs === 0 ? 0 : Has.stored) |
     (idleMs === 0 ? 0 : Has.idle) |
     (plainBytes === 0 ? 0 : Has.plain) |
-    (tags.length === 0 ? 0 : Has.tags);
+    (tags.length === 0 ? 0 : Has.tags) |
+    (writtenSince === 0 ? 0 : Has.written);
   if (has === 0) return Buffer.alloc(0);
   const tagBytes = tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
-  const bytes = Buffer.allocUnsafe(1 + 5 * timeBytes + 4 + tagBytes);
+  const bytes = Buffer.allocUnsafe(1 + 7 * timeBytes + 4 + tagBytes);
   let at = bytes.writeUInt8(has);
   if (staleMs !== 0) at = bytes.writeUIntBE(staleMs, at, timeBytes);
   if (storedAtMs !== 0) at = bytes.writeUIntBE(storedAtMs, at, timeBytes);
@@ -178,6 +183,8 @@ export function encodeExtension(extension: Extension): Buffer {
       at += tag.length;
     }
   }
+  if (writtenSince !== 0)
+    for (const one of [writtenSince, writtenAt]) at = bytes.writeUIntBE(one, at, timeBytes);
   return bytes.subarray(0, at);
 }
 
@@ -191,15 +198,21 @@ export function decodeExtension(bytes: Buffer): Extension {
     at += sizeBytes;
     return bytes.readUIntBE(at - sizeBytes, sizeBytes);
   };
-  return {
+  const extension = {
     staleMs: number(Has.stale),
     storedAtMs: number(Has.stored),
     idleMs: number(Has.idle),
     endsAtMs: number(Has.idle),
     writtenAt: number(Has.idle),
+    writtenSince: 0,
     plainBytes: number(Has.plain, 4),
     tags: (has & Has.tags) === 0 ? [] : [...tagsFrom(bytes, at)],
   };
+  if ((has & Has.written) === 0) return extension;
+  if ((has & Has.tags) !== 0) at += extension.tags.reduce((sum, tag) => sum + 1 + tag.length, 1);
+  extension.writtenSince = number(Has.written);
+  extension.writtenAt = number(Has.written);
+  return extension;
 }
 
 /** Reads `staleMs` from a non-empty extension without decoding it, because every lookup needs it. */

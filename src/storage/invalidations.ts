@@ -7,7 +7,7 @@
 
 import { crc32 } from "node:zlib";
 import { CachedValues, clearedPrefixOf, sparedPatternsOf } from "./cached-clear.ts";
-import { databaseCount, databaseOf } from "./databases.ts";
+import { backedDatabase, clearingDatabaseOf, databaseCount, databaseOf } from "./databases.ts";
 import { Flag } from "./extension.ts";
 
 /** The numbers are on the wire and on disks. */
@@ -125,13 +125,15 @@ export class Invalidations {
   /** The state of an entry that was stored at LSN `version`. */
   verdictOf(version: number, key: Buffer, tags: Iterable<Buffer>, flags = 0): Verdict {
     if (version >= this.last) return Verdict.alive;
+    // No marker removes an unsaved entry.
+    if ((flags & Flag.exempt) !== 0 && databaseOf(key) === backedDatabase) return Verdict.alive;
     for (const end of this.#prefixEnds) {
       const length = end >> 8;
       const mayMatch = length === 0 || key[length - 1] === (end & 0xff);
       if (mayMatch && this.#isCleared(version, key, length, flags)) return Verdict.over;
     }
     const flushed =
-      this.#rows.get(Invalidation.clearDatabase)!.get(String.fromCharCode(databaseOf(key))) ?? 0;
+      this.#rows.get(Invalidation.clearDatabase)!.get(String.fromCharCode(clearingDatabaseOf(key))) ?? 0;
     // A fragment's key doesn't show its database. It is removed with its head.
     if (version < flushed && (flags & Flag.fragment) === 0) return Verdict.over;
     const deleted = this.#rows.get(Invalidation.deleteTag)!;

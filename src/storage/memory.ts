@@ -54,6 +54,8 @@ export class StoreMemory {
   ghostAtMs: number = Number.NEGATIVE_INFINITY;
   /** Memory used by entries that are exempt from eviction, in all stores: see `exemptions.ts`. */
   exemptBytes = 0;
+  /** Memory used by the unsaved entries of backed caches, which are exempt too. */
+  unsavedBytes = 0;
   /** The records of rate-limit counters, in all stores. */
   counterBytes = 0;
   #usedBytes = 0;

@@ -5,9 +5,10 @@
  */
 import type { EvictionPolicy } from "../config/config.ts";
 import { Access, compactPerWrite, type PlacedEntry } from "./access.ts";
+import type { UnsavedIndex } from "./backed/unsaved-index.ts";
 import { Compactor } from "./compactor.ts";
 import { CounterEvictor } from "./counter-evictor.ts";
-import type { DatabaseSize } from "./databases.ts";
+import { type DatabaseSize, isBackedKey } from "./databases.ts";
 import { Entries } from "./entries.ts";
 import { Evictor, type Spares } from "./evictor.ts";
 import type { ExemptKeys } from "./exemptions.ts";
@@ -116,6 +117,10 @@ export class PartitionStore {
     return this.#entries.invalidations;
   }
 
+  get unsaved(): UnsavedIndex {
+    return this.#entries.exemptions.unsaved;
+  }
+
   /** Whether there are keys outside database 0. */
   get hasOtherDatabases(): boolean {
     return this.#entries.databases.size > 0;
@@ -142,15 +147,15 @@ export class PartitionStore {
   /** This store's share of its {@link StoreMemory}. */
   get allocatedBytes(): number {
     const { index, segments, tags } = this.#entries;
-    return (
-      index.allocatedBytes + tags.allocatedBytes + segments.allocatedBytes + this.#evictor.allocatedBytes
-    );
+    const indexBytes = index.allocatedBytes + tags.allocatedBytes + this.unsaved.allocatedBytes;
+    return indexBytes + segments.allocatedBytes + this.#evictor.allocatedBytes;
   }
 
   /** The approximate memory that a new replica of this store would count against its limit; 0 if it is empty. */
   get replicaBytes(): number {
     const { index, segments, tags } = this.#entries;
-    return this.size === 0 ? 0 : index.allocatedBytes + tags.allocatedBytes + segments.compactedBytes;
+    const indexBytes = index.allocatedBytes + tags.allocatedBytes + this.unsaved.allocatedBytes;
+    return this.size === 0 ? 0 : indexBytes + segments.compactedBytes;
   }
 
   /** The size of all entries with their headers, excluding dead records, free space and the index. */
@@ -196,6 +201,10 @@ export class PartitionStore {
     if (exemptions.covers(key, 0)) return true;
     const ref = exemptions.count === 0 ? 0 : this.access.refOf(this.hash(key), key);
     return ref !== 0 && exemptions.holds(ref);
+  }
+
+  isUnsaved(key: Key): boolean {
+    return isBackedKey(key) && this.isExempt(key);
   }
 
   /** Never returns an expired entry, even if it hasn't been removed yet. Counts as an access. */

@@ -134,6 +134,18 @@ export const logEvents = {
     meaning:
       "The process ended before these writes of the library had succeeded, so they may be lost. Await them, or `close()`.",
   },
+  "save-failed": {
+    level: "warn",
+    fields: { name: "the backed cache", err },
+    meaning:
+      "A backed cache's `save` has failed. The message names a key. Its entries stay unsaved and are retried. Logged at most once a minute.",
+  },
+  "flush-incomplete": {
+    level: "warn",
+    fields: { name: "the backed cache" },
+    meaning:
+      "The process is ending with unsaved entries, which are lost unless another node or a data folder keeps them.",
+  },
   "thread-unavailable": {
     level: "warn",
     fields: { error: "cause of the failure", err },

@@ -68,7 +68,8 @@ const layers: Readonly<Record<string, string>> = {
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
   "src/peers": ". framing",
-  "src/library": ". loads|updates requests|thread lifecycle|pool|rate-limits node near options|encoding",
+  "src/library":
+    ". backed loads|updates requests|thread lifecycle|pool|rate-limits node near options|encoding",
   "src/library/thread": ". application|node shared",
   "src/net": "tls .",
   "src/redis": "server commands pubsub scripting lua|execution cluster registry resp",
@@ -77,6 +78,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/redis/scripting": ". runners",
   "src/ring":
     ". succession coordinator ownership recovery mesh health membership placement decisions rpc partition-map",
+  "src/storage": ". backed",
   "src/telemetry": ".|metrics",
 };
 
@@ -427,8 +429,8 @@ test("retired words appear only in released names", () => {
 });
 
 test("identifiers in the core use the glossary's terms", () => {
-  // Promises, lookup tables and message texts.
-  const ordinary = /\b(allSettled|settledWithin|crcTable|operationTable)\b|`.*`/g;
+  // Promises, lookup tables, the turns of updates, and message texts.
+  const ordinary = /\b(allSettled|settledWithin|crcTable|operationTable|turns|grantTurns)\b|`.*`/g;
   const code = shipped
     .filter(({ path }) => core.test(path))
     .map(({ path, text }) => ({ path, text: codeOf(text).replace(ordinary, "") }));

@@ -100,6 +100,8 @@ export interface ClusterOptions {
   readonly blockedChance?: number;
   /** Enables persistence with this fsync policy. Default: no disks. */
   readonly fsync?: Fsync | undefined;
+  /** The skew of all wall clocks. Default: random for each host. */
+  readonly wallSkewMs?: number;
   /** Overrides the default timing, which leaves room for store faults. */
   readonly timing?: Timing | undefined;
   /** The release that the nodes claim to run; absent: this one. */
@@ -326,7 +328,9 @@ export class Cluster {
   }
 
   #newProcess(host: string): [SimNode, SimCoordination] {
-    const process = this.sim.node(host, { wallSkewMs: this.disks?.wallSkewMs.get(host) });
+    const process = this.sim.node(host, {
+      wallSkewMs: this.#options.wallSkewMs ?? this.disks?.wallSkewMs.get(host),
+    });
     this.disks?.wallSkewMs.set(host, process.wallSkewMs);
     const coordination = new SimCoordination(process, this.store, { requestTimeoutMs: storeTimeoutMs });
     if ((this.#storeCuts.get(host) ?? 0) > 0) coordination.cutOff();

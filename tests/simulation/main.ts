@@ -8,7 +8,7 @@
  *   itself.
  * - `--applications`, `--nested`, `--order`, `--watchers`, `--operator` and `--transactions` simulate library applications,
  *   nested loads, the order of invalidations, watchers, operator mistakes or cross-slot Redis commands instead.
- * - `--state` simulates applications whose hooks load and save state.
+ * - `--state` simulates applications whose hooks load and save state, and `--backed` those with a backed cache.
  * - `--deployments` enumerates the ways of replacing an application's instances; seeds 1 to 4,608 cover them all.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -22,6 +22,7 @@ import { mutants } from "./mutants/catalogue.mjs";
 import { disableDiagnostics, runPool, serveAsWorker } from "./pool.ts";
 import { Progress } from "./progress.ts";
 import { AppWorld } from "./worlds/app-world.ts";
+import { BackedWorld } from "./worlds/backed-world.ts";
 import { DeploymentWorld } from "./worlds/deployment-world.ts";
 import { NestedWorld } from "./worlds/nested-world.ts";
 import { OperatorWorld } from "./worlds/operator-world.ts";
@@ -54,6 +55,7 @@ const { values } = parseArgs({
     watchers: { type: "boolean", default: false },
     operator: { type: "boolean", default: false },
     transactions: { type: "boolean", default: false },
+    backed: { type: "boolean", default: false },
     state: { type: "boolean", default: false },
     deployments: { type: "boolean", default: false },
     worker: { type: "boolean", default: false },
@@ -179,6 +181,7 @@ if (values.worker) {
     (values.deployments && DeploymentWorld) ||
     (values.nested && NestedWorld) ||
     (values.order && OrderWorld) ||
+    (values.backed && BackedWorld) ||
     (values.state && StateWorld) ||
     (values.watchers && WatchWorld) ||
     (values.transactions && TransactionWorld) ||

@@ -9,6 +9,7 @@ export { everything, type ProfileName, profiles } from "./faults/profiles.ts";
 export { activeMutant } from "./mutants/active.ts";
 export { disableDiagnostics } from "./pool.ts";
 export { AppWorld } from "./worlds/app-world.ts";
+export { BackedWorld } from "./worlds/backed-world.ts";
 export { DeploymentWorld } from "./worlds/deployment-world.ts";
 export { DiskWorld } from "./worlds/disk-world.ts";
 export { NestedWorld } from "./worlds/nested-world.ts";

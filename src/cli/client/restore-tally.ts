@@ -7,7 +7,7 @@ import { printable } from "../terminal/printable.ts";
 const namedConflictsMax = 10;
 const nameLengthMax = 100;
 
-export interface RestoreCounts extends Imported {
+export interface RestoreCounts extends Required<Imported> {
   /** Keys of an attic that were deleted later. */
   superseded: number;
   /** Live keys that a newer replica in the attic shows to be deleted or expired. */
@@ -21,6 +21,7 @@ export class RestoreTally {
     stored: 0,
     kept: 0,
     expired: 0,
+    unsaved: 0,
     superseded: 0,
     removed: 0,
     conflicts: 0,
@@ -31,11 +32,13 @@ export class RestoreTally {
     stored = 0,
     kept = 0,
     expired = 0,
+    unsaved = 0,
     superseded = 0,
   }: Partial<Imported & { superseded: number }>): void {
     this.counts.stored += stored;
     this.counts.kept += kept;
     this.counts.expired += expired;
+    this.counts.unsaved += unsaved;
     this.counts.superseded += superseded;
   }
 
@@ -46,10 +49,15 @@ export class RestoreTally {
 
   /** Without a full stop. */
   get summary(): string {
-    const { stored, kept, expired, superseded, removed } = this.counts;
+    const { stored, kept, expired, unsaved, superseded, removed } = this.counts;
     const others = [
       ...(kept > 0 ? [`${counted(kept, "already existed and was", "already existed and were")} kept`] : []),
       ...(expired > 0 ? [`${expired.toLocaleString("en-US")} had expired`] : []),
+      ...(unsaved > 0
+        ? [
+            `${counted(unsaved, "unsaved entry of a backed cache was", "unsaved entries of backed caches were")} skipped`,
+          ]
+        : []),
       ...(superseded > 0
         ? [
             `${counted(superseded, "was left out because it was", "were left out because they were")} deleted later`,

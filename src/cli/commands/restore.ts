@@ -54,19 +54,19 @@ export async function restore(context: ClientContext): Promise<number> {
   } finally {
     release();
   }
-  const { stored, kept, expired, ...ofAttics } = tally.counts;
+  const { stored, kept, expired, ...others } = tally.counts;
   const report = {
     stored,
     kept,
     expired,
-    ...Object.fromEntries(Object.entries(ofAttics).filter(([, n]) => n > 0)),
+    ...Object.fromEntries(Object.entries(others).filter(([, n]) => n > 0)),
   };
   await printResult(
     context,
     report,
     `${tally.summary} in ${formatDuration(runtime.monotonicMs() - fromMs)}.\n`,
   );
-  if (ofAttics.conflicts > 0) throw new CommandError(tally.conflictReport, 1);
+  if (others.conflicts > 0) throw new CommandError(tally.conflictReport, 1);
   return 0;
 }
 

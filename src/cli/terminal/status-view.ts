@@ -5,6 +5,7 @@ import { firstReleases } from "../../config/release.ts";
 import type { NamespaceReport } from "../../reports/namespace-report.ts";
 import type { QueryReport } from "../../reports/query-report.ts";
 import type { NodeSample, Samples, StatusReport } from "../../reports/report.ts";
+import { mergeUnsaved } from "../../reports/unsaved-report.ts";
 import { shortOfCopies } from "./missing-copies.ts";
 import { printable } from "./printable.ts";
 import type { Choice } from "./screen.ts";
@@ -60,7 +61,8 @@ export function viewOf({ report, samples }: StatusSnapshot, options: ViewOptions
   const { colours, columns, choice } = options;
   const cut = truncateTo(columns);
   const all = factsOf(report, samples);
-  const isWhole = ([name]: Fact): boolean => name === "warning" && options.wrapsWarnings === true;
+  const isWhole = ([name]: Fact): boolean =>
+    (name === "warning" || name === "save error") && options.wrapsWarnings === true;
   const facts = all.map((fact) => (isWhole(fact) ? factLine(fact) : cut(factLine(fact))));
   const brief = all.filter(([name]) => essentialFacts.has(name)).map((fact) => cut(factLine(fact)));
   const amountOf = choice === undefined || choice === "keys" ? () => 0 : orders[choice];
@@ -131,8 +133,25 @@ function factsOf(report: StatusReport, samples: Samples): [string, string][] {
     ["syncing", partitions(report.copying_partitions)],
     ["moving", partitions(report.moving_partitions)],
     ["unowned", partitions(report.unowned_partitions)],
+    ...unsavedOf(Object.values(samples)),
     ...ratesOf(Object.values(samples)),
   ];
+}
+
+function unsavedOf(samples: readonly NodeSample[]): [string, string][] {
+  return mergeUnsaved(samples.flatMap((sample) => sample.backed_caches ?? [])).flatMap(
+    (status): [string, string][] => {
+      const { name, unsaved_entries: entries, oldest_unsaved_seconds: seconds, last_error: error } = status;
+      const summary = printable(
+        `${name}: ${counted(entries, "entry", "entries")}, the oldest for ${Math.round(seconds)} s`,
+      );
+      if (error === undefined) return [["unsaved", summary]];
+      return [
+        ["unsaved", summary],
+        ["save error", printable(`${name}, key ${error.key}: ${error.message}`)],
+      ];
+    },
+  );
 }
 
 function awaitedDisksOf({ awaited_disks: nodes }: StatusReport): [string, string][] {

@@ -1,6 +1,7 @@
 // @ts-check
 /** The dashboard's entry point. The feed updates the model, and the views redraw in the next animation frame. */
 import { render } from "preact";
+import { BackedCacheTable } from "./backed-caches.js";
 import { Charts } from "./charts.js";
 import { ClientTable } from "./clients.js";
 import { Feed } from "./feed.js";
@@ -58,6 +59,7 @@ function draw() {
   render(
     html`<${NodeTable} model=${model} selection=${selection} queryWarnings=${queryWarnings} />
       <${ClientTable} clients=${model.clients} />
+      <${BackedCacheTable} samples=${model.samples} />
       <${HotKeyTable} samples=${model.samples} />`,
     place("nodes"),
   );

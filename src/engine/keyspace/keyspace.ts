@@ -5,6 +5,7 @@
 
 import { countsPerEpoch } from "../../ring/partition-map/tokens.ts";
 import { clearedPrefixOf } from "../../storage/cached-clear.ts";
+import { isBackedKey } from "../../storage/databases.ts";
 import {
   compressionOf,
   Flag,
@@ -52,6 +53,19 @@ export interface ScriptRunner {
   run(space: Keyspace, operation: Operation): Result;
 }
 
+/** What operations need from the node that owns their partition. */
+export interface KeyspaceHost {
+  /** Absent on a node without a Redis server. */
+  readonly scripts?: ScriptRunner;
+  readonly windows?: RemovalWindows;
+  /** That of the current partition map. Default: 0. */
+  tokenBase?(): number;
+  /** Whether the partition's nodes have room for an unsaved entry with a value of this size. */
+  hasUnsavedRoom?(partition: number, sizeBytes: number): boolean;
+  /** Whether the whole cluster is stopping, or may yield to another. */
+  mayLoseEntries?(): boolean;
+}
+
 /** Shared, so it must stay empty: a request's first effect replaces it with a new array. */
 const noEffects: Effect[] = [];
 const noCompletedLoads: readonly CompletedLoad[] = [];
@@ -75,9 +89,7 @@ export class Keyspace {
   readonly absent = new AbsentKeys();
   readonly scriptClock = new ScriptClock();
   /** The owning node. */
-  host:
-    | { readonly scripts?: ScriptRunner; readonly windows?: RemovalWindows; tokenBase?(): number }
-    | undefined;
+  host: KeyspaceHost | undefined;
   /** The partition's number. */
   partition = 0;
   /** Resources used by the scripts of the current request. */
@@ -106,6 +118,8 @@ export class Keyspace {
   version = 0;
   /** The operation being executed; undefined if the node itself makes the change. */
   by: Operation | undefined;
+  /** The current request changes no value that a reader may have, so near caches and watchers needn't know. */
+  keepsValues = false;
   /** Whether the partition's changes are reported to watchers. */
   isWatched = false;
   readonly #born: number;
@@ -152,6 +166,7 @@ export class Keyspace {
     this.version = version;
     this.by = undefined;
     this.undo = undefined;
+    this.keepsValues = false;
     this.#isFollowed = isFollowed;
     this.#mayPatch = mayPatch;
   }
@@ -272,7 +287,7 @@ export class Keyspace {
     const { access } = this.store;
     const ref = access.refOf(this.hash(key), key);
     if (ref === 0 || access.isGone(ref, this.nowMs)) return undefined;
-    return new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
+    return this.#entryAt(ref, key);
   }
 
   /** Like {@link peekAny}, but counts as a hit or miss and as an access. */
@@ -285,7 +300,7 @@ export class Keyspace {
     }
     this.hits++;
     access.use(ref);
-    const entry = new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
+    const entry = this.#entryAt(ref, key);
     return entry.extension.idleMs === 0 || entry.isStale ? entry : entry.retimed(this.#renew(key, entry));
   }
 
@@ -463,6 +478,14 @@ export class Keyspace {
 
   hash(key: Key): number {
     return this.store.hash(key);
+  }
+
+  /** An unsaved entry is stale if it predates {@link born}, because the partition may have lost a later write of its key. */
+  #entryAt(ref: number, key: Key): Entry {
+    const { access } = this.store;
+    const entry = new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
+    const isUnsaved = (entry.flags & Flag.exempt) !== 0 && isBackedKey(key);
+    return isUnsaved && entry.extension.writtenSince < this.born ? new Entry(access.entry(ref), true) : entry;
   }
 
   #readFlagged(key: Key): Span {

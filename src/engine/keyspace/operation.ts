@@ -145,6 +145,12 @@ export const Code = {
   takeTurn: 134,
   putInTurn: 135,
   endTurn: 136,
+  /** See `engine/operations/backed.ts`. */
+  putUnsaved: 137,
+  claimUnsaved: 138,
+  markSaved: 139,
+  markFailed: 140,
+  forgetSaved: 141,
   /** See `engine/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,

@@ -5,6 +5,7 @@
 
 import { messageOf } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/framing/frames.ts";
+import { isBackedKey } from "../../storage/databases.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
@@ -19,6 +20,7 @@ import {
 } from "../keyspace/operation.ts";
 import { detached, type Failure, isOverLimit, type Result } from "../keyspace/result.ts";
 import { Savepoint } from "../keyspace/rollback.ts";
+import { mayWriteBacked } from "./backed.ts";
 import { headerBytes, Lengths } from "./cost.ts";
 import { operationTable } from "./table.ts";
 import { withoutWindow } from "./windows.ts";
@@ -76,7 +78,10 @@ export function execute(space: Keyspace, request: Request): Result {
 
 function executeOne(space: Keyspace, operation: Operation): Result {
   const { keys } = operation;
-  for (let i = 0; i < keys.length; i++) if (isReserved(keys[i]!)) return reserved;
+  for (let i = 0; i < keys.length; i++) {
+    if (isReserved(keys[i]!)) return reserved;
+    if (isBackedKey(keys[i]!) && mayChange(operation) && !mayWriteBacked(operation)) return reserved;
+  }
   space.by = operation;
   return operationTable[operation.code]!.execute(space, operation);
 }

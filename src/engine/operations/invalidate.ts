@@ -105,6 +105,7 @@ function isTag({ length }: Span): boolean {
 }
 
 function invalidateKey(space: Keyspace, key: Key, kind: Invalidation): void {
+  if (space.store.isUnsaved(key)) return;
   // Outdating an entry that is already gone would revive it as a stale one.
   const kept = kind === Invalidation.expireTag ? space.peekAny(key) : undefined;
   if (kept === undefined) space.remove(key);

@@ -2,6 +2,7 @@
 import { Feature } from "../../config/features.ts";
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import { Code } from "../keyspace/operation.ts";
+import * as backed from "./backed.ts";
 import { getBitFields, setBitFields } from "./bitmaps/bit-fields.ts";
 import { combineBits } from "./bitmaps/bit-logic.ts";
 import { countBits, findBit } from "./bitmaps/bit-ranges.ts";
@@ -81,6 +82,7 @@ function rowNeeding(feature: Feature): typeof row {
 }
 
 const ofTurn = rowNeeding(Feature.turns);
+const ofBacked = rowNeeding(Feature.backedCaches);
 const ofBitmap = rowNeeding(Feature.bitmaps);
 const ofHyperLogLog = rowNeeding(Feature.hyperLogLogs);
 const ofFieldAccess = rowNeeding(Feature.hashFieldAccess);
@@ -142,6 +144,11 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   takeTurn: ofTurn("read", "n", turns.takeTurn, cost.ofFind, Kind.get),
   putInTurn: ofTurn("add", "fnnnnnnnnv", turns.putInTurn, cost.ofPut, Kind.set),
   endTurn: ofTurn("read", "n", turns.endTurn),
+  putUnsaved: ofBacked("add", "fnnnnnnnnv", backed.putUnsaved, cost.ofPut, Kind.set),
+  claimUnsaved: ofBacked("read", "fnnnnv", backed.claimUnsaved, cost.ofFound),
+  markSaved: ofBacked("free", "n", backed.markSaved, cost.ofFind),
+  markFailed: ofBacked("read", "v", backed.markFailed),
+  forgetSaved: ofBacked("free", "", backed.forgetSaved, cost.ofKeys, Kind.delete),
   outdate: { ...row("free", "", entries.outdate, cost.ofKeys), feature: Feature.entryMetadata },
   nearFind: { ...row("read", "no", entries.nearFind, cost.ofFind, Kind.get), feature: Feature.nearCache },
   dump: ofCollection("read", "", dumps.dump),
@@ -230,6 +237,11 @@ const libraryCodes: readonly number[] = [
   Code.takeTurn,
   Code.putInTurn,
   Code.endTurn,
+  Code.putUnsaved,
+  Code.claimUnsaved,
+  Code.markSaved,
+  Code.markFailed,
+  Code.forgetSaved,
 ];
 
 /** A cluster with this feature has the operations of all Redis commands. */

@@ -55,7 +55,9 @@ export function inTurn(write: Execute): Execute {
     if (holder !== request.numbers[turnAt]) return [0, 0, 0, 1];
     const result = write(space, request);
     turns.pass(name);
-    return Array.isArray(result) && turns.holderOf(name) !== 0 ? [...result, 1] : result;
+    return Array.isArray(result) && turns.holderOf(name) !== 0
+      ? Object.assign([...result], { 3: 1 })
+      : result;
   };
 }
 

@@ -253,7 +253,7 @@ export const descriptions = {
     summary: "Internal to ringcache restore; may change in any release",
     parameters: parameters("query", { now: count }, { replace: flag }),
     body: bytes,
-    responses: { 200: object({ stored: count, kept: count, expired: count }) },
+    responses: { 200: object({ stored: count, kept: count, expired: count }, { unsaved: count }) },
   },
 } satisfies Record<string, Description>;
 

@@ -120,6 +120,18 @@ const sample = object(
     executed_per_second: measured,
     errors_per_second: measured,
     warnings: list(text),
+    backed_caches: list(
+      object(
+        {
+          name: text,
+          unsaved_entries: count,
+          unsaved_bytes: count,
+          failing_entries: count,
+          oldest_unsaved_seconds: number,
+        },
+        { last_error: object({ key: text, message: text, at_ms: count }) },
+      ),
+    ),
     hot_keys: list(object({ key: text, operations_per_second: number })),
     namespaces: list(
       object({ namespace: text, reads_per_second: number, hit_ratio: number, loads_per_second: number }),

@@ -161,7 +161,7 @@ export class Codec<V> {
   }
 
   /** Returns the serialized bytes, decompressing them if necessary. Throws WRONG_TYPE for a collection. */
-  async unpack({ value, flags, plainBytes }: Found): Promise<Buffer> {
+  async unpack({ value, flags, plainBytes }: Pick<Found, "value" | "flags" | "plainBytes">): Promise<Buffer> {
     if (typeOf(flags) !== Type.string) throw wrongTypeError();
     if (compressionOf(flags) === Compression.none) return value;
     // A value that inflates beyond its declared size is corrupt, and must not exhaust memory.

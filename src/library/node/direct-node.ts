@@ -13,6 +13,7 @@ import type { LocalReads } from "../../node/routing/local-reads.ts";
 import type { Filter } from "../../node/watches/change.ts";
 import type { Watcher } from "../../node/watches/watcher.ts";
 import type { StatusReport } from "../../reports/report.ts";
+import { collectUnsaved, type UnsavedReport } from "../../reports/unsaved-report.ts";
 import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
@@ -177,6 +178,10 @@ export class DirectNode implements NodeHandle {
 
   metrics(): Promise<string> {
     return this.node.metrics();
+  }
+
+  unsaved(): Promise<readonly UnsavedReport[]> {
+    return collectUnsaved(this.node.ring);
   }
 
   async drain(): Promise<void> {

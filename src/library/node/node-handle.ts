@@ -11,6 +11,7 @@ import type { Filter } from "../../node/watches/change.ts";
 import type { Watcher } from "../../node/watches/watcher.ts";
 import type { HandoverProgress } from "../../process/shutdown-signals.ts";
 import type { StatusReport } from "../../reports/report.ts";
+import type { UnsavedReport } from "../../reports/unsaved-report.ts";
 import type { StrandedNode } from "../../ring/membership/stranded.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
@@ -94,4 +95,6 @@ export interface NodeHandle extends HandoverProgress {
   whenReady(): Promise<void>;
   status(): Promise<StatusReport>;
   metrics(): Promise<string>;
+  /** See `collectUnsaved`. */
+  unsaved(): Promise<readonly UnsavedReport[]>;
 }

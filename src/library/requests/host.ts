@@ -9,6 +9,7 @@ import type { Span } from "../../storage/span.ts";
 import { queryExpositionOf } from "../../telemetry/metrics/exposition.ts";
 import type { QueryCacheStatus } from "../../telemetry/metrics/query-metrics.ts";
 import { withLostWriteReport } from "../lifecycle/exit-report.ts";
+import { UnsavedWrites } from "../lifecycle/unsaved-writes.ts";
 import { UnsentRequests } from "../lifecycle/unsent-requests.ts";
 import type { NodeHandle } from "../node/node-handle.ts";
 import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "../options/calls.ts";
@@ -25,6 +26,7 @@ export class Host {
   readonly counters: LocalCounters;
   readonly touches: DeferredTouches;
   readonly unsent: UnsentRequests;
+  readonly unsaved: UnsavedWrites;
   readonly closed: Promise<void>;
   /** The open query caches, which are included in reports and closed with the node. */
   readonly queryCaches = new Set<{
@@ -52,6 +54,7 @@ export class Host {
     this.counters = new LocalCounters(handle);
     this.touches = new DeferredTouches(handle.runtime);
     this.unsent = new UnsentRequests(handle.runtime);
+    this.unsaved = new UnsavedWrites(handle);
     handle.namespaces.queryCaches = async () => this.#queryStatuses();
   }
 
@@ -65,7 +68,8 @@ export class Host {
 
   /** See `Cache.status`. */
   async status(): Promise<StatusReport> {
-    const report = await this.#report((handle) => handle.status());
+    let report = await this.#report((handle) => handle.status());
+    if (this.unsaved.savers.size > 0) report = { ...report, backed_caches: await this.unsaved.statuses() };
     const query_caches = this.#queryStatuses();
     if (query_caches.length === 0) return report;
     const warnings = [report, ...query_caches].flatMap((status) => status.warnings);
@@ -162,7 +166,12 @@ export class Host {
   drain(): Promise<void> {
     // The process may end at any moment after the handover.
     this.stopDeferring();
-    return this.#closing ?? this.handle.drain();
+    const saving = this.unsaved.stop();
+    return this.#closing ?? this.handle.drain().finally(() => saving);
+  }
+
+  get isSaving(): boolean {
+    return this.unsaved.isFlushing;
   }
 
   get isClosing(): boolean {
@@ -177,6 +186,8 @@ export class Host {
   async #leave(): Promise<void> {
     this.stopDeferring();
     for (const queries of this.queryCaches) void queries.close();
+    const saving = this.unsaved.stop();
+    if (saving !== undefined) await saving;
     // Only the wait for chunks needs a limit: during an outage, each of them takes a whole deadline.
     if (!this.unsent.isEmpty) await this.unsent.sent(this.handle.requestDeadlineMs);
     if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());
@@ -185,6 +196,7 @@ export class Host {
     } finally {
       this.#signals?.close();
       this.#unfollowExit?.();
+      this.unsaved.close();
       this.#onClosed();
     }
   }

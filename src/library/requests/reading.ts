@@ -39,6 +39,8 @@ export interface ReadRules<N> {
   readonly ifNegative?: N;
   /** The near cache keeps the value however often it changes. */
   readonly isAlwaysAdmitted?: boolean;
+  /** A plain read won't do, because it can't tell a negative or stale entry. */
+  readonly needsMetadata?: boolean;
   /** Replaces `Scope.execute`. */
   send?<T>(read: Operation, decode: (result: Result) => T): Promise<T | undefined>;
 }
@@ -58,7 +60,12 @@ export function read<V, N = never>(
   if (nearEntry !== undefined) return near!.valueIn(nearEntry, rules.ifNegative);
   const isAdmitted = near?.admits(name, Detail.value, rules.isAlwaysAdmitted) === true;
   // Compressed values are transferred compressed, and decompressed in this process.
-  if (isAdmitted || eager !== undefined || codec.compressAboveBytes !== undefined) {
+  if (
+    isAdmitted ||
+    rules.needsMetadata === true ||
+    eager !== undefined ||
+    codec.compressAboveBytes !== undefined
+  ) {
     return readWithMetadata(scope, name, isAdmitted, call, rules);
   }
   const own = call === undefined ? scope.readLocal(name) : notLocal;

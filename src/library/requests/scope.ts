@@ -125,9 +125,7 @@ export class Scope<V> {
     const { host, near } = this;
     if (recordRead() && host.handle.near?.options.isEventual === true) return undefined;
     if (near === undefined || !host.isCompressing) return near;
-    return host.pendingWrite(spanOf(Buffer.from(this.prefix + requireKey(key)))) === undefined
-      ? near
-      : undefined;
+    return host.pendingWrite(spanOf(this.key(key))) === undefined ? near : undefined;
   }
 
   /** Like `LocalReads.read`, but overtakes no write that is being compressed. Throws KEY_MISSING and KEY_INVALID. */
@@ -206,7 +204,7 @@ export class Scope<V> {
 /** Builds the write operation. A value with no options except a TTL uses the operations that every release supports. */
 function writeOperationOf(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
   const { expiry = 0, if: condition } = put;
-  if (flags === 0 && !hasMetadata(put)) {
+  if (flags === 0 && put.turn === undefined && !hasMetadata(put)) {
     if (condition === undefined) return setOf(key, bytes, expiry);
     if (typeof condition === "object" && "value" in condition) {
       const values = condition.value === undefined ? [bytes] : [bytes, condition.value];

@@ -15,7 +15,7 @@ import {
   storedOf,
 } from "../../engine/operations/types/entries.ts";
 import { Status } from "../../engine/operations/types/load-completion.ts";
-import { loadedOf } from "../../engine/operations/types/loads.ts";
+import { copyOfLoaded } from "../../engine/operations/types/loads.ts";
 import { type Encoded, isPacked } from "../encoding/codec.ts";
 import { type CallOptions, isOne, timeoutMsOf } from "../options/calls.ts";
 import { preservedOptionsOf } from "../options/entry-options.ts";
@@ -27,7 +27,7 @@ const turnMs = backoff({ firstMs: 100, maxMs: 3_200 });
 /** A callback's promise may keep the turn for this long. */
 const promiseMsMax = 50;
 /** A request for a turn is repeated after this long, so that a long queue doesn't use up its deadline. */
-const waitMs = 250;
+const waitMsMax = 250;
 /** A batch takes no further calls beyond these limits. */
 const batchCallsMax = 1_024;
 const batchMsMax = 10;
@@ -43,7 +43,7 @@ type CallOutcome<V> = { readonly value: V | undefined } | { readonly error: unkn
 
 export class Attempt<V> {
   /** The calls that it has taken from the queue. Those that it doesn't end need another attempt. */
-  readonly calls: UpdateCall<V>[] = [];
+  calls: UpdateCall<V>[] = [];
   /** Other callers were waiting for the key, or have changed it. */
   isContended = false;
   /** Identifies its turn. 0 if it has had none. */
@@ -79,7 +79,7 @@ export class Attempt<V> {
       const read = takesTurn ? this.#takeTurn() : this.#scope.execute(ofKey(Code.find, key), ownFound, limit);
       this.#found = await read;
     } finally {
-      this.calls.push(...this.#queue.splice(0, count));
+      this.calls = this.#queue.splice(0, count);
     }
     const found = this.#found;
     if (this.#backing !== undefined && (found === undefined || found.isStale)) {
@@ -105,12 +105,13 @@ export class Attempt<V> {
   async #takeTurn(): Promise<Found | undefined> {
     const { key, limit } = this.#first;
     const lifeMs = turnMs(this.#queue.reduce((max, { attempts }) => Math.max(max, attempts), 1));
+    const waitMs = Math.min(waitMsMax, this.#scope.host.handle.requestDeadlineMs / 4);
     // The wait doesn't count against the caller's timeout.
     const timeoutMs = limit && Math.min(timeoutMsOf(limit.timeout!) + 2 * waitMs, 600_000);
     const call = timeoutMs === undefined ? undefined : { timeout: timeoutMs / 1_000 };
     for (let ticket = 0; ; ) {
       const request = takeTurnOf(key, { ticket, lifeMs, waitMs });
-      const { status, token, found } = await this.#scope.execute(request, ownLoaded, call);
+      const { status, token, found } = await this.#scope.execute(request, copyOfLoaded, call);
       ticket = token.id;
       if (status === Status.full) await sleep(this.#scope.host.runtime, waitMs);
       if (status !== Status.granted) continue;
@@ -127,7 +128,7 @@ export class Attempt<V> {
     for (const [i, call] of calls.entries()) {
       if (call.isEnded) continue;
       if (i > 0 && (call.isAsync || host.runtime.monotonicMs() > untilMs)) {
-        this.#queue.unshift(...calls.splice(i));
+        this.#keepOnly(i);
         break;
       }
       try {
@@ -136,7 +137,7 @@ export class Attempt<V> {
         if (!isPromise(result)) this.#accept(call, result);
         else if (call.isAsync || calls.length === 1) {
           call.isAsync = true;
-          this.#queue.unshift(...calls.splice(1));
+          this.#keepOnly(1);
           return result;
         } else call.discard(result);
       } catch (error) {
@@ -144,6 +145,11 @@ export class Attempt<V> {
       }
     }
     return undefined;
+  }
+
+  /** Returns the other calls to the front of the queue. */
+  #keepOnly(count: number): void {
+    while (this.calls.length > count) this.#queue.unshift(this.calls.pop()!);
   }
 
   #accept(call: UpdateCall<V>, value: V | undefined): void {
@@ -211,11 +217,6 @@ export function hasTurns({ host }: Scope<unknown>): boolean {
 function ownFound(result: Result): Found | undefined {
   const found = foundOf(result);
   return found && copyOfFound(found);
-}
-
-function ownLoaded(result: Result): ReturnType<typeof loadedOf> {
-  const loaded = loadedOf(result);
-  return { ...loaded, found: loaded.found && copyOfFound(loaded.found) };
 }
 
 function isPromise<T>(value: T | PromiseLike<T>): value is PromiseLike<T> {

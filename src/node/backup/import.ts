@@ -25,7 +25,7 @@ import { readImage } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
 import type { Done } from "../protocol/answers.ts";
 import { legacyMergeOf } from "./legacy-import.ts";
-import { type BackupEntry, isExpired } from "./split-collection.ts";
+import { type BackupEntry, isExpired, isUnsaved } from "./split-collection.ts";
 
 /** The number of minimum-size entries in an image of 64 KiB. */
 const entriesMax = 8_192;
@@ -45,6 +45,8 @@ export interface Imported {
   /** The key already existed. */
   kept: number;
   expired: number;
+  /** Unsaved entries of backed caches, which are skipped. Absent if there are none. */
+  unsaved?: number;
 }
 
 export interface ImportOptions {
@@ -68,11 +70,12 @@ export async function importImage(
   image: Buffer,
   options: ImportOptions,
 ): Promise<Imported> {
-  const imported = { ...none };
+  const imported: Imported = { ...none };
   const byPartition = new Map<number, Operation[]>();
   for (const entry of checkedEntriesOf(image)) {
     if (isExpired(entry, options.nowMs)) {
-      imported.expired++;
+      if (isUnsaved(entry)) imported.unsaved = (imported.unsaved ?? 0) + 1;
+      else imported.expired++;
       continue;
     }
     const { partition } = service.owner(entry.key);

@@ -5,11 +5,12 @@ import type { Keyspace } from "../../engine/keyspace/keyspace.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import { PackedCursor } from "../../engine/keyspace/packed.ts";
 import { Large } from "../../engine/operations/types/large.ts";
+import { isBackedKey } from "../../storage/databases.ts";
 import { givenFlags, isLarge, isTimed, Type, typeOf } from "../../storage/extension.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { keyOf, spanOf } from "../../storage/span.ts";
 import type { Precedence } from "./precedence.ts";
-import { type BackupEntry, isExpired, SplitCollection } from "./split-collection.ts";
+import { type BackupEntry, isExpired, isUnsaved, SplitCollection } from "./split-collection.ts";
 
 const scannedAtOnce = 1_024;
 
@@ -44,11 +45,12 @@ export interface MergePlan {
   /** Keys that were deleted after the copy was made. */
   superseded: number;
   expired: number;
+  unsaved: number;
 }
 
 export function planMerge(input: MergeInput): MergePlan {
   const { entries, live, precedence } = input;
-  const plan: MergePlan = { writes: [], conflicts: [], kept: 0, superseded: 0, expired: 0 };
+  const plan: MergePlan = { writes: [], conflicts: [], kept: 0, superseded: 0, expired: 0, unsaved: 0 };
   for (const entry of entries) {
     const found = live.peek(keyOf(entry.key));
     const action = actionFor(entry, found, input);
@@ -60,7 +62,7 @@ export function planMerge(input: MergeInput): MergePlan {
   for (let cursor = 0; cursor < cursorEnd; ) {
     cursor = live.store.scan(cursor, scannedAtOnce, live.nowMs, (key, stored) => {
       const found = new Entry(stored);
-      if (!precedence.wasDeleted(found.writtenAt)) return;
+      if (isBackedKey(spanOf(key)) || !precedence.wasDeleted(found.writtenAt)) return;
       const deletion = { key: Buffer.from(key), value: noBytes, expiresAtMs: 1, version: 0, flags: 0 };
       plan.writes.push(plannedWrite(deletion, found));
     });
@@ -72,7 +74,8 @@ function actionFor(
   entry: AtticEntry,
   found: Entry | undefined,
   { live, nowMs, policy, precedence }: MergeInput,
-): "write" | "conflict" | "kept" | "superseded" | "expired" {
+): "write" | "conflict" | "kept" | "superseded" | "expired" | "unsaved" {
+  if (isBackedKey(spanOf(entry.key))) return isUnsaved(entry) ? "unsaved" : "expired";
   const version = entry instanceof SplitCollection ? entry.version : entryOf(entry).writtenAt;
   const winner = precedence.winner(version, found?.writtenAt ?? 0);
   // An expired entry still removes an older value.

@@ -2,6 +2,7 @@
 
 import { countOf, PackedCursor, storedBytesMax } from "../../engine/keyspace/packed.ts";
 import { isUnrestorable } from "../../engine/keyspace/unrestorable-tag.ts";
+import { isBackedKey } from "../../storage/databases.ts";
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
 import type { imageWith } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
@@ -16,6 +17,13 @@ export type BackupEntry = Parameters<typeof imageWith>[0][0];
 export function isExpired(entry: BackupEntry | SplitCollection, nowMs: number): boolean {
   if (entry.expiresAtMs !== 0 && entry.expiresAtMs <= nowMs) return true;
   return !(entry instanceof SplitCollection) && isUnrestorable(entry.flags, entry.value);
+}
+
+/** The database may have a newer value than a file, so such an entry is never restored. */
+export function isUnsaved(entry: BackupEntry | SplitCollection): boolean {
+  return (
+    !(entry instanceof SplitCollection) && (entry.flags & Flag.exempt) !== 0 && isBackedKey(spanOf(entry.key))
+  );
 }
 
 export class SplitCollection {

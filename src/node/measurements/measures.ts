@@ -6,6 +6,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { Feature, supports } from "../../config/features.ts";
 import type { Measures } from "../../reports/sampler.ts";
+import { backedStatusOf, unsavedWarnings } from "../../reports/unsaved-report.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
@@ -32,6 +33,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
     disk: persistence?.read(),
+    backedCaches: parts.unsaved().map(backedStatusOf),
     ...livenessOf(ring, parts),
   };
 }
@@ -39,7 +41,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
 /** The node's connection to the coordination store, and its warnings about persistent problems. */
 export function livenessOf(
   ring: Ring,
-  { host, persistence, certificates, fileWarnings }: CountedParts,
+  { host, persistence, certificates, fileWarnings, unsaved }: CountedParts,
 ): { coordination: string; warnings: readonly string[] } {
   const { isStoring, warnings } = ring.inside();
   return {
@@ -48,6 +50,7 @@ export function livenessOf(
       ...warnings,
       ...host.warnings,
       ...diskWarnings(ring.nodeId, persistence?.read()),
+      ...unsavedWarnings(ring.nodeId, unsaved()),
       ...certificates.warnings(),
       ...fileWarnings(),
     ],

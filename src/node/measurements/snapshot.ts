@@ -4,6 +4,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
 import type { StatusReport } from "../../reports/report.ts";
+import type { UnsavedReport } from "../../reports/unsaved-report.ts";
 import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
@@ -35,6 +36,7 @@ export interface CountedParts {
   readonly near: NearReader | undefined;
   readonly certificates: CertificateWatch;
   fileWarnings(): readonly string[];
+  unsaved(): readonly UnsavedReport[];
 }
 
 interface Node {
@@ -64,6 +66,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
   const nearHits = namespaceReadings.reduce((sum, reading) => sum + reading.nearHits, 0);
   const { complete, filling, entries, sizeBytes } = host.replicaStats();
   const status = node.status();
+  const unsaved = parts.unsaved();
   return {
     node: nodeId,
     platform: ring.config.platform,
@@ -100,6 +103,12 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
     exemptBytes: stores.memory.exemptBytes,
+    unsaved: {
+      entries: unsaved.reduce((sum, one) => sum + one.unsaved_entries, 0),
+      failing: unsaved.reduce((sum, one) => sum + one.failing_entries, 0),
+      ageSeconds: unsaved.reduce((max, one) => Math.max(max, one.oldest_unsaved_seconds), 0),
+      sizeBytes: stores.memory.unsavedBytes,
+    },
     buffersBytes: budget.heldBytes,
     buffersMaxBytes: budget.sizeBytesMax,
     clientsClosed: budget.closed,

@@ -5,11 +5,12 @@
  * therefore evicts from its own partitions, and asks the owners of its replicas to evict from theirs. The
  * largest partition is evicted from first, so that all partitions behave like one cache.
  *
- * A node whose disk or share of eviction-exempt entries is full also notifies those owners, which then refuse
+ * A node whose disk, or share of eviction-exempt or unsaved entries, is full also notifies those owners, which then refuse
  * writes that it has no room for.
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
+import { unsavedShare } from "../../config/config.ts";
 import { Feature, supports } from "../../config/features.ts";
 import { noBytes } from "../../engine/keyspace/limits.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
@@ -49,7 +50,7 @@ const requestBytes = 7;
  * Flags in a request's first byte that say which of the sender's resources is full. The bytes to evict follow or, with
  * `counters`, the bytes of counters that each partition may keep.
  */
-const Full = { memory: 1, disk: 2, exempt: 4, counters: 8 } as const;
+const Full = { memory: 1, disk: 2, exempt: 4, counters: 8, unsaved: 16 } as const;
 
 export interface PressureOptions {
   readonly peers: Peers;
@@ -85,6 +86,8 @@ export class MemoryPressure {
   readonly #diskFullUntilMs = new Map<string, number>();
   /** The same for its exempt share. */
   readonly #exemptFullUntilMs = new Map<string, number>();
+  /** The same for its share of unsaved entries. */
+  readonly #unsavedFullUntilMs = new Map<string, number>();
   #exemptNoticeAtMs = Number.NEGATIVE_INFINITY;
   #working = false;
   #closed = false;
@@ -166,9 +169,22 @@ export class MemoryPressure {
     return stores.exemptBytesMax - stores.memory.exemptBytes;
   }
 
+  /** An entry that is larger than the share is accepted while there are no others. */
+  hasUnsavedRoom(owned: OwnedPartition, sizeBytes: number): boolean {
+    const { stores, runtime } = this.#options;
+    const { unsavedBytes, limitBytes } = stores.memory;
+    if (isAnyFull(owned, this.#unsavedFullUntilMs, runtime)) return false;
+    return unsavedBytes === 0 || unsavedBytes + sizeBytes <= limitBytes * unsavedShare;
+  }
+
+  #isUnsavedFull(): boolean {
+    const { unsavedBytes, limitBytes } = this.#options.stores.memory;
+    return unsavedBytes >= limitBytes * unsavedShare;
+  }
+
   #isUnderPressure(): boolean {
     const { isDiskFull, stores } = this.#options;
-    return stores.memory.isShort || isDiskFull() || this.#isExemptFull();
+    return stores.memory.isShort || isDiskFull() || this.#isExemptFull() || this.#isUnsavedFull();
   }
 
   #isExemptFull(): boolean {
@@ -176,15 +192,17 @@ export class MemoryPressure {
     return stores.memory.exemptBytes >= stores.exemptBytesMax;
   }
 
-  /** Notifies the owners of this node's replicas if its disk or exempt share is full. */
+  /** Notifies the owners of this node's replicas if its disk or one of its shares is full. */
   #reportLimits(): void {
     const { isDiskFull, featureLevel, runtime } = this.#options;
     if (isDiskFull()) this.#notifyOwners(Full.disk);
-    if (!this.#isExemptFull() || !supports(featureLevel(), Feature.exemptEntries)) return;
+    const isExemptFull = this.#isExemptFull() && supports(featureLevel(), Feature.exemptEntries);
+    const full = (isExemptFull ? Full.exempt : 0) | (this.#isUnsavedFull() ? Full.unsaved : 0);
+    if (full === 0) return;
     const nowMs = runtime.monotonicMs();
     if (nowMs < this.#exemptNoticeAtMs) return;
     this.#exemptNoticeAtMs = nowMs + exemptNoticeEveryMs;
-    this.#notifyOwners(Full.exempt);
+    this.#notifyOwners(full);
   }
 
   #notifyOwners(full: number, sizeBytes = 0): void {
@@ -238,6 +256,8 @@ export class MemoryPressure {
   }
 
   #onRequest(from: PeerIdentity, full: number, sizeBytes: number): void {
+    if ((full & Full.unsaved) !== 0) this.#recordFull(this.#unsavedFullUntilMs, from, true);
+    if (full === Full.unsaved) return;
     if ((full & Full.disk) !== 0) this.#recordFull(this.#diskFullUntilMs, from, true);
     else if ((full & Full.exempt) !== 0) this.#recordFull(this.#exemptFullUntilMs, from, true);
     else if ((full & Full.counters) !== 0) this.#counters?.trim(sizeBytes, from.incarnation);

@@ -12,10 +12,17 @@ import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
+import { provisionalMarkOf } from "../../ring/decisions/claimants.ts";
 import type { OwnReason } from "../../ring/ownership/hook-types.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
-import { type Assignment, type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
+import {
+  type Assignment,
+  type Member,
+  memberOf,
+  type PartitionMap,
+} from "../../ring/partition-map/partition-map.ts";
 import type { Position } from "../../ring/partition-map/position.ts";
+import { isOnStandby } from "../../ring/partition-map/standby.ts";
 import { tokenBaseOf } from "../../ring/partition-map/tokens.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/peer-kinds.ts";
@@ -162,6 +169,9 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
       nodeId: ring.nodeId,
       windows: this.#windowHandover.windows,
       tokenBase: () => tokenBaseOf(ring.map),
+      hasUnsavedRoom: (partition, sizeBytes) =>
+        this.#pressure.hasUnsavedRoom(partitions.get(partition), sizeBytes),
+      mayLoseEntries: () => mayLoseEntries(ring.map),
       isMemoryFull: (owned) => this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),
       exemptRoomBytes: (owned) => this.#pressure.exemptRoomBytes(owned),
@@ -543,6 +553,12 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
     owned.follow(stream);
     return stream;
   }
+}
+
+/** Whether no member stays, or the cluster is provisional. */
+function mayLoseEntries(map: PartitionMap): boolean {
+  const stays = (member: Member): boolean => member.dead === "" && !member.leaving && !isOnStandby(member);
+  return !map.members.some(stays) || provisionalMarkOf(map) !== undefined;
 }
 
 /**

@@ -5,7 +5,7 @@
  */
 
 import type { HotKey } from "../../reports/sampler.ts";
-import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
+import { clearingDatabaseOf, shownKey } from "../../storage/databases.ts";
 import { Span } from "../../storage/span.ts";
 
 const keysMax = 64;
@@ -104,10 +104,9 @@ export class HotKeys {
   }
 }
 
-function nameOf({ bytes, from, to }: Span): string {
-  const database = databaseOf(bytes, from, to);
-  const start = hasPrefix(bytes, from, to) ? from + prefixBytes : from;
-  const end = Math.min(to, start + nameBytesMax);
-  const { text } = new Span().of(bytes, start, end);
-  return `${database === 0 ? "" : `[db${database}] `}${text}${end < to ? "…" : ""}`;
+function nameOf({ buffer }: Span): string {
+  const database = clearingDatabaseOf(buffer);
+  const key = shownKey(buffer);
+  const { text } = new Span().of(key, 0, Math.min(key.length, nameBytesMax));
+  return `${database === 0 ? "" : `[db${database}] `}${text}${key.length > nameBytesMax ? "…" : ""}`;
 }

@@ -9,9 +9,8 @@ import { freeBuffer, ownsItsMemory } from "../../base/free-buffer.ts";
 import { invariant } from "../../base/invariant.ts";
 import { deletionOf, type Effect, EffectKind } from "../../engine/keyspace/effects.ts";
 import { dropFragments } from "../../engine/keyspace/fragments.ts";
-import { Keyspace, type ScriptRunner } from "../../engine/keyspace/keyspace.ts";
+import { Keyspace, type KeyspaceHost, type ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import { Code, type Operation, type Request } from "../../engine/keyspace/operation.ts";
-import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { detached, type Result } from "../../engine/keyspace/result.ts";
 import { Savepoint } from "../../engine/keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../../engine/keyspace/undo-log.ts";
@@ -48,7 +47,7 @@ const deferredBytesMax = 4 * 1024 * 1024;
 const ampleRoomBytes = 1024 * 1024;
 
 /** What a partition needs from the node that owns it. */
-export interface OwnerHost {
+export interface OwnerHost extends KeyspaceHost {
   readonly nodeId: string;
   /** Whether this node or one of the partition's replicas has no memory for more. */
   isMemoryFull(owned: OwnedPartition): boolean;
@@ -58,11 +57,7 @@ export interface OwnerHost {
   exemptRoomBytes(owned: OwnedPartition): number;
   /** A request has added about that many bytes. */
   written(sizeBytes: number): void;
-  /** Absent on a node without a Redis server. */
   scripts?: ScriptRunner;
-  readonly windows?: RemovalWindows;
-  /** That of the current partition map. Default: 0. */
-  tokenBase?(): number;
   /** For the undo logs of slot locks. */
   readonly undoMemory: UndoMemory;
   /** Requests that wait for a slot lock should try again. */
@@ -410,7 +405,8 @@ export class OwnedPartition implements StreamOwner {
       const { origin, sequence, oldest } = dedupRecord;
       data.dedupRecords.recordExecution(origin, sequence, oldest, written);
     }
-    if (hasChanged) this.#changed(space.effects, dedupRecord, written, undefined, commitsLater);
+    const cause = space.keepsValues ? "use" : undefined;
+    if (hasChanged) this.#changed(space.effects, dedupRecord, written, cause, commitsLater);
     else if (dedupRecord?.keepsResult === true) this.#replicateResult(dedupRecord, written!);
     const waits = this.#committedLsn < data.lsn && (hasChanged || this.#isDirty(request));
     // Read these before replying, because the reply's callback may submit another request synchronously.

@@ -5,7 +5,7 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { type Effect, EffectKind } from "../../engine/keyspace/effects.ts";
 import { isReserved } from "../../engine/keyspace/fragments.ts";
-import { prefixOf } from "../../storage/databases.ts";
+import { isBackedKey, prefixOf } from "../../storage/databases.ts";
 import { decodeInvalidation, Invalidation } from "../../storage/invalidations.ts";
 import type { Key } from "../../storage/span.ts";
 import type { Follower } from "../partition/followers/follower.ts";
@@ -58,7 +58,7 @@ export class ChangeFollower implements Follower {
     const wantsEvents = this.#options.wantsEvents();
     const wantsChanges = this.#options.wantsChanges();
     for (const effect of write.effects!) {
-      if (isReserved(effect.key)) continue;
+      if (isReserved(effect.key) || isBackedKey(effect.key)) continue;
       if (wantsChanges) this.#note(effect, write.cause);
       if (wantsEvents && effect.kind !== EffectKind.invalidate) this.#noteEvents(effect, write.cause);
     }

@@ -78,6 +78,8 @@ export interface NodeSnapshot {
   readonly memoryMaxBytes: number;
   /** The memory used by entries that are exempt from eviction. */
   readonly exemptBytes: number;
+  /** The unsaved entries of backed caches. Only `sizeBytes` includes replicas. */
+  readonly unsaved: Readonly<Record<"entries" | "failing" | "ageSeconds" | "sizeBytes", number>>;
   /** The memory used by requests, replies and queues. */
   readonly buffersBytes: number;
   readonly buffersMaxBytes: number;

@@ -3,6 +3,7 @@
  * never contain keys or clients, so the number of series is fixed, apart from those per peer and per
  * namespace, which are bounded.
  */
+import { backedMetrics } from "./backed-metrics.ts";
 import { linkMetrics, livenessMetrics, partitionMetrics } from "./cluster-metrics.ts";
 import { namespaceMetrics, operationMetrics, storageMetrics } from "./data-metrics.ts";
 import { diskMetrics } from "./disk-metrics.ts";
@@ -15,6 +16,7 @@ export const metricTable: Readonly<Record<string, readonly Metric[]>> = {
   Namespaces: namespaceMetrics,
   "Near cache": nearMetrics,
   "Entries and memory": storageMetrics,
+  "Backed caches": backedMetrics,
   "Partitions and moves": partitionMetrics,
   Disks: diskMetrics,
   "Node and cluster": livenessMetrics,

@@ -63,6 +63,8 @@ tests:
       - { series: 'ringcache_operations_total{instance="a",outcome="deadline_exceeded"}', values: "0+20x120" }
       - { series: 'ringcache_disk_full{instance="a"}', values: "0x6 1x120" }
       - { series: 'ringcache_disk_failed{instance="b"}', values: "0x6 1x120" }
+      - { series: 'ringcache_unsaved_age_seconds{instance="a"}', values: "0+10x120" }
+      - { series: 'ringcache_unsaved_age_seconds{instance="b"}', values: "1x120" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 10m
@@ -74,6 +76,7 @@ tests:
           - { labels: '{alertname="RingcacheOperationsFail",severity="critical"}', value: 1 }
           - { labels: '{alertname="RingcacheDiskFull",severity="critical"}', value: 1 }
           - { labels: '{alertname="RingcacheDiskFailed",severity="critical"}', value: 1 }
+          - { labels: '{alertname="RingcacheEntriesUnsaved",severity="critical"}', value: 1 }
     alert_rule_test:
       - alertname: RingcacheNodeDown
         eval_time: 90s

@@ -1,4 +1,5 @@
 // @ts-check
+import { backed } from "./backed.mjs";
 import { loads } from "./loads.mjs";
 import { persistence } from "./persistence.mjs";
 import { readers } from "./readers.mjs";
@@ -13,6 +14,7 @@ export const mutants = {
   ...state,
   ...replication,
   ...loads,
+  ...backed,
   ...readers,
   ...persistence,
   ...transactions,

@@ -69,6 +69,8 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly isCounter?: boolean;
   /** For an update: the ticket of its turn, or 0 without one. See `engine/operations/turns.ts`. */
   readonly turn?: number | undefined;
+  /** For a write of a backed cache, which also needs `turn`. See `engine/operations/backed.ts`. */
+  readonly isUnsaved?: boolean;
 }
 
 /** Whether the options need {@link put} rather than a plain set. */
@@ -112,7 +114,8 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
     (put.isCounter === true ? flags | givenCounter : flags) + ((put.basis ?? Basis.source) << basisShift);
   const numbers = [expiry, staleMs, idleMs, plainBytes, given, since, number];
   if (put.turn !== undefined) numbers.push(put.turn);
-  return operation(put.turn === undefined ? Code.put : Code.putInTurn, [key], {
+  const code = put.turn === undefined ? Code.put : put.isUnsaved === true ? Code.putUnsaved : Code.putInTurn;
+  return operation(code, [key], {
     values: expected === undefined ? [value, ...tags] : [value, expected, ...tags],
     numbers,
     flags: putFlags(put) | (put.isExempt === true ? PutFlag.exempt : 0),
@@ -120,6 +123,7 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
 }
 
 export function isExemptPut({ code, flags }: Operation): boolean {
+  if (code === Code.putUnsaved) return true;
   return (code === Code.put || code === Code.putInTurn) && (flags & PutFlag.exempt) !== 0;
 }
 
@@ -359,7 +363,8 @@ export function resultOf(
   return [
     spanOf(value),
     (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
-    space.born,
+    // A stale entry of a backed cache is saved under the version of its write.
+    (isStale && extension.writtenSince) || space.born,
     writtenAt,
     isStale ? 1 : 0,
     isStale && endsAtMs === 0 ? staleMs : ttlMsAt(isStale ? endsAtMs : expiresAtMs, space.nowMs),

@@ -256,7 +256,7 @@ export const flush: Execute = (space, { numbers }) => {
       return sizeBytes < foundBytesMax && !isLarge(entry.flags);
     },
   );
-  for (const key of found) space.delete(keyOf(key));
+  for (const key of found.map(keyOf)) if (!space.store.isUnsaved(key)) space.delete(key);
   return next;
 };
 

@@ -11,7 +11,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes } from "../../keyspace/limits.ts";
 import { Code, type Operation, operation, type Request } from "../../keyspace/operation.ts";
 import type { Result } from "../../keyspace/result.ts";
-import { type Found, foundOf, resultOf } from "./entries.ts";
+import { copyOfFound, type Found, foundOf, resultOf } from "./entries.ts";
 import {
   Basis,
   limitOf,
@@ -145,6 +145,12 @@ export function loadedOf(result: Result): Loaded {
     message: message === undefined ? "" : message.buffer.toString("utf8"),
     cause: cause?.buffer.toString("utf8"),
   };
+}
+
+/** Like {@link loadedOf}, but outlives the result. */
+export function copyOfLoaded(result: Result): Loaded {
+  const loaded = loadedOf(result);
+  return { ...loaded, found: loaded.found && copyOfFound(loaded.found) };
 }
 
 /** Further values of the flags, where 1 means `waitsForLoad`. */

@@ -11,6 +11,7 @@ import { OperationTraces } from "../../../node/routing/traces.ts";
 import type { Filter } from "../../../node/watches/change.ts";
 import type { ExitStep } from "../../../process/process-exit.ts";
 import type { StatusReport } from "../../../reports/report.ts";
+import type { UnsavedReport } from "../../../reports/unsaved-report.ts";
 import { partitionOf, slotOf } from "../../../ring/partition-map/slots.ts";
 import type { Log } from "../../../telemetry/log.ts";
 import { Namespaces } from "../../../telemetry/metrics/namespaces.ts";
@@ -217,6 +218,10 @@ export class ThreadNode implements NodeHandle {
   metrics(): Promise<string> {
     this.#reportUsage();
     return this.#link.call("metrics");
+  }
+
+  unsaved(): Promise<readonly UnsavedReport[]> {
+    return this.#link.call("unsaved");
   }
 
   async drain(): Promise<void> {

@@ -157,6 +157,7 @@ export class NodeServer {
   readonly #calls: NodeCalls = {
     status: () => this.#handle.status(),
     metrics: () => this.#handle.metrics(),
+    unsaved: () => this.#handle.unsaved(),
     whenReady: () => this.#handle.whenReady(),
     areMembersDown: (timeoutMs) => this.#handle.areMembersDown(timeoutMs),
     logSlow: async (command, key, durationMs) => this.#handle.logSlow(command, key, durationMs),

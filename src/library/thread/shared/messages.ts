@@ -6,6 +6,7 @@
 import type { Change, Filter } from "../../../node/watches/change.ts";
 import type { ExitStep } from "../../../process/process-exit.ts";
 import type { StatusReport } from "../../../reports/report.ts";
+import type { UnsavedReport } from "../../../reports/unsaved-report.ts";
 import type { LogLevel } from "../../../telemetry/log-events.ts";
 import type { QueryCacheStatus } from "../../../telemetry/metrics/query-metrics.ts";
 import type { NamespaceReading } from "../../../telemetry/metrics/snapshot.ts";
@@ -19,6 +20,7 @@ export interface NodeCalls {
   status(): Promise<StatusReport>;
   metrics(): Promise<string>;
   whenReady(): Promise<void>;
+  unsaved(): Promise<readonly UnsavedReport[]>;
   areMembersDown(timeoutMs: number): Promise<boolean>;
   logSlow(command: string, key: Uint8Array, durationMs: number): Promise<void>;
   /** Opens the watch if it is new. Resolves with at least one change, or with none once the watch is closed. */

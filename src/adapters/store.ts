@@ -1,0 +1,30 @@
+/** `ringcache/store`: a cache in front of the application's database. */
+import { RingcacheError } from "../base/errors.ts";
+import { described } from "../config/options.ts";
+import { type BackedCache, backedCacheMethod } from "../library/backed/backed-cache.ts";
+import type { BackedCacheOptions } from "../library/backed/options.ts";
+import type { Cache } from "../library/cache.ts";
+
+export type { UnsavedChange } from "../library/backed/options.ts";
+export type { BackedCacheStatus } from "../reports/report.ts";
+export type { BackedCache, BackedCacheOptions };
+
+interface Backable<V> {
+  [backedCacheMethod]?(name: string, options: BackedCacheOptions<V>): BackedCache<V>;
+}
+
+/**
+ * Returns a cache that reads through to `load` and writes behind to `save`. An acknowledged write reaches the database, or
+ * stays in the cluster until it can, and no read returns an older value. Processes that use the same `name` share the
+ * entries, and any of them may save one. Values use the serializer of `cache`. Throws OPTION_INVALID and TTL_INVALID.
+ */
+export function backedCache<V = unknown>(
+  cache: Cache<never> | Cache,
+  name: string,
+  options: BackedCacheOptions<V>,
+): BackedCache<V> {
+  const backed = (cache as Backable<V> | undefined)?.[backedCacheMethod]?.(name, options);
+  if (backed !== undefined) return backed;
+  const message = `backedCache needs a cache of release 0.9.0 or later, not ${described(cache)}`;
+  throw new RingcacheError("OPTION_INVALID", message);
+}

@@ -1,0 +1,208 @@
+/**
+ * The operations of backed caches: see `docs/contributing/internals/backed-caches.md`. An entry is *unsaved* while it has
+ * `Flag.exempt`. Its extension has the version of its last write, which stays the same when the entry is marked as saved.
+ */
+import type { Listing, UnsavedList } from "../../storage/backed/unsaved-index.ts";
+import { backedNameOf } from "../../storage/databases.ts";
+import { Flag, givenFlags, noExtension } from "../../storage/extension.ts";
+import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
+import { type Entry, flaggedBytes } from "../keyspace/entry.ts";
+import { expiryAt } from "../keyspace/expiry.ts";
+import type { Keyspace } from "../keyspace/keyspace.ts";
+import { type AtomicBatch, atomicBatchOf, Code, type Operation, operation } from "../keyspace/operation.ts";
+import type { Result } from "../keyspace/result.ts";
+import { unrestorableTagBytes } from "../keyspace/unrestorable-tag.ts";
+import { inTurn } from "./turns.ts";
+import { copyOfFound, type Found, foundOf, PutFlag, resultOf, type Version } from "./types/entries.ts";
+import type { Execute } from "./types/strings.ts";
+
+/** Background saves skip an entry for this long after it was claimed. That is also the pause after a failed save. */
+const claimMs = 5_000;
+/** A page takes no further entries beyond this size. */
+const pageBytesMax = 256 * 1024;
+const backedCodes: readonly number[] = [Code.putUnsaved, Code.markSaved, Code.forgetSaved];
+
+/** Whether a write may change an entry of a backed cache. A load's `put` is void once the key has been written. */
+export function mayWriteBacked({ code, flags }: Operation): boolean {
+  return backedCodes.includes(code) || (code === Code.put && (flags & PutFlag.ofToken) !== 0);
+}
+
+/** The fifth number in the result of {@link putUnsaved}. */
+export const PutNotice = {
+  none: 0,
+  /** The cluster may lose the entry soon, so the writer must save it before it acknowledges the write. */
+  saveNow: 1,
+  /** Nothing was stored, because unsaved entries have filled their share of memory. */
+  full: 2,
+} as const;
+
+const storeUnsaved: Execute = (space, { keys, values, numbers, flags }) => {
+  const [key, value] = [keys[0]!, values[0]!.buffer];
+  const [, , , plainBytes, given, since, lsn] = numbers as readonly number[];
+  const before = space.peekAny(key);
+  const isUnchanged = before?.isStale === false && before.writtenAt === lsn! + space.carriedLsns(since!);
+  if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return [0, 0, 0];
+  const listing = listOf(space, key)?.listings.get(key.latin1);
+  const grows = listing === undefined || value.length > before!.storedBytes;
+  if (grows && space.host?.hasUnsavedRoom?.(space.partition, value.length) === false)
+    return [0, 0, 0, 0, PutNotice.full];
+  const extension = {
+    ...noExtension,
+    storedAtMs: listing?.sinceMs ?? Math.floor(space.nowMs),
+    writtenSince: space.born,
+    writtenAt: space.version,
+    plainBytes: plainBytes!,
+    tags: [unrestorableTagBytes],
+  };
+  space.setFlagged(key, flaggedBytes((given! & givenFlags) | Flag.exempt, extension, value), 0);
+  const notice = space.host?.mayLoseEntries?.() === true ? PutNotice.saveNow : PutNotice.none;
+  return [1, space.born, space.version, 0, notice];
+};
+
+const storeUnsavedInTurn = inTurn(storeUnsaved);
+
+/** Like `putInTurn`, for `Put.isUnsaved`. Its only condition is a version, without which it ignores turns. */
+export const putUnsaved: Execute = (space, request) =>
+  ((request.flags & PutFlag.ifVersion) === 0 ? storeUnsaved : storeUnsavedInTurn)(space, request);
+
+/** A position among a partition's unsaved entries. A pass covers those that were unsaved at its first page. */
+export interface ClaimCursor {
+  readonly partition: number;
+  /** The other numbers are valid only in this ownership epoch. With another one, the pass starts over. */
+  readonly ownershipEpoch: number;
+  readonly after: number;
+  readonly upTo: number;
+}
+
+export interface ClaimedEntry {
+  /** As stored. */
+  readonly key: Buffer;
+  readonly found: Found;
+  readonly version: Version;
+  readonly hasFailed: boolean;
+}
+
+export interface ClaimedPage {
+  readonly entries: readonly ClaimedEntry[];
+  /** Undefined after the last page. */
+  readonly next: ClaimCursor | undefined;
+  /** Another process is saving some entries, which may have been written again since. */
+  readonly hasSkipped: boolean;
+}
+
+/** With `isForced`, the page also has the entries that others have claimed. */
+export function claimOf(name: Buffer, cursor: ClaimCursor, count: number, isForced: boolean): AtomicBatch {
+  const numbers = [cursor.ownershipEpoch, cursor.after, cursor.upTo, count];
+  const claim = operation(Code.claimUnsaved, [], { flags: Number(isForced), numbers, values: [name] });
+  return atomicBatchOf([claim], cursor.partition);
+}
+
+/** It has no key, so its reply waits until all writes of the partition are committed. */
+export const claimUnsaved: Execute = (space, { numbers, values, flags }) => {
+  const { unsaved } = space.store;
+  const [ownershipEpoch, after, upTo, count] = numbers as readonly [number, number, number, number];
+  const [from, to] = ownershipEpoch === space.ownershipEpoch ? [after, upTo] : [0, unsaved.lastOrder];
+  const list = unsaved.lists.get(values[0]!.latin1);
+  const entries: Result[] = [];
+  let [sizeBytes, skipped, next] = [0, 0, 0];
+  for (const [name, listing] of list?.listings ?? []) {
+    if (listing.order <= from) continue;
+    if (listing.order > to) break;
+    const hasFailed = list!.errors.has(name);
+    if (flags === 0 && isClaimed(listing, space.nowMs)) {
+      skipped += Number(!hasFailed);
+      continue;
+    }
+    listing.claimedAtMs = Math.floor(space.nowMs);
+    listing.claimedUntilMs = space.nowMs + claimMs;
+    const key = keyOf(Buffer.from(name, "latin1"));
+    const entry = space.peekAny(key)!;
+    entries.push([
+      spanOf(key.buffer),
+      entry.extension.writtenSince,
+      Number(hasFailed),
+      resultOf(space, entry),
+    ]);
+    sizeBytes += key.length + entry.storedBytes;
+    if (entries.length < count && sizeBytes < pageBytesMax) continue;
+    next = listing.order;
+    break;
+  }
+  return [space.ownershipEpoch, next, to, skipped, entries];
+};
+
+/** The second condition ends a claim if the clock has been set back. */
+function isClaimed({ claimedAtMs, claimedUntilMs }: Listing, nowMs: number): boolean {
+  return nowMs < claimedUntilMs && nowMs >= claimedAtMs;
+}
+
+/** Decodes and copies the result of {@link claimOf}. */
+export function claimedPageOf(results: Result, partition: number): ClaimedPage {
+  type Claimed = readonly [Span, number, number, Result];
+  const [[ownershipEpoch, after, upTo, skipped, all]] = results as [
+    [number, number, number, number, Claimed[]],
+  ];
+  const entries = all.map(([key, since, hasFailed, result]) => {
+    const found = copyOfFound(foundOf(result)!);
+    const version = { since, lsn: found.version.lsn };
+    return { key: Buffer.from(key.buffer), found, version, hasFailed: hasFailed === 1 };
+  });
+  const next = after === 0 ? undefined : { partition, ownershipEpoch, after, upTo };
+  return { entries, next, hasSkipped: skipped > 0 };
+}
+
+/** `expiry` is that of the saved entry. */
+export function markSavedOf(key: Uint8Array, { since, lsn }: Version, expiry: number): Operation {
+  return operation(Code.markSaved, [key], { numbers: [since, lsn, expiry] });
+}
+
+/** Returns 1 if the entry was unsaved and had that version. */
+export const markSaved: Execute = (space, { keys, numbers }) => {
+  const key = keys[0]!;
+  const [since, lsn, expiry] = numbers as readonly [number, number, number];
+  const entry = space.peekAny(key);
+  if (!isUnsaved(entry)) return 0;
+  const { extension, flags, stored, isStale } = entry;
+  if (extension.writtenSince !== since || extension.writtenAt !== lsn) {
+    listOf(space, key)!.savedEarlier(key.latin1);
+    return 0;
+  }
+  space.keepsValues = true;
+  // The database may have a newer value than an entry from a disk.
+  if (isStale) space.delete(key);
+  else
+    space.setFlagged(
+      key,
+      flaggedBytes(flags & ~Flag.exempt, extension, stored),
+      expiryAt(expiry, space.nowMs),
+    );
+  return 1;
+};
+
+export function markFailedOf(key: Uint8Array, message: string): Operation {
+  return operation(Code.markFailed, [key], { values: [Buffer.from(message)] });
+}
+
+/** Records why an entry could not be saved, for the status. */
+export const markFailed: Execute = (space, { keys, values }) => {
+  const [list, name] = [listOf(space, keys[0]!), keys[0]!.latin1];
+  if (list?.listings.has(name) !== true) return 0;
+  list.errors.delete(name);
+  list.errors.set(name, { message: values[0]!.buffer.toString(), atMs: Math.floor(space.nowMs) });
+  return 1;
+};
+
+/** Removes the entry and voids its load, unless it is unsaved. Returns 0 in that case. */
+export const forgetSaved: Execute = (space, { keys }) => {
+  if (isUnsaved(space.peekAny(keys[0]!))) return 0;
+  space.delete(keys[0]!);
+  return 1;
+};
+
+function isUnsaved(entry: Entry | undefined): entry is Entry {
+  return entry !== undefined && (entry.flags & Flag.exempt) !== 0;
+}
+
+function listOf({ store }: Keyspace, key: Key): UnsavedList | undefined {
+  return store.unsaved.lists.get(backedNameOf(key.buffer).toString("latin1"));
+}

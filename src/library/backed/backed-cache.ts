@@ -1,0 +1,188 @@
+/** A cache that reads through to the application's `load`, and writes behind to its `save`. */
+import { type Outcome, RingcacheError } from "../../base/errors.ts";
+import { keptAlive, raceTimeout } from "../../base/runtime.ts";
+import { unsavedShare } from "../../config/config.ts";
+import { described, requireIterable } from "../../config/options.ts";
+import { Code, ofKey } from "../../engine/keyspace/operation.ts";
+import type { Result } from "../../engine/keyspace/result.ts";
+import { PutNotice } from "../../engine/operations/backed.ts";
+import { type Put, type PutResult, storedOf } from "../../engine/operations/types/entries.ts";
+import type { Encoded } from "../encoding/codec.ts";
+import { Results } from "../encoding/results.ts";
+import { type CallOptions, checkCall, isOne, timeoutMsOf, unlessAborted } from "../options/calls.ts";
+import { inChunks } from "../requests/chunks.ts";
+import { type Negative, negative, type ReadRules, read } from "../requests/reading.ts";
+import type { Scope } from "../requests/scope.ts";
+import { Updates } from "../updates/updates.ts";
+import { BackedScope } from "./backed-scope.ts";
+import { absent, Loader } from "./loader.ts";
+import { type BackedCacheOptions, backedRulesOf, fullNameOf } from "./options.ts";
+import { Saver } from "./saver.ts";
+
+/** Names the `Cache` method that returns a {@link BackedCache}. Shared by all copies of this package. */
+export const backedCacheMethod: unique symbol = Symbol.for("ringcache.backedCache");
+
+const readRules: ReadRules<Negative> = { ifNegative: negative, needsMetadata: true };
+
+/**
+ * Besides the errors of a `Cache`, every method throws UPGRADE_INCOMPLETE below feature level 9. A method that loads also
+ * throws FACTORY_FAILED and FACTORY_TIMEOUT, and a write throws MEMORY_FULL once unsaved entries fill a quarter of `maxMemory`.
+ */
+export class BackedCache<V = unknown> {
+  readonly #scope: BackedScope<V>;
+  readonly #loader: Loader<V>;
+  readonly #saver: Saver<V>;
+  readonly #updates: Pick<Updates<V>, "update">;
+
+  /** @internal Use `backedCache`. */
+  constructor(parent: Scope<V>, name: string, options: BackedCacheOptions<V>) {
+    const scope = new BackedScope(parent, fullNameOf(parent.prefix, name));
+    const rules = backedRulesOf(options);
+    this.#scope = scope;
+    this.#loader = new Loader(scope, rules);
+    this.#saver = new Saver(scope, rules);
+    this.#updates = new Updates(scope, {
+      load: async (key, call) => {
+        const { storeError } = await this.#within(this.#loader.load([key])[0]!, call);
+        if (storeError !== undefined) throw storeError;
+      },
+      store: (key, encoded, put, call) => this.#store(key, encoded, put, call),
+    });
+  }
+
+  /** Returns the value, or undefined if the key has none. A miss is loaded once in the whole cluster. */
+  async get(key: string, call?: CallOptions): Promise<V | undefined> {
+    checkCall(call, "get");
+    const cached = this.#scope.counts.read(await read(this.#scope, key, call, readRules));
+    if (cached !== undefined) return cached === negative ? undefined : cached;
+    return (await this.#within(this.#loader.load([key])[0]!, call)).value;
+  }
+
+  /** Like `get`, but loads up to 256 keys at once. Keys without a value are omitted, and failed keys are listed in `errors`. */
+  async getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>> {
+    requireIterable(keys, "getMany", '["7"]');
+    checkCall(call, "getMany");
+    const results = new Results<V>();
+    const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
+    await inChunks(new Set(keys), { signal: call?.signal }, (chunk) => this.#getChunk(chunk, limit, results));
+    return results;
+  }
+
+  /** Stores the value, and resolves once the cluster has it. It is saved within `delay`. */
+  async set(key: string, value: V, call?: CallOptions): Promise<void> {
+    checkCall(call, "set");
+    await this.#store(key, this.#scope.codec.encode(value), {}, call);
+  }
+
+  /** Deletes the value. `save` gets a change without one. */
+  async delete(key: string, call?: CallOptions): Promise<void> {
+    checkCall(call, "delete");
+    await this.#store(key, absent, {}, call);
+  }
+
+  /** Like `Cache.update`, but first loads a missing entry. */
+  async update(
+    key: string,
+    next: (value: V | undefined) => V | undefined | Promise<V | undefined>,
+    call?: CallOptions,
+  ): Promise<V | undefined> {
+    checkCall(call, "update");
+    return await keptAlive(this.#scope.host.runtime, this.#updates.update(key, next, call));
+  }
+
+  /** An `update` that adds a whole number and returns the sum. A key without a value counts as 0. Throws FIELD_INVALID. */
+  async increment(key: string, by = 1, call?: CallOptions): Promise<number> {
+    if (!Number.isSafeInteger(by))
+      throw new RingcacheError("FIELD_INVALID", `increment requires a whole number, not ${described(by)}`);
+    const add = (value: unknown = 0): V => {
+      const sum = (value as number) + by;
+      if (Number.isSafeInteger(value) && Number.isSafeInteger(sum)) return sum as V;
+      const message = `can't add ${by} to ${described(value)}, the value of ${described(key)}: both it and the sum must be safe integers`;
+      throw new RingcacheError("FIELD_INVALID", message);
+    };
+    return (await this.update(key, add, call)) as number;
+  }
+
+  /**
+   * Drops the cached entry, so that the next read loads it. Call it after changing a row without this cache. Returns false if
+   * the entry is unsaved: then it stays, and will overwrite the row.
+   */
+  async forget(key: string, call?: CallOptions): Promise<boolean> {
+    checkCall(call, "forget");
+    return await this.#scope.execute(ofKey(Code.forgetSaved, this.#scope.key(key)), isOne, call);
+  }
+
+  /**
+   * Saves every write that any process had acknowledged before the call. It retries until `timeout`, and then throws
+   * SAVE_FAILED with the last error, or DEADLINE_EXCEEDED.
+   */
+  async flush(call?: CallOptions): Promise<void> {
+    checkCall(call, "flush");
+    const { handle, runtime } = this.#scope.host;
+    const timeoutMs = call?.timeout === undefined ? handle.requestDeadlineMs : timeoutMsOf(call.timeout);
+    await keptAlive(runtime, this.#scope.joined(call));
+    this.#scope.requireSupport();
+    await this.#within(this.#saver.flush(timeoutMs), call?.signal && { signal: call.signal }, "unknown");
+  }
+
+  async #getChunk(
+    keys: readonly string[],
+    call: CallOptions | undefined,
+    results: Results<V>,
+  ): Promise<void> {
+    const reads = await Promise.allSettled(
+      keys.map(async (key) => this.#scope.counts.read(await read(this.#scope, key, call, readRules))),
+    );
+    const missing = keys.filter((_, i) => reads[i]!.status === "fulfilled" && reads[i]!.value === undefined);
+    const loads = this.#loader.load(missing).map(async (load) => (await this.#within(load, call)).value);
+    const loaded = new Map((await Promise.allSettled(loads)).map((outcome, i) => [missing[i]!, outcome]));
+    for (const [i, key] of keys.entries()) {
+      const outcome = loaded.get(key) ?? reads[i]!;
+      if (outcome.status === "rejected") results.errors.set(key, outcome.reason as Error);
+      else if (outcome.value !== undefined && outcome.value !== negative)
+        results.set(key, outcome.value as V);
+    }
+  }
+
+  async #store(name: string, encoded: Encoded, put: Put, call: CallOptions | undefined): Promise<PutResult> {
+    const scope = this.#scope;
+    const key = scope.key(name);
+    const { unsaved, handle } = scope.host;
+    const { writes } = unsaved;
+    writes.count++;
+    try {
+      const options = { if: put.if, turn: put.turn ?? 0, isUnsaved: true } as Put;
+      const [result, notice] = await scope.store(key, encoded, options, withNotice, call);
+      if (notice === PutNotice.full) throw fullError(scope.namespace);
+      if (!result.stored) return result;
+      if (notice === PutNotice.saveNow || unsaved.isStopping) {
+        const limit = { ...call, timeout: call?.timeout ?? handle.requestDeadlineMs / 1_000 };
+        await this.#within(this.#saver.saveNow(name, encoded, result), limit, "unknown");
+      } else this.#saver.written(key);
+      return result;
+    } finally {
+      writes.ended();
+    }
+  }
+
+  /** Ends the caller's wait, but not the work, which other callers may share. */
+  #within<T>(work: Promise<T>, call: CallOptions | undefined, outcome: Outcome = "none"): Promise<T> {
+    const { runtime } = this.#scope.host;
+    const { signal, timeout } = call ?? {};
+    const timeUp = (): never => {
+      const message = `the database did not answer within the timeout of ${described(timeout)}`;
+      throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
+    };
+    const timed = timeout === undefined ? work : raceTimeout(runtime, work, timeoutMsOf(timeout), timeUp);
+    return keptAlive(runtime, signal === undefined ? timed : unlessAborted(timed, signal, outcome));
+  }
+}
+
+function withNotice(result: Result): [PutResult, number | undefined] {
+  return [storedOf(result), (result as readonly number[])[4]];
+}
+
+function fullError(name: string): RingcacheError {
+  const message = `can't write to "${name}": unsaved entries have reached their limit of ${100 * unsavedShare}% of max memory on a node, because saves are failing or too slow`;
+  return new RingcacheError("MEMORY_FULL", message);
+}

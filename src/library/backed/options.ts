@@ -1,0 +1,59 @@
+/** The options of `backedCache`, and the values that its two functions exchange. */
+import { RingcacheError } from "../../base/errors.ts";
+import { described, requireFunction, requireOptions } from "../../config/options.ts";
+import { fromNow } from "../../engine/keyspace/expiry.ts";
+import { type Duration, requireDuration } from "../options/durations.ts";
+
+/** A write that the database may not have yet. */
+export interface UnsavedChange<V> {
+  readonly key: string;
+  /** Absent for a delete. */
+  readonly value?: V;
+  /** 25 digits. A later write of the key has a greater version, whether compared as text or as a number. */
+  readonly version: string;
+}
+
+export interface BackedCacheOptions<V> {
+  /** Reads the keys from the primary database, and omits those without a value. It may take up to 10 s. */
+  load(keys: string[]): ReadonlyMap<string, V | undefined> | PromiseLike<ReadonlyMap<string, V | undefined>>;
+  /**
+   * Writes up to 500 changes, which have distinct keys and are sorted by key. A change may arrive late or more than once, so it
+   * must apply only if its version is greater than that of the row, even a deleted one. It may take up to 30 s.
+   */
+  save(changes: UnsavedChange<V>[]): unknown;
+  /** How long a write may wait for others before it is saved, at most 24 h. Default: 1 s. */
+  readonly delay?: Duration;
+  /** How long an entry stays in the cache after it was loaded or saved. Default: until it is evicted. */
+  readonly ttl?: Duration;
+}
+
+export interface BackedRules<V> extends Pick<BackedCacheOptions<V>, "load" | "save"> {
+  readonly delayMs: number;
+  /** That of saved entries: see `engine/keyspace/expiry.ts`. */
+  readonly expiry: number;
+}
+
+const nameBytesMax = 255;
+
+/** Throws OPTION_INVALID and TTL_INVALID. */
+export function backedRulesOf<V>(options: BackedCacheOptions<V>): BackedRules<V> {
+  requireOptions(options, ["load", "save", "delay", "ttl"], "backedCache", "{ load, save }");
+  requireFunction(options.load, "load");
+  requireFunction(options.save, "save");
+  const { delay = 1, ttl = 0 } = options;
+  const ttlMs = requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
+  return {
+    load: (keys) => options.load(keys),
+    save: (changes) => options.save(changes),
+    delayMs: Math.max(requireDuration(delay, "delay", { maxMs: 86_400_000 }), 1),
+    expiry: ttlMs === 0 ? 0 : fromNow(ttlMs),
+  };
+}
+
+/** The name after the prefix of its namespace. Throws OPTION_INVALID. */
+export function fullNameOf(prefix: string, name: string): string {
+  const isText = typeof name === "string" && name !== "" && name.isWellFormed();
+  if (isText && Buffer.byteLength(prefix + name) <= nameBytesMax) return prefix + name;
+  const message = `the name of a backed cache must be a string of 1 to ${nameBytesMax} bytes, including its namespace, not ${described(name)}`;
+  throw new RingcacheError("OPTION_INVALID", message);
+}
