@@ -7,7 +7,7 @@ import { bundleSimulator } from "./scripts/bundle-simulator.mjs";
 /** Split between the tiers by `casesOfTier`. */
 const sampled = ["tests/simulation/worlds/{cluster,transaction-world}.test.ts"];
 const longSimulations = [
-  "tests/simulation/worlds/{deployment-world,disk-world}.test.ts",
+  "tests/simulation/worlds/{backed-world,deployment-world,disk-world}.test.ts",
   "tests/cluster/membership/large.sim.test.ts",
   "tests/cluster/limits/memory-limits.sim.test.ts",
   "tests/simulation/mutants/mutants.test.ts",

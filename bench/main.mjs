@@ -25,6 +25,7 @@ const benches = {
   libraries: "socket.io and a rate limiter on redisUrl() in 8 application processes, against Redis",
   handlers: "callOwner with handlers in 4 processes, against handle() and a Lua script on Redis",
   updates: "update under contention in 4 processes, against WATCH and MULTI on Redis",
+  backed: "increments of a backed cache in 4 processes, against UPDATE on PostgreSQL",
   coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   "query-cache": "queryCache's hits, hit rate, sync() and triggers, against invalidating by hand",
   applications: "Vendure and Payload with ringcache/postgres/register, against the same without ringcache",

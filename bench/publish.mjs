@@ -29,6 +29,8 @@ const published = {
     "(nodes?|client): (GET|SET EX|ZADD)|sessions|latency",
   ],
   handlers: ["--rounds", "7", "--seconds", "3"],
+  updates: ["--rounds", "7", "--seconds", "3"],
+  backed: ["--rounds", "7", "--seconds", "3"],
   coordination: ["--rounds", "3", "--seconds", "1"],
   storage: ["--rounds", "3", "--seconds", "0.5", "--entries", "1000000"],
 };

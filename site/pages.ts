@@ -18,6 +18,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     "sessions",
     "rate-limits",
     "locks",
+    "saving",
     "owned-state",
     "express-and-fastify",
     "nestjs",
@@ -50,6 +51,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
       "lifecycle",
       "adapter-api",
       "adapters",
+      "backed-caches",
       "query-cache",
       "register",
       "ring",
@@ -78,6 +80,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
     ...pagesIn("contributing/internals", [
       "ring",
       "hooks",
+      "backed-caches",
       "folder",
       "postgres",
       "query-cache",

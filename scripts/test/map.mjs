@@ -51,6 +51,7 @@ const runner = ["tests/repository/test-"];
 export const suitesByPath = {
   "src/adapters/": ["src/adapters/", "tests/adapters/", "tests/docs/recipes/recipes", deployments],
   "src/adapters/postgres.ts": queryCache,
+  "src/adapters/store.ts": ["tests/library/backed-cache", "tests/docs/recipes/saving"],
   "src/query-cache/": ["src/query-cache/", ...queryCache],
   "src/register/": [
     "tests/query-cache/register/",

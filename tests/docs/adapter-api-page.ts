@@ -10,6 +10,12 @@ export const entryPoints: Readonly<Record<string, Record<string, string[]>>> = {
     "telemetry/metrics/query-metrics": ["QueryCacheStatus"],
     "telemetry/metrics/statement-status": ["StatementStatus"],
   },
+  store: {
+    "adapters/store": ["backedCache"],
+    "library/backed/options": ["BackedCacheOptions", "UnsavedChange"],
+    "library/backed/backed-cache": ["BackedCache"],
+    "reports/report": ["BackedCacheStatus"],
+  },
   session: { "adapters/session": ["new RingcacheSessionStore", "SessionStoreOptions"] },
   "rate-limit": {
     "adapters/rate-limit/express": ["expressStore"],

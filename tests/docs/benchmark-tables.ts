@@ -138,6 +138,24 @@ function handlersTable(): string {
   ].join("\n\n");
 }
 
+function updatesTable(): string {
+  const zipf = "1,000 keys, Zipf exponent 1";
+  return comparison("updates", ["", "`update`", "`WATCH`"], {
+    "Calls a second on one key": "one key",
+    "Slowest call on one key": "one key: slowest call",
+    [`Calls a second on ${zipf}`]: zipf,
+    "Slowest call on 1,000 keys": `${zipf}: slowest call`,
+  });
+}
+
+function backedTable(): string {
+  const [statements] = caseOf("backed", "statements per 1,000 increments");
+  return [
+    comparison("backed", ["", "Backed cache", "`UPDATE`"], { "Increments a second": "increments" }),
+    `The backed cache sends one statement per ${figure(1_000 / statements)} increments.`,
+  ].join("\n\n");
+}
+
 function describe({ cores, cpu, node, redis, nats, postgres }: typeof machine): string {
   return `${cores} cores (${cpu.replaceAll("(R)", "")}), Node.js ${node},\nRedis ${redis}, NATS ${nats} and PostgreSQL ${postgres}`;
 }
@@ -205,6 +223,8 @@ export const blocks: Labels = {
     }),
   ].join("\n\n"),
   handlers: handlersTable(),
+  updates: updatesTable(),
+  backed: backedTable(),
   "Redis libraries": comparison("libraries", ["Call", ...againstRedis], {
     "Rate limiter: CPU time": "rate limiter, 50 a second: CPU per call",
     "Rate limiter: p50 latency": "rate limiter, 50 a second: p50",

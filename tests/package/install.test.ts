@@ -90,6 +90,7 @@ const typedProgram = `
   import * as registered from "ringcache/postgres/register";
   import { expressStore, fastifyStore } from "ringcache/rate-limit";
   import { RingcacheSessionStore } from "ringcache/session";
+  import { backedCache } from "ringcache/store";
   import { UndiciRingcache } from "ringcache/undici";
   import driver from "ringcache/unstorage";
   export function share(): Cache<{ name: string }> {
@@ -101,6 +102,7 @@ const typedProgram = `
           cache,
         ) => `new KeyvRingcache(${cache}); new RingcacheSessionStore(${cache}); new UndiciRingcache(${cache});
           expressStore(${cache}, { name: "a" }); fastifyStore(${cache}, { name: "a" });
+          backedCache<number>(${cache}, "a", { load: async () => new Map(), save() {} }).get("k").then((n) => n?.toFixed());
           nextCaches({ cache: ${cache} }); driver({ cache: ${cache} });
           queryCache(${cache}, { url: process.env.DATABASE_URL, tables: { users: ["id"] } })
             .getOrSet("k", async () => 1, { ttl: "1h", reads: { users: { id: 1 } } }).then((n) => n.toFixed());`,

@@ -75,6 +75,16 @@ test("handlers verifies its totals, and compares with Redis and handle()", async
   ]);
 });
 
+test.for([
+  ["updates", "redis-server", [5, 1, 1, 1]],
+  ["backed", "postgres", [3, 1]],
+] as const)("%s verifies its totals, and has its targets", async ([name, program, targets], context) => {
+  needsPrograms(context, program);
+  const { code, stdout, stderr } = await bench(name, "--json", "--rounds", "1", "--seconds", "0.1");
+  expect(code, stderr).toBe(0);
+  expect(comparisonsIn(stdout, name).map(({ target }) => target)).toEqual(targets);
+});
+
 test("bench lists the benchmarks when none is named, and rejects an unknown one", async () => {
   const listed = await bench();
   expect(listed.code).toBe(0);

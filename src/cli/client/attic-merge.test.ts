@@ -22,6 +22,7 @@ import { putOf } from "../../engine/operations/types/entries.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import { imagesOf } from "../../node/backup/exported-partition.ts";
 import type { WireAncestor } from "../../node/partition/ancestry-wire.ts";
+import { backedPrefixOf } from "../../storage/databases.ts";
 import { Type } from "../../storage/extension.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
@@ -121,6 +122,21 @@ class History {
     return join(folder, name);
   }
 }
+
+test("entries of backed caches are neither restored nor removed, and the unsaved ones are counted", async () => {
+  const stored = (key: string) => Buffer.concat([backedPrefixOf("carts"), Buffer.from(key)]);
+  const write = (key: string, value: string) =>
+    putOf(stored(key), Buffer.from(value), { turn: 0, isUnsaved: true });
+  await live(write("both", "live"));
+  await live(write("live", "live"));
+  const history = new History().write(write("both", "attic"), write("attic", "attic"), set("plain", "attic"));
+  const { stdout } = await restore(await history.save("a"), "--replace");
+  expect(stdout).toContain("1 entry was restored, 2 unsaved entries of backed caches were skipped");
+  const values = [];
+  for (const key of ["both", "live", "attic"])
+    values.push(((await live(ofKey(Code.get, stored(key)))) as Span)?.text);
+  expect(values).toEqual(["live", "live", undefined]);
+});
 
 function randomWrites(random: Random, key: string): Operation[] {
   const text = String(random.integer(0, 1_000));

@@ -1,4 +1,5 @@
 /** The options of `backedCache`, and the values that its two functions exchange. */
+import { AsyncResource } from "node:async_hooks";
 import { RingcacheError } from "../../base/errors.ts";
 import { described, requireFunction, requireOptions } from "../../config/options.ts";
 import { fromNow } from "../../engine/keyspace/expiry.ts";
@@ -42,9 +43,11 @@ export function backedRulesOf<V>(options: BackedCacheOptions<V>): BackedRules<V>
   requireFunction(options.save, "save");
   const { delay = 1, ttl = 0 } = options;
   const ttlMs = requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
+  // Both work for many callers, so they must not join the transaction that one caller keeps in its async context.
+  const context = new AsyncResource("ringcache.backedCache");
   return {
-    load: (keys) => options.load(keys),
-    save: (changes) => options.save(changes),
+    load: (keys) => context.runInAsyncScope(options.load, options, keys),
+    save: (changes) => context.runInAsyncScope(options.save, options, changes),
     delayMs: Math.max(requireDuration(delay, "delay", { maxMs: 86_400_000 }), 1),
     expiry: ttlMs === 0 ? 0 : fromNow(ttlMs),
   };

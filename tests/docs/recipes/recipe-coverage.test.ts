@@ -11,6 +11,7 @@ test("every code block of the recipes is used by an application test", () => {
     "docs/recipes/nestjs",
     "docs/recipes/owned-state",
     "docs/recipes/query-recipes",
+    "docs/recipes/saving",
     "docs/recipes/test-runners",
     "docs/recipes/third-party-recipes",
     "adapters/next/next",

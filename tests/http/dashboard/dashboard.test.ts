@@ -4,6 +4,7 @@
  */
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { backedCache } from "../../../src/adapters/store.ts";
 import { createCache } from "../../../src/index.ts";
 import { launchBrowser, type ObservedPage, openPage, whenHolds } from "../../support/clients/browser.ts";
 import { Cluster, type NodeProcess, settled } from "../../support/processes/node-process.ts";
@@ -221,6 +222,39 @@ test("the dashboard shows hit ratios by namespace and the hottest keys", async (
   expect(other.problems).toEqual([]);
   await other.page.close();
   await cache.close();
+});
+
+test("the dashboard and the metrics show a backed cache's unsaved entries, their age and the last error as text", async () => {
+  const platform = "carts";
+  const endpoint = await cluster.start("carts", { args: ["--platform", platform, "--max-memory", "64mb"] });
+  const cache = await createCache({ nats: nats.url, platform, role: "client" });
+  let error: Error | undefined = new Error("<b>no</b>");
+  const carts = backedCache(cache, "carts", {
+    load: () => new Map(),
+    save: () => error && Promise.reject(error),
+  });
+  await carts.set("<i>7</i>", 1);
+  const other = await openPage(browser, `http://127.0.0.1:${endpoint.httpPort}/`);
+  const cell = (name: string) => other.page.locator(`#backed-caches [data-name="${name}"]`).textContent();
+  await expect.poll(() => cell("Last error")).toMatch(/, key <i>7<\/i>: <b>no<\/b>$/);
+  expect([await cell("Unsaved entries"), await cell("Oldest")]).toEqual([
+    "1",
+    expect.stringMatching(/^[\d.]+ s$/),
+  ]);
+  const metrics = await (await fetch(`http://127.0.0.1:${endpoint.httpPort}/metrics`)).text();
+  for (const name of [
+    "unsaved_entries 1$",
+    "unsaved_failing_entries 1$",
+    "unsaved_age_seconds [1-9]",
+    "memory_unsaved_bytes [1-9]",
+  ])
+    expect(metrics).toMatch(new RegExp(`^ringcache_${name}`, "m"));
+  await other.screenshot("backed-caches");
+  error = undefined;
+  await cache.close();
+  await other.page.locator("#backed-caches").waitFor({ state: "detached" });
+  expect(other.problems).toEqual([]);
+  await other.page.close();
 });
 
 test("a node is marked as evicting only while it evicts", async () => {

@@ -82,6 +82,7 @@ export class SimDatabase {
       if (this.#seen.has(id) && this.#seen.get(id) !== value)
         this.#violation(`${id} was saved with two values`);
       this.#seen.set(id, value);
+      this.#sim.trace("database", `saves ${value} as ${id}`);
       if (version > (this.rows.get(key)?.version ?? "")) this.rows.set(key, change);
     }
   }

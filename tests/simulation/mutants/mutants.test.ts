@@ -12,6 +12,7 @@ import { a, b } from "../../support/ring/owner.ts";
 import {
   AppWorld,
   activeMutant,
+  BackedWorld,
   DeploymentWorld,
   DiskWorld,
   disableDiagnostics,
@@ -37,6 +38,7 @@ type Bug = keyof typeof mutants;
 type World =
   | ProfileName
   | "applications"
+  | "backed"
   | "nested"
   | "order"
   | "state"
@@ -146,6 +148,19 @@ const bugs: Record<Bug, Found> = {
   overtakeResentCall: { profile: "state", seeds: 60 },
   loadWithoutMarker: { profile: "state", seeds: 150, first: 3 },
   keepLoadMarker: { profile: "state", seeds: 60, first: 12 },
+  clearUnsaved: { profile: "backed", seeds: 10 },
+  invalidateUnsaved: { profile: "backed", seeds: 10 },
+  forgetUnsaved: { profile: "backed", seeds: 10 },
+  markNewerAsSaved: { profile: "backed", seeds: 10 },
+  updateAnyVersion: { profile: "backed", seeds: 10 },
+  flushSkipsClaimed: { profile: "backed", seeds: 10 },
+  trustUnsavedFromDisk: { profile: "backed", seeds: 100, first: 15 },
+  renewVersionFromDisk: { profile: "backed", seeds: 150, first: 54 },
+  loadOverUnsaved: { profile: "backed", seeds: 100, first: 15 },
+  ignoreOverdue: { profile: "backed", seeds: 40, first: 5 },
+  keepFailingBatch: { profile: "backed", seeds: 20, first: 5 },
+  stopWithoutFlush: { profile: "backed", seeds: 40 },
+  stopWritingBehind: { profile: "backed", seeds: 40 },
   promoteStaleDisk: { profile: "disks", seeds: 200, first: 72 },
   keepReplicationId: { profile: "operator", seeds: 200, first: 6 },
   removeBeforeFolderSync: { profile: "one disk", seeds: 10, first: 4 },
@@ -188,6 +203,7 @@ async function fails(profile: World, seed: number): Promise<boolean> {
     );
   }
   if (profile === "applications") return (await new AppWorld(seed).run()).length > 0;
+  if (profile === "backed") return (await new BackedWorld(seed).run()).length > 0;
   if (profile === "nested") return (await new NestedWorld(seed).run()).length > 0;
   if (profile === "order") return (await new OrderWorld(seed).run()).length > 0;
   if (profile === "state") return (await new StateWorld(seed).run()).length > 0;

@@ -96,6 +96,7 @@ export class BackedWorld {
     await sim.run(sim.nowMs + random.between(300, roundMs));
     sim.trace("world", name);
     await fault(random.pick(this.#cluster.up));
+    if (this.#running.length === 0) await this.#replenish();
     await sim.run(sim.nowMs + roundMs);
     this.#isWorking = false;
     Object.assign(database, { isDown: false, lateChance: 0 });
@@ -197,6 +198,7 @@ export class BackedWorld {
       for (const error of values.errors.values()) throw error;
       value = values.get(key);
     }
+    this.sim.trace(node.id, `read ${value} from ${key}`);
     const number = track.explain(value, floor);
     if (number === undefined)
       this.#violations.push(`${node.id} read ${value} for ${key}, which had ${floor}`);
@@ -254,7 +256,10 @@ export class BackedWorld {
 
   #loseAll(floorOf: (track: Track) => number): void {
     this.#losses++;
-    for (const track of this.#tracks) Object.assign(track, { floor: floorOf(track), isBusy: true });
+    for (const track of this.#tracks) {
+      const floor = floorOf(track);
+      Object.assign(track, { floor, acknowledged: floor, isBusy: true });
+    }
   }
 
   async #until(holds: () => boolean, otherwise: string): Promise<void> {

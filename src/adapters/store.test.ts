@@ -1,0 +1,108 @@
+/** Input and values of `backedCache`. `tests/library/backed-cache.sim.test.ts` covers its timing and failures. */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { expect, onTestFinished, test } from "vitest";
+import { type Cache, createCache, Embedded } from "../index.ts";
+import { type BackedCacheOptions, backedCache, type UnsavedChange } from "./store.ts";
+
+async function open(options = {}): Promise<Cache> {
+  const cache = await createCache({ coordination: new Embedded(), partitions: 4, ...options });
+  onTestFinished(() => cache.close());
+  return cache;
+}
+
+function database<V>(): BackedCacheOptions<V> & { rows: Map<string, UnsavedChange<V>> } {
+  const rows = new Map<string, UnsavedChange<V>>();
+  const functions: BackedCacheOptions<V> = {
+    load: (keys) => new Map(keys.map((key) => [key, rows.get(key)?.value])),
+    save: (changes) => changes.map((change) => rows.set(change.key, change)),
+  };
+  return Object.defineProperty(functions, "rows", { value: rows }) as never;
+}
+
+test("invalid arguments throw at once", async () => {
+  const [cache, functions] = [await open(), database()];
+  const invalid = [
+    [undefined, "a", functions],
+    [cache, "", functions],
+    [cache, 1, functions],
+    [cache, "x".repeat(256), functions],
+    [cache, "a", undefined],
+    [cache, "a", { load: functions.load }],
+    [cache, "a", { ...functions, delay: "soon" }],
+    [cache, "a", { ...functions, tags: [] }],
+  ] as unknown as Parameters<typeof backedCache>[];
+  for (const args of invalid)
+    expect(() => backedCache(...args)).toThrow(expect.objectContaining({ code: "OPTION_INVALID" }));
+  const rows = backedCache(cache, "a", functions);
+  await expect(rows.get(7 as never)).rejects.toMatchObject({ code: "KEY_MISSING" });
+  await expect(rows.set("k".repeat(65_536), 1)).rejects.toMatchObject({ code: "KEY_TOO_LONG" });
+  await expect(rows.set("k", undefined)).rejects.toMatchObject({ code: "FIELD_INVALID" });
+  await expect(rows.set("k", 1, { ttl: 1 } as never)).rejects.toMatchObject({ code: "OPTION_INVALID" });
+});
+
+test.each<[unknown, string]>([
+  [new Map([[7, "row"]]), "it returned the number 7, which is none of the requested keys"],
+  [[{ id: "7" }], "it must return a Map"],
+  [undefined, "it must return a Map"],
+])("a load that returns %o fails, so that no update takes the row for missing", async (result, message) => {
+  const functions = database();
+  const rows = backedCache(await open(), "a", { ...functions, load: () => result as never });
+  const calls = [rows.get("7"), rows.get("7"), rows.update("7", () => "new")];
+  const error = { code: "FACTORY_FAILED", message: expect.stringContaining(message) };
+  await Promise.all(calls.map((call) => expect(call).rejects.toMatchObject(error)));
+  await rows.flush();
+  expect(functions.rows.size).toBe(0);
+});
+
+test("load and save don't run in the async context of a caller, which may hold its transaction", async () => {
+  const context = new AsyncLocalStorage<string>();
+  const seen: unknown[] = [];
+  const note = () => void seen.push(context.getStore());
+  const rows = backedCache(await open(), "a", { load: () => note() ?? new Map(), save: note, delay: "1ms" });
+  await context.run("transaction", () => rows.increment("n"));
+  await expect.poll(() => seen).toEqual([undefined, undefined]);
+});
+
+test("increment refuses a value that isn't an integer, such as a bigint column's text", async () => {
+  const rows = backedCache(await open(), "a", { ...database(), load: ([key]) => new Map([[key!, "41"]]) });
+  await expect(rows.increment("n")).rejects.toMatchObject({ code: "FIELD_INVALID" });
+  await expect(rows.increment("n", 0.5)).rejects.toMatchObject({ code: "FIELD_INVALID" });
+  expect(await rows.get("n")).toBe("41");
+});
+
+test("names and keys don't collide with each other or with the cache's own keys", async () => {
+  const cache = await open();
+  const [first, second] = [database(), database()];
+  const [a, b] = [backedCache(cache, "a", first), backedCache(cache, "a:b", second)];
+  const long = `${"é".repeat(32_000)}{x}\0`;
+  await Promise.all([a.set("b:c", 1), a.set(long, 2), b.set("c", 3), cache.set("a:b:c", 4)]);
+  await Promise.all([a.flush(), b.flush()]);
+  expect([...first.rows.keys(), ...second.rows.keys()]).toEqual(["b:c", long, "c"]);
+  expect(await Promise.all([a.get("b:c"), b.get("c"), cache.get("a:b:c")])).toEqual([1, 3, 4]);
+});
+
+test("values keep the cache's serializer and compression, up to the largest size, but not its defaults", async () => {
+  const options = { serializer: "structured", compress: { aboveBytes: 100 }, defaults: { ttl: "1ms" } };
+  const cache = await open(options);
+  const functions = database();
+  const rows = backedCache(cache, "a", functions);
+  const value = { at: new Date(0), text: "x".repeat(16_000_000) };
+  void rows.set("k", value);
+  expect(await rows.update("k", (old) => ({ ...(old as object), n: 1n }))).toEqual({ ...value, n: 1n });
+  await rows.flush();
+  expect(functions.rows.get("k")!.value).toEqual({ ...value, n: 1n });
+  await cache.clear();
+  expect(await rows.get("k")).toEqual({ ...value, n: 1n });
+});
+
+test("noEvict patterns don't make a saved entry unsaved, and close saves an unawaited write", async () => {
+  const cache = await open({ noEvict: ["*"] });
+  const functions = database();
+  const rows = backedCache(cache, "a", { ...functions, delay: "1h" });
+  await rows.get("loaded");
+  expect((await cache.status()).backed_caches).toMatchObject([{ unsaved_entries: 0 }]);
+  await rows.set("awaited", 1);
+  void rows.set("unawaited", 1);
+  await cache.close();
+  expect([...functions.rows.keys()].sort()).toEqual(["awaited", "unawaited"]);
+});
