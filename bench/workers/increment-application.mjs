@@ -48,13 +48,14 @@ serve({
     counters = await subjects[name](coordination);
   },
   status: () => cache.status(),
-  async run(callers, seconds, keyCount) {
+  async run(callers, seconds, keyCount, isUnbacked = false) {
+    const subject = isUnbacked ? cache : counters;
     statements = 0;
     const startedMs = performance.now();
     const issue = (done) =>
-      counters.increment(String(Math.floor(Math.random() * keyCount))).then(() => done(), done);
+      subject.increment(String(Math.floor(Math.random() * keyCount))).then(() => done(), done);
     const { operations } = await closedLoop(issue, callers, seconds);
-    await counters.flush?.();
+    await subject.flush?.();
     return { operations, perSecond: (1_000 * operations) / (performance.now() - startedMs), statements };
   },
 });

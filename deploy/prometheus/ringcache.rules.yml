@@ -67,6 +67,7 @@ groups:
 
       - alert: RingcacheEntriesUnsaved
         expr: ringcache_unsaved_age_seconds > 300
+        for: 1m
         labels:
           severity: critical
         annotations:

@@ -70,6 +70,38 @@ test("increment refuses a value that isn't an integer, such as a bigint column's
   expect(await rows.get("n")).toBe("41");
 });
 
+test.each(["json", "structured"])(
+  "increments and updates of one key all count, with the serializer %s",
+  async (serializer) => {
+    const functions = database<number>();
+    const rows = backedCache(await open({ serializer }), "a", functions);
+    await rows.delete("n");
+    const both = () => [rows.increment("n", -2), rows.update("n", (n = 0) => n + 5)];
+    await Promise.all(Array.from({ length: 100 }, both).flat());
+    await rows.flush();
+    expect(functions.rows.get("n")!.value).toBe(300);
+    await rows.set("n", Number.MAX_SAFE_INTEGER - 1);
+    expect(await rows.increment("n")).toBe(Number.MAX_SAFE_INTEGER);
+    await expect(rows.increment("n")).rejects.toMatchObject({ code: "FIELD_INVALID" });
+  },
+);
+
+test("every method, like update, waits for a node that joins in the background", async () => {
+  const functions = database<number>();
+  const cache = await open({ join: "background" });
+  const rows = backedCache(cache, "a", functions);
+  const calls = [
+    cache.update("a", () => 1),
+    rows.update("a", () => 1),
+    rows.increment("b"),
+    rows.set("c", 1),
+    rows.get("d"),
+    rows.forget("e"),
+    rows.flush(),
+  ];
+  expect(await Promise.all(calls)).toEqual([1, 1, 1, undefined, undefined, true, undefined]);
+});
+
 test("names and keys don't collide with each other or with the cache's own keys", async () => {
   const cache = await open();
   const [first, second] = [database(), database()];

@@ -21,6 +21,7 @@ const names: ReadonlyMap<number, string> = new Map<number, string>([
   [Code.takeTurn, "update"],
   [Code.putInTurn, "update"],
   [Code.putUnsaved, "set"],
+  [Code.addUnsaved, "increment"],
   [Code.add, "increment"],
   [Code.countCalls, "rateLimit"],
   [Code.exists, "has"],

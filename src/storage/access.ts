@@ -4,7 +4,7 @@ import { initialFrequencyOf } from "./counter-evictor.ts";
 import { databaseOf } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
-import { Flag, hasIdleAt, staleMsAt, tagsAt } from "./extension.ts";
+import { Flag, hasIdleAt, isLarge, staleMsAt, tagsAt } from "./extension.ts";
 import { hashOf } from "./hash.ts";
 import { digitsMax, minus, smallIntegerAt, zero } from "./integer.ts";
 import { type Invalidations, Verdict } from "./invalidations.ts";
@@ -327,16 +327,13 @@ export class Access {
     ) {
       if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
       // The exempt size of a large collection depends on its head's value.
-      if (flags !== 0) {
-        exemptions.subtract(ref, flags);
-        tags.count(ref, hash, -1);
-      }
+      const isRecounted = flags !== 0 && (flags !== flagsAt(bytes, at) || isLarge(flags));
+      if (isRecounted) exemptions.subtract(ref, flags);
+      if (flags !== 0) tags.count(ref, hash, -1);
       writeHeader(bytes, at, marks | frequency, key.length, value.length, version, expiresAtMs, flags);
       copyBytes(value.bytes, value.from, value.to, bytes, at + headerBytesOf(marks) + key.length);
-      if (flags !== 0) {
-        exemptions.add(ref);
-        tags.count(ref, hash, 1);
-      }
+      if (isRecounted) exemptions.add(ref);
+      if (flags !== 0) tags.count(ref, hash, 1);
       return;
     }
     const place = segments.segmentOf(ref).queue as LogQueue;

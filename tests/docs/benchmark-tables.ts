@@ -151,7 +151,10 @@ function updatesTable(): string {
 function backedTable(): string {
   const [statements] = caseOf("backed", "statements per 1,000 increments");
   return [
-    comparison("backed", ["", "Backed cache", "`UPDATE`"], { "Increments a second": "increments" }),
+    comparison("backed", ["Increments a second", "ringcache", "`UPDATE`"], {
+      "Backed cache": "increments",
+      "`cache.increment`, which saves nothing": "increments without a database",
+    }),
     `The backed cache sends one statement per ${figure(1_000 / statements)} increments.`,
   ].join("\n\n");
 }

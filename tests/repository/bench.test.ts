@@ -77,7 +77,7 @@ test("handlers verifies its totals, and compares with Redis and handle()", async
 
 test.for([
   ["updates", "redis-server", [5, 1, 1, 1]],
-  ["backed", "postgres", [3, 1]],
+  ["backed", "postgres", [3, null, 1]],
 ] as const)("%s verifies its totals, and has its targets", async ([name, program, targets], context) => {
   needsPrograms(context, program);
   const { code, stdout, stderr } = await bench(name, "--json", "--rounds", "1", "--seconds", "0.1");

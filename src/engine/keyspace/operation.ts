@@ -151,6 +151,7 @@ export const Code = {
   markSaved: 139,
   markFailed: 140,
   forgetSaved: 141,
+  addUnsaved: 142,
   /** See `engine/operations/types/staging.ts`. */
   stage: 254,
   swap: 255,

@@ -5,22 +5,32 @@
 import type { Listing, UnsavedList } from "../../storage/backed/unsaved-index.ts";
 import { backedNameOf } from "../../storage/databases.ts";
 import { Flag, givenFlags, noExtension } from "../../storage/extension.ts";
+import { smallIntegerAt } from "../../storage/integer.ts";
 import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
 import { type Entry, flaggedBytes } from "../keyspace/entry.ts";
 import { expiryAt } from "../keyspace/expiry.ts";
+import { nameOf } from "../keyspace/key-name.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { type AtomicBatch, atomicBatchOf, Code, type Operation, operation } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { unrestorableTagBytes } from "../keyspace/unrestorable-tag.ts";
 import { inTurn } from "./turns.ts";
-import { copyOfFound, type Found, foundOf, PutFlag, resultOf, type Version } from "./types/entries.ts";
+import {
+  copyOfFound,
+  type Found,
+  foundOf,
+  isNegative,
+  PutFlag,
+  resultOf,
+  type Version,
+} from "./types/entries.ts";
 import type { Execute } from "./types/strings.ts";
 
 /** Background saves skip an entry for this long after it was claimed. That is also the pause after a failed save. */
 const claimMs = 5_000;
 /** A page takes no further entries beyond this size. */
 const pageBytesMax = 256 * 1024;
-const backedCodes: readonly number[] = [Code.putUnsaved, Code.markSaved, Code.forgetSaved];
+const backedCodes: readonly number[] = [Code.putUnsaved, Code.addUnsaved, Code.markSaved, Code.forgetSaved];
 
 /** Whether a write may change an entry of a backed cache. A load's `put` is void once the key has been written. */
 export function mayWriteBacked({ code, flags }: Operation): boolean {
@@ -36,12 +46,14 @@ export const PutNotice = {
   full: 2,
 } as const;
 
-const storeUnsaved: Execute = (space, { keys, values, numbers, flags }) => {
-  const [key, value] = [keys[0]!, values[0]!.buffer];
-  const [, , , plainBytes, given, since, lsn] = numbers as readonly number[];
-  const before = space.peekAny(key);
-  const isUnchanged = before?.isStale === false && before.writtenAt === lsn! + space.carriedLsns(since!);
-  if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return [0, 0, 0];
+function storeUnsaved(
+  space: Keyspace,
+  key: Key,
+  before: Entry | undefined,
+  value: Buffer,
+  flags = 0,
+  plainBytes = 0,
+): number[] {
   const listing = listOf(space, key)?.listings.get(key.latin1);
   const grows = listing === undefined || value.length > before!.storedBytes;
   if (grows && space.host?.hasUnsavedRoom?.(space.partition, value.length) === false)
@@ -51,19 +63,42 @@ const storeUnsaved: Execute = (space, { keys, values, numbers, flags }) => {
     storedAtMs: listing?.sinceMs ?? Math.floor(space.nowMs),
     writtenSince: space.born,
     writtenAt: space.version,
-    plainBytes: plainBytes!,
+    plainBytes,
     tags: [unrestorableTagBytes],
   };
-  space.setFlagged(key, flaggedBytes((given! & givenFlags) | Flag.exempt, extension, value), 0);
+  space.setFlagged(key, flaggedBytes((flags & givenFlags) | Flag.exempt, extension, value), 0);
   const notice = space.host?.mayLoseEntries?.() === true ? PutNotice.saveNow : PutNotice.none;
   return [1, space.born, space.version, 0, notice];
+}
+
+const put: Execute = (space, { keys, values, numbers, flags }) => {
+  const [, , , plainBytes, given, since, lsn] = numbers as readonly number[];
+  const before = space.peekAny(keys[0]!);
+  const isUnchanged = before?.isStale === false && before.writtenAt === lsn! + space.carriedLsns(since!);
+  if ((flags & PutFlag.ifVersion) !== 0 && !isUnchanged) return [0, 0, 0];
+  return storeUnsaved(space, keys[0]!, before, values[0]!.buffer, given, plainBytes);
 };
 
-const storeUnsavedInTurn = inTurn(storeUnsaved);
+const conditionalPut = inTurn(put);
 
 /** Like `putInTurn`, for `Put.isUnsaved`. Its only condition is a version, without which it ignores turns. */
 export const putUnsaved: Execute = (space, request) =>
-  ((request.flags & PutFlag.ifVersion) === 0 ? storeUnsaved : storeUnsavedInTurn)(space, request);
+  ((request.flags & PutFlag.ifVersion) === 0 ? put : conditionalPut)(space, request);
+
+/**
+ * Adds its number to a loaded entry that has decimal digits or no value. The result is that of {@link putUnsaved}, followed by the
+ * sum. In any other case, and while updates take turns, it stores nothing, and the caller uses an update.
+ */
+export const addUnsaved: Execute = (space, { keys, numbers }) => {
+  const key = keys[0]!;
+  const before = space.find(key);
+  const hasTurn = !space.turns.isEmpty && space.turns.holderOf(nameOf(key)) !== 0;
+  if (before === undefined || before.isStale || before.isOpaque || hasTurn) return [0, 0, 0];
+  const { stored } = before;
+  const sum = (isNegative(before) ? 0 : smallIntegerAt(stored, 0, stored.length)) + numbers[0]!;
+  if (!Number.isSafeInteger(sum)) return [0, 0, 0];
+  return [...storeUnsaved(space, key, before, Buffer.from(`${sum}`)), sum];
+};
 
 /** A position among a partition's unsaved entries. A pass covers those that were unsaved at its first page. */
 export interface ClaimCursor {

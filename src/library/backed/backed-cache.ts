@@ -3,12 +3,13 @@ import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { keptAlive, raceTimeout } from "../../base/runtime.ts";
 import { unsavedShare } from "../../config/config.ts";
 import { described, requireIterable } from "../../config/options.ts";
-import { Code, ofKey } from "../../engine/keyspace/operation.ts";
+import { Code, ofKey, operation } from "../../engine/keyspace/operation.ts";
 import type { Result } from "../../engine/keyspace/result.ts";
 import { PutNotice } from "../../engine/operations/backed.ts";
 import { type Put, type PutResult, storedOf } from "../../engine/operations/types/entries.ts";
 import type { Encoded } from "../encoding/codec.ts";
 import { Results } from "../encoding/results.ts";
+import { jsonSerializer } from "../encoding/serializers.ts";
 import { type CallOptions, checkCall, isOne, timeoutMsOf, unlessAborted } from "../options/calls.ts";
 import { inChunks } from "../requests/chunks.ts";
 import { type Negative, negative, type ReadRules, read } from "../requests/reading.ts";
@@ -90,13 +91,17 @@ export class BackedCache<V = unknown> {
     return await keptAlive(this.#scope.host.runtime, this.#updates.update(key, next, call));
   }
 
-  /** An `update` that adds a whole number and returns the sum. A key without a value counts as 0. Throws FIELD_INVALID. */
+  /** Adds a whole number and returns the sum. A key without a value counts as 0. Throws FIELD_INVALID. */
   async increment(key: string, by = 1, call?: CallOptions): Promise<number> {
     if (!Number.isSafeInteger(by))
       throw new RingcacheError("FIELD_INVALID", `increment requires a whole number, not ${described(by)}`);
+    checkCall(call, "increment");
+    const isJson = this.#scope.codec.serializer === jsonSerializer;
+    const sum = isJson ? await this.#addOnOwner(key, by, call) : undefined;
+    if (sum !== undefined) return sum;
     const add = (value: unknown = 0): V => {
-      const sum = (value as number) + by;
-      if (Number.isSafeInteger(value) && Number.isSafeInteger(sum)) return sum as V;
+      const total = (value as number) + by;
+      if (Number.isSafeInteger(value) && Number.isSafeInteger(total)) return total as V;
       const message = `can't add ${by} to ${described(value)}, the value of ${described(key)}: both it and the sum must be safe integers`;
       throw new RingcacheError("FIELD_INVALID", message);
     };
@@ -145,24 +150,47 @@ export class BackedCache<V = unknown> {
   }
 
   async #store(name: string, encoded: Encoded, put: Put, call: CallOptions | undefined): Promise<PutResult> {
-    const scope = this.#scope;
-    const key = scope.key(name);
-    const { unsaved, handle } = scope.host;
+    const key = this.#scope.key(name);
+    const options = { if: put.if, turn: put.turn ?? 0, isUnsaved: true } as Put;
+    const writing = this.#scope.store(key, encoded, options, numbersOf, call);
+    return storedOf(await this.#acknowledge(name, key, writing, () => encoded, call));
+  }
+
+  /** Resolves with the result of a write once it may be acknowledged. `encodedOf` returns what it has stored. */
+  async #acknowledge(
+    name: string,
+    key: Buffer,
+    writing: Promise<readonly number[]>,
+    encodedOf: (result: readonly number[]) => Encoded,
+    call: CallOptions | undefined,
+  ): Promise<readonly number[]> {
+    const { unsaved, handle } = this.#scope.host;
     const { writes } = unsaved;
     writes.count++;
     try {
-      const options = { if: put.if, turn: put.turn ?? 0, isUnsaved: true } as Put;
-      const [result, notice] = await scope.store(key, encoded, options, withNotice, call);
-      if (notice === PutNotice.full) throw fullError(scope.namespace);
-      if (!result.stored) return result;
+      const result = await writing;
+      const [stored, , , , notice] = result;
+      if (notice === PutNotice.full) throw fullError(this.#scope.namespace);
+      if (stored === 0) return result;
       if (notice === PutNotice.saveNow || unsaved.isStopping) {
         const limit = { ...call, timeout: call?.timeout ?? handle.requestDeadlineMs / 1_000 };
-        await this.#within(this.#saver.saveNow(name, encoded, result), limit, "unknown");
+        await this.#within(this.#saver.saveNow(name, encodedOf(result), storedOf(result)), limit, "unknown");
       } else this.#saver.written(key);
       return result;
     } finally {
       writes.ended();
     }
+  }
+
+  /** Increments in one round trip. Undefined if the owner can't: see `addUnsaved`. */
+  async #addOnOwner(name: string, by: number, call: CallOptions | undefined): Promise<number | undefined> {
+    const scope = this.#scope;
+    const key = scope.key(name);
+    const writing = scope.execute(operation(Code.addUnsaved, [key], { numbers: [by] }), numbersOf, call);
+    const sumOf = (result: readonly number[]): number | undefined => result[5];
+    return sumOf(
+      await this.#acknowledge(name, key, writing, (result) => scope.codec.encode(sumOf(result) as V), call),
+    );
   }
 
   /** Ends the caller's wait, but not the work, which other callers may share. */
@@ -178,8 +206,8 @@ export class BackedCache<V = unknown> {
   }
 }
 
-function withNotice(result: Result): [PutResult, number | undefined] {
-  return [storedOf(result), (result as readonly number[])[4]];
+function numbersOf(result: Result): readonly number[] {
+  return result as readonly number[];
 }
 
 function fullError(name: string): RingcacheError {

@@ -43,7 +43,7 @@ export class UnsavedWrites {
     this.#hasNewWrites = true;
     if (this.#unfollowExit !== undefined || !this.#hasProcess) return;
     process.on("beforeExit", this.#beforeExit);
-    this.#unfollowExit = onProcessExit((step) => step === "drain" && this.#warnIfLast());
+    this.#unfollowExit = onProcessExit((step) => step === "leave" && this.#warnIfLast());
   }
 
   /** Flushes once, because the application may close its database afterwards. Never rejects. Undefined if nothing needs it. */

@@ -211,7 +211,7 @@ export class Attempt<V> {
 }
 
 export function hasTurns({ host }: Scope<unknown>): boolean {
-  return supports(host.handle.facts.featureLevel, Feature.turns);
+  return host.handle.joining === undefined && supports(host.handle.facts.featureLevel, Feature.turns);
 }
 
 function ownFound(result: Result): Found | undefined {

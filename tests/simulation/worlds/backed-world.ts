@@ -174,7 +174,9 @@ export class BackedWorld {
     let number = ++track.ceiling;
     if (track.isCounter) {
       const { floor } = track;
-      number = await cache.increment(track.key);
+      number = await (this.#random.chance(0.5)
+        ? cache.increment(track.key)
+        : cache.update(track.key, (n = 0) => n + 1).then(Number));
       if (number <= floor || track.sums.has(number))
         this.#violations.push(`an increment of ${track.key} returned ${number} again`);
       track.sums.add(number);

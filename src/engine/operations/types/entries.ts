@@ -123,7 +123,7 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
 }
 
 export function isExemptPut({ code, flags }: Operation): boolean {
-  if (code === Code.putUnsaved) return true;
+  if (code === Code.putUnsaved || code === Code.addUnsaved) return true;
   return (code === Code.put || code === Code.putInTurn) && (flags & PutFlag.exempt) !== 0;
 }
 
