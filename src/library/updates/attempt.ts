@@ -72,9 +72,9 @@ export class Attempt<V> {
    */
   async run(takesTurn: boolean, onSlow: () => void): Promise<void> {
     const { codec } = this.#scope;
-    const { name, key, limit } = this.#first;
+    const { name, key, limit, isAsync } = this.#first;
     // A call that arrives after an optimistic read may follow a `set` that the read has missed.
-    const count = takesTurn ? batchCallsMax : Math.min(this.#queue.length, batchCallsMax);
+    const count = isAsync ? 1 : Math.min(takesTurn ? batchCallsMax : this.#queue.length, batchCallsMax);
     try {
       const read = takesTurn ? this.#takeTurn() : this.#scope.execute(ofKey(Code.find, key), ownFound, limit);
       this.#found = await read;
@@ -127,29 +127,21 @@ export class Attempt<V> {
     const untilMs = calls.length > 1 ? host.runtime.monotonicMs() + batchMsMax : 0;
     for (const [i, call] of calls.entries()) {
       if (call.isEnded) continue;
-      if (i > 0 && (call.isAsync || host.runtime.monotonicMs() > untilMs)) {
-        this.#keepOnly(i);
+      if (i > 0 && host.runtime.monotonicMs() > untilMs) {
+        while (calls.length > i) this.#queue.unshift(calls.pop()!);
         break;
       }
       try {
         const before = this.#plain && codec.decodeRetained(this.#plain, call.name);
         const result = call.context.runInAsyncScope(call.next, undefined, before);
         if (!isPromise(result)) this.#accept(call, result);
-        else if (call.isAsync || calls.length === 1) {
-          call.isAsync = true;
-          this.#keepOnly(1);
-          return result;
-        } else call.discard(result);
+        else if (calls.length === 1) return result;
+        else call.discard(result);
       } catch (error) {
         this.#outcomes.set(call, { error });
       }
     }
     return undefined;
-  }
-
-  /** Returns the other calls to the front of the queue. */
-  #keepOnly(count: number): void {
-    while (this.calls.length > count) this.#queue.unshift(this.calls.pop()!);
   }
 
   #accept(call: UpdateCall<V>, value: V | undefined): void {
@@ -164,6 +156,7 @@ export class Attempt<V> {
 
   async #await(pending: PromiseLike<V | undefined>, onSlow: () => void): Promise<void> {
     const call = this.calls[0]!;
+    call.isAsync = true;
     call.isSlow = false;
     const timer: Timer = this.#scope.host.runtime.after(promiseMsMax, () => {
       call.isSlow = true;
