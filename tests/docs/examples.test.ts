@@ -31,6 +31,8 @@ const blocks = pages.flatMap((page) => {
 });
 
 const needsServers = ({ text }: Block): boolean => text.includes('role: "client"');
+/** Only compiled here. `recipes/saving.test.ts` runs it on PostgreSQL. */
+const needsDatabase = ({ text }: Block): boolean => text === recipe("A cache that saves to your database");
 /** A server with decorators, which `recipes/nestjs.test.ts` compiles and runs. */
 const isNestApplication = ({ text }: Block): boolean => text === recipe("NestJS");
 const standalone = blocks.filter((block) => !needsServers(block) && !isNestApplication(block));
@@ -60,7 +62,7 @@ test.each(["NATS", "a folder"])(
       // Give each block its own cluster name.
       const own = `coordination: ${JSON.stringify(coordination)}, platform: ${JSON.stringify(name)}, `;
       const here = text
-        .replace(/(coordination|platform): "[^"]*"(, ?)?/g, "")
+        .replace(/(coordination|platform): ("[^"]*"|COORDINATION)(, ?)?/g, "")
         .replace(/((?:shared|create)Cache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
       writeFileSync(join(folder, `${name}.ts`), here);
     }
@@ -141,7 +143,8 @@ function runBlocks(selected: readonly Block[]): string {
   writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include }));
   const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
   expect(run(compiler, "-p", folder)).toEqual({ status: 0, output: "" });
-  const outputs = selected.map(({ name }) => {
+  const runnable = selected.filter((block) => !needsDatabase(block));
+  const outputs = runnable.map(({ name }) => {
     // Whatever a block leaves open keeps its process alive.
     const { status, output } = run(join(folder, "out", `${name}.js`));
     expect(status, `${name}: ${output}`).toBe(0);
