@@ -227,7 +227,8 @@ test("a partition whose load keeps failing is handed over as empty, without what
   const sound = await open({ ...cluster, onOwn: load });
   await broken.close();
   expect(new Map(await collect(sound.entries()))).toEqual(new Map(rows));
-  expect(sound.node.stats().entries).toBe(200);
+  // Cleared entries are counted until the sweep has removed them.
+  await expect.poll(() => sound.node.stats().entries).toBe(200);
 });
 
 test("partitions that a member without hooks has never written are loaded by the next owner", async () => {
