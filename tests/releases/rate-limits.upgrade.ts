@@ -1,10 +1,7 @@
 /** Owners before level 6 can't count a report, so a tolerance must wait for that level. Early calls wait for level 7. */
-import { expect, onTestFinished, test } from "vitest";
-import { ringcache, urlOf } from "../support/processes/deployment.ts";
-import { Cluster } from "../support/processes/node-process.ts";
-import { startNatsServer } from "../support/servers/nats.ts";
-import { SharedProcess } from "../support/shared-process.ts";
-import { folderOf } from "./releases.ts";
+import { expect, test } from "vitest";
+import type { SharedProcess } from "../support/shared-process.ts";
+import { clusterWith } from "./compatibility/mixed-cluster.ts";
 
 const keys = Array.from({ length: 16 }, (_, i) => `ip-${i}`);
 const each = (count: number): number[] => keys.map(() => count);
@@ -24,33 +21,6 @@ function counts(child: SharedProcess): Promise<number[]> {
   return child.run(
     `return Promise.all(${JSON.stringify(keys)}.map((key) => cache.get("rate-limit:3600000:" + key)))`,
   );
-}
-
-/** A member of that release, and a member and a client of this one. */
-async function clusterWith(release: Parameters<typeof folderOf>[0]) {
-  const nats = await startNatsServer();
-  const cluster = new Cluster(nats.url, ["--partitions", "8"]);
-  onTestFinished(async () => {
-    await cluster.end();
-    await nats.stop();
-  });
-  const start = (role: string, folder?: string) =>
-    cluster
-      .add(new SharedProcess({ coordination: nats.url, partitions: 8, role }, undefined, folder))
-      .ready();
-  const old = await start("member", folderOf(release));
-  const [member, client] = [await start("member"), await start("client")];
-  const upgrade = async () => {
-    const upgraded = await cluster.spawn("new").serving();
-    await old.run("await cache.close()");
-    await expect
-      .poll(() => ringcache("upgrade", "--finish", "--url", urlOf(upgraded)))
-      .toMatchObject({ code: 0 });
-    await expect
-      .poll(() => client.run("return (await cache.status()).feature_level"))
-      .toBeGreaterThanOrEqual(7);
-  };
-  return { old, member, client, upgrade };
 }
 
 test("a rate limit with a tolerance is exact beside 0.5.0, and continues its windows locally after the upgrade", async () => {
