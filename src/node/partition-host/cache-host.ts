@@ -12,7 +12,7 @@ import type { ScriptRunner } from "../../engine/keyspace/keyspace.ts";
 import type { RemovalWindows } from "../../engine/keyspace/removal-windows.ts";
 import { unrestorableTagBytes } from "../../engine/keyspace/unrestorable-tag.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
-import { provisionalMarkOf } from "../../ring/decisions/claimants.ts";
+import { mayBeProvisional } from "../../ring/decisions/claimants.ts";
 import type { OwnReason } from "../../ring/ownership/hook-types.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
 import {
@@ -555,10 +555,10 @@ export class CacheHost extends EventEmitter<HostEvents> implements PartitionHost
   }
 }
 
-/** Whether no member stays, or the cluster is provisional. */
+/** Whether no member stays, or the cluster may yield to another. */
 function mayLoseEntries(map: PartitionMap): boolean {
   const stays = (member: Member): boolean => member.dead === "" && !member.leaving && !isOnStandby(member);
-  return !map.members.some(stays) || provisionalMarkOf(map) !== undefined;
+  return !map.members.some(stays) || mayBeProvisional(map);
 }
 
 /**

@@ -43,3 +43,8 @@ export function provisionalMarkOf(map: PartitionMap): About["outsider"] {
   const { outsider } = aboutOf(livingMembers(map)[0] ?? {});
   return outsider?.foundedAtMs === undefined || map.members.some(hasDisk) ? undefined : outsider;
 }
+
+/** Also true for an outsider's first partition maps, which serve requests before it has announced `foundedAtMs`. */
+export function mayBeProvisional(map: PartitionMap): boolean {
+  return aboutOf(livingMembers(map)[0] ?? {}).outsider !== undefined && !map.members.some(hasDisk);
+}

@@ -1,5 +1,6 @@
 /** An instance is replaced by one that can't reach it, and which therefore looks like a stray laptop. */
 import { expect, test } from "vitest";
+import { backedCache } from "../../../src/adapters/store.ts";
 import { thisRelease } from "../../../src/config/release.ts";
 import { type App, type AppOptions, Fleet } from "../../simulation/fleet.ts";
 
@@ -45,6 +46,29 @@ test.each([
   expect(await fleet.read(production[0]!)).toEqual([undefined]);
   fleet.start("d");
   await expectStays(fleet, production);
+});
+
+test("a provisional cluster saves a backed cache's write before acknowledging it, because it may yield", async () => {
+  const { fleet, apps } = await replace(["b"]);
+  const rows = new Map<string, string | undefined>();
+  const open = ({ cache }: App) =>
+    backedCache<string>(cache!, "rows", {
+      load: async (keys) => new Map(keys.map((key) => [key, rows.get(key)])),
+      async save(changes) {
+        for (const { key, value } of changes) rows.set(key, value);
+      },
+      delay: "1h",
+    });
+  await fleet.settled(apps);
+  await fleet.sim.settle(open(apps[0]!).set("a", "early"), 5_000);
+  const later = fleet.start("c");
+  await fleet.settled([later]);
+  const successor = open(later);
+  expect(await fleet.sim.settle(successor.get("a"), 5_000)).toBe("early");
+  // The successor writes behind once it has announced that its cluster is permanent.
+  await fleet.wait(1_000);
+  await fleet.sim.settle(successor.set("b", "late"), 5_000);
+  expect([...rows.keys()]).toEqual(["a"]);
 });
 
 test("of several outsiders that can't reach each other, the latest gets the cluster", async () => {
